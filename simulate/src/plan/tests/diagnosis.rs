@@ -30,7 +30,7 @@ fn what_to_change_first_is_said_with_what_it_holds() {
         ),
         (
             three_nodes().pool("a", &never),
-            "The NodePool a alone keeps all 3 nodes of a, which cost together 0.3000 an hour",
+            "The NodePool a alone keeps all 3 nodes of a, which together cost 0.3000 an hour",
         ),
         (three_nodes().pod("web-1", "n1", "1", &busy), "The pod shop/web-1 alone keeps n1, which costs 0.1000 an hour"),
         (three_nodes().pool("a", &closed), "Cluster: its disruption budgets let no node go now (0 of 3 nodes may go"),
