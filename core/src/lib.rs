@@ -3,9 +3,13 @@
 //!
 //! It knows neither of the two, and like them no client, no runtime, no clock and no randomness.
 
+pub mod annotations;
 pub mod do_not_disrupt;
 pub mod duration;
+pub mod labels;
 pub mod node_pool;
 pub mod phase;
+pub mod pod_disruption_budget;
+pub mod taints;
 
 pub use phase::PodPhase;

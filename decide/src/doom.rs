@@ -14,6 +14,7 @@
 
 use std::borrow::Cow;
 
+use belay_core::taints;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::view::NodeView;
@@ -99,11 +100,11 @@ const AKS_NTH_SOURCE: &str = "maksim-paskal/aks-node-termination-handler pkg/api
 
 /// All that is known, in a fixed order.
 pub const SIGNALS: &[Signal] = &[
-    taint("karpenter.sh/disrupted", "Karpenter", "kubernetes-sigs/karpenter pkg/apis/v1/taints.go"),
+    taint(taints::DISRUPTED, "Karpenter", "kubernetes-sigs/karpenter pkg/apis/v1/taints.go"),
     // Before version 1.
-    taint("karpenter.sh/disruption", "Karpenter", "kubernetes-sigs/karpenter pkg/apis/v1beta1/taints.go"),
+    taint(taints::DISRUPTION, "Karpenter", "kubernetes-sigs/karpenter pkg/apis/v1beta1/taints.go"),
     taint(
-        "ToBeDeletedByClusterAutoscaler",
+        taints::TO_BE_DELETED,
         "Cluster Autoscaler",
         "kubernetes/autoscaler cluster-autoscaler/utils/taints/taints.go",
     ),

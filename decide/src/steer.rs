@@ -17,6 +17,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use belay_core::labels::HOSTNAME;
 use serde_json::{Map, Value, json};
 
 use crate::hold::{HoldView, Phase};
@@ -25,8 +26,6 @@ use crate::view::Strategy;
 
 /// Label that a Deployment's ReplicaSets put on their pods.
 pub const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
-
-const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
 /// How many nodes a new pod is asked to avoid at most. Nodes that are cordoned or tainted take few new pods anyway, and
 /// a list of all that are going in an upgrade of a large cluster would be most of the pod.
@@ -108,7 +107,7 @@ pub fn patch(avoid: &Avoid, affinity: Option<&Value>) -> Vec<Add> {
                     { "key": TEMPLATE_HASH_LABEL, "operator": "In", "values": avoid.revisions },
                 ],
             },
-            "topologyKey": HOSTNAME_LABEL,
+            "topologyKey": HOSTNAME,
         });
         let list = ["podAntiAffinity", "requiredDuringSchedulingIgnoredDuringExecution"];
         adds.extend(append(&mut root, list, term));
@@ -117,7 +116,7 @@ pub fn patch(avoid: &Avoid, affinity: Option<&Value>) -> Vec<Add> {
         let term = json!({
             "weight": 100,
             "preference": {
-                "matchExpressions": [{ "key": HOSTNAME_LABEL, "operator": "NotIn", "values": avoid.nodes }],
+                "matchExpressions": [{ "key": HOSTNAME, "operator": "NotIn", "values": avoid.nodes }],
             },
         });
         let list = ["nodeAffinity", "preferredDuringSchedulingIgnoredDuringExecution"];

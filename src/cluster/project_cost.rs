@@ -5,7 +5,9 @@ mod tests;
 
 use std::sync::Arc;
 
+use belay_core::annotations::SCALE_DOWN_DISABLED;
 use belay_core::do_not_disrupt::{DO_NOT_DISRUPT, DoNotDisrupt};
+use belay_core::labels::CONTROL_PLANE;
 use belay_core::node_pool;
 use belay_decide::busy::Rule;
 use belay_decide::busy::hints::SAFE_TO_EVICT;
@@ -28,12 +30,6 @@ use super::project::{self, annotation, condition, controller_uid, label, text};
 use super::project_busy::MIRROR_ANNOTATION;
 use super::subset::{NodeSubset, PodSubset, ReplicaSetSubset};
 use crate::config::Selects;
-
-/// Node annotation by which Cluster Autoscaler leaves alone (`cluster-autoscaler/core/scaledown/eligibility`).
-const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
-
-/// Labels of nodes that carry the control plane; the second is what kubeadm used before 1.24.
-const CONTROL_PLANE: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
 
 /// Which pods get no value from ranks.
 #[derive(Clone, Debug, Default)]

@@ -231,14 +231,6 @@ fn constant(file: &str, name: &str) -> i64 {
     digits.split(|letter: char| !letter.is_ascii_digit()).next().expect("digits").parse().expect("a number")
 }
 
-/// The strings of a source between the name of a constant and its end.
-fn strings(file: &str, name: &str) -> Vec<String> {
-    let source = read(file);
-    let (_, rest) = source.split_once(&format!("const {name}: ")).unwrap_or_else(|| panic!("{file} has no {name}"));
-    let (list, _) = rest.split_once(";\n").expect("an end");
-    list.split('"').skip(1).step_by(2).map(str::to_owned).collect()
-}
-
 #[test]
 fn every_constant_that_the_page_names_is_the_programs() {
     const CODE: &str = "decide/src/cost/code.rs";
@@ -281,9 +273,7 @@ fn every_constant_that_the_page_names_is_the_programs() {
         assert!(page.contains(words), "{PAGE} does not say {words:?}");
     }
     assert_documented(PAGE, std::iter::once(node_pool::KARPENTER).chain(node_pool::GROUPS));
-    let labels = strings("src/cluster/project_cost.rs", "CONTROL_PLANE");
-    assert_eq!(labels.len(), 2, "{labels:?}");
-    assert_documented(PAGE, labels.iter().map(String::as_str));
+    assert_documented(PAGE, belay_core::labels::CONTROL_PLANE);
     assert_documented(PAGE, [COST_ANNOTATION, MANAGED_ANNOTATION, "binding.cost.belay.dev"]);
     assert!(read("charts/belay/templates/admission/mutating.yaml").contains("name: binding.cost.belay.dev"));
 }

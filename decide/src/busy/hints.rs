@@ -18,8 +18,8 @@ pub const BUSY_SINCE: &str = "belay.dev/busy-since";
 /// Label of a busy pod: for kured's `--blocking-pod-selector`, a PodDisruptionBudget, or people.
 pub const BUSY_LABEL: &str = "belay.dev/busy";
 
-/// Cluster Autoscaler (`simulator/drainability/rules/safetoevict`, `utils/drain`).
-pub const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+/// Cluster Autoscaler.
+pub use belay_core::annotations::SAFE_TO_EVICT;
 /// Karpenter. Never `"false"`, which it answers with a warning.
 pub use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 /// descheduler (`pkg/framework/plugins/defaultevictor`); its presence counts.

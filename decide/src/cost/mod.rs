@@ -54,7 +54,7 @@ pub use view::{Constraint, CostPod, Keep, NodeFacts, Options, PodHold, Readiness
 pub use write::{Write, bind_annotations, write};
 
 /// The annotation that a ReplicaSet's scale-down reads.
-pub const COST_ANNOTATION: &str = "controller.kubernetes.io/pod-deletion-cost";
+pub const COST_ANNOTATION: &str = belay_core::annotations::DELETION_COST;
 
 /// No value of ours is further from nothing than this. See the module's words on Karpenter: at 2^27 a pod would be
 /// free.

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use belay_core::labels::{HOSTNAME, ZONE};
 use jiff::Timestamp;
 
 use super::code::{self, Code};
@@ -10,12 +11,6 @@ use super::ranking::{Ranking, Verdict};
 use super::spread::{self, Member, Place};
 use super::view::{Constraint, CostPod, LOWEST_PRIORITY, NodeFacts, Options, SetView, Standing};
 use super::{BOUND, VICTIM};
-
-/// The node label that says the zone.
-const ZONE: &str = "topology.kubernetes.io/zone";
-
-/// The node label whose domains are single nodes.
-const HOSTNAME: &str = "kubernetes.io/hostname";
 
 /// What values are decided on.
 #[derive(Clone, Copy, Debug)]

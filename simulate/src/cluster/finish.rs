@@ -2,11 +2,15 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use belay_core::annotations::{SAFE_TO_EVICT, SCALE_DOWN_DISABLED};
 use belay_core::do_not_disrupt::{DO_NOT_DISRUPT, DoNotDisrupt};
+use belay_core::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, ZONE};
+use belay_core::taints::DISRUPTED;
 use jiff::Timestamp;
 
 use super::expression::labels;
-use super::pod::{Entry, Kind, SAFE_TO_EVICT};
+use super::pod::{Entry, Kind};
+use super::pod_budgets::{Blocking, PodBudgets};
 use super::shape::Shape;
 use super::source::Source;
 use super::volumes::Finder;
@@ -17,24 +21,11 @@ use super::{
 use crate::fresh;
 use crate::names::Name;
 use crate::node_set::NodeSet;
-use crate::objects::{self, Condition, IntOrText, NodeClaim};
-
-/// Cluster Autoscaler leaves such a node alone.
-const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
+use crate::objects::{self, Condition, NodeClaim};
 
 /// How long Karpenter keeps a node for a pod that it has promised it to: twice the longest time for which it gathers pods
 /// (`pkg/controllers/state/statenode.go`, `nominationWindow`).
 const NOMINATED_FOR: jiff::SignedDuration = jiff::SignedDuration::from_secs(20);
-
-/// A PodDisruptionBudget in numbers.
-struct Budget {
-    name: Name,
-    selector: Option<super::expression::LabelSelector>,
-    allows_nothing: bool,
-    /// It never allows anything.
-    is_closed: bool,
-    lets_unready_go: bool,
-}
 
 impl Builder {
     /// The cluster as it is at that time.
@@ -74,7 +65,7 @@ impl Builder {
             let mut taints = nodes.iter().flat_map(|node| &node.taints);
             offers.has_taints_that_are_wishes = taints.any(|taint| taint.is_wish(&self.names));
         }
-        let host = self.names.intern("kubernetes.io/hostname");
+        let host = self.names.intern(HOSTNAME);
         let maker = topology::Maker {
             names: &self.names,
             nodes: &nodes,
@@ -202,8 +193,7 @@ impl Builder {
                 after.is_positive() && settled.is_some_and(|since| now.duration_since(since) < after)
             });
             let mut label = |key: &str| meta.label(key).map(|value| self.names.intern(value));
-            let place =
-                ["node.kubernetes.io/instance-type", "topology.kubernetes.io/zone", "karpenter.sh/capacity-type"];
+            let place = [INSTANCE_TYPE, ZONE, CAPACITY_TYPE];
             let [instance_type, zone, capacity_type] = place.map(&mut label);
             let capacity_type = capacity_type.or_else(|| node::capacity_type(meta).map(|text| self.names.intern(text)));
             let price = match (instance_type, zone, capacity_type) {
@@ -259,8 +249,8 @@ impl Builder {
                     let of = offering.requirements.iter().find(|requirement| requirement.key == key);
                     of.map_or(Vec::new(), |of| of.values.iter().map(|value| self.names.intern(value)).collect())
                 };
-                for zone in values("topology.kubernetes.io/zone") {
-                    for capacity_type in values("karpenter.sh/capacity-type") {
+                for zone in values(ZONE) {
+                    for capacity_type in values(CAPACITY_TYPE) {
                         prices.entry((name, zone, capacity_type)).or_insert(offering.price);
                     }
                 }
@@ -273,7 +263,7 @@ impl Builder {
     /// The pods that have not ended, in the order in which Karpenter places them (`queue.go`): the largest first.
     fn all_pods(&mut self, nodes: &[Node], now: Timestamp) -> Vec<Pod> {
         let numbers: HashMap<Name, u32> = nodes.iter().map(|node| node.name).zip(0..).collect();
-        let budgets = self.all_budgets();
+        let budgets = PodBudgets::new(&mut self.names, self.budgets.values());
         let mut entries = std::mem::take(&mut self.pods);
         // One whose node is gone is gone as well, or will be.
         entries.retain(|pod| !pod.is_gone && (!pod.node.is_some() || numbers.contains_key(&pod.node)));
@@ -289,7 +279,7 @@ impl Builder {
                 .then_with(|| text(one.uid).cmp(text(other.uid)))
                 .then_with(|| (text(one.namespace), text(one.name)).cmp(&(text(other.namespace), text(other.name))))
         });
-        let disrupted = Taint::new(&mut self.names, "karpenter.sh/disrupted", "", "NoSchedule");
+        let disrupted = Taint::new(&mut self.names, DISRUPTED, "", "NoSchedule");
         entries.iter().map(|pod| self.finish_pod(pod, &numbers, &budgets, disrupted, now)).collect()
     }
 
@@ -297,7 +287,7 @@ impl Builder {
         &self,
         pod: &Entry,
         numbers: &HashMap<Name, u32>,
-        budgets: &HashMap<Name, Vec<Budget>>,
+        budgets: &PodBudgets,
         disrupted: Taint,
         now: Timestamp,
     ) -> Pod {
@@ -309,20 +299,8 @@ impl Builder {
             && !is_kept
             && pod.kind != Kind::Static
             && !disrupted.is_tolerated(&self.names, &shape.tolerations);
-        let covering = budgets.get(&pod.namespace).into_iter().flatten();
-        let covering: Vec<&Budget> = covering
-            .filter(|budget| {
-                is_evicted && budget.selector.as_ref().is_some_and(|of| of.matches(&self.names, &shape.labels))
-            })
-            .collect();
-        let names = || Some(Hold::Budgets(covering.iter().map(|budget| budget.name).collect()));
-        let (of_budgets, is_closed) = match covering[..] {
-            [] => (None, false),
-            [only] if only.lets_unready_go && pod.is_unready => (None, false),
-            [only] => (only.allows_nothing.then(names).flatten(), only.is_closed),
-            // No eviction can have two.
-            [..] => (names(), true),
-        };
+        let blocking =
+            if is_evicted { budgets.blocking(&self.names, shape, !pod.is_unready) } else { Blocking::default() };
         let is_movable =
             (!pod.is_terminating || pod.kind == Kind::Stateful) && !matches!(pod.kind, Kind::Daemon | Kind::Static);
         Pod {
@@ -334,36 +312,15 @@ impl Builder {
             is_terminating: pod.is_terminating,
             is_pending: pod.is_pending,
             is_movable,
-            moves_anyway: is_movable && !is_kept && !is_closed,
+            moves_anyway: is_movable && !is_kept && !blocking.is_for_good,
             is_waiting: pod.is_waiting,
-            hold: is_kept.then(|| Hold::Annotation(DO_NOT_DISRUPT, value.into())).or(of_budgets),
+            hold: is_kept.then(|| Hold::Annotation(DO_NOT_DISRUPT, value.into())).or(blocking.now.map(Hold::Budgets)),
             not_safe_to_evict: (pod.not_safe_to_evict && is_movable).then_some(SAFE_TO_EVICT),
             cost: pod.cost,
             has_device_claims: pod.has_device_claims,
             claims: pod.claims.clone(),
             volumes: None,
         }
-    }
-
-    /// PodDisruptionBudgets by namespace.
-    fn all_budgets(&mut self) -> HashMap<Name, Vec<Budget>> {
-        let mut all: HashMap<Name, Vec<Budget>> = HashMap::new();
-        for ((namespace, name), budget) in std::mem::take(&mut self.budgets) {
-            let spec = &budget.spec;
-            let is =
-                |value: &Option<IntOrText>, share: &str| matches!(value, Some(IntOrText::Text(text)) if text == share);
-            let budget = Budget {
-                name: self.names.intern(&name),
-                selector: spec.selector.as_ref().map(|of| super::expression::LabelSelector::of(&mut self.names, of)),
-                allows_nothing: budget.status.disruptions_allowed <= 0,
-                is_closed: matches!(spec.max_unavailable, Some(IntOrText::Int(0)))
-                    || is(&spec.max_unavailable, "0%")
-                    || is(&spec.min_available, "100%"),
-                lets_unready_go: spec.unhealthy_pod_eviction_policy == "AlwaysAllow",
-            };
-            all.entry(self.names.intern(&namespace)).or_default().push(budget);
-        }
-        all
     }
 
     fn all_volumes(&mut self, selection: &Selection, nodes: &[Node], pods: &mut [Pod]) -> super::Volumes {

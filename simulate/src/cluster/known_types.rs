@@ -2,16 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
+
 use crate::Quantity;
 use crate::fresh::{InstanceType, Offering};
 use crate::objects::{Meta, Node, Requirement};
 
 /// By this label Karpenter's kwok provider and eks-node-viewer tell what a node costs an hour.
 const PRICE: &str = "eks-node-viewer/instance-price";
-
-const INSTANCE_TYPE: &str = "node.kubernetes.io/instance-type";
-const ZONE: &str = "topology.kubernetes.io/zone";
-const CAPACITY_TYPE: &str = "karpenter.sh/capacity-type";
 
 /// Other labels that are the same on all nodes of a type.
 const OF_TYPES: [&str; 3] = [INSTANCE_TYPE, "kubernetes.io/arch", "kubernetes.io/os"];

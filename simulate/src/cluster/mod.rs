@@ -10,6 +10,7 @@ mod finish;
 mod known_types;
 mod node;
 mod pod;
+mod pod_budgets;
 mod pool;
 pub(crate) mod requests;
 mod selection;

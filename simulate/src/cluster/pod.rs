@@ -1,6 +1,7 @@
 //! A pod in numbers.
 
 use belay_core::PodPhase;
+use belay_core::annotations::{DELETION_COST, SAFE_TO_EVICT};
 use jiff::Timestamp;
 
 use crate::names::{Name, Names};
@@ -151,9 +152,6 @@ impl Entry {
     }
 }
 
-/// Cluster Autoscaler's annotation.
-pub(super) const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
-
 fn kind(meta: &objects::Meta) -> Kind {
     if meta.is_owned_by("apps/v1", "DaemonSet") {
         Kind::Daemon
@@ -169,7 +167,7 @@ fn kind(meta: &objects::Meta) -> Kind {
 }
 
 fn eviction_cost(meta: &objects::Meta, priority: i32) -> f64 {
-    let annotation = ["karpenter.sh/disruption-cost", "controller.kubernetes.io/pod-deletion-cost"];
+    let annotation = ["karpenter.sh/disruption-cost", DELETION_COST];
     let given = annotation.iter().find_map(|key| meta.annotation(key));
     let given = given.and_then(|cost| cost.parse::<i32>().ok()).unwrap_or(0);
     let cost = 1.0 + f64::from(given) / f64::from(1 << 27) + f64::from(priority) / f64::from(1 << 25);

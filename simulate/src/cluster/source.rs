@@ -1,13 +1,10 @@
 //! A node as its Node object and Karpenter's NodeClaim tell of it together.
 
 use belay_core::node_pool;
+use belay_core::taints::REMOVING;
 
 use super::{Options, PoolKind, node};
 use crate::objects::{self, Condition, NodeClaim};
-
-/// Taints of nodes that are being removed: Karpenter's (`pkg/apis/v1/taints.go`) and Cluster Autoscaler's
-/// (`cluster-autoscaler/utils/taints/taints.go`).
-const LEAVING: [&str; 2] = ["karpenter.sh/disrupted", "ToBeDeletedByClusterAutoscaler"];
 
 /// A node and its NodeClaim.
 pub(super) struct Source {
@@ -28,7 +25,7 @@ impl Source {
 
     pub(super) fn is_deleting(&self) -> bool {
         // Karpenter and Cluster Autoscaler say so before they delete anything.
-        self.node.spec.taints.iter().any(|taint| LEAVING.contains(&&*taint.key))
+        self.node.spec.taints.iter().any(|taint| REMOVING.contains(&&*taint.key))
             || self.node.metadata.deletion_timestamp.is_some()
             || self.is_deleted()
     }

@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use belay_core::labels::{HOSTNAME, ZONE};
+
 use super::expression::Expression;
 use super::shape::NodeTerm;
 use super::{Node, Selection};
@@ -14,9 +16,9 @@ use crate::objects::{
 
 /// Labels of a volume that say where it is (`volumezone/volume_zone.go`), with the names that they have today.
 const ZONE_LABELS: [(&str, &str); 4] = [
-    ("failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"),
+    ("failure-domain.beta.kubernetes.io/zone", ZONE),
     ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
-    ("topology.kubernetes.io/zone", "topology.kubernetes.io/zone"),
+    (ZONE, ZONE),
     ("topology.kubernetes.io/region", "topology.kubernetes.io/region"),
 ];
 
@@ -272,7 +274,7 @@ impl Finder<'_> {
 /// The terms that a node which does not exist yet can match: it has no name that any of them could name.
 fn for_new_nodes(names: &mut Names, terms: &[objects::NodeTerm]) -> Vec<Box<[Expression]>> {
     let can_match = |term: &&objects::NodeTerm| {
-        let is_host = |one: &objects::Expression| one.key == "kubernetes.io/hostname" && one.operator == "In";
+        let is_host = |one: &objects::Expression| one.key == HOSTNAME && one.operator == "In";
         term.match_fields.is_empty()
             && !term.match_expressions.is_empty()
             && !term.match_expressions.iter().any(is_host)

@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
+
 use super::{InstanceType, Requirement, Requirements};
 use crate::cluster::expression::Expression;
 use crate::cluster::shape::{HostPort, Shape, Toleration};
@@ -12,26 +14,26 @@ use crate::objects;
 /// Labels that Karpenter knows to come with a node, though no NodePool names them (`pkg/apis/v1/labels.go`).
 const WELL_KNOWN: [&str; 8] = [
     "karpenter.sh/nodepool",
-    "topology.kubernetes.io/zone",
+    ZONE,
     "topology.kubernetes.io/region",
-    "node.kubernetes.io/instance-type",
+    INSTANCE_TYPE,
     "kubernetes.io/arch",
     "kubernetes.io/os",
-    "karpenter.sh/capacity-type",
+    CAPACITY_TYPE,
     "node.kubernetes.io/windows-build",
 ];
 
 /// Other names of labels, older ones and those of CSI drivers, and Karpenter's. Its cloud providers add them (for AWS in
 /// `pkg/operator/operator.go`).
 const NORMALIZED: [(&str, &str); 8] = [
-    ("topology.ebs.csi.aws.com/zone", "topology.kubernetes.io/zone"),
-    ("topology.disk.csi.azure.com/zone", "topology.kubernetes.io/zone"),
-    ("topology.gke.io/zone", "topology.kubernetes.io/zone"),
-    ("failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"),
+    ("topology.ebs.csi.aws.com/zone", ZONE),
+    ("topology.disk.csi.azure.com/zone", ZONE),
+    ("topology.gke.io/zone", ZONE),
+    ("failure-domain.beta.kubernetes.io/zone", ZONE),
     ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
     ("beta.kubernetes.io/arch", "kubernetes.io/arch"),
     ("beta.kubernetes.io/os", "kubernetes.io/os"),
-    ("beta.kubernetes.io/instance-type", "node.kubernetes.io/instance-type"),
+    ("beta.kubernetes.io/instance-type", INSTANCE_TYPE),
 ];
 
 /// Counts nodes among a pool's limits.
@@ -156,7 +158,7 @@ impl Maker<'_> {
         let mut offers = Offers {
             well_known: WELL_KNOWN.iter().map(|key| self.names.intern(key)).collect(),
             normalized: NORMALIZED.iter().map(|(old, new)| (self.names.intern(old), self.names.intern(new))).collect(),
-            capacity_type: Some(self.names.intern("karpenter.sh/capacity-type")),
+            capacity_type: Some(self.names.intern(CAPACITY_TYPE)),
             ..Offers::default()
         };
         offers.types = types.iter().map(|one| self.instance_type(one)).collect();

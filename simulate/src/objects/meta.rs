@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use belay_core::annotations::{DELETION_COST, SAFE_TO_EVICT, SCALE_DOWN_DISABLED};
 use jiff::Timestamp;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -88,9 +89,9 @@ impl Annotations {
     pub const KEPT: [&str; 10] = [
         "karpenter.sh/do-not-disrupt",
         "karpenter.sh/disruption-cost",
-        "controller.kubernetes.io/pod-deletion-cost",
-        "cluster-autoscaler.kubernetes.io/safe-to-evict",
-        "cluster-autoscaler.kubernetes.io/scale-down-disabled",
+        DELETION_COST,
+        SAFE_TO_EVICT,
+        SCALE_DOWN_DISABLED,
         "kubernetes.io/config.mirror",
         "volume.kubernetes.io/selected-node",
         "pv.kubernetes.io/bind-completed",

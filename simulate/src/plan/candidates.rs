@@ -3,12 +3,11 @@
 //! `pkg/controllers/disruption/consolidation.go` (`ShouldDisrupt`), `types.go` (`NewCandidate`), and
 //! `pkg/controllers/state/statenode.go` (`ValidateNodeDisruptable`, `ValidatePodsDisruptable`).
 
+use belay_core::labels::{CAPACITY_TYPE, CONTROL_PLANE, INSTANCE_TYPE, ZONE};
+
 use super::{Excluded, PlanOptions, Search};
 use crate::Reason;
 use crate::cluster::{Cluster, Hold, Node, Pod, Policy, Pool, PoolKind};
-
-/// Labels of nodes that carry the control plane; the second is what kubeadm used before 1.24.
-const CONTROL_PLANE: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
 
 /// A node that may go.
 #[derive(Clone, Debug)]
@@ -129,11 +128,7 @@ fn exclusion(cluster: &Cluster, node: &Node, pool: Option<&Pool>, disruption: f6
         return is(Reason::StaticPool, "it carries the control plane");
     }
     if group.is_none() {
-        let labels = [
-            (node.instance_type, "node.kubernetes.io/instance-type"),
-            (node.zone, "topology.kubernetes.io/zone"),
-            (node.capacity_type, "karpenter.sh/capacity-type"),
-        ];
+        let labels = [(node.instance_type, INSTANCE_TYPE), (node.zone, ZONE), (node.capacity_type, CAPACITY_TYPE)];
         if let Some((_, label)) = labels.iter().find(|(value, _)| value.is_none()) {
             return is(Reason::UnknownInstanceType, &format!("it has no label {label}"));
         }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use belay_core::labels::{CAPACITY_TYPE, ZONE};
+
 use super::command::Refusal;
 use super::report::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport,
@@ -102,8 +104,8 @@ fn replacement_report(ground: &Ground<'_>, replacement: &Replacement) -> Replace
     ReplacementReport {
         node_pool: cluster.text(cluster.pools[pool as usize].name).to_owned(),
         instance_types: types.map(|name| cluster.text(name).to_owned()).collect(),
-        zones: values("topology.kubernetes.io/zone"),
-        capacity_types: values("karpenter.sh/capacity-type"),
+        zones: values(ZONE),
+        capacity_types: values(CAPACITY_TYPE),
     }
 }
 

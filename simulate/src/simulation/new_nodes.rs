@@ -1,5 +1,7 @@
 //! Putting pods on the one new node that a plan may add.
 
+use belay_core::labels::ZONE;
+
 use super::{Cause, Level, Place, Simulator};
 use crate::cluster::Node;
 use crate::cluster::topology::GroupKind;
@@ -52,7 +54,7 @@ impl Simulator<'_> {
                 return Err(Refusal::NoInstanceType);
             }
             if self.bounds.isolation == Isolation::NodePoolAzStrict
-                && let Some(key) = self.cluster.names.find("topology.kubernetes.io/zone")
+                && let Some(key) = self.cluster.names.find(ZONE)
             {
                 let zones = Requirement::one_of(its.iter().filter_map(|node| node.zone).collect());
                 node.requirements.add(&self.cluster.names, key, &zones);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
+use belay_core::pod_disruption_budget::{Allowance, Blocked, blocks};
 use jiff::Timestamp;
 
 use super::PodName;
@@ -83,8 +84,7 @@ impl Budgets {
 
     /// Since when the budgets let a pod not be evicted; absent while they do.
     ///
-    /// The rules are those of Kubernetes' eviction (`pkg/registry/core/pod/storage/eviction.go`): a pod with two budgets
-    /// can never be evicted; one that does not run yet, or not any more, always can.
+    /// One that does not run yet, or not any more, always can be (`pkg/registry/core/pod/storage/eviction.go`).
     pub(super) fn block(&self, known: &KnownPod) -> Option<Timestamp> {
         let pod = &known.pod;
         if !pod.is_active() || pod.phase == PodPhase::Pending {
@@ -92,13 +92,15 @@ impl Budgets {
         }
         let named = self.0.get(&pod.namespace)?;
         let covering: Vec<&Budget> = named.values().filter(|budget| (budget.selects)(&known.labels)).collect();
-        let since = match covering[..] {
-            [] => return None,
-            [only] if only.lets_unready_go && !pod.is_ready() => return None,
-            [only] => only.exhausted_since?,
+        let allowance = |budget: &&Budget| Allowance {
+            is_exhausted: budget.exhausted_since.is_some(),
+            lets_unready_go: budget.lets_unready_go,
+        };
+        let since = match blocks(covering.iter().map(allowance), pod.is_ready())? {
+            Blocked::Exhausted => covering.first()?.exhausted_since?,
             // Since there were two.
-            ref several => {
-                let mut created: Vec<Timestamp> = several.iter().map(|budget| budget.created).collect();
+            Blocked::SeveralBudgets => {
+                let mut created: Vec<Timestamp> = covering.iter().map(|budget| budget.created).collect();
                 created.sort_unstable();
                 created[1]
             }

@@ -1,0 +1,62 @@
+//! PodDisruptionBudgets in numbers, as Karpenter reads them (`pkg/utils/pdb/pdb.go`).
+
+use std::collections::HashMap;
+
+use belay_core::pod_disruption_budget::{Allowance, blocks};
+
+use super::expression::LabelSelector;
+use super::shape::Shape;
+use crate::names::{Name, Names};
+use crate::objects::{IntOrText, PodDisruptionBudget};
+
+/// By namespace.
+pub(super) struct PodBudgets(HashMap<Name, Vec<Budget>>);
+
+struct Budget {
+    name: Name,
+    selector: LabelSelector,
+    now: Allowance,
+    /// When all of its pods are healthy.
+    at_best: Allowance,
+}
+
+/// How budgets stand in the way of a pod's eviction.
+#[derive(Default)]
+pub(super) struct Blocking {
+    /// The names of those that do now.
+    pub(super) now: Option<Box<[Name]>>,
+    /// Waiting would not help.
+    pub(super) is_for_good: bool,
+}
+
+impl PodBudgets {
+    pub(super) fn new<'a>(names: &mut Names, budgets: impl Iterator<Item = &'a PodDisruptionBudget>) -> Self {
+        let mut all: HashMap<Name, Vec<Budget>> = HashMap::new();
+        for PodDisruptionBudget { metadata, spec, status } in budgets {
+            let Some(selector) = &spec.selector else { continue };
+            let is =
+                |value: &Option<IntOrText>, share: &str| matches!(value, Some(IntOrText::Text(text)) if text == share);
+            let is_closed = matches!(spec.max_unavailable, Some(IntOrText::Int(0)))
+                || is(&spec.max_unavailable, "0%")
+                || is(&spec.min_available, "100%");
+            let lets_unready_go = spec.unhealthy_pod_eviction_policy == "AlwaysAllow";
+            all.entry(names.intern(&metadata.namespace)).or_default().push(Budget {
+                name: names.intern(&metadata.name),
+                selector: LabelSelector::of(names, selector),
+                now: Allowance { is_exhausted: status.disruptions_allowed <= 0, lets_unready_go },
+                at_best: Allowance { is_exhausted: is_closed, lets_unready_go },
+            });
+        }
+        Self(all)
+    }
+
+    pub(super) fn blocking(&self, names: &Names, pod: &Shape, is_ready: bool) -> Blocking {
+        let budgets = self.0.get(&pod.namespace).into_iter().flatten();
+        let its: Vec<&Budget> = budgets.filter(|budget| budget.selector.matches(names, &pod.labels)).collect();
+        let now = blocks(its.iter().map(|budget| budget.now), is_ready);
+        Blocking {
+            now: now.map(|_| its.iter().map(|budget| budget.name).collect()),
+            is_for_good: blocks(its.iter().map(|budget| budget.at_best), is_ready).is_some(),
+        }
+    }
+}
