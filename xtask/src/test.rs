@@ -289,6 +289,8 @@ fn count_tests(log: &str) -> String {
 fn programs() -> anyhow::Result<String> {
     Programs::ensure()?;
     programs::removal_order()?;
+    programs::scheduler_filters()?;
+    programs::consolidation()?;
     programs::promql()?;
     programs::schemas()?;
     programs::karpenter()?;
