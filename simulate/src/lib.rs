@@ -5,6 +5,7 @@
 
 mod cluster;
 mod fresh;
+mod karpenter_metrics;
 mod names;
 mod node_set;
 pub mod objects;
@@ -14,12 +15,15 @@ mod quantity;
 mod reason;
 mod schedule;
 mod simulation;
+mod version;
 
 #[cfg(test)]
 mod testing;
 
 pub use cluster::{Builder, Cluster, Options, Preferences};
 pub use fresh::{InstanceType, Offering};
+pub use karpenter_metrics::{KarpenterFailures, KarpenterMetrics, ReportedOffering, ReportedType};
 pub use picture::{Amounts, NodePicture, PodPicture};
 pub use quantity::{NoQuantity, Quantity};
 pub use reason::Reason;
+pub use version::KubernetesVersion;

@@ -42,6 +42,11 @@ impl Names {
         self.numbers.get(text).copied()
     }
 
+    /// All texts so far.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
+        self.texts.iter().map(|text| &**text)
+    }
+
     /// The text; empty for what is none.
     pub(crate) fn text(&self, name: Name) -> &str {
         self.texts.get(name.0 as usize).map_or("", |text| text)

@@ -24,6 +24,7 @@ pub(crate) const NOW: &str = "2026-12-24T12:00:00Z";
 pub(crate) struct Scene {
     pub(crate) objects: Vec<Value>,
     pub(crate) options: Options,
+    pub(crate) metrics: crate::KarpenterMetrics,
     pub(crate) types: Vec<InstanceType>,
 }
 
@@ -43,6 +44,18 @@ impl Scene {
     /// With this object.
     pub(crate) fn with(mut self, object: Value) -> Self {
         self.objects.push(object);
+        self
+    }
+
+    /// Without the objects of these kinds.
+    pub(crate) fn without(mut self, kinds: &[&str]) -> Self {
+        self.objects.retain(|object| !kinds.iter().any(|kind| object["kind"] == *kind));
+        self
+    }
+
+    /// With these fields over those of an object.
+    pub(crate) fn change(mut self, name: &str, over: &Value) -> Self {
+        merge(self.objects.iter_mut().rfind(|object| object["metadata"]["name"] == name).unwrap(), over);
         self
     }
 
@@ -102,12 +115,7 @@ impl Scene {
 
     /// With a type that can be launched on demand in the zones.
     pub(crate) fn offer(mut self, name: &str, cpu: i64, price: f64, zones: &[&str]) -> Self {
-        let is = |key: &str, values: &[&str]| crate::objects::Requirement {
-            key: key.to_owned(),
-            operator: "In".to_owned(),
-            values: values.iter().map(|value| (*value).to_owned()).collect(),
-            min_values: None,
-        };
+        let is = |key: &str, values: &[&str]| crate::objects::Requirement::one_of(key, values.iter().copied());
         let amounts = |cpu: i64| {
             BTreeMap::from([
                 ("cpu".to_owned(), crate::Quantity::from_units(cpu)),
@@ -139,9 +147,20 @@ impl Scene {
         self
     }
 
+    /// The same objects in another order.
+    pub(crate) fn shuffled(&self, mut seed: u64) -> Self {
+        let mut shuffled = self.clone();
+        for place in (1..shuffled.objects.len()).rev() {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            shuffled.objects.swap(place, (seed >> 33) as usize % (place + 1));
+        }
+        shuffled
+    }
+
     pub(crate) fn cluster(&self) -> Cluster {
         let mut builder = Builder::default();
         builder.instance_types(self.types.clone());
+        builder.karpenter_metrics(self.metrics.clone());
         for object in &self.objects {
             builder.take(object_of(object));
         }

@@ -15,6 +15,7 @@ mod plan;
 mod probe;
 mod process;
 mod snapshot;
+mod source;
 mod webhook;
 
 use std::ffi::OsString;

@@ -11,9 +11,9 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 
 use super::LogArgs;
-use super::connect::{BelayNamespace, ConnectArgs, told};
-use crate::cluster::clock::Clock;
-use crate::snapshot::{Cluster, Source};
+use super::connect::{BelayNamespace, ConnectArgs};
+use super::source::SourceArgs;
+use crate::snapshot::Cluster;
 
 pub(super) const HELP: &str = "Examples:
   belay snapshot --file cluster.json.gz
@@ -29,12 +29,11 @@ pub(super) struct SnapshotArgs {
     /// The file to write, compressed where its name ends in .gz; by default standard output.
     #[arg(short, long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     file: Option<PathBuf>,
-    /// Instead of the cluster, read what kubectl wrote: a file, a folder, or - for standard input; may be given several times.
-    #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath)]
-    from: Vec<PathBuf>,
     /// Replace names by others that sort as the old ones did.
     #[arg(long)]
     anonymise: bool,
+    #[command(flatten)]
+    source: SourceArgs,
     #[command(flatten)]
     connect: ConnectArgs,
     #[command(flatten)]
@@ -44,18 +43,10 @@ pub(super) struct SnapshotArgs {
 }
 
 pub(super) async fn run(args: SnapshotArgs) -> anyhow::Result<()> {
-    let mut cluster = if args.from.is_empty() {
-        let client = args.connect.connect().await?;
-        let read = Cluster::live(&client, &args.belay.belay_namespace, Clock::wall()).await;
-        read.map_err(|error| told(&error)).context("cannot read the cluster")?
-    } else {
-        let sources: Vec<Source> = args.from.into_iter().map(Source::from).collect();
-        Cluster::read(&sources)?
-    };
+    let mut cluster = args.source.read(&args.connect, &args.belay).await?;
     for unread in cluster.about.header.iter().flat_map(|header| &header.unread) {
         eprintln!("without {}: {}", unread.kind, unread.message);
     }
-    cluster.about.doubts().for_each(|doubt| eprintln!("{doubt}"));
     if args.anonymise {
         cluster = cluster.anonymised()?;
     }

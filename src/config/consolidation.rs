@@ -28,11 +28,13 @@ pub struct Consolidation {
     pub zone_budgets: Vec<ZoneBudgetConfig>,
 }
 
-/// A file that somebody wrote for plans alone.
+/// Keys that say what a controller does with plans. The command passes over them.
+const OF_CONTROLLERS: [&str; 3] = ["mode", "executeNodePools", "instanceTypes"];
+
+/// Any file that has this part: a configuration of whichever release, Helm values, or one for plans alone.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Alone {
-    consolidation: Consolidation,
+struct Part {
+    consolidation: serde_json::Map<String, serde_json::Value>,
 }
 
 impl Consolidation {
@@ -49,10 +51,14 @@ impl Consolidation {
     /// # Errors
     /// Where the text makes no sense.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let Ok(Alone { consolidation }) = serde_saphyr::from_str(text) else {
+        let Ok(Part { consolidation: mut keys }) = serde_saphyr::from_str(text) else {
             return Config::parse(path, text).map(|config| config.consolidation);
         };
-        consolidation.check().map_err(|(key, problem)| ConfigError::Value { path: path.into(), key, problem })?;
+        keys.retain(|key, value| !value.is_null() && !OF_CONTROLLERS.contains(&key.as_str()));
+        let wrong = |(key, problem)| ConfigError::Value { path: path.into(), key, problem };
+        let consolidation =
+            Self::deserialize(keys).map_err(|error| wrong(("consolidation", format!("is wrong: {error}"))))?;
+        consolidation.check().map_err(wrong)?;
         Ok(consolidation)
     }
 }
@@ -153,7 +159,13 @@ pub struct ZoneBudgetConfig {
     #[serde(default)]
     pub zone: Option<String>,
     /// A number or a share, like Karpenter's.
+    #[serde(deserialize_with = "number_or_text")]
     pub nodes: String,
+}
+
+fn number_or_text<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let value = serde_json::Value::deserialize(deserializer)?;
+    Ok(value.as_str().map_or_else(|| value.to_string(), str::to_owned))
 }
 
 impl Consolidation {

@@ -1,5 +1,6 @@
 //! What a snapshot says of itself: the first of its objects.
 
+use belay_simulate::KarpenterMetrics;
 use belay_simulate::objects::Kind;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -18,7 +19,7 @@ pub(super) const KIND: &str = "ClusterSnapshot";
 pub const FORMAT: u32 = 1;
 
 /// What a snapshot says of itself, or what is known of a cluster that was just read.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Header {
     /// See [`FORMAT`].
@@ -35,6 +36,9 @@ pub struct Header {
     /// Those that were not, and why.
     #[serde(default)]
     pub unread: Vec<Unread>,
+    /// What Karpenter's metrics told, where they were read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub karpenter_metrics: Option<KarpenterMetrics>,
     /// Names were replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub anonymised: bool,
@@ -52,7 +56,15 @@ pub struct Unread {
 impl Header {
     /// Of a cluster that was seen then.
     pub(super) fn new(taken_at: Option<Timestamp>) -> Self {
-        Self { format: FORMAT, taken_at, server_version: None, read: Vec::new(), unread: Vec::new(), anonymised: false }
+        Self {
+            format: FORMAT,
+            taken_at,
+            server_version: None,
+            read: Vec::new(),
+            unread: Vec::new(),
+            karpenter_metrics: None,
+            anonymised: false,
+        }
     }
 
     /// The kind was read.

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use belay_core::labels::INSTANCE_TYPE;
 use belay_simulate::Quantity;
 use belay_simulate::objects::{Expression, Requirement, Resources};
 use serde::Deserialize;
@@ -101,12 +102,12 @@ pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, Trouble> {
 /// As the simulation takes it. The labels of a type are those of its offers together.
 impl From<InstanceType> for belay_simulate::InstanceType {
     fn from(of: InstanceType) -> Self {
-        let mut requirements = vec![is("node.kubernetes.io/instance-type", vec![of.name.clone()])];
+        let mut requirements = vec![Requirement::one_of(INSTANCE_TYPE, vec![of.name.clone()])];
         if !of.architecture.is_empty() {
-            requirements.push(is("kubernetes.io/arch", vec![of.architecture]));
+            requirements.push(Requirement::one_of("kubernetes.io/arch", vec![of.architecture]));
         }
         if !of.operating_systems.is_empty() {
-            requirements.push(is("kubernetes.io/os", of.operating_systems));
+            requirements.push(Requirement::one_of("kubernetes.io/os", of.operating_systems));
         }
         for offered in of.offerings.iter().flat_map(|offering| &offering.requirements) {
             match requirements.iter_mut().find(|known| known.key == offered.key) {
@@ -117,11 +118,15 @@ impl From<InstanceType> for belay_simulate::InstanceType {
                         }
                     }
                 }
-                None => requirements.push(is(&offered.key, offered.values.clone())),
+                None => requirements.push(Requirement::one_of(&offered.key, offered.values.clone())),
             }
         }
         let offering = |offering: Offering| belay_simulate::Offering {
-            requirements: offering.requirements.into_iter().map(|one| is(&one.key, one.values)).collect(),
+            requirements: offering
+                .requirements
+                .into_iter()
+                .map(|one| Requirement::one_of(&one.key, one.values))
+                .collect(),
             price: offering.price,
             is_available: offering.available,
         };
@@ -133,10 +138,6 @@ impl From<InstanceType> for belay_simulate::InstanceType {
             offerings: of.offerings.into_iter().map(offering).collect(),
         }
     }
-}
-
-fn is(key: &str, values: Vec<String>) -> Requirement {
-    Requirement { key: key.to_owned(), operator: "In".to_owned(), values, min_values: None }
 }
 
 #[cfg(test)]
@@ -194,22 +195,6 @@ mod tests {
         for (text, words) in table {
             let error = parse(text).unwrap_err().of("types.json").to_string();
             assert!(error.contains(words), "{error}");
-        }
-    }
-
-    /// Where Go's modules have it, as on machines on which the end-to-end tests ran.
-    #[test]
-    fn karpenters_own_file_is_read() {
-        let home = std::env::var("HOME").unwrap_or_default();
-        let modules = std::env::var("GOMODCACHE").unwrap_or_else(|_| format!("{home}/go/pkg/mod"));
-        let provider = Path::new(&modules).join("sigs.k8s.io/karpenter@v1.15.0/kwok");
-        for file in ["cloudprovider/instance_types.json", "examples/aws_instance_types.json"] {
-            let file = provider.join(file);
-            if file.exists() {
-                let types = load(&file).unwrap();
-                assert!(types.len() > 100, "{}", types.len());
-                assert!(types.iter().all(|type_| !type_.offerings.is_empty() && type_.resources.contains_key("cpu")));
-            }
         }
     }
 }

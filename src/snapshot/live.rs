@@ -1,4 +1,4 @@
-//! The cluster itself, read with the rights of who asks: lists alone, page by page.
+//! The cluster itself, read with the rights of who asks: lists, page by page, and Karpenter's metrics.
 
 #[cfg(test)]
 mod tests;
@@ -18,7 +18,7 @@ use super::decode::{NOMINATED, OURS, Syntax};
 use super::gather::Gathering;
 use super::header::{Header, Unread};
 use super::kinds::TypeMeta;
-use super::{Cluster, ReadError};
+use super::{Cluster, ReadError, karpenter_metrics};
 use crate::cluster::client::describe;
 use crate::cluster::owners::look_up;
 
@@ -77,6 +77,17 @@ impl Cluster {
                 gathering.header = Some(header);
                 Ok(Self::of(gathering))
             }
+        }
+    }
+
+    /// Adds Karpenter's metrics to a cluster that has NodePools, or why they cannot be had.
+    pub async fn scrape_karpenter(&mut self, client: &Client) {
+        let Some(header) = self.about.header.as_mut().filter(|_| self.about.kinds.contains(&Kind::NodePool)) else {
+            return;
+        };
+        match karpenter_metrics::scrape(client).await {
+            Ok(metrics) => header.karpenter_metrics = metrics,
+            Err(message) => header.unread.push(Unread { kind: karpenter_metrics::KIND.to_owned(), message }),
         }
     }
 }

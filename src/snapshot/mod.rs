@@ -15,6 +15,7 @@ mod flow;
 mod gather;
 mod header;
 pub mod instance_types;
+pub mod karpenter_metrics;
 mod kinds;
 mod limits;
 mod live;
@@ -31,6 +32,7 @@ mod write;
 use std::collections::BTreeSet;
 use std::io;
 
+use belay_simulate::KarpenterMetrics;
 use belay_simulate::objects::{Kind, Object};
 
 pub use self::decode::Configuration;
@@ -48,7 +50,7 @@ use self::text::Text;
 const BEGIN: usize = 512;
 
 /// What is known of a cluster besides its objects.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Read {
     /// What the newest snapshot says of itself, if there is one.
     pub header: Option<Header>,
@@ -63,6 +65,13 @@ pub struct Read {
 }
 
 impl Read {
+    /// These are Karpenter's metrics, whatever was known of them before.
+    pub fn set_karpenter_metrics(&mut self, metrics: KarpenterMetrics) {
+        let header = self.header.get_or_insert_with(|| Header::new(None));
+        header.unread.retain(|unread| unread.kind != karpenter_metrics::KIND);
+        header.karpenter_metrics = Some(metrics);
+    }
+
     /// What somebody ought to know who relies on it.
     pub fn doubts(&self) -> impl Iterator<Item = String> {
         let empty = self.empty.iter().map(|file| format!("{file} is empty; the command that wrote it may have failed"));

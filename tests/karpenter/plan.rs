@@ -21,7 +21,8 @@ const NODES: usize = 4;
 const READER: &str = "reader";
 
 /// What a plan is made of, by API group.
-const READ: [(&str, &[&str]); 5] = [
+const READ: [(&str, &[&str]); 6] = [
+    ("", &["pods/proxy", "configmaps"]),
     ("", &["nodes", "pods", "namespaces", "persistentvolumeclaims", "persistentvolumes", "events"]),
     ("apps", &["daemonsets"]),
     ("policy", &["poddisruptionbudgets"]),
@@ -91,11 +92,33 @@ async fn claims(ns: &Namespace) -> anyhow::Result<BTreeSet<String>> {
     Ok(claims.list(&ListParams::default()).await?.items.iter().map(kube::ResourceExt::name_any).collect())
 }
 
+fn unread(plan: &Value) -> Vec<&str> {
+    plan["unread"].as_array().into_iter().flatten().filter_map(|one| one["kind"].as_str()).collect()
+}
+
+/// What kubectl itself writes gives the command of that plan, and says where it lacks the NodePools.
+async fn same_from_dumps(plugin: &Plugin<'_>, at: Timestamp, plan: &Value) -> anyhow::Result<()> {
+    let table: [(&[&str], bool); 3] = [
+        (&["get", "nodes,pods,nodepools,nodeclaims", "-A", "-o", "json"], false),
+        (&["get", "nodes,pods", "-A", "-o", "yaml"], true),
+        (&["get", "nodes,pods", "-A", "-o", "kyaml"], true),
+    ];
+    let file = plugin.file("dump");
+    for (args, lacks_pools) in table {
+        std::fs::write(&file, plugin.cluster.kubectl(args.to_vec()).output().await?.stdout())?;
+        let same = plugin.plan(at, &["--from", &file]).await?;
+        ensure!(same["command"] == plan["command"], "from {args:?}: {same:#}\nfrom the cluster: {plan:#}");
+        ensure!(unread(&same).contains(&"NodePool") == lacks_pools, "from {args:?}: {same:#}");
+    }
+    Ok(())
+}
+
 #[test]
 fn when_the_nodes_of_a_plan_are_deleted_all_pods_run_again_and_no_node_comes_that_was_not_planned() {
     let cluster = cluster();
     test_on(&cluster, "plan", async |ns: &Namespace| {
         let karpenter = Karpenter::start(&cluster, &[]).await?;
+        karpenter.appear_as_pod(&cluster).await?;
         let scene = Scene::set(ns, NODES).await?;
         // Karpenter would do it by itself: its budget lets it only on days to come, for which the plan is made.
         scene.pool.close_for_now().await?;
@@ -131,11 +154,28 @@ fn when_the_nodes_of_a_plan_are_deleted_all_pods_run_again_and_no_node_comes_tha
         let text = std::fs::read_to_string(&other)?;
         let node = plan["command"]["nodes"][0].as_str().unwrap_or_default();
         ensure!(!text.contains(node) && !text.contains(ns.name()), "names of the cluster are left in {other}");
+        ensure!(
+            text.contains(r#""karpenterMetrics":{"failures":{"timeouts":0"#),
+            "Karpenter's metrics are not in {other}"
+        );
         let anonymous = plugin.plan(later, &["--from", &other]).await?;
         for key in ["decision", "savingsPerHour"] {
             ensure!(anonymous["command"][key] == plan["command"][key], "{anonymous:#}");
         }
         ensure!(words(&anonymous["command"]["nodes"]).len() == NODES / 2, "{anonymous:#}");
+
+        same_from_dumps(&plugin, later, &plan).await?;
+
+        allow(&cluster, &READ[1..]).await?;
+        ns.eventually("what may no longer be read to be said", PATIENCE, async || {
+            let less = plugin.plan(later, &as_reader).await?;
+            ensure!(
+                unread(&less) == ["KarpenterMetrics", "ConfigMap"] && less["command"] == plan["command"],
+                "{less:#}"
+            );
+            Ok(())
+        })
+        .await?;
 
         let planned = words(&plan["command"]["nodes"]);
         let before = claims(ns).await?;
@@ -158,9 +198,7 @@ fn what_somebody_may_not_read_is_said_and_the_rest_is_planned() {
         ns.nodes(1).await?;
         allow(&cluster, &[("", &["nodes", "pods"])]).await?;
         let plan = Plugin::install(&cluster).await?.plan(clock::now(), &["--as", READER]).await?;
-        let unread: BTreeSet<&str> =
-            plan["unread"].as_array().into_iter().flatten().filter_map(|one| one["kind"].as_str()).collect();
-        ensure!(unread.contains("PodDisruptionBudget") && !unread.contains("Pod"), "{plan:#}");
+        ensure!(unread(&plan).contains(&"PodDisruptionBudget") && !unread(&plan).contains(&"Pod"), "{plan:#}");
         Ok(())
     });
 }

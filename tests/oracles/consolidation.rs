@@ -52,7 +52,7 @@ fn do_not_disrupt(snapshot: &mut Snapshot, value: &str) {
 }
 
 /// That no two pods of the Deployment are on one node.
-fn apart() -> Value {
+pub(crate) fn apart() -> Value {
     json!({"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": "kubernetes.io/hostname"})
 }
 
@@ -62,7 +62,7 @@ fn prefer_apart(snapshot: &mut Snapshot) {
     }});
 }
 
-fn in_words(command: Option<&Command>) -> String {
+pub(crate) fn in_words(command: Option<&Command>) -> String {
     let Some(command) = command else { return "nothing".to_owned() };
     let nodes = command.nodes.join(" ");
     let by = command.instance_types.join(" ");

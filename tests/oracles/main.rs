@@ -8,8 +8,10 @@
 mod ask;
 mod chance;
 mod consolidation;
+mod files;
 mod filters;
 mod karpenter;
+mod multi_node;
 mod plan;
 mod planned;
 mod planners;

@@ -27,10 +27,15 @@ pub(crate) fn cluster(snapshot: &Snapshot) -> Cluster {
             builder.take(kind.deserialize(object).expect("an object as the API server shows it"));
         }
     }
+    finish(builder, snapshot)
+}
+
+/// The cluster at the moment of a snapshot, and by its rules.
+pub(crate) fn finish(builder: Builder, snapshot: &Snapshot) -> Cluster {
     let options = Options {
         preferences: if snapshot.preferences == "Ignore" { Preferences::Ignore } else { Preferences::Respect },
         spot_to_spot: snapshot.spot_to_spot,
-        group_label: None,
+        ..Options::default()
     };
     builder.finish(snapshot.now.parse().expect("a time"), options)
 }

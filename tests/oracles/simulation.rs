@@ -24,7 +24,7 @@ fn snapshots(usual: usize) -> usize {
 }
 
 /// The plan, and what it does of what Karpenter could: that knows no node groups.
-fn status(snapshot: &Snapshot, search: Search) -> Value {
+pub(crate) fn status(snapshot: &Snapshot, search: Search) -> Value {
     let cluster = cluster(snapshot);
     let plan = |node_pools| {
         let options = PlanOptions { search, node_pools, ..PlanOptions::default() };

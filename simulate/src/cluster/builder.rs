@@ -12,6 +12,7 @@ use super::{Resource, WELL_KNOWN_RESOURCES};
 use crate::fresh::InstanceType;
 use crate::names::{Name, Names};
 use crate::objects::{DaemonSet, Event, Kind, Node, NodeClaim, NodePool, Object, Pod, PodDisruptionBudget, Resources};
+use crate::{KarpenterMetrics, KubernetesVersion};
 
 /// By whose rules a cluster is judged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,6 +23,8 @@ pub struct Options {
     pub spot_to_spot: bool,
     /// A label that names the group of a node, before all others.
     pub group_label: Option<String>,
+    /// The release that the cluster runs; absent for that of its newest kubelet.
+    pub kubernetes_version: Option<KubernetesVersion>,
 }
 
 /// Karpenter's `PREFERENCE_POLICY`.
@@ -52,6 +55,7 @@ pub struct Builder {
     pub(super) shapes: Vec<Arc<Shape>>,
     shape_numbers: HashMap<Arc<Shape>, u32>,
     pub(super) types: Vec<InstanceType>,
+    pub(super) metrics: KarpenterMetrics,
     /// Kinds of which there was an object, or that were read and are empty.
     pub(super) seen: std::collections::BTreeSet<Kind>,
 }
@@ -93,6 +97,18 @@ impl Builder {
     /// What could be launched. Without it only the types of the nodes that exist are known.
     pub fn instance_types(&mut self, types: Vec<InstanceType>) {
         self.types = types;
+    }
+
+    /// What Karpenter says of itself. Its types and prices count where no [others](Self::instance_types) are given.
+    pub fn karpenter_metrics(&mut self, metrics: KarpenterMetrics) {
+        self.metrics = metrics;
+    }
+
+    /// The pod is there, and has no node yet.
+    pub(super) fn is_unbound(&self, namespace: &str, name: &str) -> bool {
+        let key = self.names.find(namespace).zip(self.names.find(name));
+        let pod = key.and_then(|key| self.pod_numbers.get(&key)).map(|number| &self.pods[*number]);
+        pod.is_some_and(|pod| !pod.is_gone && !pod.node.is_some())
     }
 
     fn pod(&mut self, pod: &Pod) {

@@ -6,41 +6,35 @@ use belay_core::annotations::{SAFE_TO_EVICT, SCALE_DOWN_DISABLED};
 use belay_core::do_not_disrupt::{DO_NOT_DISRUPT, DoNotDisrupt};
 use belay_core::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, ZONE};
 use belay_core::taints::DISRUPTED;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::expression::labels;
+use super::nominations::Nominations;
 use super::pod::{Entry, Kind};
 use super::pod_budgets::{Blocking, PodBudgets};
 use super::shape::Shape;
 use super::source::Source;
 use super::volumes::Finder;
 use super::{
-    Builder, Cluster, Hold, Node, Options, Pod, PodVolumes, Pool, PoolKind, Resource, Selection, Taint, known_types,
-    node, topology,
+    Builder, Cluster, Node, Options, Pod, PodVolumes, Pool, PoolKind, Resource, Selection, Taint, known_types, node,
+    topology,
 };
 use crate::fresh;
 use crate::names::Name;
 use crate::node_set::NodeSet;
 use crate::objects::{self, Condition, NodeClaim};
 
-/// How long Karpenter keeps a node for a pod that it has promised it to: twice the longest time for which it gathers pods
-/// (`pkg/controllers/state/statenode.go`, `nominationWindow`).
-const NOMINATED_FOR: jiff::SignedDuration = jiff::SignedDuration::from_secs(20);
-
 impl Builder {
     /// The cluster as it is at that time.
-    pub fn finish(mut self, now: Timestamp, options: Options) -> Cluster {
+    pub fn finish(mut self, now: Timestamp, mut options: Options) -> Cluster {
         let sources = self.sources();
+        let kubelets = sources.iter().filter_map(|source| source.node.status.node_info.kubelet_version.parse().ok());
+        options.kubernetes_version = options.kubernetes_version.or(kubelets.max());
         let pools = self.all_pools(&sources, &options);
         let knows_prices = !self.types.is_empty();
-        let live = known_types::of_nodes(sources.iter().filter(|source| source.is_there).map(|source| &source.node));
-        if knows_prices {
-            known_types::know_allocatable(&mut self.types, &live);
-        } else {
-            self.types = live;
-        }
-        self.know_resources(&sources);
         let daemons = self.daemons();
+        let estimated_types = self.complete_types(&sources, &pools);
+        self.know_resources(&sources);
         let mut nodes = self.nodes(&sources, &pools, now, &options, knows_prices);
         let selection = Selection::new(&nodes);
         let mut pods = self.all_pods(&nodes, now);
@@ -97,6 +91,8 @@ impl Builder {
             offers,
             overcommitted,
             host: Some(host),
+            estimated_types,
+            karpenter_failures: self.metrics.failures,
             seen: self.seen,
         }
     }
@@ -175,7 +171,7 @@ impl Builder {
     ) -> Vec<Node> {
         let knows_claims = self.seen.contains(&objects::Kind::NodeClaim);
         let prices = self.prices();
-        let nominations = std::mem::take(&mut self.nominations);
+        let nominations = Nominations::new(self, now);
         let mut nodes = Vec::with_capacity(sources.len());
         for source in sources {
             let (object, claim) = (&source.node, source.claim.as_ref());
@@ -186,28 +182,26 @@ impl Builder {
             });
             let conditions = claim.map_or(&[][..], |claim| &claim.status.conditions);
             let is_true = |type_| Condition::true_one(conditions, type_).is_some();
-            // Of the others Karpenter does not look it up (`scheduler.go`, `nodeToNodePool`).
-            let after = pool.filter(|pool| pools[*pool].can_grow()).and_then(|pool| pools[pool].consolidate_after());
+            let after = pool.and_then(|pool| pools[pool].consolidate_after()).filter(SignedDuration::is_positive);
             let settled = claim.and_then(node::settled_since);
-            let is_settling = after.is_some_and(|after| {
-                after.is_positive() && settled.is_some_and(|since| now.duration_since(since) < after)
-            });
+            let has_settled = after.zip(settled).map(|(after, since)| now.duration_since(since) >= after);
+            // Of other pools Karpenter does not look it up (`scheduler.go`, `nodeToNodePool`).
+            let is_settling = has_settled == Some(false) && pool.is_some_and(|pool| pools[pool].can_grow());
             let mut label = |key: &str| meta.label(key).map(|value| self.names.intern(value));
             let place = [INSTANCE_TYPE, ZONE, CAPACITY_TYPE];
             let [instance_type, zone, capacity_type] = place.map(&mut label);
             let capacity_type = capacity_type.or_else(|| node::capacity_type(meta).map(|text| self.names.intern(text)));
-            let price = match (instance_type, zone, capacity_type) {
-                (Some(one), Some(zone), Some(capacity_type)) if knows_prices => {
-                    prices.get(&(one, zone, capacity_type)).copied().flatten()
-                }
-                _ if knows_prices => None,
-                _ => known_types::price(meta),
+            let offering = instance_type.zip(zone).zip(capacity_type);
+            let price = if knows_prices {
+                offering.and_then(|((one, zone), capacity_type)| *prices.get(&(one, zone, capacity_type))?)
+            } else {
+                let reported = offering.and_then(|((one, zone), capacity_type)| {
+                    let [one, zone, capacity_type] = [one, zone, capacity_type].map(|name| self.names.text(name));
+                    self.metrics.instance_types.get(one)?.offerings.get(zone)?.get(capacity_type)?.price
+                });
+                reported.or_else(|| known_types::price(meta))
             };
             let is_initialized = source.is_initialized(knows_claims);
-            let nominated_for = nominations.iter().find(|event| {
-                let is_recent = event.last_timestamp.is_some_and(|at| now.duration_since(at) < NOMINATED_FOR);
-                is_recent && event.reason == "Nominated" && event.message.rsplit('/').next() == Some(&meta.name)
-            });
             nodes.push(Node {
                 name: self.names.intern(&meta.name),
                 labels: labels(&mut self.names, &meta.labels),
@@ -221,14 +215,12 @@ impl Builder {
                 is_terminated: is_true("InstanceTerminating"),
                 is_ready: Condition::true_one(&object.status.conditions, "Ready").is_some(),
                 is_settling,
-                // Who reads no NodeClaims has to take Karpenter's word for given.
-                is_consolidatable: claim.is_none() || is_true("Consolidatable"),
+                // The condition is of the input's moment, which may not be the plan's.
+                is_consolidatable: has_settled.unwrap_or(claim.is_none() || is_true("Consolidatable")),
                 kept_by: [DO_NOT_DISRUPT, SCALE_DOWN_DISABLED]
                     .into_iter()
                     .find(|key| meta.annotation(key) == Some("true")),
-                nominated_for: nominated_for.map(|event| {
-                    self.names.intern(&format!("{}/{}", event.involved_object.namespace, event.involved_object.name))
-                }),
+                nominated_for: nominations.of(source).map(|pod| self.names.intern(pod)),
                 instance_type,
                 zone,
                 capacity_type,
@@ -295,10 +287,8 @@ impl Builder {
         let value = self.names.text(pod.do_not_disrupt);
         let is_kept = !pod.is_terminating && DoNotDisrupt::read(value, pod.started, now).is_active();
         // These nobody evicts, and no budget is asked about them (`pkg/utils/pod/scheduling.go`, `IsEvictable`).
-        let is_evicted = !pod.is_terminating
-            && !is_kept
-            && pod.kind != Kind::Static
-            && !disrupted.is_tolerated(&self.names, &shape.tolerations);
+        let is_evicted =
+            !pod.is_terminating && pod.kind != Kind::Static && !disrupted.is_tolerated(&self.names, &shape.tolerations);
         let blocking =
             if is_evicted { budgets.blocking(&self.names, shape, !pod.is_unready) } else { Blocking::default() };
         let is_movable =
@@ -314,7 +304,8 @@ impl Builder {
             is_movable,
             moves_anyway: is_movable && !is_kept && !blocking.is_for_good,
             is_waiting: pod.is_waiting,
-            hold: is_kept.then(|| Hold::Annotation(DO_NOT_DISRUPT, value.into())).or(blocking.now.map(Hold::Budgets)),
+            do_not_disrupt: is_kept.then_some(pod.do_not_disrupt),
+            blocked_by: blocking.now,
             not_safe_to_evict: (pod.not_safe_to_evict && is_movable).then_some(SAFE_TO_EVICT),
             cost: pod.cost,
             has_device_claims: pod.has_device_claims,

@@ -1,18 +1,58 @@
-//! What the nodes that exist tell of instance types.
+//! Which instance types are known: those that were given, else those of the nodes that exist and of Karpenter's metrics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 
-use crate::Quantity;
-use crate::fresh::{InstanceType, Offering};
+use super::source::Source;
+use super::{Builder, Pool, provider_labels, reported_types};
+use crate::fresh::InstanceType;
 use crate::objects::{Meta, Node, Requirement};
+use crate::{Quantity, ReportedOffering};
 
 /// By this label Karpenter's kwok provider and eks-node-viewer tell what a node costs an hour.
 const PRICE: &str = "eks-node-viewer/instance-price";
 
 /// Other labels that are the same on all nodes of a type.
 const OF_TYPES: [&str; 3] = [INSTANCE_TYPE, "kubernetes.io/arch", "kubernetes.io/os"];
+
+impl Builder {
+    /// Adds to the types what nodes, metrics and their names tell. The answer names those whose room is estimated.
+    pub(super) fn complete_types(&mut self, sources: &[Source], pools: &[Pool]) -> BTreeSet<String> {
+        let live = of_nodes(sources.iter().filter(|source| source.is_there).map(|source| &source.node));
+        let are_given = !self.types.is_empty();
+        let mut estimated = BTreeSet::new();
+        if are_given {
+            know_allocatable(&mut self.types, &live);
+        } else {
+            self.types = reported_types::siblings(&live, &self.metrics);
+            estimated.extend(self.types.iter().map(|one| one.name.clone()));
+            self.types.extend_from_slice(&live);
+            reported_types::offer(&mut self.types, &self.metrics);
+        }
+        // Each label costs time in every simulation, so types get those alone that a pool or a pod names.
+        let of_pools =
+            pools.iter().flat_map(|pool| &pool.object).flat_map(|pool| &pool.spec.template.spec.requirements);
+        let named = of_pools.map(|one| &*one.key).chain(self.names.texts());
+        let asked: BTreeSet<&str> = named.filter(|key| provider_labels::is_of_types(key)).collect();
+        for one in &mut self.types {
+            one.requirements.retain(|one| !provider_labels::is_of_types(&one.key) || asked.contains(&*one.key));
+            let shown = live.iter().find(|other| other.name == one.name);
+            for key in &asked {
+                if one.label(key).is_some() {
+                    continue;
+                }
+                let value = shown.and_then(|shown| shown.label(key)?.values.first().cloned());
+                let value = value.or_else(|| provider_labels::by_name_and_size(key, &one.name, &one.capacity));
+                // What a node does not show, its type lacks. A list of types has no place for most labels.
+                if value.is_some() || !are_given {
+                    one.requirements.push(Requirement::one_of(key, value));
+                }
+            }
+        }
+        estimated
+    }
+}
 
 /// What a node costs by its label.
 pub(super) fn price(meta: &Meta) -> Option<f64> {
@@ -23,7 +63,7 @@ pub(super) fn price(meta: &Meta) -> Option<f64> {
 const OVERHEAD: [(&str, i64); 2] = [("cpu", 100), ("memory", 10 * (1 << 20) * 1000)];
 
 /// What pods can have of a machine: what a node of its type shows, else what is said of the type, else all but a little.
-pub(super) fn know_allocatable(types: &mut [InstanceType], live: &[InstanceType]) {
+fn know_allocatable(types: &mut [InstanceType], live: &[InstanceType]) {
     for one in types {
         let shown = live.iter().find(|other| other.name == one.name).and_then(|other| other.allocatable.clone());
         one.allocatable =
@@ -40,7 +80,7 @@ pub(super) fn know_allocatable(types: &mut [InstanceType], live: &[InstanceType]
 }
 
 /// The types of the nodes that exist, each offered where and as there is one.
-pub(super) fn of_nodes<'a>(nodes: impl Iterator<Item = &'a Node>) -> Vec<InstanceType> {
+fn of_nodes<'a>(nodes: impl Iterator<Item = &'a Node>) -> Vec<InstanceType> {
     let mut types: BTreeMap<&str, Vec<&Node>> = BTreeMap::new();
     for node in nodes {
         if let Some(name) = node.metadata.label(INSTANCE_TYPE) {
@@ -59,37 +99,20 @@ fn of_one(name: &str, nodes: &[&Node]) -> InstanceType {
             *known = known.or(price(meta));
         }
     }
-    let is = |key: &str, values: Vec<String>| Requirement {
-        key: key.to_owned(),
-        operator: "In".to_owned(),
-        values,
-        min_values: None,
-    };
-    let newest = nodes.iter().max_by_key(|node| (node.metadata.creation_timestamp, &node.metadata.name));
-    let of_type = |key: &&str| {
-        let is_of_provider = key.starts_with("karpenter.") && !key.starts_with("karpenter.sh/");
-        OF_TYPES.contains(key) || is_of_provider
-    };
-    let labels = newest.iter().flat_map(|node| &node.metadata.labels).filter(|(key, _)| of_type(&&***key));
-    let mut requirements: Vec<Requirement> = labels.map(|(key, value)| is(key, vec![value.clone()])).collect();
-    for (key, values) in [
-        (ZONE, offers.keys().map(|(zone, _)| (*zone).to_owned()).collect::<Vec<_>>()),
-        (CAPACITY_TYPE, offers.keys().map(|(_, capacity_type)| (*capacity_type).to_owned()).collect()),
-    ] {
-        requirements.push(is(key, values));
-    }
-    InstanceType {
+    // A node of Karpenter's that has started shows most.
+    let model = nodes.iter().max_by_key(|node| {
+        (super::node::is_initialized(node, true), node.metadata.creation_timestamp, &node.metadata.name)
+    });
+    let labels = model.iter().flat_map(|node| &node.metadata.labels);
+    let labels = labels.filter(|(key, _)| OF_TYPES.contains(&&***key) || provider_labels::is_of_types(key));
+    let mut one = InstanceType {
         name: name.to_owned(),
-        requirements,
-        capacity: newest.map(|node| node.status.capacity.clone()).unwrap_or_default(),
-        allocatable: newest.map(|node| node.status.allocatable.clone()),
-        offerings: offers
-            .into_iter()
-            .map(|((zone, capacity_type), price)| Offering {
-                requirements: vec![is(ZONE, vec![zone.into()]), is(CAPACITY_TYPE, vec![capacity_type.into()])],
-                price,
-                is_available: true,
-            })
-            .collect(),
-    }
+        requirements: labels.map(|(key, value)| Requirement::one_of(key, [value])).collect(),
+        capacity: model.map(|node| node.status.capacity.clone()).unwrap_or_default(),
+        allocatable: model.map(|node| node.status.allocatable.clone()),
+        offerings: Vec::new(),
+    };
+    let offerings = offers.into_iter().map(|(place, price)| (place, ReportedOffering { price, available: true }));
+    one.offer(&offerings.collect::<Vec<_>>());
+    one
 }

@@ -9,9 +9,12 @@ pub(crate) mod expression;
 mod finish;
 mod known_types;
 mod node;
+mod nominations;
 mod pod;
 mod pod_budgets;
 mod pool;
+pub(crate) mod provider_labels;
+mod reported_types;
 pub(crate) mod requests;
 mod selection;
 pub(crate) mod shape;
@@ -27,12 +30,13 @@ use jiff::Timestamp;
 
 pub use builder::{Builder, Options, Preferences};
 pub(crate) use node::Node;
-pub(crate) use pod::{Hold, Pod};
+pub(crate) use pod::Pod;
 pub(crate) use pool::{Policy, Pool, PoolKind};
 pub(crate) use selection::Selection;
 pub(crate) use taint::Taint;
 pub(crate) use volumes::{PodVolumes, Volumes};
 
+use crate::KarpenterFailures;
 use crate::fresh::Offers;
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
@@ -79,6 +83,9 @@ pub struct Cluster {
     pub(crate) overcommitted: NodeSet,
     /// The label by which a node is told from all others.
     pub(crate) host: Option<Name>,
+    /// Instance types of which it is only estimated what pods can have.
+    pub(crate) estimated_types: BTreeSet<String>,
+    pub(crate) karpenter_failures: KarpenterFailures,
     /// Kinds that were read.
     pub(crate) seen: BTreeSet<Kind>,
 }
@@ -107,6 +114,10 @@ impl Cluster {
     pub(crate) fn pod_name(&self, pod: u32) -> String {
         let pod = &self.pods[pod as usize];
         format!("{}/{}", self.text(pod.namespace), self.text(pod.name))
+    }
+
+    pub(crate) fn pool_name(&self, pool: u32) -> &str {
+        self.text(self.pools[pool as usize].name)
     }
 
     pub(crate) fn node_name(&self, node: u32) -> &str {

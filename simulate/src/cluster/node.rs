@@ -45,7 +45,7 @@ pub(crate) struct Node {
     pub(crate) is_ready: bool,
     /// Pods came or went too recently: it neither goes nor takes pods from nodes that might go.
     pub(crate) is_settling: bool,
-    /// Karpenter says that it may be consolidated.
+    /// Its `consolidateAfter` is over.
     pub(crate) is_consolidatable: bool,
     /// Its annotation `karpenter.sh/do-not-disrupt` or Cluster Autoscaler's `scale-down-disabled` keeps it.
     pub(crate) kept_by: Option<&'static str>,

@@ -27,8 +27,10 @@ pub(crate) struct Pod {
     pub(crate) moves_anyway: bool,
     /// Karpenter would make room for it: the scheduler found none.
     pub(crate) is_waiting: bool,
-    /// Why it keeps its node, if so.
-    pub(crate) hold: Option<Hold>,
+    /// The value of its annotation `karpenter.sh/do-not-disrupt`, while that is in force.
+    pub(crate) do_not_disrupt: Option<Name>,
+    /// The PodDisruptionBudgets that keep it: one that allows nothing, or several, which no eviction can have.
+    pub(crate) blocked_by: Option<Box<[Name]>>,
     /// Cluster Autoscaler's annotation keeps it, by this key.
     pub(crate) not_safe_to_evict: Option<&'static str>,
     /// What Karpenter takes its eviction to cost (`pkg/utils/disruption/disruption.go`, `EvictionCost`).
@@ -66,15 +68,6 @@ pub(crate) enum Kind {
     Nobody,
     /// Anybody else.
     Other,
-}
-
-/// Why a pod keeps its node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Hold {
-    /// An annotation, with its value.
-    Annotation(&'static str, Box<str>),
-    /// PodDisruptionBudgets, by their names: one that allows nothing, or several, which no eviction can have.
-    Budgets(Box<[Name]>),
 }
 
 /// What is kept of a pod until everything else is known too.

@@ -1,5 +1,8 @@
 //! What can be launched, as whoever knows the provider says it.
 
+use belay_core::labels::{CAPACITY_TYPE, ZONE};
+
+use crate::ReportedOffering;
 use crate::objects::{Requirement, Resources};
 
 /// A type of machines.
@@ -15,6 +18,26 @@ pub struct InstanceType {
     pub allocatable: Option<Resources>,
     /// Where and how it can be had.
     pub offerings: Vec<Offering>,
+}
+
+impl InstanceType {
+    /// What is known of a label of its nodes.
+    pub(crate) fn label(&self, key: &str) -> Option<&Requirement> {
+        self.requirements.iter().find(|one| one.key == key)
+    }
+
+    /// It can be had in these zones as these capacity types, and nowhere else.
+    pub(crate) fn offer(&mut self, offerings: &[((&str, &str), ReportedOffering)]) {
+        self.requirements.retain(|one| one.key != ZONE && one.key != CAPACITY_TYPE);
+        self.requirements.push(Requirement::one_of(ZONE, offerings.iter().map(|((zone, _), _)| *zone)));
+        self.requirements.push(Requirement::one_of(CAPACITY_TYPE, offerings.iter().map(|((_, paid), _)| *paid)));
+        let offerings = offerings.iter().map(|((zone, paid), offering)| Offering {
+            requirements: vec![Requirement::one_of(ZONE, [*zone]), Requirement::one_of(CAPACITY_TYPE, [*paid])],
+            price: offering.price,
+            is_available: offering.available,
+        });
+        self.offerings = offerings.collect();
+    }
 }
 
 /// An offer of a type: in a zone, on demand or not.

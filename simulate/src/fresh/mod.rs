@@ -7,6 +7,6 @@ pub(crate) mod price;
 pub(crate) mod requirement;
 
 pub use instance_type::{InstanceType, Offering};
-pub(crate) use new_node::{Asked, HOSTS, NewNode, Refusal};
+pub(crate) use new_node::{Asked, NewNode, Refusal, host_name};
 pub(crate) use offers::{Maker, Offer, Offers, Type};
 pub(crate) use requirement::{Requirement, Requirements};

@@ -10,8 +10,10 @@ use crate::cluster::shape::{HostPort, Shape};
 use crate::cluster::{Cluster, Resource};
 use crate::names::Name;
 
-/// Stand for the names that new nodes will have: the one that a plan may add, and another one.
-pub(crate) const HOSTS: [Name; 2] = [Name(u32::MAX - 1), Name(u32::MAX - 2)];
+/// Stands for the name that a new node will have, before which so many others were launched.
+pub(crate) fn host_name(launched: u32) -> Name {
+    Name(Name::NONE.0 - 1 - launched)
+}
 
 /// A node that would be launched.
 #[derive(Clone, Debug)]

@@ -45,8 +45,8 @@ pub(crate) struct Offers {
     pub(crate) types: Vec<Type>,
     /// In the order in which Karpenter tries them: the heaviest first.
     pub(crate) templates: Vec<Template>,
-    /// Karpenter could launch nodes for some NodePool, if there were a type.
-    pub(crate) is_any_pool_ready: bool,
+    /// NodePools were read, and Karpenter could launch nodes for none of them.
+    pub(crate) is_no_pool_ready: bool,
     /// Labels that a new node has, whatever they will be.
     pub(crate) well_known: HashSet<Name>,
     /// Today's names of labels.
@@ -176,7 +176,7 @@ impl Maker<'_> {
         open.sort_by(|(_, one), (_, other)| {
             (other.spec.weight, &other.metadata.name).cmp(&(one.spec.weight, &one.metadata.name))
         });
-        offers.is_any_pool_ready = !open.is_empty();
+        offers.is_no_pool_ready = open.is_empty() && pools.iter().any(|pool| pool.object.is_some());
         for (number, pool) in open {
             let template = self.template(&offers, number, pool);
             offers.has_taints_that_are_wishes |= template.taints.iter().any(|taint| taint.is_wish(self.names));

@@ -195,3 +195,11 @@ pub struct NodeClaimStatus {
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_pod_event_time: Option<Timestamp>,
 }
+
+impl Requirement {
+    /// The label has one of these values; where there is none, it is missing.
+    pub fn one_of(key: &str, values: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let values = values.into_iter().map(Into::into).collect();
+        Self { key: key.to_owned(), operator: "In".to_owned(), values, min_values: None }
+    }
+}

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::candidates;
 use super::{Candidate, Ground};
-use crate::cluster::{Cluster, Hold, Node, Policy};
+use crate::cluster::{Cluster, Node, Policy};
 
 /// A share of the pool's cost that is saved has to be at least this part of the share of its pods that are disturbed
 /// (`BalancedK` is 2).
@@ -35,9 +35,8 @@ pub(crate) fn totals(cluster: &Cluster) -> BTreeMap<u32, Totals> {
 /// Of a node that cannot go, pods count that would not move either.
 fn disruption(cluster: &Cluster, node: &Node) -> f64 {
     let pods = || node.pods.iter().map(|pod| &cluster.pods[*pod as usize]);
-    let is_kept = |hold: &Option<Hold>| hold.is_some();
     let can_go = node.is_managed && node.is_initialized && !node.is_deleting && node.nominated_for.is_none();
-    if can_go && node.kept_by.is_none() && !pods().any(|pod| is_kept(&pod.hold)) {
+    if can_go && node.kept_by.is_none() && !pods().any(|pod| pod.do_not_disrupt.is_some() || pod.blocked_by.is_some()) {
         return candidates::disruption(cluster, node);
     }
     1.0 + pods().filter(|pod| !pod.is_daemon()).map(|pod| pod.cost.max(0.0)).sum::<f64>()

@@ -15,7 +15,10 @@ use crate::schedule::Schedule;
 const DEFAULT: &str = "10%";
 
 /// For this reason nodes are consolidated.
-const UNDERUTILIZED: &str = "Underutilized";
+pub(super) const UNDERUTILIZED: &str = "Underutilized";
+
+/// For this reason Karpenter removes nodes without a plan.
+pub(super) const EMPTY: &str = "Empty";
 
 /// One limit: so many nodes of a pool, or of a zone of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +42,8 @@ struct Count {
 }
 
 impl Budgets {
-    pub(crate) fn new(cluster: &Cluster, zone_budgets: &[ZoneBudget]) -> Self {
+    /// Those for disruptions of this reason.
+    pub(crate) fn new(cluster: &Cluster, reason: &str, zone_budgets: &[ZoneBudget]) -> Self {
         let mut of_pools: BTreeMap<u32, Count> = BTreeMap::new();
         let mut of_zones: BTreeMap<(u32, Name), Count> = BTreeMap::new();
         for node in &cluster.nodes {
@@ -60,7 +64,7 @@ impl Budgets {
         }
         let mut limits = Vec::new();
         for (number, pool) in (0..).zip(&cluster.pools) {
-            limits.extend(limit(cluster, number, pool, of_pools.get(&number).copied().unwrap_or_default()));
+            limits.extend(limit(cluster, reason, number, pool, of_pools.get(&number).copied().unwrap_or_default()));
             for budget in zone_budgets.iter().filter(|budget| budget.node_pool == cluster.text(pool.name)) {
                 let its = of_zones.iter().filter(|((pool, _), _)| *pool == number);
                 for ((_, zone), count) in its {
@@ -83,6 +87,11 @@ impl Budgets {
         };
         let its = |candidate| self.0.iter().enumerate().filter(move |(_, limit)| meets(limit, candidate));
         candidates.iter().map(|candidate| its(candidate).map(|(number, _)| number).collect()).collect()
+    }
+
+    /// By their numbers.
+    pub(crate) fn limits(&self) -> &[Limit] {
+        &self.0
     }
 
     /// What is left of each limit.
@@ -133,7 +142,7 @@ impl Left {
 }
 
 /// What the budgets of a NodePool leave; absent where none is in force.
-fn limit(cluster: &Cluster, number: u32, pool: &Pool, count: Count) -> Option<Limit> {
+fn limit(cluster: &Cluster, reason: &str, number: u32, pool: &Pool, count: Count) -> Option<Limit> {
     let object = pool.object.as_ref().filter(|_| pool.kind == PoolKind::NodePool)?;
     let default = [Budget { nodes: Some(IntOrText::Text(DEFAULT.to_owned())), ..Budget::default() }];
     let budgets = object.spec.disruption.budgets.as_deref().unwrap_or(&default);
@@ -147,7 +156,7 @@ fn limit(cluster: &Cluster, number: u32, pool: &Pool, count: Count) -> Option<Li
             );
             return Some(Limit { pool: number, zone: None, left: 0, because: words });
         };
-        let is_for = budget.reasons.as_ref().is_none_or(|reasons| reasons.iter().any(|reason| reason == UNDERUTILIZED));
+        let is_for = budget.reasons.as_ref().is_none_or(|reasons| reasons.iter().any(|one| one == reason));
         if is_open && is_for {
             let nodes = match &budget.nodes {
                 Some(IntOrText::Int(number)) => number.to_string(),

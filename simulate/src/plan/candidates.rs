@@ -3,11 +3,12 @@
 //! `pkg/controllers/disruption/consolidation.go` (`ShouldDisrupt`), `types.go` (`NewCandidate`), and
 //! `pkg/controllers/state/statenode.go` (`ValidateNodeDisruptable`, `ValidatePodsDisruptable`).
 
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::{CAPACITY_TYPE, CONTROL_PLANE, INSTANCE_TYPE, ZONE};
 
-use super::{Excluded, PlanOptions, Search};
+use super::{PlanOptions, Search};
 use crate::Reason;
-use crate::cluster::{Cluster, Hold, Node, Pod, Policy, Pool, PoolKind};
+use crate::cluster::{Cluster, Node, Pod, Policy, Pool, PoolKind};
 
 /// A node that may go.
 #[derive(Clone, Debug)]
@@ -31,7 +32,8 @@ impl Candidate {
 pub(crate) struct Candidates {
     /// In Karpenter's order: those that save most for each pod first.
     pub(crate) eligible: Vec<Candidate>,
-    pub(crate) excluded: Vec<Excluded>,
+    /// The numbers of the others, by name.
+    pub(crate) excluded: Vec<(u32, Kept)>,
 }
 
 pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
@@ -43,21 +45,15 @@ pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
             continue;
         }
         let disruption = disruption(cluster, node);
-        match exclusion(cluster, node, pool, disruption, options.search).or_else(|| keeps(cluster, node, pool)) {
+        match first(exclusion(cluster, node, pool, disruption, options.search).into_iter().chain(keeps(cluster, node)))
+        {
             None => eligible.push(Candidate {
                 node: number,
                 pool: node.pool.unwrap_or_default(),
                 price: node.price,
                 disruption,
             }),
-            Some(Kept { reason, message, by }) => excluded.push(Excluded {
-                node: cluster.text(node.name).to_owned(),
-                node_pool: name,
-                reason,
-                message,
-                kept_by: by,
-                price_per_hour: node.price,
-            }),
+            Some(kept) => excluded.push((number, kept)),
         }
     }
     eligible.sort_by(|one, other| {
@@ -65,7 +61,7 @@ pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
             .then_with(|| one.disruption.total_cmp(&other.disruption))
             .then_with(|| cluster.node_name(one.node).cmp(cluster.node_name(other.node)))
     });
-    excluded.sort_by(|one, other| one.node.cmp(&other.node));
+    excluded.sort_by_key(|(node, _)| cluster.node_name(*node));
     Candidates { eligible, excluded }
 }
 
@@ -76,11 +72,11 @@ pub(super) fn disruption(cluster: &Cluster, node: &Node) -> f64 {
 }
 
 /// Why a node is no candidate.
-struct Kept {
-    reason: Reason,
-    message: String,
-    /// What somebody could change, if it does not pass by itself.
-    by: Option<String>,
+pub(crate) struct Kept {
+    pub(crate) reason: Reason,
+    pub(crate) message: String,
+    /// What somebody could change, where it does not pass by itself and nothing else keeps the node.
+    pub(crate) by: Option<String>,
 }
 
 impl Kept {
@@ -139,13 +135,22 @@ fn exclusion(cluster: &Cluster, node: &Node, pool: Option<&Pool>, disruption: f6
             return is(Reason::UnknownInstanceType, &message);
         }
     }
-    if disruption <= 1.0 {
+    if !node.pods.iter().any(|pod| cluster.pods[*pod as usize].is_movable) {
         return is(Reason::Empty, "no pod of it would have to run elsewhere");
+    }
+    if group.is_none() && disruption <= 1.0 {
+        return is(Reason::Empty, "Karpenter takes it for empty, so low are its pods' deletion costs or priorities");
     }
     if pool.policy() == Policy::WhenEmpty {
         let message = format!("the NodePool {name} gives up empty nodes only (consolidationPolicy: WhenEmpty)");
         return Some(Kept::new(Reason::Policy, message).by(format!("the NodePool {name}")));
     }
+    waits(cluster, node, pool)
+}
+
+/// `consolidateAfter` keeps it, for a while or for good.
+pub(super) fn waits(cluster: &Cluster, node: &Node, pool: &Pool) -> Exclusion {
+    let name = cluster.text(pool.name);
     match pool.consolidate_after() {
         None => {
             let after = pool.object.as_ref().map_or("Never", |pool| &*pool.spec.disruption.consolidate_after);
@@ -155,62 +160,58 @@ fn exclusion(cluster: &Cluster, node: &Node, pool: Option<&Pool>, disruption: f6
             };
             Some(Kept::new(Reason::ConsolidateAfter, message).by(format!("the NodePool {name}")))
         }
-        Some(after) if node.is_settling || !node.is_consolidatable => {
-            let after = if after.is_zero() { String::new() } else { format!(" (consolidateAfter: {after:#})") };
-            is(Reason::ConsolidateAfter, &format!("pods came to it or went from it a moment ago{after}"))
+        Some(_) if node.is_consolidatable => None,
+        Some(after) if after.is_zero() => {
+            Some(Kept::new(Reason::ConsolidateAfter, "its NodeClaim does not have the condition Consolidatable"))
         }
-        Some(_) => None,
+        Some(after) => {
+            let message = format!("pods came to it or went from it less than {after:#} ago (consolidateAfter)");
+            Some(Kept::new(Reason::ConsolidateAfter, message))
+        }
     }
 }
 
 /// What keeps a node: an annotation of it or of a pod, or a budget.
-fn keeps(cluster: &Cluster, node: &Node, pool: Option<&Pool>) -> Exclusion {
-    let is_group = pool.is_some_and(|pool| pool.kind == PoolKind::NodeGroup);
-    let does_count = |key: &&str| is_group || key.starts_with("karpenter.sh/");
-    if let Some(key) = node.kept_by.filter(|key| does_count(key)) {
+pub(super) fn keeps(cluster: &Cluster, node: &Node) -> Exclusion {
+    let is_group = node.pool.is_some_and(|pool| cluster.pools[pool as usize].kind == PoolKind::NodeGroup);
+    let own = node.kept_by.filter(|key| is_group || key.starts_with("karpenter.sh/")).map(|key| {
         let by = format!("the annotation of {}", cluster.text(node.name));
-        return Some(Kept::new(Reason::DoNotDisrupt, format!("it has the annotation {key}")).by(by));
-    }
+        Kept::new(Reason::DoNotDisrupt, format!("it has the annotation {key}")).by(by)
+    });
     let annotated = |pod: u32, key: &str, value: &str| {
         let pod = format!("the pod {}", cluster.pod_name(pod));
         Kept::new(Reason::DoNotDisrupt, format!("{pod} has {key}{value}")).by(pod)
     };
     let pods = || node.pods.iter().copied().map(|number| (number, &cluster.pods[number as usize]));
-    let annotation = |(number, pod): (u32, &Pod)| match &pod.hold {
-        Some(Hold::Annotation(key, value)) if &**value == "true" => Some(annotated(number, key, "")),
-        Some(Hold::Annotation(key, value)) => Some(annotated(number, key, &format!(": {value}"))),
+    let annotation = |(number, pod): (u32, &Pod)| match pod.do_not_disrupt.map(|value| cluster.text(value)) {
+        Some("true") => Some(annotated(number, DO_NOT_DISRUPT, "")),
+        Some(value) => Some(annotated(number, DO_NOT_DISRUPT, &format!(": {value}"))),
         // Whoever scales node groups down reads this one.
-        _ => pod.not_safe_to_evict.filter(|_| is_group).map(|key| annotated(number, key, ": \"false\"")),
+        None => pod.not_safe_to_evict.filter(|_| is_group).map(|key| annotated(number, key, ": \"false\"")),
     };
-    let budget = |(number, pod): (u32, &Pod)| match &pod.hold {
-        Some(Hold::Budgets(names)) => {
-            let pod = cluster.pod_name(number);
-            let (namespace, _) = pod.split_once('/').unwrap_or_default();
-            let names: Vec<String> = names.iter().map(|name| format!("{namespace}/{}", cluster.text(*name))).collect();
-            let (message, by) = match &names[..] {
-                [name] => {
-                    let budget = format!("the PodDisruptionBudget {name}");
-                    (format!("{budget} lets the pod {pod} not go now"), budget)
-                }
-                _ => {
-                    let names = names.join(", ");
-                    let words = format!("has several PodDisruptionBudgets ({names}), so that it can never be evicted");
-                    (format!("the pod {pod} {words}"), format!("that pods have several PodDisruptionBudgets ({names})"))
-                }
-            };
-            Some(Kept::new(Reason::PodDisruptionBudget, message).by(by))
-        }
-        _ => None,
+    let budget = |(number, pod): (u32, &Pod)| {
+        let names = pod.blocked_by.as_ref()?;
+        let pod = cluster.pod_name(number);
+        let (namespace, _) = pod.split_once('/').unwrap_or_default();
+        let names: Vec<String> = names.iter().map(|name| format!("{namespace}/{}", cluster.text(*name))).collect();
+        Some(if let [name] = &names[..] {
+            let budget = format!("the PodDisruptionBudget {name}");
+            Kept::new(Reason::PodDisruptionBudget, format!("{budget} does not let the pod {pod} go now")).by(budget)
+        } else {
+            let words = format!("several PodDisruptionBudgets ({})", names.join(", "));
+            let message = format!("the pod {pod} has {words}, and cannot be evicted until only one selects it");
+            Kept::new(Reason::PodDisruptionBudget, message)
+        })
     };
-    first(pods().filter_map(annotation)).or_else(|| first(pods().filter_map(budget)))
+    let mut of_pods: Vec<Kept> = pods().filter_map(annotation).chain(pods().filter_map(budget)).collect();
+    // The same whatever order the pods come in.
+    of_pods.sort_by(|one, other| (one.reason, &one.message).cmp(&(other.reason, &other.message)));
+    first(own.into_iter().chain(of_pods))
 }
 
-/// The same whatever order the pods come in.
-fn first(reasons: impl Iterator<Item = Kept>) -> Exclusion {
-    let mut reasons: Vec<Kept> = reasons.collect();
-    reasons.sort_by(|one, other| one.message.cmp(&other.message));
-    // Where there are several, to change one is not enough.
-    let is_alone = reasons.iter().all(|one| one.by == reasons[0].by);
-    let first = reasons.into_iter().next()?;
+/// The first reason. Where there are several, to change one thing is not enough.
+fn first(mut reasons: impl Iterator<Item = Kept>) -> Exclusion {
+    let first = reasons.next()?;
+    let is_alone = reasons.all(|other| other.by == first.by);
     Some(Kept { by: first.by.filter(|_| is_alone), ..first })
 }

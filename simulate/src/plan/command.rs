@@ -1,6 +1,6 @@
 //! Nodes that can go together, and what replaces them.
 
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
 
 use super::{Ground, Search, balanced};
 use crate::cluster::{Cluster, PoolKind};
@@ -39,7 +39,7 @@ impl Command {
         let of = |candidate: &usize| &ground.candidates[*candidate];
         let is_karpenters =
             |candidate: &usize| ground.cluster.pools[of(candidate).pool as usize].kind == PoolKind::NodePool;
-        if !ground.cluster.offers.is_any_pool_ready && set.iter().any(is_karpenters) {
+        if ground.cluster.offers.is_no_pool_ready && set.iter().any(is_karpenters) {
             return Err(Refusal::NoPoolIsReady);
         }
         let nodes: Vec<u32> = set.iter().map(|candidate| of(candidate).node).collect();
@@ -49,8 +49,8 @@ impl Command {
             Some(node) => Some(price::replace(ground.cluster, &nodes, node, as_karpenter).map_err(Refusal::Price)?),
             None => None,
         };
-        let cost: Option<f64> = set.iter().map(|candidate| of(candidate).price).sum();
-        let savings = cost.map(|cost| cost - replacement.as_ref().map_or(0.0, |replacement| replacement.price));
+        let savings =
+            ground.price(set).map(|cost| cost - replacement.as_ref().map_or(0.0, |replacement| replacement.price));
         if !balanced::approves(ground, set, savings.unwrap_or(0.0)) {
             return Err(Refusal::Unrest);
         }
@@ -73,23 +73,39 @@ impl Command {
             && template(self).is_some_and(|template| cluster.offers.templates[template as usize].has_limits())
     }
 
-    fn disruption(&self, ground: &Ground<'_>) -> f64 {
-        self.set.iter().map(|candidate| ground.candidates[*candidate].disruption).sum()
+    pub(crate) fn merit(&self, ground: &Ground<'_>) -> Merit {
+        Merit::new(ground, &self.set, self.savings)
     }
 
-    pub(crate) fn names<'a>(&self, ground: &Ground<'a>) -> Vec<&'a str> {
-        let mut names: Vec<&str> = self.nodes(ground).into_iter().map(|node| ground.cluster.node_name(node)).collect();
-        names.sort_unstable();
-        names
-    }
-
-    /// The better one first: what saves most, then what removes most nodes, then what disturbs least, then by name.
+    /// The better one first: by merit, then by the lane's name, then by those of the nodes.
     pub(crate) fn compare(&self, other: &Self, ground: &Ground<'_>) -> Ordering {
-        let savings = |command: &Self| command.savings.unwrap_or(f64::NEG_INFINITY);
-        (savings(other).total_cmp(&savings(self)))
-            .then_with(|| other.set.len().cmp(&self.set.len()))
-            .then_with(|| self.disruption(ground).total_cmp(&other.disruption(ground)))
+        (self.merit(ground).cmp(&other.merit(ground)))
             .then_with(|| self.lane.cmp(&other.lane))
-            .then_with(|| self.names(ground).cmp(&other.names(ground)))
+            .then_with(|| ground.names(&self.set).cmp(&ground.names(&other.set)))
+    }
+}
+
+/// Sums are compared in billionths: as floating-point numbers they differ by the order of what was added.
+const PRECISION: f64 = 1e9;
+
+/// How good a command is; the better one sorts first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Merit {
+    /// Unknown ones last.
+    savings: Reverse<Option<i64>>,
+    nodes: Reverse<usize>,
+    disruption: i64,
+}
+
+impl Merit {
+    fn new(ground: &Ground<'_>, set: &[usize], savings: Option<f64>) -> Self {
+        let exact = |sum: f64| (sum * PRECISION).round() as i64;
+        let disruption = exact(set.iter().map(|candidate| ground.candidates[*candidate].disruption).sum());
+        Self { savings: Reverse(savings.map(exact)), nodes: Reverse(set.len()), disruption }
+    }
+
+    /// What a set would come to if nothing had to replace it.
+    pub(crate) fn at_best(ground: &Ground<'_>, set: &[usize]) -> Self {
+        Self::new(ground, set, ground.price(set))
     }
 }

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use belay_core::labels::{CAPACITY_TYPE, ZONE};
 
+use super::candidates::Kept;
 use super::command::Refusal;
 use super::report::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport,
 };
-use super::{Command, Ground, Lane, diagnosis};
+use super::{Command, Ground, Lane, diagnosis, unread};
 use crate::Reason;
 use crate::fresh::Requirement;
 use crate::fresh::price::{NoReplacement, Replacement};
@@ -18,30 +19,37 @@ pub(super) fn describe(
     ground: &Ground<'_>,
     lanes: Vec<Lane>,
     commands: &[Command],
-    excluded: Vec<Excluded>,
+    excluded: &[(u32, Kept)],
+    next_lane: Option<String>,
     simulator: &mut Simulator<'_>,
 ) -> Plan {
-    let next_lane = lanes.iter().find(|lane| !lane.search.is_over() && lane.sets == 0).map(|lane| lane.name.clone());
     let is_cut = lanes.iter().any(|lane| lane.is_cut(ground));
-    let exhausted = lanes.iter().all(|lane| lane.search.is_over()) && !is_cut;
+    let exhausted = lanes.iter().all(Lane::is_over) && !is_cut;
     simulator.start_again();
     let lanes: Vec<LaneReport> = lanes.into_iter().map(|lane| lane_report(ground, lane, simulator)).collect();
-    let lost = lost(ground, commands);
-    let commands: Vec<CommandReport> = commands.iter().map(|command| command_report(ground, command)).collect();
-    let mut diagnosis = diagnosis::diagnosis(ground, &lanes, &commands, &excluded);
-    diagnosis.splice(0..0, lost);
-    let mut commands = commands.into_iter();
+    let diagnosis = diagnosis::diagnosis(ground, &lanes, commands, excluded);
+    let mut commands = commands.iter().map(|command| command_report(ground, command));
     let (command, further) = (commands.next(), commands.collect());
     Plan {
         planned_for: ground.cluster.now,
         command,
         further,
         lanes,
-        excluded,
+        excluded: excluded.iter().map(|(node, kept)| excluded_report(ground, *node, kept)).collect(),
         exhausted,
         diagnosis,
-        unread: diagnosis::unread(ground.cluster),
+        unread: unread::unread(ground.cluster),
         next_lane,
+    }
+}
+
+fn excluded_report(ground: &Ground<'_>, node: u32, kept: &Kept) -> Excluded {
+    let cluster = ground.cluster;
+    Excluded {
+        node: cluster.node_name(node).to_owned(),
+        node_pool: cluster.nodes[node as usize].pool.map(|pool| cluster.pool_name(pool).to_owned()),
+        reason: kept.reason,
+        message: kept.message.clone(),
     }
 }
 
@@ -75,7 +83,7 @@ fn command_report(ground: &Ground<'_>, command: &Command) -> CommandReport {
     CommandReport {
         decision: if replacement.is_some() { "Replace" } else { "Delete" },
         lane: command.lane.clone(),
-        nodes: command.names(ground).into_iter().map(str::to_owned).collect(),
+        nodes: ground.names(&command.set).into_iter().map(str::to_owned).collect(),
         node_pools: pools,
         savings_per_hour: command.savings.map(|savings| format!("{savings:.4}")),
         replacement,
@@ -109,23 +117,6 @@ fn replacement_report(ground: &Ground<'_>, replacement: &Replacement) -> Replace
     }
 }
 
-/// Pods that no plan moves: nobody makes them anew.
-fn lost(ground: &Ground<'_>, commands: &[Command]) -> Option<String> {
-    let pods = commands.iter().flat_map(|command| &command.fit.moves).map(|(pod, _)| *pod);
-    let mut names: Vec<String> = pods
-        .filter(|pod| ground.cluster.pods[*pod as usize].is_lost())
-        .map(|pod| ground.cluster.pod_name(pod))
-        .collect();
-    names.sort_unstable();
-    let first = names.first()?;
-    Some(match names.len() {
-        1 => format!("The pod {first} is lost when its node goes: it has no owner that would make it anew."),
-        count => {
-            format!("{count} pods are lost when their nodes go, {first} among them: no owner would make them anew.")
-        }
-    })
-}
-
 /// Of so many obstacles of a lane is told what they are: each takes as long as a simulation, after the deadline.
 const EXPLAINED: usize = 200;
 
@@ -137,7 +128,7 @@ fn lane_report(ground: &Ground<'_>, lane: Lane, simulator: &mut Simulator<'_>) -
         LaneResult::NoBudget
     } else if !lane.found.is_empty() {
         LaneResult::Found
-    } else if lane.search.is_over() {
+    } else if lane.is_over() {
         LaneResult::NothingFound
     } else if lane.sets == 0 {
         LaneResult::NotVisited
@@ -158,7 +149,16 @@ fn lane_report(ground: &Ground<'_>, lane: Lane, simulator: &mut Simulator<'_>) -
     obstacles.sort_by(|one, other| {
         (one.nodes.len(), &one.nodes, &one.pod).cmp(&(other.nodes.len(), &other.nodes, &other.pod))
     });
-    LaneReport { name: lane.name, candidates: lane.candidates.len(), budget, result, sets: lane.sets, obstacles }
+    LaneReport {
+        candidates: lane.candidates.len(),
+        budget,
+        result,
+        sets: lane.sets,
+        searched_to_end: lane.is_over(),
+        obstacles,
+        obstacles_left_out: lane.refused.len().saturating_sub(EXPLAINED),
+        name: lane.name,
+    }
 }
 
 impl Lane {
@@ -186,8 +186,7 @@ impl Lane {
 fn obstacle(ground: &Ground<'_>, set: &[usize], refusal: Refusal, simulator: &mut Simulator<'_>) -> Obstacle {
     let cluster = ground.cluster;
     let nodes: Vec<u32> = set.iter().map(|candidate| ground.candidates[*candidate].node).collect();
-    let mut names: Vec<String> = nodes.iter().map(|node| cluster.node_name(*node).to_owned()).collect();
-    names.sort_unstable();
+    let names = ground.names(set).into_iter().map(str::to_owned).collect();
     // Where new nodes would hold all pods, what keeps the first of them off the nodes that stay.
     let mut needs_new_node = |words: &str| match simulator.first_on_new_node(&nodes) {
         Some((pod, why)) => {

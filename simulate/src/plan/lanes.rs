@@ -19,7 +19,9 @@ pub(crate) struct Lane {
     pub(crate) place: usize,
     /// The numbers of the candidates, in Karpenter's order.
     pub(crate) candidates: Vec<usize>,
-    pub(crate) search: Sets,
+    search: Sets,
+    /// The set that is simulated next; absent where the lane is searched to its end.
+    upcoming: Option<Vec<usize>>,
     pub(crate) found: Vec<Command>,
     /// How many sets were simulated.
     pub(crate) sets: usize,
@@ -71,23 +73,27 @@ pub(crate) fn lanes(ground: &Ground<'_>) -> Vec<Lane> {
         }
         lanes.push((format!("{of_pool}/{name}"), its));
     }
-    let make = |(place, (name, candidates)): (usize, (String, Vec<usize>))| Lane {
-        name,
-        place,
-        search: Sets::new(ground, &candidates),
-        candidates,
-        found: Vec::new(),
-        sets: 0,
-        refused: Vec::new(),
+    let make = |(place, (name, candidates)): (usize, (String, Vec<usize>))| {
+        let mut search = Sets::new(ground, &candidates);
+        let upcoming = search.next(ground, None);
+        Lane { name, place, search, upcoming, candidates, found: Vec::new(), sets: 0, refused: Vec::new() }
     };
     lanes.into_iter().enumerate().map(make).collect()
 }
 
 impl Lane {
+    pub(crate) fn is_over(&self) -> bool {
+        self.upcoming.is_none()
+    }
+
+    /// It has not had what every lane gets first: its prefixes, or one set where it has none.
+    pub(crate) fn is_in_first_round(&self) -> bool {
+        !self.is_over() && (self.sets == 0 || self.search.is_first_part())
+    }
+
     /// Simulates the next set.
     pub(crate) fn step(&mut self, ground: &Ground<'_>, simulator: &mut Simulator<'_>) {
-        let best = self.found.first().and_then(|command| command.savings);
-        let Some(set) = self.search.next(ground, best) else { return };
+        let Some(set) = self.upcoming.take() else { return };
         self.sets += 1;
         match Command::find(ground, simulator, &set) {
             Ok(mut command) => {
@@ -104,6 +110,7 @@ impl Lane {
                 self.refuse(set, refusal);
             }
         }
+        self.upcoming = self.search.next(ground, self.found.first());
     }
 
     fn keep(&mut self, ground: &Ground<'_>, command: Command) {

@@ -17,6 +17,7 @@ mod room;
 mod search;
 #[cfg(test)]
 mod tests;
+mod unread;
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,7 @@ pub use report::{
 use crate::cluster::Cluster;
 use crate::simulation::Simulator;
 use balanced::Totals;
-use budget::Budgets;
+use budget::{Budgets, UNDERUTILIZED};
 use candidates::{Candidate, Candidates};
 use command::Command;
 use lanes::Lane;
@@ -46,14 +47,31 @@ pub(crate) struct Ground<'a> {
     pub(crate) room: Room,
 }
 
+impl<'a> Ground<'a> {
+    fn new(cluster: &'a Cluster, options: &'a PlanOptions, candidates: &'a [Candidate]) -> Self {
+        let budgets = Budgets::new(cluster, UNDERUTILIZED, &options.zone_budgets);
+        let limits = budgets.met_by(cluster, candidates);
+        let (totals, room) = (balanced::totals(cluster), Room::new(cluster, candidates));
+        Self { cluster, options, candidates, budgets, limits, totals, room }
+    }
+
+    /// The names of these candidates, in ascending order.
+    fn names(&self, set: &[usize]) -> Vec<&'a str> {
+        let mut names: Vec<&str> = set.iter().map(|one| self.cluster.node_name(self.candidates[*one].node)).collect();
+        names.sort_unstable();
+        names
+    }
+
+    /// What these candidates cost an hour together; absent where that of one is not known.
+    fn price(&self, set: &[usize]) -> Option<f64> {
+        set.iter().map(|candidate| self.candidates[*candidate].price).sum()
+    }
+}
+
 /// Plans. `go_on` is asked before each set whether there is time for it.
 pub fn plan(cluster: &Cluster, options: &PlanOptions, go_on: &mut dyn FnMut() -> bool) -> Plan {
     let Candidates { eligible, excluded } = candidates::find(cluster, options);
-    let budgets = Budgets::new(cluster, &options.zone_budgets);
-    let totals = balanced::totals(cluster);
-    let limits = budgets.met_by(cluster, &eligible);
-    let room = Room::new(cluster, &eligible);
-    let ground = Ground { cluster, options, candidates: &eligible, budgets, limits, totals, room };
+    let ground = Ground::new(cluster, options, &eligible);
     let mut lanes = lanes::lanes(&ground);
     // Where time was up the last time, those come first that had none.
     let first = lanes.iter().position(|lane| Some(&lane.name) == options.begin_with.as_ref()).unwrap_or_default();
@@ -61,15 +79,18 @@ pub fn plan(cluster: &Cluster, options: &PlanOptions, go_on: &mut dyn FnMut() ->
     let mut simulator = Simulator::new(cluster);
     simulator.limit(options.destinations, options.isolation);
     search(&ground, &mut lanes, &mut simulator, go_on);
+    // Of those that had fewest sets the first in this plan's order, so that plan after plan comes round to all.
+    let open = lanes.iter().filter(|lane| !lane.is_over());
+    let next_lane = open.min_by_key(|lane| lane.sets).map(|lane| lane.name.clone());
     lanes.sort_by_key(|lane| lane.place);
     let commands = choose(&ground, &lanes, &mut simulator);
-    describe::describe(&ground, lanes, &commands, excluded, &mut simulator)
+    describe::describe(&ground, lanes, &commands, &excluded, next_lane, &mut simulator)
 }
 
 /// Each lane in turn: first what Karpenter tries, then one more set at a time.
 fn search(ground: &Ground<'_>, lanes: &mut [Lane], simulator: &mut Simulator<'_>, go_on: &mut dyn FnMut() -> bool) {
     for lane in lanes.iter_mut() {
-        while lane.search.is_first_part() {
+        while lane.is_in_first_round() {
             if !go_on() {
                 return;
             }
@@ -78,7 +99,7 @@ fn search(ground: &Ground<'_>, lanes: &mut [Lane], simulator: &mut Simulator<'_>
     }
     loop {
         let mut is_busy = false;
-        for lane in lanes.iter_mut().filter(|lane| !lane.search.is_over()) {
+        for lane in lanes.iter_mut().filter(|lane| !lane.is_over()) {
             if !go_on() {
                 return;
             }

@@ -82,6 +82,7 @@ pub struct Move {
 
 /// A lane.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct LaneReport {
     /// Such as `NodePool/general`.
     pub name: String,
@@ -94,8 +95,12 @@ pub struct LaneReport {
     pub result: LaneResult,
     /// How many sets were simulated.
     pub sets: usize,
-    /// What made sets fail.
+    /// No set was left when time was up.
+    pub searched_to_end: bool,
+    /// What made sets fail, the smallest sets first.
     pub obstacles: Vec<Obstacle>,
+    /// How many more there were, of which nothing is told.
+    pub obstacles_left_out: usize,
 }
 
 /// How many of a lane's candidates may go together.
@@ -153,12 +158,6 @@ pub struct Excluded {
     pub reason: Reason,
     /// The same in a sentence.
     pub message: String,
-    /// What somebody could change, for the diagnosis.
-    #[serde(skip)]
-    pub kept_by: Option<String>,
-    /// What it costs, for the diagnosis.
-    #[serde(skip)]
-    pub price_per_hour: Option<f64>,
 }
 
 /// A kind that was not read.

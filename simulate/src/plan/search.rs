@@ -2,13 +2,14 @@
 //!
 //! First what Karpenter tries: the first candidates of its order, as many as go, by halving
 //! (`multinodeconsolidation.go`), and single ones. That finds no set where an obstacle stands between. So then:
-//! - in a lane of few candidates every set that could save more than what is already found;
+//! - in a lane of few candidates every set that could beat what is already found;
 //! - else, in the orders by savings for each pod, by savings and by pods: as many as the budgets allow, less those whose pods
 //!   find no place; and sets that grow as long as all pods have a place, from the beginning of each order and from anchors.
 
 use std::collections::{HashMap, VecDeque};
 
 use super::budget::Left;
+use super::command::{Command, Merit};
 use super::{Ground, Search, balanced};
 
 /// In a lane of so many candidates all sets are tried: there are a thousand of them.
@@ -59,7 +60,7 @@ enum Part {
     /// Each alone.
     Singles { of: VecDeque<usize>, until_found: bool },
     /// All sets of a few candidates, those that could save most first.
-    All { sets: VecDeque<(f64, Vec<usize>)> },
+    All { sets: VecDeque<(Merit, Vec<usize>)> },
     /// As many as the budgets allow, less those that are stuck.
     Shrinking { set: Vec<usize> },
     /// One more at a time, or several.
@@ -154,16 +155,12 @@ impl Sets {
         Self { parts, is_first: true, known: HashMap::new() }
     }
 
-    pub(crate) fn is_over(&self) -> bool {
-        self.parts.is_empty()
-    }
-
     pub(crate) fn is_first_part(&self) -> bool {
-        self.is_first && !self.is_over()
+        self.is_first
     }
 
     /// The next set that was not simulated yet, if it could be better than what is found.
-    pub(crate) fn next(&mut self, ground: &Ground<'_>, best: Option<f64>) -> Option<Vec<usize>> {
+    pub(crate) fn next(&mut self, ground: &Ground<'_>, best: Option<&Command>) -> Option<Vec<usize>> {
         loop {
             let part = self.parts.front_mut()?;
             let Some(set) = part.next(ground, best) else {
@@ -201,23 +198,19 @@ impl Part {
     }
 
     fn all(ground: &Ground<'_>, candidates: &[usize]) -> Self {
-        let price = |candidate: &usize| ground.candidates[*candidate].price;
-        let mut sets: Vec<(f64, Vec<usize>)> = (1_u32..1 << candidates.len())
+        let mut sets: Vec<(Merit, Vec<usize>)> = (1_u32..1 << candidates.len())
             .map(|bits| {
                 let its = candidates.iter().enumerate().filter(|(place, _)| bits & (1 << place) != 0);
                 its.map(|(_, candidate)| *candidate).collect::<Vec<_>>()
             })
             .filter(|set| set.len() > 1 && ground.budgets.left().take_all(ground, set))
-            // What is not known could save anything.
-            .map(|set| (set.iter().map(price).sum::<Option<f64>>().unwrap_or(f64::INFINITY), set))
+            .map(|set| (Merit::at_best(ground, &set), set))
             .collect();
-        sets.sort_by(|(one, a), (other, b)| {
-            other.total_cmp(one).then_with(|| b.len().cmp(&a.len())).then_with(|| a.cmp(b))
-        });
+        sets.sort_by_cached_key(|(merit, set)| (*merit, ground.names(set)));
         Self::All { sets: sets.into() }
     }
 
-    fn next(&mut self, ground: &Ground<'_>, best: Option<f64>) -> Option<Vec<usize>> {
+    fn next(&mut self, ground: &Ground<'_>, best: Option<&Command>) -> Option<Vec<usize>> {
         match self {
             Self::Prefixes { of, least, most } => {
                 // As Karpenter halves: of two lengths in the middle the shorter one.
@@ -226,8 +219,10 @@ impl Part {
             Self::Singles { of, .. } => of.front().map(|candidate| vec![*candidate]),
             Self::All { sets } => {
                 let (bound, set) = sets.front()?;
-                // Removing them costs nothing less than this, and no later set could save more either.
-                best.is_none_or(|best| *bound > best).then(|| set.clone())
+                // Where this one could not win, no later one could.
+                let could_beat =
+                    |best: &Command| (*bound, ground.names(set)) < (best.merit(ground), ground.names(&best.set));
+                best.is_none_or(could_beat).then(|| set.clone())
             }
             Self::Shrinking { set } => (set.len() > 1).then(|| set.clone()),
             Self::Growing(growing) => growing.next(ground),

@@ -26,7 +26,7 @@ use crate::node_set::NodeSet;
 use crate::plan::{Destinations, Isolation};
 
 /// Where a pod goes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place {
     /// To this node.
     Node(u32),
@@ -87,6 +87,8 @@ pub(crate) struct Simulator<'a> {
     /// Nodes that were removed for good, and pods that moved for it.
     gone: Vec<u32>,
     moved: Vec<(u32, Place)>,
+    /// How many new nodes came for them.
+    launched: u32,
     /// What is allowed beyond what the scheduler allows.
     bounds: Bounds,
     /// Of this simulation: the nodes that go,
@@ -123,6 +125,7 @@ impl<'a> Simulator<'a> {
             always: always.collect(),
             bounds: Bounds::default(),
             removed: Vec::new(),
+            launched: 0,
             placed: Vec::new(),
             counted: Vec::new(),
             attachments: Vec::new(),
@@ -159,6 +162,7 @@ impl<'a> Simulator<'a> {
                 (Place::NewNode, None) => {}
             }
         }
+        self.launched += u32::from(fit.new_node.is_some());
         self.gone.extend_from_slice(nodes);
         self.moved.extend(fit.moves.iter().copied());
         // What was done stays done.

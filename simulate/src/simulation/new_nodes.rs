@@ -5,7 +5,7 @@ use belay_core::labels::ZONE;
 use super::{Cause, Level, Place, Simulator};
 use crate::cluster::Node;
 use crate::cluster::topology::GroupKind;
-use crate::fresh::{Asked, HOSTS, NewNode, Refusal, Requirement};
+use crate::fresh::{Asked, NewNode, Refusal, Requirement, host_name};
 use crate::names::Name;
 use crate::plan::Isolation;
 
@@ -44,7 +44,7 @@ impl Simulator<'_> {
 
     /// The next node of a pool with the pod on it.
     pub(super) fn on_fresh(&self, template: u32, pod: u32, level: &Level) -> Result<NewNode, Refusal> {
-        let name = HOSTS[usize::from(self.new_node.is_some())];
+        let name = host_name(self.launched + u32::from(self.new_node.is_some()));
         let mut node = NewNode::open(self.cluster, template, &[&*self.gone, &*self.removed].concat(), name)?;
         if self.bounds.isolation != Isolation::None && !self.removed.is_empty() {
             let pool = self.cluster.offers.templates[template as usize].pool;

@@ -4,12 +4,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use belay_simulate::plan::{PlanOptions, Search};
-use belay_simulate::{Options, Preferences};
+use belay_simulate::{KubernetesVersion, Options, Preferences};
 use clap::{Args, ColorChoice, ValueEnum, ValueHint};
 use jiff::Timestamp;
 
 use crate::cli::LogArgs;
 use crate::cli::connect::{BelayNamespace, ConnectArgs};
+use crate::cli::source::SourceArgs;
 use crate::config::{Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, parse_duration};
 
 /// Karpenter's feature gate by which it replaces spot nodes by others.
@@ -49,10 +50,8 @@ pub(super) enum Form {
 /// What is planned for.
 #[derive(Debug, Args)]
 pub(super) struct InputArgs {
-    /// Read this instead of the cluster: what kubectl wrote as YAML or JSON, a folder of it, or a snapshot; - is standard
-    /// input. May be given several times.
-    #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath, help_heading = "Input")]
-    pub(super) from: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(super) source: SourceArgs,
     /// Plan for this moment, as in 2026-12-24T12:00:00Z; by default a snapshot's own, else now.
     #[arg(long, value_name = "TIME", help_heading = "Input")]
     pub(super) at: Option<Timestamp>,
@@ -68,9 +67,12 @@ pub(super) struct InputArgs {
     /// What wishes of pods count for, as Karpenter's PREFERENCE_POLICY.
     #[arg(long, value_name = "POLICY", default_value = "Respect", help_heading = "Input")]
     preferences: PreferencesArg,
-    /// Feature gates of Karpenter, as in SpotToSpotConsolidation=true.
+    /// Feature gates as Karpenter or Kubernetes have them; what counts for a plan is SpotToSpotConsolidation=true.
     #[arg(long, value_name = "NAME=BOOL", value_delimiter = ',', value_parser = gate, help_heading = "Input")]
-    feature_gates: Vec<bool>,
+    feature_gates: Vec<(String, bool)>,
+    /// The release that the cluster runs, as in 1.36; by default the API server's, else that of the newest kubelet.
+    #[arg(long, value_name = "VERSION", help_heading = "Input")]
+    kubernetes_version: Option<KubernetesVersion>,
 }
 
 /// How it is searched.
@@ -121,26 +123,34 @@ enum SearchArg {
     Prefixes,
 }
 
-/// The one gate that matters to a plan.
-fn gate(text: &str) -> Result<bool, String> {
-    let Some((name, value)) = text.split_once('=') else {
-        return Err(format!("write {SPOT_TO_SPOT}=true"));
-    };
-    if name.trim() != SPOT_TO_SPOT {
-        return Err(format!("no plan hangs on it; the one that counts is {SPOT_TO_SPOT}"));
-    }
-    value.trim().parse().map_err(|_| format!("{value:?} is neither true nor false"))
+fn gate(text: &str) -> Result<(String, bool), String> {
+    let (name, value) = text.split_once('=').ok_or_else(|| format!("write it like {SPOT_TO_SPOT}=true"))?;
+    let is_on = value.trim().to_lowercase().parse().map_err(|_| format!("{value:?} is neither true nor false"))?;
+    Ok((name.trim().to_owned(), is_on))
 }
 
 impl InputArgs {
-    /// By whose rules the cluster is judged.
-    pub(super) fn options(&self) -> Options {
+    /// Names the gates that change nothing: a whole list may be pasted, and a slip of the pen is still seen.
+    pub(super) fn idle_gates(&self) -> Option<String> {
+        let names = self.feature_gates.iter().map(|(name, _)| &**name);
+        let idle: Vec<&str> = names.filter(|name| *name != SPOT_TO_SPOT).collect();
+        (!idle.is_empty())
+            .then(|| format!("--feature-gates: no plan hangs on {}, only on {SPOT_TO_SPOT}", idle.join(", ")))
+    }
+
+    /// By whose rules a cluster is judged whose API server has this version.
+    pub(super) fn options(&self, server_version: Option<&str>) -> Options {
         Options {
             preferences: match self.preferences {
                 PreferencesArg::Respect => Preferences::Respect,
                 PreferencesArg::Ignore => Preferences::Ignore,
             },
-            spot_to_spot: self.feature_gates.last() == Some(&true),
+            spot_to_spot: self
+                .feature_gates
+                .iter()
+                .rfind(|(name, _)| name == SPOT_TO_SPOT)
+                .is_some_and(|(_, is_on)| *is_on),
+            kubernetes_version: self.kubernetes_version.or_else(|| server_version?.parse().ok()),
             group_label: self.group_label.clone(),
         }
     }

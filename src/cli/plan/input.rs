@@ -5,13 +5,12 @@ use std::path::Path;
 use anyhow::Context as _;
 use belay_simulate::Builder;
 use belay_simulate::objects::Kind;
-use belay_simulate::plan::Plan;
+use belay_simulate::plan::{Plan, Unread};
 
 use super::args::PlanArgs;
-use crate::cli::connect::told;
 use crate::cluster::clock::Clock;
 use crate::config::Consolidation;
-use crate::snapshot::{Cluster, Configuration, Read, Source, instance_types};
+use crate::snapshot::{Configuration, Read, instance_types, karpenter_metrics};
 
 /// All that a plan is made of.
 pub(super) struct Input {
@@ -24,7 +23,10 @@ impl Input {
     pub(super) async fn read(args: &PlanArgs) -> anyhow::Result<Self> {
         let configured = args.input.config.as_deref().map(Consolidation::load).transpose()?;
         let types = args.input.instance_types.as_deref().map(instance_types::load).transpose()?;
-        let snapshot = snapshot(args).await?;
+        if let Some(warning) = args.input.idle_gates() {
+            eprintln!("{warning}");
+        }
+        let snapshot = args.input.source.read(&args.connect, &args.belay).await?;
         let about = snapshot.about.clone();
         let config = match configured {
             Some(config) => config,
@@ -34,32 +36,35 @@ impl Input {
         builder.instance_types(types.unwrap_or_default().into_iter().map(Into::into).collect());
         snapshot.give(&mut |object| builder.take(object))?;
         Kind::ALL.iter().filter(|kind| about.has_read(**kind)).for_each(|kind| builder.has_read(*kind));
-        let taken = about.header.as_ref().and_then(|header| header.taken_at);
+        let header = about.header.as_ref();
+        builder.karpenter_metrics(header.and_then(|header| header.karpenter_metrics.clone()).unwrap_or_default());
+        let taken = header.and_then(|header| header.taken_at);
         let now = args.input.at.or(taken).unwrap_or_else(Clock::wall);
-        let cluster = builder.finish(now, args.input.options());
+        let cluster =
+            builder.finish(now, args.input.options(header.and_then(|header| header.server_version.as_deref())));
         Ok(Self { cluster, consolidation: config, about })
     }
 
     /// Says of what is missing in the input also why, where that is known.
     pub(super) fn tell_why(&self, plan: &mut Plan) {
+        let besides_objects = [
+            (
+                karpenter_metrics::KIND,
+                "Karpenter's prices and its own failures are not known, unless --karpenter-metrics has them",
+            ),
+            (
+                "ConfigMap",
+                "Belay's configuration in the cluster is not known, its zoneBudgets included, unless --config has it",
+            ),
+        ];
+        let unread = besides_objects.into_iter().filter(|(kind, _)| self.about.why_unread(kind).is_some());
+        plan.unread.extend(unread.map(|(kind, message)| Unread { kind: kind.to_owned(), message: message.to_owned() }));
         for unread in &mut plan.unread {
             if let Some(because) = self.about.why_unread(&unread.kind) {
                 unread.message = format!("{} ({because})", unread.message);
             }
         }
     }
-}
-
-async fn snapshot(args: &PlanArgs) -> anyhow::Result<Cluster> {
-    if args.input.from.is_empty() {
-        let client = args.connect.connect().await?;
-        let read = Cluster::live(&client, &args.belay.belay_namespace, Clock::wall()).await;
-        return read.map_err(|error| told(&error)).context("cannot read the cluster");
-    }
-    let sources: Vec<Source> = args.input.from.iter().cloned().map(Source::from).collect();
-    let read = Cluster::read(&sources)?;
-    read.about.doubts().for_each(|doubt| eprintln!("{doubt}"));
-    Ok(read)
 }
 
 /// Belay's configuration in the input: that of its namespace, where there are several.

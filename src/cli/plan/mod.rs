@@ -9,7 +9,7 @@ mod text;
 
 use std::time::{Duration, Instant};
 
-use belay_simulate::plan::{LaneResult, Plan, plan};
+use belay_simulate::plan::{Plan, plan};
 use serde::Serialize;
 
 use super::output::{OutputArgs, write_out};
@@ -54,10 +54,8 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
 
 /// What one simulation takes, where there was no time for all.
 fn time_was_up(plan: &Plan, deadline: Duration) -> Option<String> {
-    let is_cut = |result| matches!(result, LaneResult::Unfinished | LaneResult::NotVisited);
     let sets: usize = plan.lanes.iter().map(|lane| lane.sets).sum();
     let each = deadline.checked_div(u32::try_from(sets).ok()?)?;
-    let is_cut = plan.lanes.iter().any(|lane| is_cut(lane.result));
-    is_cut
-        .then(|| format!("{sets} sets were simulated in {deadline:?}, {each:.1?} each; --deadline gives it more time."))
+    let is_cut = plan.lanes.iter().any(|lane| !lane.searched_to_end);
+    is_cut.then(|| format!("One simulation took {each:.1?}; --deadline gives the search more time than {deadline:?}."))
 }

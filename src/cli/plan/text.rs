@@ -146,8 +146,8 @@ fn obstacles(page: &mut Page, lane: &LaneReport) {
         })
         .collect();
     page.table(&["NODES", "POD", "REASON"], "BECAUSE", &rows);
-    if let Some(more @ 1..) = lane.obstacles.len().checked_sub(OBSTACLES) {
-        page.line(2, &format!("and {more} more (-o json has all)"));
+    if let Some(more @ 1..) = (lane.obstacles.len() + lane.obstacles_left_out).checked_sub(OBSTACLES) {
+        page.line(2, &format!("and {more} more (see -o json)"));
     }
 }
 

@@ -51,3 +51,11 @@ fn a_file_for_plans_alone_needs_nothing_else_and_its_mistakes_are_told() {
     assert!(parse("consolidation: {coverag: NodePool}\n").is_err());
     assert!(parse("consolidaton: {coverage: NodePool}\n").is_err());
 }
+
+#[test]
+fn helm_values_are_read_for_what_a_plan_needs_of_them() {
+    let values = "image: {tag: x}\nconsolidation:\n  mode: Off\n  isolation: None\n  coverage:\n  zoneBudgets: [{nodePool: a, nodes: 1}]";
+    let budget = ZoneBudgetConfig { node_pool: "a".to_owned(), zone: None, nodes: "1".to_owned() };
+    let expected = Consolidation { zone_budgets: vec![budget], ..Consolidation::default() };
+    assert_eq!(Consolidation::parse(Path::new("values.yaml"), values).unwrap(), expected);
+}

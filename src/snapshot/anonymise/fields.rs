@@ -54,14 +54,17 @@ const LABELS: [&str; 4] = ["annotations", "labels", "matchLabels", "nodeSelector
 const AMOUNTS: [&str; 6] = ["allocatable", "allocatedResources", "capacity", "limits", "overhead", "requests"];
 
 /// Domains of public projects, of which keys are no secret.
-const PUBLIC: [&str; 18] = [
+const PUBLIC: [&str; 22] = [
+    "amazon.com",
     "amazonaws.com",
     "amd.com",
+    "aws.com",
     "azure.com",
     "azure.microsoft.com",
     "belay.dev",
     "cilium.io",
     "eksctl.io",
+    "gke.io",
     "google.com",
     "intel.com",
     "istio.io",
@@ -70,6 +73,7 @@ const PUBLIC: [&str; 18] = [
     "karpenter.sh",
     "kops.k8s.io",
     "kubernetes.io",
+    "kwok.sh",
     "nvidia.com",
     "openshift.io",
     "x-k8s.io",
@@ -77,7 +81,7 @@ const PUBLIC: [&str; 18] = [
 
 /// Labels and annotations whose values say what a node or a volume is, by what their keys begin with: zones, types,
 /// architectures, prices, and what somebody switched on.
-const PROPERTIES: [&str; 25] = [
+const PROPERTIES: [&str; 26] = [
     "beta.kubernetes.io/",
     "cloud.google.com/gke-provisioning",
     "cloud.google.com/gke-spot",
@@ -90,6 +94,7 @@ const PROPERTIES: [&str; 25] = [
     "feature.node.kubernetes.io/",
     "karpenter.azure.com/sku-",
     "karpenter.k8s.aws/instance-",
+    "karpenter.kwok.sh/instance-",
     "karpenter.sh/capacity-type",
     "karpenter.sh/disruption-cost",
     "karpenter.sh/do-not-disrupt",

@@ -96,10 +96,12 @@ pub(super) fn requirements(snapshot: &mut Snapshot, chance: &mut Chance) {
     let pool = snapshot.some("NodePool", chance);
     let types: Vec<String> =
         snapshot.instance_types.iter().filter_map(|one| Some(one["name"].as_str()?.into())).collect();
-    let requirement = match chance.below(4) {
+    let requirement = match chance.below(6) {
         0 => json!({"key": ZONE, "operator": "In", "values": [chance.of(&ZONES)]}),
         1 => json!({"key": ZONE, "operator": "NotIn", "values": [chance.of(&ZONES)]}),
         2 => json!({"key": INSTANCE_TYPE, "operator": "NotIn", "values": types[..3]}),
+        3 => json!({"key": "karpenter.kwok.sh/instance-family", "operator": "In", "values": ["m", "r"]}),
+        4 => json!({"key": "karpenter.kwok.sh/instance-cpu", "operator": "Gt", "values": ["2"]}),
         _ => json!({"key": INSTANCE_TYPE, "operator": "In", "values": types[chance.below(5)..]}),
     };
     push(&mut snapshot.the("NodePool", &pool)["spec"]["template"]["spec"]["requirements"], requirement);

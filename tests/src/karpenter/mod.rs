@@ -16,6 +16,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use serde_json::json;
 
 use crate::audit::Write;
 use crate::process::{self, Process};
@@ -97,6 +98,24 @@ impl Karpenter {
         });
         ready.await.with_context(|| karpenter.tail())?;
         Ok(karpenter)
+    }
+
+    /// Gives it a pod as its chart would, through which the API server reaches its metrics. No node has that pod.
+    ///
+    /// # Errors
+    /// When the API server refuses it.
+    pub async fn appear_as_pod(&self, cluster: &Cluster) -> anyhow::Result<()> {
+        let pod = json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {"name": NAME, "namespace": NAME, "labels": {"app.kubernetes.io/name": NAME}},
+            "spec": {"schedulerName": "nobody", "serviceAccountName": NAME, "containers": [{"name": NAME, "image": NAME,
+                "ports": [{"name": "http-metrics", "containerPort": self.metrics.port()}]}]},
+        });
+        cluster.kubectl(["apply", "-f", "-"]).stdin(&pod.to_string()).ok().await?;
+        // The service proxy takes it for the loopback address that Karpenter listens on.
+        let address = Ipv4Addr::new(10, cluster.control_plane().octet(), 0, HOST);
+        let status = json!({"status": {"phase": "Running", "podIP": address, "podIPs": [{"ip": address}]}}).to_string();
+        cluster.kubectl(["patch", "pod", NAME, "-n", NAME, "--subresource=status", "-p", &status]).ok().await.map(drop)
     }
 
     /// Ends it, and returns when it is gone.

@@ -1,6 +1,10 @@
 use serde_json::json;
 
+mod candidates;
+mod deadline;
 mod diagnosis;
+mod instance_types;
+mod lanes;
 mod placement;
 mod properties;
 
@@ -10,7 +14,6 @@ use crate::testing::Scene;
 
 /// Two pools of two nodes each, in the order a1, b1, a2, b2. The pod of b1 has no place but its own node.
 fn between_pools() -> Scene {
-    let priced = |price: &str| json!({"metadata": {"labels": {"eks-node-viewer/instance-price": price}}});
     let stays = json!({"spec": {"nodeSelector": {"kubernetes.io/hostname": "b1"}}});
     Scene::default()
         .pool("a", &json!({}))
@@ -23,6 +26,35 @@ fn between_pools() -> Scene {
         .pod("x-2", "b1", "1", &stays)
         .pod("x-3", "a2", "1", &json!({}))
         .pod("x-4", "b2", "1", &json!({}))
+}
+
+/// Three nodes of one pool, each with a pod of the app `web`.
+fn three_nodes() -> Scene {
+    (1..=3).fold(Scene::default().pool("a", &json!({})), |scene, number| {
+        let node = format!("n{number}");
+        scene.node(&node, "a", &json!({})).pod(&format!("web-{number}"), &node, "1", &json!({}))
+    })
+}
+
+fn do_not_disrupt() -> serde_json::Value {
+    json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}})
+}
+
+fn labelled(labels: &serde_json::Value) -> serde_json::Value {
+    json!({"metadata": {"labels": labels}})
+}
+
+fn priced(price: &str) -> serde_json::Value {
+    labelled(&json!({"eks-node-viewer/instance-price": price}))
+}
+
+fn by_pool() -> PlanOptions {
+    PlanOptions { coverage: Coverage::NodePool, ..PlanOptions::default() }
+}
+
+#[track_caller]
+fn assert_says(plan: &Plan, words: &str) {
+    assert!(plan.diagnosis.iter().any(|sentence| sentence.contains(words)), "{words}: {:#?}", plan.diagnosis);
 }
 
 fn nodes(plan: &Plan) -> Vec<&str> {
@@ -91,31 +123,6 @@ fn a_set_never_holds_more_nodes_than_the_budget_leaves() {
             assert!(!plan.exhausted, "the budget cut it");
         }
     }
-}
-
-#[test]
-fn where_time_is_up_the_next_plan_begins_with_the_lane_that_had_none() {
-    let scene = between_pools();
-    let cluster = scene.cluster();
-    let options = PlanOptions { coverage: Coverage::NodePool, ..PlanOptions::default() };
-    let first_lane = plan(&cluster, &options, &mut || true).lanes[0].name.clone();
-    assert_eq!(first_lane, "NodePool/a");
-    let mut left = 1;
-    let cut = plan(&cluster, &options, &mut || {
-        left -= 1;
-        left >= 0
-    });
-    assert_eq!(lane(&cut, "NodePool/b").result, LaneResult::NotVisited);
-    assert!(!cut.exhausted);
-    assert_eq!(cut.next_lane.as_deref(), Some("NodePool/b"));
-    let mut left = 1;
-    let next = PlanOptions { begin_with: cut.next_lane, ..options };
-    let next = plan(&cluster, &next, &mut || {
-        left -= 1;
-        left >= 0
-    });
-    assert_eq!(lane(&next, "NodePool/a").result, LaneResult::NotVisited);
-    assert_ne!(lane(&next, "NodePool/b").result, LaneResult::NotVisited);
 }
 
 #[test]

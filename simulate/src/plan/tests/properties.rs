@@ -4,8 +4,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::{Coverage, Destinations, Plan, PlanOptions, Search, nodes};
-use crate::plan::room::Room;
-use crate::plan::{Ground, balanced, budget::Budgets, candidates, command::Command};
+use crate::plan::{Ground, candidates, command::Command};
 use crate::simulation::Simulator;
 use crate::testing::{Scene, runner};
 
@@ -30,12 +29,12 @@ fn manner(number: u8, name: &str) -> Value {
 }
 
 prop_compose! {
-    /// Up to eight nodes of up to three pools, with up to four pods each.
+    /// Up to ten nodes of up to three pools, with up to four pods each.
     fn scene()(
-        pods in prop::collection::vec(prop::collection::vec((1_u32..20, 0_u8..12, 0_u8..4), 0..5), 1..9),
+        pods in prop::collection::vec(prop::collection::vec((1_u32..20, 0_u8..12, 0_u8..4), 0..5), 1..11),
         pools in 1_usize..4,
         budget in 1_u32..9,
-        prices in prop::collection::vec(1_u32..6, 8),
+        prices in prop::collection::vec(1_u32..6, 10),
     ) -> Scene {
         let mut scene = Scene::default().offer("m2", 2, 0.06, &["a", "b"]).offer("m4", 4, 0.1, &["a", "b"]);
         for pool in 0..pools {
@@ -67,27 +66,19 @@ fn savings(plan: &Plan) -> f64 {
         .map_or(0.0, |text| text.parse().unwrap())
 }
 
-/// What the best of all sets saves.
-fn best_of_all(scene: &Scene) -> f64 {
+/// The nodes of the best of all sets.
+fn best_of_all(scene: &Scene) -> Vec<String> {
     let cluster = scene.cluster();
     let options = PlanOptions::default();
     let found = candidates::find(&cluster, &options);
-    let budgets = Budgets::new(&cluster, &[]);
-    let ground = Ground {
-        cluster: &cluster,
-        options: &options,
-        candidates: &found.eligible,
-        limits: budgets.met_by(&cluster, &found.eligible),
-        budgets,
-        totals: balanced::totals(&cluster),
-        room: Room::new(&cluster, &found.eligible),
-    };
+    let ground = Ground::new(&cluster, &options, &found.eligible);
     let mut simulator = Simulator::new(&cluster);
     let sets = (1_u32..1 << found.eligible.len())
         .map(|bits| (0..found.eligible.len()).filter(move |one| bits & (1 << one) != 0));
     let sets = sets.map(Iterator::collect::<Vec<_>>).filter(|set| ground.budgets.left().take_all(&ground, set));
     let commands = sets.filter_map(|set| Command::find(&ground, &mut simulator, &set).ok());
-    commands.filter_map(|command| command.savings).fold(0.0, f64::max)
+    let best = commands.min_by(|one, other| one.compare(other, &ground));
+    best.iter().flat_map(|best| ground.names(&best.set)).map(str::to_owned).collect()
 }
 
 proptest! {
@@ -96,19 +87,21 @@ proptest! {
     #[test]
     fn the_same_cluster_has_the_same_plan_whatever_order_it_is_told_in(scene in scene(), seed in any::<u64>()) {
         let told = |scene: &Scene| serde_json::to_string(&scene.plan(&PlanOptions::default())).unwrap();
-        let mut shuffled = scene.clone();
-        let mut state = seed;
-        for place in (1..shuffled.objects.len()).rev() {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            shuffled.objects.swap(place, (state >> 33) as usize % (place + 1));
-        }
-        prop_assert_eq!(told(&scene), told(&shuffled));
+        prop_assert_eq!(told(&scene), told(&scene.shuffled(seed)));
     }
 
     #[test]
     fn a_lane_that_is_searched_to_its_end_leaves_no_better_set_out(scene in scene()) {
         let plan = scene.plan(&PlanOptions::default());
-        prop_assert!((savings(&plan) - best_of_all(&scene)).abs() < 0.0001, "{:?}, and the best saves {}", plan, best_of_all(&scene));
+        prop_assert_eq!(nodes(&plan), best_of_all(&scene), "{:?}", plan);
+    }
+
+    #[test]
+    fn the_nodes_of_a_pools_lane_are_of_that_pool(scene in scene()) {
+        let plan = scene.plan(&PlanOptions { coverage: Coverage::NodePoolAz, ..PlanOptions::default() });
+        for command in plan.command.iter().chain(&plan.further) {
+            prop_assert_eq!(&command.node_pools, &[command.lane.split('/').nth(1).unwrap()]);
+        }
     }
 
     #[test]

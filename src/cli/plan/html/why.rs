@@ -96,7 +96,7 @@ fn obstacles(html: &mut Html, obstacles: &[Obstacle]) {
         let reasons: Vec<String> =
             reasons.iter().map(|(reason, count)| format!("{} {}", number(*count), reason.as_str())).collect();
         let more = number(others.len());
-        html.add(format_args!("<p>And {more} more: {}. All are in <code>-o json</code>.</p>\n", reasons.join(", ")));
+        html.add(format_args!("<p>And {more} more: {}. These are in <code>-o json</code>.</p>\n", reasons.join(", ")));
     }
 }
 

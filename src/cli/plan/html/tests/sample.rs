@@ -97,7 +97,9 @@ impl Sample {
             budget: left.map(|left| LaneBudget { left, because: self.text("50% of 4 nodes is 2") }),
             result,
             sets,
+            searched_to_end: true,
             obstacles: Vec::new(),
+            obstacles_left_out: 0,
         };
         let obstacle = |pod: Option<&str>, reason, message: &str| Obstacle {
             nodes: self.texts(&["node-c", "node-d"]),
@@ -127,8 +129,6 @@ impl Sample {
             node_pool: Some(self.text("databases")),
             reason,
             message: self.text(message),
-            kept_by: None,
-            price_per_hour: None,
         };
         vec![
             one("node-h", Reason::DoNotDisrupt, "the pod shop/db-0 has karpenter.sh/do-not-disrupt"),

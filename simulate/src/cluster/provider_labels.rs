@@ -1,0 +1,71 @@
+//! Labels that Karpenter's providers give a node for its instance type, by which NodePools choose types.
+//!
+//! Sources: `pkg/providers/instancetype/types.go` of aws/karpenter-provider-aws (`computeRequirements`), and
+//! `kwok/cloudprovider/helpers.go` of Karpenter.
+
+use crate::objects::Resources;
+
+/// Of AWS: the advertised memory in MiB.
+pub(super) const AWS_MEMORY: &str = "karpenter.k8s.aws/instance-memory";
+
+/// What all sizes of a family have in common, of the labels that its name does not tell.
+const OF_FAMILIES: [&str; 10] = [
+    "kubernetes.io/arch",
+    "kubernetes.io/os",
+    "karpenter.k8s.aws/instance-accelerator-manufacturer",
+    "karpenter.k8s.aws/instance-accelerator-name",
+    "karpenter.k8s.aws/instance-capability-flex",
+    "karpenter.k8s.aws/instance-cpu-manufacturer",
+    "karpenter.k8s.aws/instance-encryption-in-transit-supported",
+    "karpenter.k8s.aws/instance-gpu-manufacturer",
+    "karpenter.k8s.aws/instance-gpu-name",
+    "karpenter.k8s.aws/instance-hypervisor",
+];
+
+/// The label is a provider's and hangs on the type: `instance-…`, on Azure `sku-…`.
+pub(crate) fn is_of_types(key: &str) -> bool {
+    let name = key.strip_prefix("karpenter.").and_then(|rest| rest.split_once('/'));
+    name.is_some_and(|(_, name)| name.starts_with("instance-") || name.starts_with("sku-"))
+}
+
+pub(super) fn is_of_families(key: &str) -> bool {
+    OF_FAMILIES.contains(&key)
+}
+
+/// The value of a label, where the name of a type or its capacity tell it.
+pub(super) fn by_name_and_size(key: &str, name: &str, capacity: &Resources) -> Option<String> {
+    let cpu = || capacity.get("cpu").map(ToString::to_string);
+    let mebibytes = capacity.get("memory").map(|memory| memory.units() >> 20);
+    let (family, size) = name.split_once('.').unzip();
+    let is_digit = |letter: char| letter.is_ascii_digit();
+    let text = match key {
+        "karpenter.k8s.aws/instance-cpu" | "karpenter.kwok.sh/instance-cpu" => return cpu(),
+        AWS_MEMORY => return Some(mebibytes?.to_string()),
+        "karpenter.k8s.aws/instance-family" => family,
+        "karpenter.k8s.aws/instance-size" => size,
+        "karpenter.k8s.aws/instance-category" => family?.split(|letter| is_digit(letter) || letter == '-').next(),
+        "karpenter.k8s.aws/instance-generation" => {
+            let mut numbers = family?.split(|letter| !is_digit(letter)).filter(|number| !number.is_empty());
+            // In u-6tb1 the memory comes first.
+            numbers.nth(usize::from(name.starts_with("u-")))
+        }
+        "karpenter.kwok.sh/instance-family" => {
+            name.split_once(['.', '-']).map_or(name.get(..1), |(first, _)| Some(first))
+        }
+        "karpenter.kwok.sh/instance-size" => {
+            let is_as_on_aws = |size: &&str| {
+                let size = size.trim_start_matches(is_digit);
+                !name.contains('-') && ["nano", "micro", "small", "medium", "large", "xlarge", "metal"].contains(&size)
+            };
+            return size.filter(is_as_on_aws).map(str::to_owned).or_else(cpu);
+        }
+        "karpenter.kwok.sh/instance-memory" => {
+            let mebibytes = mebibytes?;
+            let (unit, size) =
+                [("Ti", 1 << 20), ("Gi", 1 << 10), ("Mi", 1)].into_iter().find(|(_, size)| mebibytes % size == 0)?;
+            return Some(format!("{}{unit}", mebibytes / size));
+        }
+        _ => None,
+    };
+    text.map(str::to_owned)
+}

@@ -1,0 +1,76 @@
+//! Instance types out of Karpenter's metrics.
+//!
+//! These tell prices, cores and memory, but neither the architecture nor what pods can have of a machine. So only the other
+//! sizes of families are taken of which there is a node, and their room is estimated from that node, rather too small.
+
+use belay_core::labels::INSTANCE_TYPE;
+
+use super::provider_labels::{AWS_MEMORY, is_of_families};
+use crate::objects::{Requirement, Resources};
+use crate::{InstanceType, KarpenterMetrics, Quantity, ReportedType};
+
+/// What a node shows of the advertised memory, as Karpenter assumes it (`VM_MEMORY_OVERHEAD_PERCENT` is 0.075).
+const VISIBLE_MEMORY: f64 = 0.925;
+
+/// How many pods a node can have falls in steps, by its network interfaces, to as little as this part of what the size alone
+/// would leave: 234 on an m5.4xlarge, 58 on an m5.2xlarge (`zz_generated.vpclimits.go` of aws/karpenter-provider-aws).
+const PODS_STEP: f64 = 0.5;
+
+/// Gives types the offerings that are reported for them.
+pub(super) fn offer(types: &mut [InstanceType], metrics: &KarpenterMetrics) {
+    for one in types {
+        let zones = metrics.instance_types.get(&one.name).into_iter().flat_map(|reported| &reported.offerings);
+        let offerings = zones.flat_map(|(zone, all)| all.iter().map(move |(paid, one)| ((&**zone, &**paid), *one)));
+        let offerings: Vec<_> = offerings.collect();
+        if !offerings.is_empty() {
+            one.offer(&offerings);
+        }
+    }
+}
+
+/// The reported types that no node has, but another size of which some node has.
+pub(super) fn siblings(live: &[InstanceType], metrics: &KarpenterMetrics) -> Vec<InstanceType> {
+    let has_size = |reported: &ReportedType| reported.cpu_cores > 0 && reported.memory_bytes > 0;
+    let estimated = |(name, reported): (&String, &ReportedType)| {
+        let own = family(name).filter(|_| has_size(reported) && live.iter().all(|one| one.name != *name))?;
+        let models = live.iter().filter(|one| family(&one.name) == Some(own)).filter_map(|model| {
+            let of_model = metrics.instance_types.get(&model.name).filter(|one| has_size(one))?;
+            Some((model, reported.memory_bytes as f64 / of_model.memory_bytes as f64))
+        });
+        let (model, ratio) = models.min_by(|(_, one), (_, other)| one.ln().abs().total_cmp(&other.ln().abs()))?;
+        estimate(name, reported, model, ratio)
+    };
+    metrics.instance_types.iter().filter_map(estimated).collect()
+}
+
+/// Bare metal is no size like the others: it has no hypervisor.
+fn family(name: &str) -> Option<&str> {
+    name.split_once('.').filter(|(_, size)| !size.starts_with("metal")).map(|(family, _)| family)
+}
+
+/// A type that is `ratio` times as large as its model. Of devices nothing is assumed.
+fn estimate(name: &str, reported: &ReportedType, model: &InstanceType, ratio: f64) -> Option<InstanceType> {
+    let room = model.allocatable.as_ref()?;
+    let times = |amount: Quantity, factor: f64| Quantity::from_milli((amount.milli() as f64 * factor) as i64);
+    let pods = times(*room.get("pods")?, if ratio < 1.0 { ratio * PODS_STEP } else { 1.0 });
+    let mut capacity = Resources::from([("pods".to_owned(), Quantity::from_units(pods.milli() / 1000))]);
+    capacity
+        .extend(room.get_key_value("ephemeral-storage").map(|(key, disk)| (key.clone(), times(*disk, ratio.min(1.0)))));
+    let mut allocatable = capacity.clone();
+    let memory = (reported.memory_bytes as f64 * VISIBLE_MEMORY) as i64;
+    for (resource, units) in [("cpu", i64::from(reported.cpu_cores)), ("memory", memory)] {
+        let reserved = times(*model.capacity.get(resource)? - *room.get(resource)?, ratio.max(1.0));
+        capacity.insert(resource.to_owned(), Quantity::from_units(units));
+        allocatable.insert(resource.to_owned(), Quantity::from_units(units) - reserved);
+    }
+    let mut requirements: Vec<_> = model.requirements.iter().filter(|one| is_of_families(&one.key)).cloned().collect();
+    requirements.push(Requirement::one_of(INSTANCE_TYPE, [name]));
+    requirements.push(Requirement::one_of(AWS_MEMORY, [(reported.memory_bytes >> 20).to_string()]));
+    Some(InstanceType {
+        name: name.to_owned(),
+        requirements,
+        capacity,
+        allocatable: Some(allocatable),
+        offerings: Vec::new(),
+    })
+}

@@ -1,0 +1,64 @@
+//! Sentences about candidates that stay: for a budget, for an obstacle, or for lack of time.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use super::{TOLD, an_hour, counted, few};
+use crate::plan::budget::Limit;
+use crate::plan::{Command, Ground, LaneReport, LaneResult, Obstacle};
+
+/// Budgets below two, with which no nodes can be merged; those first that hold most candidates.
+pub(super) fn small_budgets(ground: &Ground<'_>) -> Vec<String> {
+    let mut held: Vec<(&Limit, Vec<usize>)> = ground.budgets.limits().iter().map(|limit| (limit, Vec::new())).collect();
+    for (candidate, limits) in ground.limits.iter().enumerate() {
+        limits.iter().for_each(|limit| held[*limit].1.push(candidate));
+    }
+    held.retain(|(limit, candidates)| limit.left < 2 && candidates.len() > limit.left as usize);
+    held.sort_by_key(|(_, candidates)| Reverse(candidates.len()));
+    let sentence = |(limit, candidates): (&Limit, Vec<usize>)| {
+        format!(
+            "The budgets of {} let {} ({}), of {}{}: to merge nodes takes a budget of two or more.",
+            ground.cluster.pool_name(limit.pool),
+            if limit.left == 0 { "no node go now" } else { "only one node go at a time" },
+            limit.because,
+            counted(candidates.len(), "candidate"),
+            an_hour(ground.price(&candidates)),
+        )
+    };
+    held.into_iter().take(TOLD).map(sentence).collect()
+}
+
+/// Of each lane the commonest obstacle to single nodes that stay; lanes in which nothing can go first.
+pub(super) fn obstacles(ground: &Ground<'_>, lanes: &[LaneReport], commands: &[Command]) -> Vec<String> {
+    // Nodes that go, and those of which another lane has told.
+    let mut settled: BTreeSet<&str> = commands.iter().flat_map(|command| ground.names(&command.set)).collect();
+    let of = |result| lanes.iter().filter(move |lane| lane.result == result);
+    let sentences = of(LaneResult::NothingFound).chain(of(LaneResult::Found)).filter_map(|lane| {
+        let stays = |one: &&Obstacle| matches!(&one.nodes[..], [node] if !settled.contains(&**node));
+        let single: Vec<&Obstacle> = lane.obstacles.iter().filter(stays).collect();
+        let count = |one: &&Obstacle| single.iter().filter(|other| other.reason == one.reason).count();
+        let obstacle = single.iter().copied().rev().max_by_key(count)?;
+        let node = &obstacle.nodes[0];
+        settled.insert(node);
+        let what = obstacle.pod.as_ref().map_or(format!("{node} stays"), |pod| format!("the pod {pod} keeps {node}"));
+        let result = if lane.result == LaneResult::Found { "not all" } else { "nothing" };
+        Some(format!("{}: {result} can go. First of all {what}: {}.", lane.name, obstacle.message))
+    });
+    sentences.take(TOLD).collect()
+}
+
+pub(super) fn time_was_up(lanes: &[LaneReport]) -> Option<String> {
+    let cut: Vec<&LaneReport> = lanes.iter().filter(|lane| !lane.searched_to_end).collect();
+    cut.first()?;
+    let list = |title: &str, was_reached: bool| {
+        let names: Vec<&str> =
+            cut.iter().filter(|lane| (lane.sets > 0) == was_reached).map(|lane| &*lane.name).collect();
+        if names.is_empty() { String::new() } else { format!(" {title}: {}.", few(&names)) }
+    };
+    let sets = counted(lanes.iter().map(|lane| lane.sets).sum(), "set");
+    Some(format!(
+        "Time was up after {sets}, and more may be possible.{}{}",
+        list("Unfinished", true),
+        list("Not reached", false)
+    ))
+}

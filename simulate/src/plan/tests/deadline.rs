@@ -1,0 +1,54 @@
+//! Plans for which time is up. Sets are counted instead of seconds.
+
+use super::*;
+
+fn plan_with(scene: &Scene, options: &PlanOptions, sets: usize) -> Plan {
+    let mut left = 0..sets;
+    plan(&scene.cluster(), options, &mut || left.next().is_some())
+}
+
+/// Pools of so many nodes, each with a pod of that size.
+fn pools(sizes: [usize; 3], cpu: &str) -> Scene {
+    let mut scene = Scene::default();
+    for (pool, size) in ["a", "b", "c"].into_iter().zip(sizes) {
+        scene = scene.pool(pool, &json!({}));
+        for node in (0..size).map(|number| format!("{pool}{number}")) {
+            scene = scene.node(&node, pool, &json!({})).pod(&format!("web-{node}"), &node, cpu, &json!({}));
+        }
+    }
+    scene
+}
+
+#[test]
+fn where_time_is_up_after_the_first_lane_the_second_is_not_visited_found_or_not() {
+    for (cpu, first) in [("1", LaneResult::Found), ("4", LaneResult::Unfinished)] {
+        let plan = plan_with(&pools([2, 2, 0], cpu), &by_pool(), 1);
+        let results: Vec<LaneResult> = plan.lanes.iter().map(|lane| lane.result).collect();
+        assert_eq!(results, [first, LaneResult::NotVisited]);
+        assert_eq!((plan.exhausted, plan.next_lane.as_deref()), (false, Some("NodePool/b")));
+        assert_says(&plan, "Not reached: NodePool/b.");
+    }
+}
+
+#[test]
+fn plans_that_have_time_for_one_set_each_come_to_every_lane_in_turn() {
+    for sizes in [[2, 2, 2], [1, 2, 1]] {
+        let (mut options, mut visited) = (by_pool(), Vec::new());
+        for _ in 0..4 {
+            let plan = plan_with(&pools(sizes, "1"), &options, 1);
+            visited.extend(plan.lanes.into_iter().filter(|lane| lane.sets > 0).map(|lane| lane.name));
+            options.begin_with = plan.next_lane;
+        }
+        assert_eq!(visited, ["NodePool/a", "NodePool/b", "NodePool/c", "NodePool/a"], "{sizes:?}");
+    }
+}
+
+#[test]
+fn time_for_exactly_all_sets_is_enough_and_one_less_is_said_though_something_was_found() {
+    let (scene, options) = (three_nodes(), PlanOptions::default());
+    let sets = scene.plan(&options).lanes[0].sets;
+    assert!(plan_with(&scene, &options, sets).exhausted);
+    let cut = plan_with(&scene, &options, sets - 1);
+    assert_eq!((cut.exhausted, cut.lanes[0].result), (false, LaneResult::Found));
+    assert_says(&cut, "Time was up");
+}

@@ -1,0 +1,87 @@
+//! What may replace a node, by what is known of instance types.
+
+use serde_json::Value;
+
+use super::*;
+
+fn replacement(scene: &Scene) -> Vec<String> {
+    let command = scene.plan(&PlanOptions::default()).command;
+    command.and_then(|command| command.replacement).map(|one| one.instance_types).unwrap_or_default()
+}
+
+/// One m5.xlarge with a small pod, of a pool with these requirements.
+fn too_large(requirements: &Value) -> Scene {
+    Scene::default()
+        .pool("a", &json!({"spec": {"template": {"spec": {"requirements": requirements}}}}))
+        .node("n1", "a", &labelled(&json!({"node.kubernetes.io/instance-type": "m5.xlarge"})))
+        .pod("web-1", "n1", "500m", &json!({}))
+}
+
+fn with_types(scene: Scene) -> Scene {
+    scene.offer("m5.xlarge", 4, 0.2, &["a"]).offer("m5.large", 2, 0.1, &["a"]).offer("t3.small", 1, 0.02, &["a"])
+}
+
+#[test]
+fn a_pool_that_chooses_types_by_its_providers_labels_gets_no_other() {
+    let table = [
+        ("karpenter.k8s.aws/instance-category", "In", "m"),
+        ("karpenter.k8s.aws/instance-family", "NotIn", "t3"),
+        ("karpenter.k8s.aws/instance-generation", "Gt", "4"),
+        ("karpenter.k8s.aws/instance-size", "NotIn", "small"),
+        ("karpenter.k8s.aws/instance-cpu", "Gt", "1"),
+        ("karpenter.k8s.aws/instance-memory", "Gt", "4096"),
+        ("karpenter.kwok.sh/instance-family", "In", "m5"),
+        ("karpenter.kwok.sh/instance-size", "In", "large"),
+        ("karpenter.kwok.sh/instance-cpu", "In", "2"),
+        ("karpenter.kwok.sh/instance-memory", "In", "8Gi"),
+    ];
+    for (key, operator, value) in table {
+        let scene = with_types(too_large(&json!([{"key": key, "operator": operator, "values": [value]}])));
+        assert_eq!(replacement(&scene), ["m5.large"], "{key}");
+    }
+}
+
+#[test]
+fn a_label_that_nothing_tells_of_the_replacement_is_named() {
+    let key = "karpenter.k8s.aws/instance-hypervisor";
+    let scene = with_types(too_large(&json!([{"key": key, "operator": "In", "values": ["nitro"]}])));
+    assert_says(&scene.plan(&PlanOptions::default()), &format!("Whether t3.small has the label {key} as asked"));
+}
+
+#[test]
+fn a_type_whose_nodes_lack_a_label_takes_no_pod_that_asks_for_it() {
+    let disk = json!({"karpenter.k8s.aws/instance-local-nvme": "150"});
+    let cheap = json!({"eks-node-viewer/instance-price": "0.01", "karpenter.k8s.aws/instance-cpu": "4"});
+    let scene = too_large(&json!([])).change("n1", &labelled(&disk));
+    let scene = scene.node("n2", "a", &labelled(&cheap)).pod("db-1", "n2", "4", &do_not_disrupt());
+    assert_eq!(replacement(&scene), ["m4"]);
+    assert!(replacement(&scene.change("web-1", &json!({"spec": {"nodeSelector": disk}}))).is_empty());
+}
+
+fn with_metrics(mut scene: Scene, is_available: bool) -> Scene {
+    let reported = |cores: u64, price: f64| {
+        json!({"cpuCores": cores, "memoryBytes": cores << 32,
+            "offerings": {"a": {"on-demand": {"price": price, "available": is_available}}}})
+    };
+    let types =
+        json!({"m5.xlarge": reported(4, 0.192), "m5.large": reported(2, 0.096), "m6g.large": reported(2, 0.077)});
+    scene.metrics = serde_json::from_value(json!({"instanceTypes": types})).unwrap();
+    scene
+}
+
+#[test]
+fn by_karpenters_metrics_a_node_is_replaced_by_another_size_of_its_family_and_the_estimate_is_said() {
+    let scene = with_metrics(too_large(&json!([])), true);
+    assert_eq!(replacement(&scene), ["m5.large"]);
+    let plan = scene.plan(&PlanOptions::default());
+    assert_says(&plan, "What pods can have of m5.large is estimated");
+    assert_eq!(plan.command.unwrap().savings_per_hour.as_deref(), Some("0.0960"));
+    assert_eq!(replacement(&with_types(scene)), ["t3.small", "m5.large"], "given types count before metrics");
+}
+
+#[test]
+fn a_reported_type_replaces_nothing_where_it_is_sold_out_or_too_much_of_it_is_reserved() {
+    let reserved = json!({"status": {"allocatable": {"cpu": "2400m"}}});
+    assert!(replacement(&with_metrics(too_large(&json!([])), false)).is_empty());
+    assert!(replacement(&with_metrics(too_large(&json!([])).change("n1", &reserved), true)).is_empty());
+}

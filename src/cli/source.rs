@@ -1,0 +1,44 @@
+//! Where `belay plan` and `belay snapshot` take a cluster from.
+
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use clap::{Args, ValueHint};
+
+use super::connect::{BelayNamespace, ConnectArgs, told};
+use crate::cluster::clock::Clock;
+use crate::snapshot::{Cluster, Source, karpenter_metrics};
+
+#[derive(Debug, Args)]
+pub(super) struct SourceArgs {
+    /// Read this instead of the cluster: what kubectl wrote as YAML or JSON, a folder of it, or a snapshot; - is standard
+    /// input. May be given several times.
+    #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath, help_heading = "Input")]
+    from: Vec<PathBuf>,
+    /// What Karpenter answered at /metrics, for prices and its own failures; by default its pods in the cluster are asked.
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Input")]
+    karpenter_metrics: Option<PathBuf>,
+}
+
+impl SourceArgs {
+    /// Reads the files, or the cluster where none are named.
+    pub(super) async fn read(&self, connect: &ConnectArgs, belay: &BelayNamespace) -> anyhow::Result<Cluster> {
+        let metrics = self.karpenter_metrics.as_deref().map(karpenter_metrics::load).transpose()?;
+        let mut cluster = if self.from.is_empty() {
+            let client = connect.connect().await?;
+            let read = Cluster::live(&client, &belay.belay_namespace, Clock::wall()).await;
+            let mut cluster = read.map_err(|error| told(&error)).context("cannot read the cluster")?;
+            if metrics.is_none() {
+                cluster.scrape_karpenter(&client).await;
+            }
+            cluster
+        } else {
+            Cluster::read(&self.from.iter().cloned().map(Source::from).collect::<Vec<_>>())?
+        };
+        if let Some(metrics) = metrics {
+            cluster.about.set_karpenter_metrics(metrics);
+        }
+        cluster.about.doubts().for_each(|doubt| eprintln!("{doubt}"));
+        Ok(cluster)
+    }
+}

@@ -1,0 +1,113 @@
+//! Karpenter's own metrics: prices, and where its consolidation came to nothing.
+//!
+//! Their names are those of `pkg/controllers/disruption/metrics.go` of Karpenter 1.15, and of
+//! `pkg/controllers/metrics/metrics.go` and `pkg/providers/instancetype/metrics.go` of aws/karpenter-provider-aws.
+
+mod scrape;
+#[cfg(test)]
+mod tests;
+
+use std::path::Path;
+
+use belay_simulate::{KarpenterMetrics, ReportedOffering, ReportedType};
+
+pub(super) use self::scrape::scrape;
+use super::error::{Cause, ReadError, Trouble};
+use super::source::Source;
+
+/// What `unread` calls them.
+pub const KIND: &str = "KarpenterMetrics";
+
+const NONE: &str = "no metric of Karpenter's is in it; it has to hold what Karpenter answers at /metrics";
+
+/// Reads a file with what Karpenter answered at `/metrics`.
+///
+/// # Errors
+/// Where it holds none of Karpenter's metrics, or one that makes no sense.
+pub fn load(path: &Path) -> Result<KarpenterMetrics, ReadError> {
+    let all = || {
+        let (mut text, mut samples) = (Source::Path(path.to_owned()).open()?, Samples::default());
+        while text.byte(0)?.is_some() {
+            let end = text.line_end(0)?;
+            let line = text.rest().get(..end).unwrap_or_default();
+            samples.take(line).map_err(|problem| Trouble::at(text.line(), Cause::Wrong(problem)))?;
+            text.advance(end);
+        }
+        samples.0.ok_or_else(|| Trouble::from(Cause::Wrong(NONE.to_owned())))
+    };
+    all().map_err(|trouble: Trouble| trouble.of(&path.display().to_string()))
+}
+
+/// What lines in Prometheus' text format have told; absent until one of them is Karpenter's.
+#[derive(Default)]
+struct Samples(Option<KarpenterMetrics>);
+
+/// Notes a sample; absent where it lacks a label.
+type Note = fn(&mut KarpenterMetrics, &Sample<'_>) -> Option<()>;
+
+impl Samples {
+    fn take(&mut self, line: &[u8]) -> Result<(), String> {
+        let Some(line) = line.trim_ascii().strip_prefix(b"karpenter_") else { return Ok(()) };
+        let metrics = self.0.get_or_insert_default();
+        let line = String::from_utf8_lossy(line);
+        let (name, rest) = line.split_at(line.find(['{', ' ']).unwrap_or(line.len()));
+        let note: Note = match name {
+            "voluntary_disruption_consolidation_timeouts_total" => |all, one| one.add_to(&mut all.failures.timeouts),
+            "voluntary_disruption_failed_validations_total" => {
+                |all, one| one.add_to(&mut all.failures.failed_validations)
+            }
+            "voluntary_disruption_queue_failures_total" => |all, one| one.add_to(&mut all.failures.failed_launches),
+            "cloudprovider_instance_type_cpu_cores" => {
+                |all, one| one.instance_type(all).map(|of| of.cpu_cores = one.value as u32)
+            }
+            "cloudprovider_instance_type_memory_bytes" => {
+                |all, one| one.instance_type(all).map(|of| of.memory_bytes = one.value as u64)
+            }
+            "cloudprovider_instance_type_offering_available" => {
+                |all, one| one.offering(all).map(|of| of.available = one.value > 0.0)
+            }
+            // Where it knows no price, it says 0.
+            "cloudprovider_instance_type_offering_price_estimate" => {
+                |all, one| one.offering(all).map(|of| of.price = (one.value > 0.0).then_some(one.value))
+            }
+            _ => return Ok(()),
+        };
+        let noted = Sample::parse(rest).and_then(|sample| note(metrics, &sample));
+        noted.ok_or_else(|| format!("a sample of karpenter_{name} lacks a label or its number"))
+    }
+}
+
+/// What stands behind a metric's name. No label of those that are read has a comma or a quotation mark in its value.
+struct Sample<'a> {
+    labels: &'a str,
+    value: f64,
+}
+
+impl<'a> Sample<'a> {
+    fn parse(text: &'a str) -> Option<Self> {
+        let (labels, rest) = text.strip_prefix('{')?.rsplit_once('}')?;
+        let value = rest.split_whitespace().next()?.parse().ok().filter(|value: &f64| value.is_finite())?;
+        Some(Self { labels, value })
+    }
+
+    fn label(&self, key: &str) -> Option<&'a str> {
+        self.labels.split(',').find_map(|pair| pair.trim().strip_prefix(key)?.strip_prefix("=\"")?.strip_suffix('"'))
+    }
+
+    /// Counts it where it is about nodes with pods, as plans are: not about empty or drifted ones.
+    fn add_to(&self, count: &mut u64) -> Option<()> {
+        if matches!(self.label("consolidation_type")?, "multi" | "single") {
+            *count = count.saturating_add(self.value as u64);
+        }
+        Some(())
+    }
+
+    fn instance_type<'m>(&self, all: &'m mut KarpenterMetrics) -> Option<&'m mut ReportedType> {
+        Some(all.instance_types.entry(self.label("instance_type")?.to_owned()).or_default())
+    }
+
+    fn offering<'m>(&self, all: &'m mut KarpenterMetrics) -> Option<&'m mut ReportedOffering> {
+        let of_zone = self.instance_type(all)?.offerings.entry(self.label("zone")?.to_owned()).or_default();
+        Some(of_zone.entry(self.label("capacity_type")?.to_owned()).or_default())
+    }
+}

@@ -1,0 +1,72 @@
+//! Asks Karpenter's pods for their metrics, through the API server (`get` on `pods/proxy`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use belay_simulate::KarpenterMetrics;
+use futures::{AsyncBufReadExt as _, AsyncReadExt as _};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::ListParams;
+use kube::{Api, Client, ResourceExt as _};
+
+use super::{NONE, Samples};
+use crate::cluster::client::describe;
+
+/// What Karpenter's chart calls its pods, and their port.
+const PODS: &str = "app.kubernetes.io/name=karpenter";
+const PORT: &str = "http-metrics";
+
+/// Where its documentation installs it. Anybody may give a pod that label, so these count before all others.
+const USUAL_NAMESPACES: [&str; 2] = ["kube-system", "karpenter"];
+
+/// A firewall between API server and pods drops packets without a word, and a plan does not wait for that.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Bytes of one answer. There are some lines of half a kilobyte for each pod of the cluster.
+const LONGEST_ANSWER: u64 = 512 << 20;
+
+/// The metrics of all replicas together, since only the leader has most of them; absent where no pod is Karpenter's.
+pub(in crate::snapshot) async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, String> {
+    let running = ListParams::default().labels(PODS).fields("status.phase=Running");
+    let pods = Api::<Pod>::all(client.clone()).list(&running).await.map_err(|error| describe(&error))?;
+    let mut replicas: BTreeMap<String, Vec<(String, i32)>> = BTreeMap::new();
+    for pod in pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
+        let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+        let mut ports = containers.flat_map(|container| container.ports.iter().flatten());
+        if let Some(port) = ports.find(|port| port.name.as_deref() == Some(PORT)) {
+            replicas
+                .entry(pod.namespace().unwrap_or_default())
+                .or_default()
+                .push((pod.name_any(), port.container_port));
+        }
+    }
+    let usual = USUAL_NAMESPACES.iter().find_map(|namespace| replicas.get_key_value(*namespace));
+    if usual.is_none() && replicas.len() > 1 {
+        let namespaces: Vec<String> = replicas.into_keys().collect();
+        return Err(format!("pods of several namespaces have the label {PODS}: {}", namespaces.join(", ")));
+    }
+    let Some((namespace, replicas)) = usual.or(replicas.first_key_value()) else { return Ok(None) };
+    let mut samples = Samples::default();
+    for (pod, port) in replicas {
+        let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
+        let answer = tokio::time::timeout(PATIENCE, read(client, &path, &mut samples)).await;
+        let answer = answer.unwrap_or_else(|_| Err(format!("no whole answer from port {port} within {PATIENCE:?}")));
+        answer.map_err(|problem| format!("pod {namespace}/{pod}: {problem}"))?;
+    }
+    samples.0.map(Some).ok_or_else(|| format!("what pods in {namespace} answered: {NONE}"))
+}
+
+async fn read(client: &Client, path: &str, samples: &mut Samples) -> Result<(), String> {
+    let request = http::Request::get(path).body(Vec::new()).map_err(|error| error.to_string())?;
+    let answer = client.request_stream(request).await.map_err(|error| describe(&error))?;
+    let mut answer = std::pin::pin!(answer.take(LONGEST_ANSWER));
+    let mut line = Vec::new();
+    while answer.read_until(b'\n', &mut line).await.map_err(|error| format!("its answer broke off: {error}"))? > 0 {
+        if answer.limit() == 0 {
+            return Err(format!("its answer is longer than {} MiB", LONGEST_ANSWER >> 20));
+        }
+        samples.take(&line)?;
+        line.clear();
+    }
+    Ok(())
+}

@@ -1,0 +1,66 @@
+use serde_json::json;
+
+use super::*;
+use crate::testing::{ApiServer, Folder, Reply};
+
+const METRICS: &str = r#"# TYPE go_goroutines gauge
+go_goroutines 412
+karpenter_pods_state{name="web-1",owner="a,b}"} 1
+karpenter_cloudprovider_instance_type_cpu_cores{instance_type="m5.large"} 2
+karpenter_cloudprovider_instance_type_memory_bytes{instance_type="m5.large"} 8.589934592e+09
+karpenter_cloudprovider_instance_type_offering_available{capacity_type="reserved",instance_type="m5.large",zone="a"} 0
+karpenter_cloudprovider_instance_type_offering_available{capacity_type="spot",instance_type="m5.large",zone="a"} 1
+karpenter_cloudprovider_instance_type_offering_price_estimate{capacity_type="reserved",instance_type="m5.large",zone="a"} 0
+karpenter_cloudprovider_instance_type_offering_price_estimate{capacity_type="spot",instance_type="m5.large",zone="a"} 0.035
+karpenter_voluntary_disruption_consolidation_timeouts_total{consolidation_type="multi"} 5
+karpenter_voluntary_disruption_consolidation_timeouts_total{consolidation_type="single"} 2 1798113600000
+karpenter_voluntary_disruption_failed_validations_total{consolidation_type="empty"} 40
+karpenter_voluntary_disruption_failed_validations_total{consolidation_type="multi"} 3
+karpenter_voluntary_disruption_queue_failures_total{consolidation_type="",decision="replace",reason="drifted"} 9
+karpenter_voluntary_disruption_queue_failures_total{consolidation_type="single",decision="replace",reason="underutilized"} 1"#;
+
+#[test]
+fn prices_sizes_and_failures_of_consolidation_are_read_however_the_file_was_saved() {
+    let expected = json!({
+        "failures": {"timeouts": 7, "failedValidations": 3, "failedLaunches": 1},
+        "instanceTypes": {"m5.large": {"cpuCores": 2, "memoryBytes": 8_u64 << 30, "offerings": {"a": {
+            "reserved": {"price": null, "available": false}, "spot": {"price": 0.035, "available": true}}}}},
+    });
+    for text in [METRICS.to_owned(), format!("\u{feff}{}\r\n", METRICS.replace('\n', "\r\n"))] {
+        assert_eq!(json!(load(&Folder::new().write("metrics.txt", &text)).unwrap()), expected);
+    }
+}
+
+#[test]
+fn other_text_and_a_sample_that_breaks_off_are_refused() {
+    let table = [("", NONE), ("go_goroutines 4\n", NONE), (&METRICS[..METRICS.len() - 9], "line 15: a sample of")];
+    for (text, words) in table {
+        let error = load(&Folder::new().write("metrics.txt", text)).unwrap_err().to_string();
+        assert!(error.contains(words), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_pod_that_only_has_karpenters_label_is_not_asked_in_its_place() {
+    let table: [(&[&str], _); 4] = [
+        (&[], Ok(None)),
+        (&["infra"], Err("pod infra/k: forbidden".to_owned())),
+        (&["a-tenant", "kube-system"], Err("pod kube-system/k: forbidden".to_owned())),
+        (
+            &["a", "b"],
+            Err("pods of several namespaces have the label app.kubernetes.io/name=karpenter: a, b".to_owned()),
+        ),
+    ];
+    for (namespaces, expected) in table {
+        let pod = |namespace| {
+            json!({"metadata": {"name": "k", "namespace": namespace},
+                "spec": {"containers": [{"name": "c", "ports": [{"name": "http-metrics", "containerPort": 8080}]}]}})
+        };
+        let pods = json!({"metadata": {}, "items": namespaces.iter().map(pod).collect::<Vec<_>>()});
+        let api = ApiServer::start(move |asked| match &*asked.what {
+            "GET /api/v1/pods" => Reply::Json(pods.clone()),
+            _ => Reply::Status(403, "forbidden"),
+        });
+        assert_eq!(scrape(&api.await.client).await, expected, "{namespaces:?}");
+    }
+}

@@ -1,0 +1,58 @@
+//! Generated clusters on their way through `belay snapshot`.
+
+use belay::snapshot::Cluster;
+use belay_simulate::plan::{Coverage, PlanOptions, plan};
+use serde_json::{Value, json};
+
+use crate::chance::chance;
+use crate::planned;
+use crate::snapshots::{Recipe, Snapshot};
+
+fn status(cluster: &belay_simulate::Cluster) -> Value {
+    json!(plan(cluster, &PlanOptions { coverage: Coverage::NodePool, ..PlanOptions::default() }, &mut || true))
+}
+
+/// The plan for what is read of the file that is written of a cluster.
+fn through_a_file(cluster: &Cluster, snapshot: &Snapshot) -> Value {
+    let mut file = Vec::new();
+    cluster.write(&mut file).expect("room in memory");
+    let mut builder = planned::builder(snapshot);
+    let read = Cluster::of_text("snapshot", &*file).expect("a snapshot");
+    read.give(&mut |object| builder.take(object)).expect("objects");
+    status(&planned::finish(builder, snapshot))
+}
+
+/// Takes sentences out, and puts for each name the number of its first appearance.
+fn without_names(value: &mut Value, key: &str, seen: &mut Vec<String>) {
+    match (key, value) {
+        ("message" | "diagnosis", value) => *value = Value::Null,
+        (
+            "nodes" | "node" | "from" | "to" | "pod" | "nodePool" | "nodePools" | "lane" | "name",
+            Value::String(name),
+        ) => {
+            if !seen.contains(name) {
+                seen.push(name.clone());
+            }
+            *name = format!("{:?}", seen.iter().position(|other| other == name));
+        }
+        (_, Value::Array(items)) => items.iter_mut().for_each(|item| without_names(item, key, seen)),
+        (_, Value::Object(fields)) => fields.iter_mut().for_each(|(key, value)| without_names(value, key, seen)),
+        _ => {}
+    }
+}
+
+#[test]
+fn a_snapshot_has_the_plan_of_its_cluster_and_under_other_names_the_same_but_for_them() {
+    let mut chance = chance();
+    for recipe in std::iter::repeat_with(|| Recipe::draw(&mut chance)).take(150) {
+        let snapshot = recipe.snapshot();
+        let mut expected = status(&planned::cluster(&snapshot));
+        let dump = json!({"apiVersion": "v1", "kind": "List", "items": snapshot.objects}).to_string();
+        let cluster = Cluster::of_text("dump", dump.as_bytes()).expect("a list");
+        assert_eq!(through_a_file(&cluster, &snapshot), expected, "{recipe:?}");
+        let mut anonymous = through_a_file(&cluster.anonymised().expect("no configuration"), &snapshot);
+        without_names(&mut anonymous, "", &mut Vec::new());
+        without_names(&mut expected, "", &mut Vec::new());
+        assert!(anonymous == expected, "{recipe:?}\n{anonymous}\n{expected}");
+    }
+}

@@ -1,0 +1,83 @@
+//! The situations of Karpenter's own tests of several nodes (`pkg/controllers/disruption/consolidation_test.go` of 1.15),
+//! restated as data and put to both Karpenter and Belay. Those about its 15 seconds of waiting have no place in a plan.
+
+use belay_simulate::plan::Search;
+use serde_json::json;
+
+use crate::consolidation::{apart, in_words};
+use crate::karpenter::Karpenter;
+use crate::plan::command;
+use crate::simulation::status;
+use crate::snapshots::{Snapshot, ZONE};
+
+/// What it is; type of the nodes, their number, millicores of each one's pod; what else; and what is done.
+type Case = (&'static str, (&'static str, usize, usize), fn(&mut Snapshot), &'static str);
+
+const CASES: &[Case] = &[
+    ("three merge into one", ("r.8", 3, 2_000), |_| {}, "replace n0 n1 n2 by c.8 m.8"),
+    ("three spot nodes do", ("r.8", 3, 2_000), |s| spot(s, 3, true), "replace n0 n1 n2 by c.8 m.8"),
+    ("but not without the gate", ("r.8", 3, 2_000), |s| spot(s, 3, false), "delete n0 n1"),
+    ("spot and on demand merge without it", ("r.8", 3, 2_000), |s| spot(s, 1, false), "replace n0 n1 n2 by c.8 m.8"),
+    ("two do not merge into one of their type", ("c.2", 2, 500), |_| {}, "delete n0"),
+    ("nor do two spot nodes", ("c.2", 2, 500), |s| spot(s, 2, true), "delete n0"),
+    ("a budget lets three of ten go", ("r.8", 10, 100), |s| budget(s, "30%"), "delete n0 n1 n2"),
+    ("a budget lets none go", ("r.8", 10, 100), |s| budget(s, "0%"), "nothing"),
+    ("pods keep each other off their nodes", ("c.2", 3, 100), anti_affinity, "nothing"),
+    ("pods are spread over zones", ("m.2", 3, 100), spread, "replace n0 by c.2"),
+];
+
+/// So many of the nodes are spot nodes, and new ones may be.
+fn spot(snapshot: &mut Snapshot, count: usize, gate: bool) {
+    snapshot.spot_to_spot = gate;
+    snapshot.the("NodePool", "general")["spec"]["template"]["spec"]["requirements"][0]["values"] =
+        json!(["spot", "on-demand"]);
+    for kind in ["Node", "NodeClaim"] {
+        for object in snapshot.of_mut(kind).take(count) {
+            object["metadata"]["labels"]["karpenter.sh/capacity-type"] = "spot".into();
+        }
+    }
+}
+
+fn budget(snapshot: &mut Snapshot, nodes: &str) {
+    snapshot.the("NodePool", "general")["spec"]["disruption"]["budgets"] = json!([{"nodes": nodes}]);
+}
+
+fn anti_affinity(snapshot: &mut Snapshot) {
+    for pod in snapshot.of_mut("Pod") {
+        pod["spec"]["affinity"] =
+            json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [apart()]}});
+    }
+}
+
+fn spread(snapshot: &mut Snapshot) {
+    for kind in ["Node", "NodeClaim"] {
+        for (object, zone) in snapshot.of_mut(kind).zip(["zone-a", "zone-b", "zone-c"]) {
+            object["metadata"]["labels"][ZONE] = zone.into();
+        }
+    }
+    for pod in snapshot.of_mut("Pod") {
+        pod["spec"]["topologySpreadConstraints"] = json!([{"maxSkew": 1, "topologyKey": ZONE,
+            "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": {"app": "web"}}}]);
+    }
+}
+
+#[test]
+fn karpenter_and_a_plan_by_prefixes_do_what_its_tests_of_several_nodes_say() {
+    let mut karpenter = Karpenter::start();
+    for (what, (machine, nodes, cpu), change, expected) in CASES {
+        let mut snapshot = Snapshot::empty();
+        snapshot.add_pool("general");
+        for number in 0..*nodes {
+            let node = format!("n{number}");
+            snapshot.add_node(&node, "general", machine, "zone-a");
+            snapshot.add_pod("web", number, &node, *cpu);
+        }
+        change(&mut snapshot);
+        let mut theirs = karpenter.decide(&snapshot, 1).command;
+        if let Some(command) = &mut theirs {
+            command.nodes.sort();
+        }
+        assert_eq!(in_words(theirs.as_ref()), *expected, "Karpenter: {what}");
+        assert_eq!(in_words(command(&status(&snapshot, Search::Prefixes)).as_ref()), *expected, "Belay: {what}");
+    }
+}
