@@ -98,6 +98,16 @@ impl Scene {
         self.with(node).with(claim)
     }
 
+    /// With a node of a node group.
+    pub(crate) fn group_node(self, name: &str, group: &str, over: &Value) -> Self {
+        let mut scene = self.node(name, "", over);
+        scene.objects.pop();
+        let labels = scene.objects.last_mut().unwrap()["metadata"]["labels"].as_object_mut().unwrap();
+        labels.retain(|key, _| !key.starts_with("karpenter.sh/"));
+        labels.insert("eks.amazonaws.com/nodegroup".to_owned(), group.into());
+        scene
+    }
+
     /// With a pod of a ReplicaSet on a node.
     pub(crate) fn pod(self, name: &str, node: &str, cpu: &str, over: &Value) -> Self {
         let mut pod = json!({

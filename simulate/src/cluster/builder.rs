@@ -160,7 +160,7 @@ impl Builder {
     /// What a pod asks for, itself among it.
     pub(super) fn requests(&mut self, requests: &Resources) -> Requests {
         let mut all = vec![(self.resource("pods"), 1000)];
-        let asked = requests.iter().filter(|(name, amount)| amount.milli() != 0 && *name != "pods");
+        let asked = requests.iter().filter(|(name, amount)| amount.milli() > 0 && *name != "pods");
         all.extend(asked.map(|(name, amount)| (self.resource(name), amount.milli())));
         all.sort_unstable();
         all.into()

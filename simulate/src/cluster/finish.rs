@@ -33,11 +33,14 @@ impl Builder {
         let pools = self.all_pools(&sources, &options);
         let knows_prices = !self.types.is_empty();
         let daemons = self.daemons();
+        let of_new_nodes = [&*daemons, &*self.daemons_by_their_pods(&sources)].concat();
         let estimated_types = self.complete_types(&sources, &pools);
         self.know_resources(&sources);
         let mut nodes = self.nodes(&sources, &pools, now, &options, knows_prices);
         let selection = Selection::new(&nodes);
+        let read = self.pods.iter().filter(|pod| !pod.is_gone).count();
         let mut pods = self.all_pods(&nodes, now);
+        let pods_of_unknown_nodes = read - pods.len();
         let volumes = self.all_volumes(&selection, &nodes, &mut pods);
         for (number, pod) in (0..).zip(&pods) {
             if let Some(node) = pod.node {
@@ -49,16 +52,11 @@ impl Builder {
         let offers = fresh::Maker {
             names: &mut self.names,
             resources: &self.resources,
-            daemons: &daemons,
+            daemons: &of_new_nodes,
             nodes: &nodes,
             capacities: &capacities,
         };
-        let mut offers = offers.make(&pools, &self.types);
-        if offers.templates.is_empty() {
-            // Where Karpenter has no say, kube-scheduler's rule holds.
-            let mut taints = nodes.iter().flat_map(|node| &node.taints);
-            offers.has_taints_that_are_wishes = taints.any(|taint| taint.is_wish(&self.names));
-        }
+        let offers = offers.make(&pools, &self.types);
         let host = self.names.intern(HOSTNAME);
         let maker = topology::Maker {
             names: &self.names,
@@ -92,6 +90,7 @@ impl Builder {
             overcommitted,
             host: Some(host),
             estimated_types,
+            pods_of_unknown_nodes,
             karpenter_failures: self.metrics.failures,
             seen: self.seen,
         }
@@ -315,7 +314,7 @@ impl Builder {
     }
 
     fn all_volumes(&mut self, selection: &Selection, nodes: &[Node], pods: &mut [Pod]) -> super::Volumes {
-        let finder = Finder { storage: &self.storage, selection, nodes };
+        let finder = Finder { storage: &self.storage, seen: &self.seen, selection, nodes };
         let mut users: HashMap<(Name, Name), u32> = HashMap::new();
         for pod in pods.iter() {
             pod.claims.iter().for_each(|claim| *users.entry((pod.namespace, *claim)).or_default() += 1);

@@ -7,7 +7,7 @@ use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 use super::source::Source;
 use super::{Builder, Pool, provider_labels, reported_types};
 use crate::fresh::InstanceType;
-use crate::objects::{Meta, Node, Requirement};
+use crate::objects::{Meta, Node, Requirement, Resources};
 use crate::{Quantity, ReportedOffering};
 
 /// By this label Karpenter's kwok provider and eks-node-viewer tell what a node costs an hour.
@@ -25,6 +25,9 @@ impl Builder {
         if are_given {
             know_allocatable(&mut self.types, &live);
         } else {
+            let zones: BTreeSet<&str> = sources.iter().filter_map(|source| source.node.metadata.label(ZONE)).collect();
+            // Metrics of another region offer nothing here.
+            self.metrics.instance_types.retain(|_, one| one.offerings.keys().any(|zone| zones.contains(&**zone)));
             self.types = reported_types::siblings(&live, &self.metrics);
             estimated.extend(self.types.iter().map(|one| one.name.clone()));
             self.types.extend_from_slice(&live);
@@ -99,20 +102,34 @@ fn of_one(name: &str, nodes: &[&Node]) -> InstanceType {
             *known = known.or(price(meta));
         }
     }
-    // A node of Karpenter's that has started shows most.
-    let model = nodes.iter().max_by_key(|node| {
-        (super::node::is_initialized(node, true), node.metadata.creation_timestamp, &node.metadata.name)
-    });
-    let labels = model.iter().flat_map(|node| &node.metadata.labels);
-    let labels = labels.filter(|(key, _)| OF_TYPES.contains(&&***key) || provider_labels::is_of_types(key));
+    // Karpenter's nodes that have started show best what its next one is like.
+    let started: Vec<&Node> = nodes.iter().copied().filter(|node| super::node::is_initialized(node, true)).collect();
+    let models = if started.is_empty() { nodes } else { &started };
+    let mut labels: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for (key, value) in models.iter().flat_map(|node| &node.metadata.labels) {
+        if OF_TYPES.contains(&&**key) || provider_labels::is_of_types(key) {
+            labels.entry(key).or_default().insert(value);
+        }
+    }
     let mut one = InstanceType {
         name: name.to_owned(),
-        requirements: labels.map(|(key, value)| Requirement::one_of(key, [value])).collect(),
-        capacity: model.map(|node| node.status.capacity.clone()).unwrap_or_default(),
-        allocatable: model.map(|node| node.status.allocatable.clone()),
+        requirements: labels.into_iter().map(|(key, values)| Requirement::one_of(key, values)).collect(),
+        capacity: least(models.iter().map(|node| &node.status.capacity)),
+        allocatable: Some(least(models.iter().map(|node| &node.status.allocatable))),
         offerings: Vec::new(),
     };
     let offerings = offers.into_iter().map(|(place, price)| (place, ReportedOffering { price, available: true }));
     one.offer(&offerings.collect::<Vec<_>>());
     one
+}
+
+/// What all of these have: pools give machines of one type different disks and numbers of pods.
+fn least<'a>(mut all: impl Iterator<Item = &'a Resources>) -> Resources {
+    let mut least = all.next().cloned().unwrap_or_default();
+    for other in all {
+        for (name, amount) in &mut least {
+            *amount = other.get(name).copied().unwrap_or(Quantity::ZERO).min(*amount);
+        }
+    }
+    least
 }

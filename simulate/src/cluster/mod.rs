@@ -86,6 +86,8 @@ pub struct Cluster {
     /// Instance types of which it is only estimated what pods can have.
     pub(crate) estimated_types: BTreeSet<String>,
     pub(crate) karpenter_failures: KarpenterFailures,
+    /// How many pods are left out, since their nodes are not there.
+    pub(crate) pods_of_unknown_nodes: usize,
     /// Kinds that were read.
     pub(crate) seen: BTreeSet<Kind>,
 }

@@ -8,6 +8,9 @@ use crate::objects::Resources;
 /// Of AWS: the advertised memory in MiB.
 pub(super) const AWS_MEMORY: &str = "karpenter.k8s.aws/instance-memory";
 
+/// EKS Auto Mode has the labels of the provider for AWS under a domain of its own.
+const AUTO_MODE: &str = "eks.amazonaws.com/instance-";
+
 /// What all sizes of a family have in common, of the labels that its name does not tell.
 const OF_FAMILIES: [&str; 10] = [
     "kubernetes.io/arch",
@@ -25,7 +28,8 @@ const OF_FAMILIES: [&str; 10] = [
 /// The label is a provider's and hangs on the type: `instance-…`, on Azure `sku-…`.
 pub(crate) fn is_of_types(key: &str) -> bool {
     let name = key.strip_prefix("karpenter.").and_then(|rest| rest.split_once('/'));
-    name.is_some_and(|(_, name)| name.starts_with("instance-") || name.starts_with("sku-"))
+    key.starts_with(AUTO_MODE)
+        || name.is_some_and(|(_, name)| name.starts_with("instance-") || name.starts_with("sku-"))
 }
 
 pub(super) fn is_of_families(key: &str) -> bool {
@@ -38,7 +42,7 @@ pub(super) fn by_name_and_size(key: &str, name: &str, capacity: &Resources) -> O
     let mebibytes = capacity.get("memory").map(|memory| memory.units() >> 20);
     let (family, size) = name.split_once('.').unzip();
     let is_digit = |letter: char| letter.is_ascii_digit();
-    let text = match key {
+    let text = match &*key.replace(AUTO_MODE, "karpenter.k8s.aws/instance-") {
         "karpenter.k8s.aws/instance-cpu" | "karpenter.kwok.sh/instance-cpu" => return cpu(),
         AWS_MEMORY => return Some(mebibytes?.to_string()),
         "karpenter.k8s.aws/instance-family" => family,

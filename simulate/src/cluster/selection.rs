@@ -89,6 +89,11 @@ impl Selection {
         set
     }
 
+    /// Some node has a taint that is a wish.
+    pub(crate) fn has_wishes(&self, names: &Names) -> bool {
+        self.taints.iter().any(|(taint, _)| taint.is_wish(names))
+    }
+
     /// The nodes all of whose taints are tolerated; wishes among them count where it is said.
     pub(crate) fn by_taints(&self, names: &Names, tolerations: &[Toleration], wishes: bool) -> NodeSet {
         let mut set = NodeSet::all(self.nodes);

@@ -350,7 +350,7 @@ impl Maker<'_> {
         for (shape, rules) in shapes.iter().zip(&mut topology.rules) {
             for number in of_namespace.get(&shape.namespace).into_iter().flatten().chain(&of_any) {
                 let group = &topology.groups[*number as usize];
-                if group.selectors.iter().all(|selector| self.selects(selector, shape)) {
+                if group.selectors.iter().all(|selector| self.selects(group.kind, selector, shape)) {
                     match group.kind {
                         GroupKind::Repelling => rules.repelled_by.push(*number),
                         _ => rules.counted_in.push(*number),
@@ -360,10 +360,14 @@ impl Maker<'_> {
         }
     }
 
-    fn selects(&self, selector: &PodSelector, shape: &Shape) -> bool {
-        let of_labels = |selector: &LabelSelector| {
-            let labels = self.namespaces.get(&shape.namespace).map_or(&[][..], |labels| labels);
-            selector.matches(self.names, labels)
+    fn selects(&self, kind: GroupKind, selector: &PodSelector, shape: &Shape) -> bool {
+        let of_labels = |selector: &LabelSelector| match self.namespaces.get(&shape.namespace) {
+            Some(labels) => selector.matches(self.names, labels),
+            // Of a namespace that was not read only the name is known. In doubt pods are kept apart, and nobody is counted on.
+            None => selector.0.iter().all(|one| match self.names.text(one.key) {
+                "kubernetes.io/metadata.name" => one.matches(self.names, Some(shape.namespace)),
+                _ => kind != GroupKind::Affinity,
+            }),
         };
         (selector.namespaces.contains(&shape.namespace) || selector.namespace_selector.as_ref().is_some_and(of_labels))
             && selector.labels.as_ref().is_some_and(|labels| labels.matches(self.names, &shape.labels))

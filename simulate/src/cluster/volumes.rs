@@ -1,6 +1,6 @@
 //! Where the volumes of pods can be had, and how many a node can have.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use belay_core::labels::{HOSTNAME, ZONE};
 
@@ -79,6 +79,8 @@ pub(super) struct Storage {
 /// Finds out about the volumes of pods.
 pub(super) struct Finder<'a> {
     pub(super) storage: &'a Storage,
+    /// The kinds that were read.
+    pub(super) seen: &'a BTreeSet<objects::Kind>,
     pub(super) selection: &'a Selection,
     pub(super) nodes: &'a [Node],
 }
@@ -101,7 +103,7 @@ impl Finder<'_> {
         for claim in claims {
             let name = names.text(*claim).to_owned();
             let problem = match self.storage.claims.get(&format!("{namespace}/{name}")) {
-                None => Some(format!("the PersistentVolumeClaim {name} is not there")),
+                None => Some(self.missing(objects::Kind::PersistentVolumeClaim, &name)),
                 Some(object) if object.metadata.deletion_timestamp.is_some() => {
                     Some(format!("the PersistentVolumeClaim {name} is being deleted"))
                 }
@@ -120,11 +122,19 @@ impl Finder<'_> {
         found
     }
 
+    fn missing(&self, kind: objects::Kind, name: &str) -> String {
+        format!(
+            "the {} {name} {}",
+            kind.name(),
+            if self.seen.contains(&kind) { "is not there" } else { "was not read" }
+        )
+    }
+
     fn claim(&self, names: &mut Names, claim: &PersistentVolumeClaim, found: &mut PodVolumes) -> Result<(), String> {
         let (name, spec) = (&claim.metadata.name, &claim.spec);
         if !spec.volume_name.is_empty() {
             let volume = self.storage.volumes.get(&spec.volume_name);
-            let volume = volume.ok_or_else(|| format!("the PersistentVolume {} is not there", spec.volume_name))?;
+            let volume = volume.ok_or_else(|| self.missing(objects::Kind::PersistentVolume, &spec.volume_name))?;
             self.volume(names, volume, found);
             return Ok(());
         }

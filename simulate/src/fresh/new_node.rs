@@ -39,6 +39,8 @@ pub(crate) enum Refusal {
     VolumeAffinity,
     /// How it has to stand to other pods.
     Topology,
+    /// No node of the pool goes, and pools are to be kept apart.
+    Isolation,
     /// The pool's limits.
     PoolLimits,
     /// No type is large enough, or offered there.

@@ -161,11 +161,6 @@ fn within(names: &Names, value: Name, from: Option<i64>, to: Option<i64>) -> boo
 pub(crate) struct Requirements(Vec<(Name, Requirement)>);
 
 impl Requirements {
-    /// Those of labels that a node has.
-    pub(crate) fn of_labels(labels: &[(Name, Name)]) -> Self {
-        Self(labels.iter().map(|(key, value)| (*key, Requirement::one_of(vec![*value]))).collect())
-    }
-
     pub(crate) fn get(&self, key: Name) -> Option<&Requirement> {
         let place = self.0.binary_search_by_key(&key, |(key, _)| *key).ok()?;
         Some(&self.0[place].1)

@@ -51,7 +51,7 @@ impl Command {
         };
         let savings =
             ground.price(set).map(|cost| cost - replacement.as_ref().map_or(0.0, |replacement| replacement.price));
-        if !balanced::approves(ground, set, savings.unwrap_or(0.0)) {
+        if savings.is_some_and(|savings| !balanced::approves(ground, set, savings)) {
             return Err(Refusal::Unrest);
         }
         Ok(Self { lane: String::new(), set: set.to_vec(), fit, replacement, savings })

@@ -26,7 +26,9 @@ pub(super) fn describe(
     let is_cut = lanes.iter().any(|lane| lane.is_cut(ground));
     let exhausted = lanes.iter().all(Lane::is_over) && !is_cut;
     simulator.start_again();
-    let lanes: Vec<LaneReport> = lanes.into_iter().map(|lane| lane_report(ground, lane, simulator)).collect();
+    let explained = (EXPLAINED / lanes.len().max(1)).max(EXPLAINED_OF_EACH);
+    let lanes: Vec<LaneReport> =
+        lanes.into_iter().map(|lane| lane_report(ground, lane, explained, simulator)).collect();
     let diagnosis = diagnosis::diagnosis(ground, &lanes, commands, excluded);
     let mut commands = commands.iter().map(|command| command_report(ground, command));
     let (command, further) = (commands.next(), commands.collect());
@@ -117,10 +119,13 @@ fn replacement_report(ground: &Ground<'_>, replacement: &Replacement) -> Replace
     }
 }
 
-/// Of so many obstacles of a lane is told what they are: each takes as long as a simulation, after the deadline.
-const EXPLAINED: usize = 200;
+/// So many obstacles of a plan are explained: each takes a simulation and a look at all nodes, after the deadline.
+const EXPLAINED: usize = 500;
 
-fn lane_report(ground: &Ground<'_>, lane: Lane, simulator: &mut Simulator<'_>) -> LaneReport {
+/// And so many of each lane at least.
+const EXPLAINED_OF_EACH: usize = 10;
+
+fn lane_report(ground: &Ground<'_>, lane: Lane, explained: usize, simulator: &mut Simulator<'_>) -> LaneReport {
     let budget = lane.budget(ground);
     let result = if lane.candidates.is_empty() {
         LaneResult::TooFewCandidates
@@ -138,9 +143,10 @@ fn lane_report(ground: &Ground<'_>, lane: Lane, simulator: &mut Simulator<'_>) -
     let mut obstacles: BTreeMap<(Reason, Option<String>), Obstacle> = BTreeMap::new();
     let mut refused: Vec<_> = lane.refused.iter().collect();
     refused.sort_by_key(|(set, _)| set.len());
-    for (set, refusal) in refused.into_iter().take(EXPLAINED) {
+    for (set, refusal) in refused.into_iter().take(explained) {
         let obstacle = obstacle(ground, set, *refusal, simulator);
-        let known = obstacles.entry((obstacle.reason, obstacle.pod.clone())).or_insert_with(|| obstacle.clone());
+        let about = obstacle.pod.clone().or_else(|| (set.len() == 1).then(|| obstacle.nodes[0].clone()));
+        let known = obstacles.entry((obstacle.reason, about)).or_insert_with(|| obstacle.clone());
         if (obstacle.nodes.len(), &obstacle.nodes) < (known.nodes.len(), &known.nodes) {
             *known = obstacle;
         }
@@ -156,7 +162,7 @@ fn lane_report(ground: &Ground<'_>, lane: Lane, simulator: &mut Simulator<'_>) -
         sets: lane.sets,
         searched_to_end: lane.is_over(),
         obstacles,
-        obstacles_left_out: lane.refused.len().saturating_sub(EXPLAINED),
+        obstacles_left_out: lane.refused.len().saturating_sub(explained),
         name: lane.name,
     }
 }

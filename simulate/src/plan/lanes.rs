@@ -124,6 +124,10 @@ impl Lane {
     }
 
     fn refuse(&mut self, set: Vec<usize>, refusal: Refusal) {
+        // Each node that stays has its own answer, also where no pod is to blame.
+        if set.len() == 1 && !matches!(refusal, Refusal::Pod(_)) {
+            return self.refused.push((set, refusal));
+        }
         match self.refused.iter_mut().find(|(_, other)| *other == refusal) {
             Some((known, _)) if known.len() <= set.len() => {}
             Some((known, _)) => *known = set,

@@ -28,7 +28,11 @@ pub(super) fn unread(cluster: &Cluster) -> Vec<Unread> {
         (Kind::StorageClass, has_volumes, "where a volume can be had that is not bound yet is not known"),
         (Kind::CsiNode, has_volumes, "how many volumes a node can have is not known"),
         (Kind::Event, has_karpenter, "which nodes Karpenter has just promised to pending pods is not known"),
-        (Kind::Namespace, has_selectors, "affinities that select namespaces by label match none"),
+        (
+            Kind::Namespace,
+            has_selectors,
+            "of namespaces only the names are known: by other labels anti-affinities select all of them, affinities none",
+        ),
     ];
     table
         .into_iter()

@@ -5,7 +5,7 @@ use crate::Quantity;
 use crate::Reason;
 use crate::cluster::topology::GroupKind;
 use crate::cluster::{Pod, Resource};
-use crate::fresh::{Refusal, Requirements};
+use crate::fresh::Refusal;
 use crate::node_set::NodeSet;
 
 /// Why a pod finds no place.
@@ -48,6 +48,9 @@ impl Simulator<'_> {
         };
         let is_wish = is_on_new_node && levels.len() > 1;
         let refusals = self.refusals(pod, level);
+        if let Some(why) = self.held_back(of, &refusals) {
+            return why;
+        }
         let nodes: Vec<u32> = self.takes_all.iter().collect();
         let of_node =
             |node: u32| refusals.iter().filter(move |(_, open)| !open.contains(node)).map(|(reason, _)| *reason);
@@ -68,7 +71,8 @@ impl Simulator<'_> {
             .filter(|node| of_node(*node).next() == Some(reason) && (counts != alone || of_node(*node).count() == 1))
             .collect();
         let mut message = self.words(of, reason, &among);
-        if !is_on_new_node
+        if self.is_karpenters
+            && !is_on_new_node
             && (among.is_empty() || reason == Reason::Resources)
             && let Some((reason, pools)) = self.why_no_pool(pod, level, among.is_empty())
         {
@@ -78,6 +82,24 @@ impl Simulator<'_> {
             message.push_str(" (a wish, which counts while a new node could fulfil it)");
         }
         Why { reason, message }
+    }
+
+    /// Where kube-scheduler would have the pod on some node, the rule of plans that keeps it off.
+    fn held_back(&self, pod: &Pod, refusals: &[(Reason, NodeSet)]) -> Option<Why> {
+        let mut open = self.takes_some.clone();
+        for (_, left) in refusals {
+            open.keep(left);
+        }
+        open.iter().find_map(|node| {
+            let (reason, but) = if self.own_pool(pod).is_some_and(|own| !own.contains(node)) {
+                (Reason::NodeAffinity, "of another pool (destinations: NodePool)")
+            } else if !self.takes_all.contains(node) {
+                (Reason::Unschedulable, "inside its consolidateAfter")
+            } else {
+                return None;
+            };
+            Some(Why { reason, message: format!("{} would take it, but is {but}", self.cluster.node_name(node)) })
+        })
     }
 
     /// Why no pool has a node for a pod, where that says more than what the nodes that stay lack.
@@ -92,6 +114,7 @@ impl Simulator<'_> {
             Refusal::NoInstanceType => {
                 (Reason::NoInstanceType, format!("the NodePool {pool} has no type for it that can be had"))
             }
+            Refusal::Isolation => (Reason::NoInstanceType, format!("isolation allows no new node of {pool}")),
             _ if !is_alone => return None,
             Refusal::Taints => (Reason::Taints, format!("it does not tolerate the taints of the NodePool {pool}")),
             Refusal::NodeAffinity => {
@@ -122,11 +145,12 @@ impl Simulator<'_> {
         let nodes = cluster.nodes.len();
         let all = || NodeSet::all(nodes);
         let cordoned = NodeSet::of(nodes, |node| !cluster.nodes[node].is_cordoned);
-        let mut affinity = cluster.selection.by_affinity(&cluster.names, shape);
-        for node in affinity.clone().iter() {
-            let labels = Requirements::of_labels(&cluster.nodes[node as usize].labels);
-            if !labels.allow(&cluster.names, &level.requirements, |_| false) {
-                affinity.remove(node);
+        let mut tolerated = cluster.selection.by_taints(&cluster.names, &shape.tolerations, !level.tolerates_wishes);
+        // A cordon is a taint too, and counts once.
+        for node in (0..nodes as u32).filter(|node| !cordoned.contains(*node)) {
+            let taints = cluster.nodes[node as usize].taints.iter();
+            if taints.filter(|taint| !taint.is_tolerated(&cluster.names, &shape.tolerations)).count() == 1 {
+                tolerated.insert(node);
             }
         }
         let mut reach = all();
@@ -136,8 +160,8 @@ impl Simulator<'_> {
         let has_room = |node: u32| !cluster.overcommitted.contains(node) && self.free.has(node, &shape.requests);
         let mut refusals = vec![
             (Reason::Unschedulable, cordoned),
-            (Reason::Taints, cluster.selection.by_taints(&cluster.names, &shape.tolerations, !level.tolerates_wishes)),
-            (Reason::NodeAffinity, affinity),
+            (Reason::Taints, tolerated),
+            (Reason::NodeAffinity, level.selected.clone()),
             (Reason::HostPorts, NodeSet::of(nodes, |node| self.has_ports(node as u32, shape))),
             (Reason::Resources, NodeSet::of(nodes, |node| has_room(node as u32))),
             (
@@ -171,12 +195,12 @@ impl Simulator<'_> {
         let shape = cluster.shape(pod);
         let example = nodes.first().map(|node| cluster.node_name(*node));
         let on = |count: usize| if count == 1 { "1 node".to_owned() } else { format!("{count} nodes") };
-        let Some(example) = example else { return "there is no other node".to_owned() };
+        let Some(example) = example else { return "no other node is open to it".to_owned() };
         let such = format!("{}, {example} among them", on(nodes.len()));
         let such = if nodes.len() == 1 { example.to_owned() } else { such };
         match reason {
             Reason::Resources => self.missing(shape, nodes).unwrap_or_else(|| format!("there is no room on {such}")),
-            Reason::Unschedulable => format!("{such} would take it, but for being cordoned"),
+            Reason::Unschedulable => format!("a cordon keeps it off {such}"),
             Reason::Taints => {
                 let node = &cluster.nodes[nodes[0] as usize];
                 let taint = node.taints.iter().find(|taint| !taint.is_tolerated(&cluster.names, &shape.tolerations));

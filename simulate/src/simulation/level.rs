@@ -15,6 +15,8 @@ use crate::node_set::NodeSet;
 pub(crate) struct Level {
     /// Nodes that its own words allow, whatever they have left.
     pub(crate) open: NodeSet,
+    /// Those that its node selector and affinity alone allow.
+    pub(crate) selected: NodeSet,
     /// The numbers of the groups that say how it has to stand to other pods.
     pub(crate) rules: Vec<u32>,
     /// What it asks of a new node.
@@ -62,7 +64,7 @@ impl Words<'_> {
 }
 
 /// All levels of a shape, the strictest first.
-pub(crate) fn levels<'a>(cluster: &'a Cluster, shape: u32) -> Vec<Level> {
+pub(crate) fn levels<'a>(cluster: &'a Cluster, shape: u32, is_karpenters: bool) -> Vec<Level> {
     let rules = &cluster.topology.rules[shape as usize];
     let shape = &*cluster.shapes[shape as usize];
     let respects = cluster.options.preferences == Preferences::Respect;
@@ -75,20 +77,18 @@ pub(crate) fn levels<'a>(cluster: &'a Cluster, shape: u32) -> Vec<Level> {
         spread: rules.spread.iter().copied().filter(|(_, is_required)| *is_required || respects).collect(),
         tolerates_wishes: false,
     };
-    let allowed = allowed(cluster, shape);
+    let allowed = cluster.selection.by_affinity(&cluster.names, shape);
     let mut levels = vec![level(cluster, shape, &allowed, &words, rules)];
-    while words.relax(cluster.offers.has_taints_that_are_wishes) {
+    // Karpenter takes such taints for rules unless a NodePool has one; kube-scheduler never does.
+    let are_taints_wishes = if is_karpenters && !cluster.offers.templates.is_empty() {
+        cluster.offers.has_taints_that_are_wishes
+    } else {
+        cluster.selection.has_wishes(&cluster.names)
+    };
+    while words.relax(are_taints_wishes) {
         levels.push(level(cluster, shape, &allowed, &words, rules));
     }
     levels
-}
-
-/// The nodes to which kube-scheduler could ever bind such a pod, by its own words.
-fn allowed(cluster: &Cluster, shape: &Shape) -> NodeSet {
-    let mut allowed = cluster.selection.by_affinity(&cluster.names, shape);
-    allowed.take_out(&cluster.overcommitted);
-    allowed.take_out(&cluster.volumes.overfull);
-    allowed
 }
 
 fn level(
@@ -109,11 +109,15 @@ fn level(
         let expression = Expression { key: cluster.offers.normalize(expression.key), ..expression.clone() };
         open.keep(&cluster.selection.matching(names, &expression));
     }
+    let selected = open.clone();
+    open.take_out(&cluster.overcommitted);
+    open.take_out(&cluster.volumes.overfull);
     open.keep(&cluster.selection.by_taints(names, &shape.tolerations, !words.tolerates_wishes));
     let preferred = words.preferred_affinity.iter().chain(words.preferred_anti_affinity);
     let rules = rules.affinity.iter().chain(&rules.anti_affinity).chain(preferred).copied();
     Level {
         open,
+        selected,
         rules: rules.chain(words.spread.iter().map(|(group, _)| *group)).collect(),
         requirements: cluster.offers.requirements(names, &all),
         strict: cluster.offers.requirements(names, &strict),

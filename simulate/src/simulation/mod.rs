@@ -8,6 +8,7 @@ mod explain;
 mod free;
 mod level;
 mod new_nodes;
+mod overlay;
 mod rules;
 
 use std::collections::{HashMap, VecDeque};
@@ -19,7 +20,7 @@ use level::Level;
 
 use crate::cluster::shape::Shape;
 use crate::cluster::topology::Counts;
-use crate::cluster::{Cluster, Pod};
+use crate::cluster::{Cluster, Pod, PoolKind};
 use crate::fresh::NewNode;
 use crate::names::Name;
 use crate::node_set::NodeSet;
@@ -40,6 +41,8 @@ pub(crate) struct Fit {
     /// The pods of the nodes that go, in the order in which they were placed.
     pub(crate) moves: Vec<(u32, Place)>,
     pub(crate) new_node: Option<NewNode>,
+    /// Pods on it that needed a place anyway.
+    also_on_new_node: Vec<u32>,
 }
 
 /// Not all pods have a place.
@@ -75,13 +78,15 @@ pub(crate) struct Simulator<'a> {
     pub(crate) cluster: &'a Cluster,
     free: Free,
     counts: Vec<Counts>,
-    /// By the shapes' numbers, each once it is needed.
-    levels: Vec<Option<Rc<[Level]>>>,
+    /// By the shapes' numbers, for node groups and for Karpenter, each once it is needed.
+    levels: Vec<[Option<Rc<[Level]>>; 2]>,
     /// Nodes that take pods of nodes that would go, and those that take only pods that have to move anyway.
     takes_all: NodeSet,
     takes_some: NodeSet,
     /// Pods that look for a place whatever is decided.
     always: Vec<u32>,
+    /// Those of them that find one on the nodes that exist, once that is needed. The others keep no node of a node group.
+    placeable: Option<Vec<u32>>,
     /// Volumes that came to nodes.
     attached: HashMap<(u32, Name), Vec<Name>>,
     /// Nodes that were removed for good, and pods that moved for it.
@@ -93,6 +98,8 @@ pub(crate) struct Simulator<'a> {
     bounds: Bounds,
     /// Of this simulation: the nodes that go,
     removed: Vec<u32>,
+    /// whether they are Karpenter's, whose rules and new nodes count only then,
+    is_karpenters: bool,
     /// what was placed,
     placed: Vec<(u32, Place)>,
     /// what was counted,
@@ -119,10 +126,12 @@ impl<'a> Simulator<'a> {
             cluster,
             free: Free::new(cluster.free.clone(), cluster.resources.len()),
             counts: cluster.topology.counts.clone(),
-            levels: vec![None; cluster.shapes.len()],
+            levels: vec![[None, None]; cluster.shapes.len()],
             takes_all,
             takes_some,
             always: always.collect(),
+            placeable: None,
+            is_karpenters: false,
             bounds: Bounds::default(),
             removed: Vec::new(),
             launched: 0,
@@ -162,7 +171,12 @@ impl<'a> Simulator<'a> {
                 (Place::NewNode, None) => {}
             }
         }
-        self.launched += u32::from(fit.new_node.is_some());
+        if let Some(node) = &fit.new_node {
+            fit.also_on_new_node.iter().for_each(|pod| self.count_on(node, *pod));
+            self.always.retain(|pod| !fit.also_on_new_node.contains(pod));
+            self.launched += 1;
+        }
+        self.placeable = None;
         self.gone.extend_from_slice(nodes);
         self.moved.extend(fit.moves.iter().copied());
         // What was done stays done.
@@ -178,7 +192,9 @@ impl<'a> Simulator<'a> {
             let is_moved = |(pod, _): &&(u32, Place)| {
                 self.cluster.pods[*pod as usize].node.is_some_and(|node| self.removed.contains(&node))
             };
-            Fit { moves: self.placed.iter().filter(is_moved).copied().collect(), new_node: self.new_node.take() }
+            let (moves, others): (Vec<_>, Vec<_>) = self.placed.iter().partition(is_moved);
+            let others = others.into_iter().filter(|(_, place)| *place == Place::NewNode).map(|(pod, _)| pod);
+            Fit { moves, also_on_new_node: others.collect(), new_node: self.new_node.take() }
         });
         self.undo();
         fit
@@ -209,9 +225,11 @@ impl<'a> Simulator<'a> {
     }
 
     fn run(&mut self, nodes: &[u32]) -> Result<(), Failure> {
-        self.removed.extend_from_slice(nodes);
         let cluster = self.cluster;
-        let mut pods = self.always.clone();
+        let mut pools = nodes.iter().filter_map(|node| cluster.nodes[*node as usize].pool);
+        self.is_karpenters = pools.any(|pool| cluster.pools[pool as usize].kind == PoolKind::NodePool);
+        let mut pods = if self.is_karpenters { self.always.clone() } else { self.placeable() };
+        self.removed.extend_from_slice(nodes);
         for node in nodes {
             self.takes_some.remove(*node);
             self.takes_all.remove(*node);
@@ -227,6 +245,16 @@ impl<'a> Simulator<'a> {
             }
         }
         self.place_all(pods)
+    }
+
+    fn placeable(&mut self) -> Vec<u32> {
+        let pods = self.placeable.take().unwrap_or_else(|| {
+            let mut pods = self.always.clone();
+            pods.retain(|pod| self.place(*pod).is_ok());
+            self.undo();
+            pods
+        });
+        self.placeable.insert(pods).clone()
     }
 
     /// Places pod after pod, and those that found no place again, as long as that helps.
@@ -282,7 +310,7 @@ impl<'a> Simulator<'a> {
                 self.put(pod, node);
                 return Ok(());
             }
-            if self.put_on_new_node(pod, level)? {
+            if self.is_karpenters && self.put_on_new_node(pod, level)? {
                 return Ok(());
             }
         }
@@ -290,13 +318,18 @@ impl<'a> Simulator<'a> {
     }
 
     fn levels_of(&mut self, shape: u32) -> Rc<[Level]> {
-        let levels = self.levels[shape as usize].get_or_insert_with(|| level::levels(self.cluster, shape).into());
-        Rc::clone(levels)
+        let levels = &mut self.levels[shape as usize][usize::from(self.is_karpenters)];
+        Rc::clone(levels.get_or_insert_with(|| level::levels(self.cluster, shape, self.is_karpenters).into()))
     }
 
     /// It is on a node that is being removed already.
     fn moves_anyway(&self, pod: &Pod) -> bool {
         pod.node.is_some_and(|node| self.cluster.nodes[node as usize].is_deleting)
+    }
+
+    /// The nodes of a pod's pool, where it may move to no others.
+    fn own_pool(&self, pod: &Pod) -> Option<&NodeSet> {
+        self.bounds.pools.as_ref()?.get(self.cluster.nodes[pod.node? as usize].pool? as usize)
     }
 
     /// The first node that takes a pod.
@@ -305,10 +338,8 @@ impl<'a> Simulator<'a> {
         let mut open = std::mem::take(&mut self.open);
         open.copy_from(&level.open);
         open.keep(if of.is_pending || self.moves_anyway(of) { &self.takes_some } else { &self.takes_all });
-        if let Some((pools, node)) = self.bounds.pools.as_ref().zip(of.node)
-            && let Some(pool) = self.cluster.nodes[node as usize].pool
-        {
-            open.keep(&pools[pool as usize]);
+        if let Some(own) = self.own_pool(of) {
+            open.keep(own);
         }
         self.keep_by_rules(&mut open, of, level);
         if let Some(volumes) = of.volumes {
@@ -346,73 +377,5 @@ impl<'a> Simulator<'a> {
             let new = wanted.iter().filter(|(other, volume)| other == driver && !there.contains(&volume));
             there.len() + new.count() <= *limit as usize
         })
-    }
-
-    fn put(&mut self, pod: u32, node: u32) {
-        let of = &self.cluster.pods[pod as usize];
-        self.take(of.shape, node, 1);
-        self.count(pod, node, 1);
-        if let Some(volumes) = of.volumes {
-            for (driver, volume) in &self.cluster.volumes.of_pods[volumes as usize].attached {
-                let there = self.cluster.volumes.on_nodes.get(&(node, *driver));
-                let came = self.attached.entry((node, *driver)).or_default();
-                if !there.is_some_and(|there| there.contains(volume)) && !came.contains(volume) {
-                    came.push(*volume);
-                    self.attachments.push((node, *driver));
-                }
-            }
-        }
-        self.placed.push((pod, Place::Node(node)));
-    }
-
-    /// Takes what such a pod asks for from a node, so many times.
-    fn take(&mut self, shape: u32, node: u32, times: i64) {
-        self.free.take(node, &self.cluster.shapes[shape as usize].requests, times);
-    }
-
-    /// Counts a pod on a node in all groups that it concerns, or not any more.
-    fn count(&mut self, pod: u32, node: u32, more: i32) {
-        let topology = &self.cluster.topology;
-        let of = &self.cluster.pods[pod as usize];
-        let rules = &topology.rules[of.shape as usize];
-        for group in rules.counted_in.iter().chain(&rules.repels) {
-            let kind = topology.groups[*group as usize].kind;
-            // One that is going may not have been counted.
-            let was_counted = !of.is_terminating || kind.counts_leaving();
-            let domains = &topology.domains[topology.groups[*group as usize].domains as usize];
-            let value = domains.of_node[node as usize];
-            if value.is_some() && domains.counted.contains(node) && (more > 0 || was_counted) {
-                self.add_count(*group, value, more);
-            }
-        }
-    }
-
-    fn add_count(&mut self, group: u32, value: Name, more: i32) {
-        self.counts[group as usize].add(value, more);
-        self.counted.push((group, value, more));
-    }
-
-    fn undo(&mut self) {
-        for (pod, place) in std::mem::take(&mut self.placed) {
-            if let Place::Node(node) = place {
-                self.take(self.cluster.pods[pod as usize].shape, node, -1);
-            }
-        }
-        for (group, value, more) in std::mem::take(&mut self.counted) {
-            self.counts[group as usize].add(value, -more);
-        }
-        for node in std::mem::take(&mut self.removed) {
-            let of = &self.cluster.nodes[node as usize];
-            if !of.is_deleting {
-                self.takes_some.insert(node);
-                if !of.is_settling {
-                    self.takes_all.insert(node);
-                }
-            }
-        }
-        for at in std::mem::take(&mut self.attachments) {
-            self.attached.get_mut(&at).and_then(Vec::pop);
-        }
-        self.new_node = None;
     }
 }

@@ -36,6 +36,7 @@ impl Simulator<'_> {
             let place = match refusal {
                 Refusal::PoolLimits => 0,
                 Refusal::NoInstanceType => 1,
+                Refusal::Isolation => 3,
                 _ => 2,
             };
             (place, *template)
@@ -51,7 +52,7 @@ impl Simulator<'_> {
             let removed = self.removed.iter().map(|node| &self.cluster.nodes[*node as usize]);
             let its: Vec<&Node> = removed.filter(|node| node.pool == Some(pool)).collect();
             if its.is_empty() {
-                return Err(Refusal::NoInstanceType);
+                return Err(Refusal::Isolation);
             }
             if self.bounds.isolation == Isolation::NodePoolAzStrict
                 && let Some(key) = self.cluster.names.find(ZONE)

@@ -82,7 +82,7 @@ impl Simulator<'_> {
         let (group, domains) = self.group(number);
         let GroupKind::Spread { min_domains, .. } = group.kind else { return 0 };
         // Another node can always be launched, with a name of its own.
-        if domains.is_host {
+        if domains.is_host && self.is_karpenters {
             return 0;
         }
         let counts = &self.counts[number as usize];
@@ -91,6 +91,9 @@ impl Simulator<'_> {
         for domain in &domains.values {
             let count = counts.of(domain.value);
             let is_live = domain.nodes.iter().any(|node| self.takes_some.contains(*node));
+            if is_live && count == 0 {
+                return 0;
+            }
             if is_live {
                 among_nodes.see(count);
             }
@@ -98,7 +101,8 @@ impl Simulator<'_> {
                 possible.see(count);
             }
         }
-        among_nodes.of(min_domains).min(possible.of(min_domains))
+        let least = among_nodes.of(min_domains);
+        if self.is_karpenters { least.min(possible.of(min_domains)) } else { least }
     }
 
     /// What the labels of a new node can be for the pod to stand as it should to all others; absent where they cannot.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::{counted, few};
 use crate::KubernetesVersion;
 use crate::cluster::{Cluster, Node, provider_labels};
+use crate::objects::Kind;
 use crate::plan::{Command, Ground, ZoneBudget};
 
 /// Pods that no plan moves: nobody makes them anew.
@@ -24,7 +25,7 @@ pub(super) fn lost(ground: &Ground<'_>, commands: &[Command]) -> Option<String> 
     })
 }
 
-/// Pools and zones that somebody named, and that are not there.
+/// Pools, zones and labels that somebody named, and that are not there.
 pub(super) fn misnamed(ground: &Ground<'_>) -> Vec<String> {
     let cluster = ground.cluster;
     let names: Vec<&str> = cluster.pools.iter().map(|pool| cluster.text(pool.name)).collect();
@@ -41,7 +42,32 @@ pub(super) fn misnamed(ground: &Ground<'_>) -> Vec<String> {
         let zone = budget.zone.as_ref().map_or(String::new(), |zone| format!(" in the zone {zone}"));
         format!("A zone budget limits nothing: the pool {} has no node{zone}.", budget.node_pool)
     });
-    asked.chain(idle).collect()
+    let has_label = |key: &str| {
+        cluster.names.find(key).is_some_and(|key| cluster.nodes.iter().any(|node| node.label(key).is_some()))
+    };
+    let label = cluster.options.group_label.iter().filter(|key| !has_label(key));
+    asked.chain(idle).chain(label.map(|key| format!("No node has the label {key} (--group-label)."))).collect()
+}
+
+/// Signs that the input is only a part of a cluster, in which nodes look emptier than they are, or fewer.
+pub(super) fn partial_input(cluster: &Cluster) -> Vec<String> {
+    let mut sentences = Vec::new();
+    if let Some(first) = cluster.pods.first()
+        && !cluster.seen.contains(&Kind::Namespace)
+        && cluster.pods.iter().all(|pod| pod.namespace == first.namespace)
+    {
+        let namespace = cluster.text(first.namespace);
+        sentences.push(format!(
+            "All pods are of the namespace {namespace}. If kubectl was called without -A, this plan is wrong."
+        ));
+    }
+    if cluster.pods_of_unknown_nodes > 0 {
+        let pods = counted(cluster.pods_of_unknown_nodes, "pod");
+        sentences.push(format!(
+            "The nodes of {pods} are not in the input: they are gone, or it is only a part of the cluster."
+        ));
+    }
+    sentences
 }
 
 pub(super) fn pending(cluster: &Cluster) -> Option<String> {
@@ -52,12 +78,15 @@ pub(super) fn pending(cluster: &Cluster) -> Option<String> {
 
 pub(super) fn unknown_prices(ground: &Ground<'_>) -> Option<String> {
     let unknown: Vec<usize> = (0..ground.candidates.len()).filter(|one| ground.price(&[*one]).is_none()).collect();
-    (!unknown.is_empty()).then(|| {
-        let nodes = few(&ground.names(&unknown));
-        format!(
-            "The price of {nodes} is not known: such nodes are removed, never replaced. --instance-types tells prices."
-        )
-    })
+    let first = &ground.cluster.nodes[ground.candidates[*unknown.first()?].node as usize];
+    let [of_type, zone, paid] = [first.instance_type, first.zone, first.capacity_type]
+        .map(|name| name.map_or("?", |name| ground.cluster.text(name)));
+    let is_balanced = unknown.iter().any(|one| ground.totals.contains_key(&ground.candidates[*one].pool));
+    Some(format!(
+        "The price of {} is not known: such nodes are removed, never replaced{}. It takes --instance-types with an offering like {of_type}, {paid}, in {zone}.",
+        few(&ground.names(&unknown)),
+        if is_balanced { ", and consolidationPolicy: Balanced is not asked" } else { "" },
+    ))
 }
 
 /// What is not known for sure of the cheapest type of each replacement.

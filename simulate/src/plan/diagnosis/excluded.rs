@@ -24,7 +24,7 @@ pub(super) fn few_candidates(ground: &Ground<'_>, excluded: &[(u32, Kept)]) -> O
     }
     let (reason, kept) = reasons.iter().max_by_key(|(reason, kept)| (kept.len(), Reverse(**reason)))?;
     let (count, all, reason) = (kept.len(), counted(excluded.len(), "node"), reason.as_str());
-    Some(format!("{who} may go now. The commonest reason, for {count} of {all}, is {reason}: {}.", kept[0].message))
+    Some(format!("{who} is a candidate. The commonest reason, for {count} of {all}, is {reason}: {}.", kept[0].message))
 }
 
 /// What somebody could change, and which nodes would be candidates then; what keeps most money first.

@@ -26,7 +26,7 @@ pub(super) fn diagnosis(
     if !cluster.seen.contains(&Kind::Pod) {
         return vec!["No pods were read, so that nothing can be said of any node.".to_owned()];
     }
-    let mut sentences = Vec::new();
+    let mut sentences = caveats::partial_input(cluster);
     sentences.extend(caveats::lost(ground, commands));
     sentences.extend(caveats::misnamed(ground));
     sentences.extend(excluded::few_candidates(ground, excluded));

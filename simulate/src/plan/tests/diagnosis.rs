@@ -42,6 +42,15 @@ fn what_to_change_first_is_said_with_what_it_holds() {
         (between_pools().pool("b", &budget(&json!({"nodes": "0"}))), "The budgets of b let no node go now"),
         (between_pools(), "the pod shop/x-2 keeps b1: its node selector"),
         (three_nodes().change("n1", &priced("")), "The price of n1 is not known"),
+        (three_nodes().without(&["Namespace"]), "All pods are of the namespace shop."),
+        (three_nodes().pod("x-1", "elsewhere", "1", &json!({})), "The nodes of 1 pod are not in the input"),
+        (
+            Scene {
+                options: crate::Options { group_label: Some("team".to_owned()), ..<_>::default() },
+                ..three_nodes()
+            },
+            "No node has the label team",
+        ),
         (Scene::default(), "There is no node."),
     ];
     for (scene, words) in table {
@@ -67,7 +76,7 @@ fn nothing_is_said_to_keep_a_node_alone_that_something_else_keeps_too() {
 fn a_single_candidate_is_named_with_what_keeps_the_others() {
     let scene = three_nodes().change("web-1", &do_not_disrupt()).change("web-2", &do_not_disrupt());
     let plan = scene.plan(&PlanOptions::default());
-    assert!(plan.diagnosis[0].starts_with("Only n3 may go now. The commonest reason, for 2 of 2"), "{plan:?}");
+    assert!(plan.diagnosis[0].starts_with("Only n3 is a candidate. The commonest reason, for 2 of 2"), "{plan:?}");
 }
 
 #[test]

@@ -30,6 +30,7 @@ fn a_pool_that_chooses_types_by_its_providers_labels_gets_no_other() {
         ("karpenter.k8s.aws/instance-size", "NotIn", "small"),
         ("karpenter.k8s.aws/instance-cpu", "Gt", "1"),
         ("karpenter.k8s.aws/instance-memory", "Gt", "4096"),
+        ("eks.amazonaws.com/instance-category", "In", "m"),
         ("karpenter.kwok.sh/instance-family", "In", "m5"),
         ("karpenter.kwok.sh/instance-size", "In", "large"),
         ("karpenter.kwok.sh/instance-cpu", "In", "2"),
@@ -84,4 +85,36 @@ fn a_reported_type_replaces_nothing_where_it_is_sold_out_or_too_much_of_it_is_re
     let reserved = json!({"status": {"allocatable": {"cpu": "2400m"}}});
     assert!(replacement(&with_metrics(too_large(&json!([])), false)).is_empty());
     assert!(replacement(&with_metrics(too_large(&json!([])).change("n1", &reserved), true)).is_empty());
+}
+
+#[test]
+fn a_replacement_has_room_for_daemon_pods_though_their_daemonsets_were_not_read() {
+    let daemon =
+        json!({"metadata": {"ownerReferences": [{"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "logs"}]}});
+    assert_eq!(replacement(&with_types(too_large(&json!([]))).pod("logs-1", "n1", "1", &daemon)), ["m5.large"]);
+}
+
+#[test]
+fn a_type_has_the_room_of_its_smallest_node_and_the_systems_of_all() {
+    let linux = json!([{"key": "kubernetes.io/os", "operator": "In", "values": ["linux"]}]);
+    let scene = [("n2", "linux"), ("n3", "windows")].iter().fold(too_large(&linux), |scene, (node, system)| {
+        let labels = json!({"kubernetes.io/os": system, "eks-node-viewer/instance-price": "0.01"});
+        scene.node(node, "a", &labelled(&labels)).pod(&format!("db-{node}"), node, "4", &do_not_disrupt())
+    });
+    assert_eq!(replacement(&scene), ["m4"]);
+    assert!(replacement(&scene.change("n2", &json!({"status": {"allocatable": {"cpu": "400m"}}}))).is_empty());
+}
+
+#[test]
+fn without_prices_a_balanced_pool_is_not_said_to_save_too_little() {
+    let scene = three_nodes().pool("a", &json!({"spec": {"disruption": {"consolidationPolicy": "Balanced"}}}));
+    let plan = scene.offer("other", 1, 0.1, &["a"]).plan(&PlanOptions::default());
+    assert_eq!(nodes(&plan), ["n1", "n2"]);
+    assert_says(&plan, "Balanced is not asked");
+}
+
+#[test]
+fn metrics_of_another_region_replace_nothing() {
+    let scene = too_large(&json!([])).change("n1", &labelled(&json!({"topology.kubernetes.io/zone": "far"})));
+    assert!(replacement(&with_metrics(scene, true)).is_empty());
 }

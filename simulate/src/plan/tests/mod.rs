@@ -5,6 +5,7 @@ mod deadline;
 mod diagnosis;
 mod instance_types;
 mod lanes;
+mod node_groups;
 mod placement;
 mod properties;
 
@@ -30,7 +31,8 @@ fn between_pools() -> Scene {
 
 /// Three nodes of one pool, each with a pod of the app `web`.
 fn three_nodes() -> Scene {
-    (1..=3).fold(Scene::default().pool("a", &json!({})), |scene, number| {
+    let namespace = json!({"kind": "Namespace", "metadata": {"name": "shop"}});
+    (1..=3).fold(Scene::default().with(namespace).pool("a", &json!({})), |scene, number| {
         let node = format!("n{number}");
         scene.node(&node, "a", &json!({})).pod(&format!("web-{number}"), &node, "1", &json!({}))
     })

@@ -87,15 +87,9 @@ fn what_comes_after_a_replacement_counts_the_pods_on_the_new_node() {
 
 #[test]
 fn a_node_group_has_the_budget_that_somebody_gives_its_zones() {
-    let group =
-        json!({"metadata": {"labels": {"karpenter.sh/nodepool": null, "eks.amazonaws.com/nodegroup": "workers"}}});
     let mut scene = Scene::default();
     for name in ["n1", "n2", "n3", "n4"] {
-        scene = scene.node(name, "", &group).pod(&format!("web-{name}"), name, "100m", &json!({}));
-    }
-    scene.objects.retain(|object| object["kind"] != "NodeClaim");
-    for node in scene.objects.iter_mut().filter(|object| object["kind"] == "Node") {
-        node["metadata"]["labels"].as_object_mut().unwrap().retain(|_, value| !value.is_null());
+        scene = scene.group_node(name, "workers", &json!({})).pod(&format!("web-{name}"), name, "100m", &json!({}));
     }
     let budget = ZoneBudget { node_pool: "workers".to_owned(), zone: None, nodes: "1".to_owned() };
     assert_eq!(nodes(&scene.plan(&PlanOptions::default())).len(), 3);
@@ -115,4 +109,44 @@ fn amounts_past_all_bounds_are_amounts_like_others() {
         "status": {"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}]}});
     let plan = scene.pod("huge-1", "", "1", &huge).plan(&PlanOptions::default());
     assert_eq!((nodes(&plan).len(), plan.command.as_ref().map(|command| command.decision)), (11, Some("Delete")));
+}
+
+#[test]
+fn where_namespaces_were_not_read_pods_that_might_repel_each_other_stay_apart() {
+    for (key, value, going) in
+        [("kubernetes.io/metadata.name", "shop", 0), ("team", "x", 0), ("kubernetes.io/metadata.name", "other", 1)]
+    {
+        let apart = json!({"spec": {"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [
+            {"topologyKey": "kubernetes.io/hostname", "labelSelector": {}, "namespaceSelector": {"matchLabels": {key: value}}}]}}}});
+        assert_eq!(nodes(&two_nodes(&apart, &json!({})).plan(&PlanOptions::default())).len(), going, "{key}: {value}");
+    }
+}
+
+#[test]
+fn an_obstacle_names_the_rule_that_really_is_in_the_way() {
+    let scene = || two_nodes(&json!({}), &do_not_disrupt());
+    let settling = scene().pool("a", &json!({"spec": {"disruption": {"consolidateAfter": "1h"}}}));
+    let disk = json!({"spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
+    let full = scene().node("n3", "a", &json!({})).pod("db-2", "n3", "4", &do_not_disrupt());
+    let table = [
+        (scene().group_node("n2", "g", &json!({})), "n2 would take it, but is of another pool"),
+        (
+            settling.change("claim-n2", &json!({"status": {"lastPodEventTime": "2026-12-24T11:59:00Z"}})),
+            "but is inside its consolidateAfter",
+        ),
+        (full.change("n2", &json!({"spec": {"unschedulable": true}})), "keeps it off n2"),
+        (scene().change("web-1", &disk), "the PersistentVolumeClaim data was not read"),
+    ];
+    for (scene, words) in table {
+        let plan = scene.plan(&PlanOptions { destinations: Destinations::NodePool, ..PlanOptions::default() });
+        assert!(plan.lanes[0].obstacles[0].message.contains(words), "{words}: {:?}", plan.lanes[0].obstacles);
+    }
+}
+
+#[test]
+fn each_node_whose_replacement_is_not_cheaper_has_its_obstacle() {
+    let scene = two_nodes(&json!({}), &json!({})).pod("x-1", "n1", "3", &json!({})).pod("x-2", "n2", "3", &json!({}));
+    let plan = scene.plan(&PlanOptions::default());
+    let dear = plan.lanes[0].obstacles.iter().filter(|one| one.reason == Reason::NotCheaper);
+    assert_eq!(dear.map(|one| one.nodes.join(" ")).collect::<Vec<_>>(), ["n1", "n2"]);
 }

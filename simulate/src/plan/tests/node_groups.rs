@@ -1,0 +1,60 @@
+//! Node groups beside Karpenter, whose rules and new nodes are not theirs.
+
+use serde_json::Value;
+
+use super::*;
+
+/// Two nodes of a group with a small pod each, and a NodePool that could launch nodes in two zones.
+fn group(node: &Value, pod: &Value) -> Scene {
+    let scene = Scene::default().pool("k", &json!({})).offer("m4", 4, 0.1, &["a", "b"]).offer("m8", 8, 0.2, &["a"]);
+    ["g1", "g2"]
+        .iter()
+        .fold(scene, |scene, name| scene.group_node(name, "g", node).pod(&format!("web-{name}"), name, "1", pod))
+}
+
+fn pending() -> Value {
+    json!({"status": {"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}]}})
+}
+
+fn tainted(key: &str, effect: &str) -> Value {
+    json!({"spec": {"taints": [{"key": key, "effect": effect}]}})
+}
+
+#[test]
+fn a_node_of_a_group_is_deleted_where_kube_scheduler_would_place_its_pods() {
+    let none = json!({});
+    let spread = |key: &str| {
+        json!({"spec": {"topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": key,
+            "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": {"app": "web"}}}]}})
+    };
+    let leaving =
+        || group(&none, &none).group_node("x", "gpu", &tainted("ToBeDeletedByClusterAutoscaler", "NoSchedule"));
+    let table = [
+        ("spread over nodes", group(&none, &spread("kubernetes.io/hostname")), true),
+        ("a zone that only Karpenter has", group(&none, &spread("topology.kubernetes.io/zone")), true),
+        ("a soft taint", group(&tainted("DeletionCandidateOfClusterAutoscaler", "PreferNoSchedule"), &none), true),
+        ("a pod that waits for Karpenter", group(&none, &none).pod("big-1", "", "6", &pending()), true),
+        ("a cheaper node of Karpenter's", group(&none, &none).offer("m2", 2, 0.01, &["a"]), true),
+        ("a drained pod without any place", leaving().pod("big-1", "x", "4", &none), true),
+        ("a drained pod that needs the room", leaving().pod("big-1", "x", "3", &none), false),
+    ];
+    for (what, scene, goes) in table {
+        let command = scene.plan(&PlanOptions::default()).command.map(|one| (one.decision, one.nodes.join(" ")));
+        assert_eq!(command, goes.then(|| ("Delete", "g1".to_owned())), "{what}");
+    }
+}
+
+#[test]
+fn a_pending_pod_that_the_winners_replacement_takes_asks_for_no_other_node() {
+    let scene = three_nodes()
+        .offer("m4", 4, 0.1, &["a"])
+        .offer("m8", 8, 0.2, &["a"])
+        .offer("dear", 8, 2.0, &["a"])
+        .offer("m3", 3, 0.07, &["a"]);
+    let scene =
+        scene.pool("b", &json!({})).node("b1", "b", &labelled(&json!({"node.kubernetes.io/instance-type": "dear"})));
+    let plan = scene.pod("db-1", "b1", "3500m", &json!({})).pod("big-1", "", "4200m", &pending()).plan(&by_pool());
+    assert_eq!(nodes(&plan), ["b1"]);
+    let further = plan.further.iter().flat_map(|one| &one.replacement).map(|one| &one.instance_types[0]);
+    assert_eq!(further.collect::<Vec<_>>(), ["m3"]);
+}

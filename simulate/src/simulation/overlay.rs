@@ -1,0 +1,74 @@
+//! What a placed pod changes of the shared state, and how it is taken back.
+
+use super::{Place, Simulator};
+use crate::names::Name;
+
+impl Simulator<'_> {
+    pub(super) fn put(&mut self, pod: u32, node: u32) {
+        let of = &self.cluster.pods[pod as usize];
+        self.take(of.shape, node, 1);
+        self.count(pod, node, 1);
+        if let Some(volumes) = of.volumes {
+            for (driver, volume) in &self.cluster.volumes.of_pods[volumes as usize].attached {
+                let there = self.cluster.volumes.on_nodes.get(&(node, *driver));
+                let came = self.attached.entry((node, *driver)).or_default();
+                if !there.is_some_and(|there| there.contains(volume)) && !came.contains(volume) {
+                    came.push(*volume);
+                    self.attachments.push((node, *driver));
+                }
+            }
+        }
+        self.placed.push((pod, Place::Node(node)));
+    }
+
+    /// Takes what such a pod asks for from a node, so many times.
+    fn take(&mut self, shape: u32, node: u32, times: i64) {
+        self.free.take(node, &self.cluster.shapes[shape as usize].requests, times);
+    }
+
+    /// Counts a pod on a node in all groups that it concerns, or not any more.
+    pub(super) fn count(&mut self, pod: u32, node: u32, more: i32) {
+        let topology = &self.cluster.topology;
+        let of = &self.cluster.pods[pod as usize];
+        let rules = &topology.rules[of.shape as usize];
+        for group in rules.counted_in.iter().chain(&rules.repels) {
+            let kind = topology.groups[*group as usize].kind;
+            // One that is going may not have been counted.
+            let was_counted = !of.is_terminating || kind.counts_leaving();
+            let domains = &topology.domains[topology.groups[*group as usize].domains as usize];
+            let value = domains.of_node[node as usize];
+            if value.is_some() && domains.counted.contains(node) && (more > 0 || was_counted) {
+                self.add_count(*group, value, more);
+            }
+        }
+    }
+
+    pub(super) fn add_count(&mut self, group: u32, value: Name, more: i32) {
+        self.counts[group as usize].add(value, more);
+        self.counted.push((group, value, more));
+    }
+
+    pub(super) fn undo(&mut self) {
+        for (pod, place) in std::mem::take(&mut self.placed) {
+            if let Place::Node(node) = place {
+                self.take(self.cluster.pods[pod as usize].shape, node, -1);
+            }
+        }
+        for (group, value, more) in std::mem::take(&mut self.counted) {
+            self.counts[group as usize].add(value, -more);
+        }
+        for node in std::mem::take(&mut self.removed) {
+            let of = &self.cluster.nodes[node as usize];
+            if !of.is_deleting {
+                self.takes_some.insert(node);
+                if !of.is_settling {
+                    self.takes_all.insert(node);
+                }
+            }
+        }
+        for at in std::mem::take(&mut self.attachments) {
+            self.attached.get_mut(&at).and_then(Vec::pop);
+        }
+        self.new_node = None;
+    }
+}
