@@ -178,10 +178,20 @@ impl Page {
 /// and the terminal is an administrator's (kubectl had CVE-2021-25743 for it).
 fn plain(text: &str) -> String {
     let shown = |letter: char| match letter {
-        _ if letter.is_control() => letter.escape_default().collect(),
+        _ if is_unseen(letter) => letter.escape_default().collect(),
         _ => String::from(letter),
     };
     text.chars().map(shown).collect()
+}
+
+/// Control characters, line separators, and those of Unicode's format characters that reorder text or take no room
+/// (`DerivedCoreProperties.txt`, `Default_Ignorable_Code_Point`, without the selectors of variants).
+pub(super) fn is_unseen(letter: char) -> bool {
+    letter.is_control()
+        || matches!(letter,
+            '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180e}'
+            | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{3164}' | '\u{feff}'
+            | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}')
 }
 
 /// How many columns a text takes.

@@ -38,15 +38,7 @@ struct Part {
 }
 
 impl Consolidation {
-    /// Reads this part of a configuration file, which may have no other.
-    ///
-    /// # Errors
-    /// Where the file cannot be read, or says something that makes no sense.
-    pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        Self::parse(path, &Config::read(path)?)
-    }
-
-    /// Reads it in the text of the file at `path`.
+    /// Reads this part in the text of the file at `path`, which may have no other.
     ///
     /// # Errors
     /// Where the text makes no sense.

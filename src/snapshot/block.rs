@@ -20,8 +20,8 @@ pub(super) fn document(text: &mut Text<'_>, gathering: &mut Gathering) -> Result
         items(text, base, &mut list, false)?;
         return list.end(&TypeMeta::default());
     }
-    let mut at = 0;
-    while !is_end(text, at)? {
+    let (mut at, first) = (0, first_key(text.rest()));
+    while at == 0 || !is_end(text, at, first)? {
         let end = text.line_end(at)?;
         let line = text.rest()[at..end].trim_ascii_end();
         let entry = line.get(base..).unwrap_or_default();
@@ -33,6 +33,7 @@ pub(super) fn document(text: &mut Text<'_>, gathering: &mut Gathering) -> Result
         }
         at = block_end(text, end, base + 1, true)?;
     }
+    gathering.may_be_cut = !text.rest()[..at].ends_with(b"\n");
     gathering.one(&text.rest()[..at], Syntax::Block, text.line())?;
     text.advance(at);
     Ok(())
@@ -45,10 +46,10 @@ fn list(
     base: usize,
     items_line: (usize, usize),
 ) -> Result<(), Trouble> {
-    let line = text.line();
+    let (line, first) = (text.line(), first_key(text.rest()));
     let mut type_ = part_type(&text.rest()[..items_line.0], line)?;
     if !type_.kind.is_empty() && !type_.kind.ends_with("List") {
-        let at = document_end(text, 0)?;
+        let at = document_end(text)?;
         gathering.one(&text.rest()[..at], Syntax::Block, line)?;
         text.advance(at);
         return Ok(());
@@ -64,8 +65,11 @@ fn list(
         items(text, column, &mut list, type_.breaks_off())?;
     }
     let mut at = 0;
-    while !is_end(text, at)? {
+    while !is_end(text, at, first)? {
         let end = text.line_end(at)?;
+        if text.rest()[at..end].trim_ascii() == b"items:" {
+            return Err(Trouble::at(text.line_at(at), Cause::SecondList));
+        }
         if let Some(cause) = beside::problem(text.rest()[at..end].trim_ascii_end()) {
             return Err(Trouble::at(text.line_at(at), cause));
         }
@@ -150,11 +154,17 @@ fn block_end(text: &mut Text<'_>, mut offset: usize, floor: usize, is_list: bool
     }
 }
 
-/// The document ends before the line at this offset.
-fn is_end(text: &mut Text<'_>, offset: usize) -> Result<bool, Cause> {
+/// The key with which a document begins, where it is one that objects begin with.
+fn first_key(document: &[u8]) -> Option<&'static [u8]> {
+    [&b"apiVersion:"[..], b"kind:"].into_iter().find(|key| document.starts_with(key))
+}
+
+/// The document ends before the line at this offset. Where its first key comes again, the next one begins: `>>` and `cat`
+/// write no `---`.
+fn is_end(text: &mut Text<'_>, offset: usize, first: Option<&[u8]>) -> Result<bool, Cause> {
     let _ = text.byte(offset + LOG.len())?;
     let line = text.rest().get(offset..).unwrap_or_default();
-    Ok(line.is_empty() || is_mark(line) || line.starts_with(LOG))
+    Ok(line.is_empty() || is_mark(line) || line.starts_with(LOG) || first.is_some_and(|key| line.starts_with(key)))
 }
 
 /// The line begins or ends a document.
@@ -162,9 +172,11 @@ pub(super) fn is_mark(line: &[u8]) -> bool {
     (line.starts_with(b"---") || line.starts_with(b"...")) && line.get(3).is_none_or(u8::is_ascii_whitespace)
 }
 
-/// Where the document ends, from a line of it on.
-pub(super) fn document_end(text: &mut Text<'_>, mut offset: usize) -> Result<usize, Cause> {
-    while !is_end(text, offset)? {
+/// Where the document ends that begins here.
+pub(super) fn document_end(text: &mut Text<'_>) -> Result<usize, Cause> {
+    let mut offset = text.line_end(0)?;
+    let first = first_key(text.rest());
+    while !is_end(text, offset, first)? {
         offset = text.line_end(offset)?;
     }
     Ok(offset)

@@ -99,7 +99,7 @@ fn document(text: &mut Text<'_>, gathering: &mut Gathering, syntax: Syntax) -> R
 
 /// Reads a document as a whole.
 fn whole(text: &mut Text<'_>, gathering: &mut Gathering, syntax: Syntax) -> Result<(), Trouble> {
-    let (line, end) = (text.line(), block::document_end(text, 0)?);
+    let (line, end) = (text.line(), block::document_end(text)?);
     let document = std::str::from_utf8(&text.rest()[..end]).map_err(|_| Trouble::at(line, Cause::Encoding))?;
     let mut list = List::new(gathering, Syntax::Flow, line, &TypeMeta::default());
     let mut rest = None;

@@ -60,6 +60,9 @@ pub enum Cause {
     /// It ends too early.
     #[error("it breaks off in the middle of {0}; write or copy it again")]
     BreaksOff(&'static str),
+    /// One document has the items of two lists.
+    #[error("the items of a second list begin here; put a line `---` before that list")]
+    SecondList,
     /// What kubectl prints for people.
     #[error("it is a table for people; write it again with `-o yaml`")]
     Table,

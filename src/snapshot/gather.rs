@@ -26,6 +26,8 @@ pub(super) struct Gathering {
     pub(super) kinds: BTreeSet<Kind>,
     /// How many objects said what they are, also those that are not read.
     pub(super) objects: usize,
+    /// An object in YAML ended in the middle of a line. Nothing else tells that such a text breaks off.
+    pub(super) may_be_cut: bool,
     /// In how many lists reading stands.
     lists: u8,
 }

@@ -9,10 +9,11 @@ use serde::Deserialize;
 
 use super::decode::{Syntax, read};
 use super::error::{Cause, ReadError, Trouble};
-use super::source::Source;
 
 /// How many pods a machine takes where its type does not say it (`kwok/cloudprovider/helpers.go` of Karpenter 1.15).
 const PODS: i64 = 110;
+
+const FORMAT: &str = "it has to be a list like instance_types.json of Karpenter's kwok provider";
 
 /// A type of machines.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -60,22 +61,14 @@ fn yes() -> bool {
 /// # Errors
 /// Where it holds none, or one that makes no sense.
 pub fn load(path: &Path) -> Result<Vec<InstanceType>, ReadError> {
-    let name = path.display().to_string();
-    let all = || {
-        let mut text = Source::Path(path.to_owned()).open()?;
-        while text.more()? {}
-        parse(std::str::from_utf8(text.rest()).map_err(|_| Cause::Encoding)?)
-    };
-    all().map_err(|trouble: Trouble| trouble.of(&name))
+    parse(&super::read_to_string(path)?).map_err(|trouble| trouble.of(&path.display().to_string()))
 }
 
 /// Reads the text of such a file.
 pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, Trouble> {
-    if text.trim_ascii().is_empty() {
-        return Err(Cause::Empty.into());
-    }
     let types = read(text, Syntax::Flow, std::marker::PhantomData::<Vec<InstanceType>>);
-    let mut types = types.map_err(|wrong| Trouble::at(wrong.line, Cause::Wrong(wrong.message)))?;
+    let mut types =
+        types.map_err(|wrong| Trouble::at(wrong.line, Cause::Wrong(format!("{}; {FORMAT}", wrong.message))))?;
     for type_ in &mut types {
         let wrong = |problem: &str| Trouble::from(Cause::Wrong(format!("instance type {:?} {problem}", type_.name)));
         if type_.offerings.iter().filter_map(|offering| offering.price).any(|price| !price.is_finite() || price < 0.0) {
@@ -193,7 +186,7 @@ mod tests {
             ),
         ];
         for (text, words) in table {
-            let error = parse(text).unwrap_err().of("types.json").to_string();
+            let error = load(&Folder::new().write("types.json", text)).unwrap_err().to_string();
             assert!(error.contains(words), "{error}");
         }
     }

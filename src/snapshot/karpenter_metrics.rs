@@ -47,6 +47,7 @@ type Note = fn(&mut KarpenterMetrics, &Sample<'_>) -> Option<()>;
 
 impl Samples {
     fn take(&mut self, line: &[u8]) -> Result<(), String> {
+        let is_whole = line.ends_with(b"\n");
         let Some(line) = line.trim_ascii().strip_prefix(b"karpenter_") else { return Ok(()) };
         let metrics = self.0.get_or_insert_default();
         let line = String::from_utf8_lossy(line);
@@ -72,8 +73,8 @@ impl Samples {
             }
             _ => return Ok(()),
         };
-        let noted = Sample::parse(rest).and_then(|sample| note(metrics, &sample));
-        noted.ok_or_else(|| format!("a sample of karpenter_{name} lacks a label or its number"))
+        let noted = Sample::parse(rest).filter(|_| is_whole).and_then(|sample| note(metrics, &sample));
+        noted.ok_or_else(|| format!("a sample of karpenter_{name} lacks a label, its number or the end of its line"))
     }
 }
 

@@ -31,6 +31,7 @@ mod write;
 
 use std::collections::BTreeSet;
 use std::io;
+use std::path::Path;
 
 use belay_simulate::KarpenterMetrics;
 use belay_simulate::objects::{Kind, Object};
@@ -60,8 +61,8 @@ pub struct Read {
     pub kinds: BTreeSet<Kind>,
     /// Objects that were there in several states, of which the one that was read last counts.
     pub contradiction: Option<Contradiction>,
-    /// Files of folders that hold nothing at all.
-    pub empty: Vec<String>,
+    /// What is odd about single files, in sentences.
+    pub oddities: Vec<String>,
 }
 
 impl Read {
@@ -74,8 +75,8 @@ impl Read {
 
     /// What somebody ought to know who relies on it.
     pub fn doubts(&self) -> impl Iterator<Item = String> {
-        let empty = self.empty.iter().map(|file| format!("{file} is empty; the command that wrote it may have failed"));
-        empty.chain(self.contradiction.as_ref().map(ToString::to_string))
+        let nothing = self.kinds.is_empty().then(|| "the input has no object of a kind that a plan reads".to_owned());
+        self.oddities.iter().cloned().chain(self.contradiction.as_ref().map(ToString::to_string)).chain(nothing)
     }
 }
 
@@ -98,6 +99,22 @@ pub fn read(sources: &[Source], take: &mut dyn FnMut(Object)) -> Result<Read, Re
     Ok(about)
 }
 
+/// A small file as a whole, however it was saved.
+///
+/// # Errors
+/// Where it is no text, or empty, or longer than any object.
+pub fn read_to_string(path: &Path) -> Result<String, ReadError> {
+    let all = || {
+        let mut text = Source::Path(path.to_owned()).open()?;
+        while text.more()? {}
+        if text.rest().trim_ascii().is_empty() {
+            return Err(Cause::Empty);
+        }
+        String::from_utf8(text.rest().to_vec()).map_err(|_| Cause::Encoding)
+    };
+    all().map_err(|cause| Trouble::from(cause).of(&path.display().to_string()))
+}
+
 impl Cluster {
     /// Reads the objects of all sources.
     ///
@@ -105,7 +122,7 @@ impl Cluster {
     /// Where a source is no text with objects.
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
         let mut gathering = Gathering::default();
-        let mut empty = Vec::new();
+        let mut oddities = Vec::new();
         if sources.iter().filter(|source| **source == Source::Stdin).count() > 1 {
             return Err(Trouble::from(Cause::Twice).of("standard input"));
         }
@@ -114,12 +131,15 @@ impl Cluster {
                 let text = file.open().map_err(Trouble::from);
                 let read = text.and_then(|text| read_text(text, file.is_of_folder, &mut gathering));
                 if !read.map_err(|trouble| trouble.of(&file.name()))? {
-                    empty.push(file.name());
+                    oddities.push(format!("{} is empty; the command that wrote it may have failed", file.name()));
+                }
+                if std::mem::take(&mut gathering.may_be_cut) {
+                    oddities.push(format!("{} ends in the middle of a line; it may have been cut off", file.name()));
                 }
             }
         }
         let mut cluster = Self::of(gathering);
-        cluster.about.empty = empty;
+        cluster.about.oddities = oddities;
         Ok(cluster)
     }
 
@@ -137,7 +157,7 @@ impl Cluster {
     fn of(mut gathering: Gathering) -> Self {
         let contradiction = gathering.store.settle();
         let Gathering { store, header, configurations, kinds, .. } = gathering;
-        Self { about: Read { header, configurations, kinds, contradiction, empty: Vec::new() }, objects: store }
+        Self { about: Read { header, configurations, kinds, contradiction, oddities: Vec::new() }, objects: store }
     }
 
     /// Gives the objects: by kind, then by namespace and name.

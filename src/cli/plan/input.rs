@@ -10,7 +10,7 @@ use belay_simulate::plan::{Plan, Unread};
 use super::args::PlanArgs;
 use crate::cluster::clock::Clock;
 use crate::config::Consolidation;
-use crate::snapshot::{Configuration, Read, instance_types, karpenter_metrics};
+use crate::snapshot::{Configuration, Read, instance_types, karpenter_metrics, read_to_string};
 
 /// All that a plan is made of.
 pub(super) struct Input {
@@ -21,7 +21,7 @@ pub(super) struct Input {
 
 impl Input {
     pub(super) async fn read(args: &PlanArgs) -> anyhow::Result<Self> {
-        let configured = args.input.config.as_deref().map(Consolidation::load).transpose()?;
+        let configured = args.input.config.as_deref().map(load).transpose()?;
         let types = args.input.instance_types.as_deref().map(instance_types::load).transpose()?;
         if let Some(warning) = args.input.idle_gates() {
             eprintln!("{warning}");
@@ -65,6 +65,10 @@ impl Input {
             }
         }
     }
+}
+
+fn load(path: &Path) -> anyhow::Result<Consolidation> {
+    Ok(Consolidation::parse(path, &read_to_string(path)?)?)
 }
 
 /// Belay's configuration in the input: that of its namespace, where there are several.

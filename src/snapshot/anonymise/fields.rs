@@ -1,12 +1,14 @@
 //! Where in objects names stand, and where words that mean something to Kubernetes.
 
+use belay_core::labels::HOSTNAME;
+use belay_core::node_pool;
 use belay_simulate::objects::Kind;
 use serde_json::{Map, Value};
 
 use super::Rename;
 
 /// Fields whose texts are no names: times, amounts, and words of Kubernetes' own. What is in no list here is a name.
-const WORDS: [&str; 35] = [
+const WORDS: [&str; 34] = [
     "accessModes",
     "attacher",
     "consolidateAfter",
@@ -16,7 +18,6 @@ const WORDS: [&str; 35] = [
     "driver",
     "duration",
     "effect",
-    "hostIP",
     "kind",
     "kubeletVersion",
     "lastPodEventTime",
@@ -81,7 +82,7 @@ const PUBLIC: [&str; 22] = [
 
 /// Labels and annotations whose values say what a node or a volume is, by what their keys begin with: zones, types,
 /// architectures, prices, and what somebody switched on.
-const PROPERTIES: [&str; 26] = [
+const PROPERTIES: [&str; 27] = [
     "beta.kubernetes.io/",
     "cloud.google.com/gke-provisioning",
     "cloud.google.com/gke-spot",
@@ -90,6 +91,7 @@ const PROPERTIES: [&str; 26] = [
     "controller.kubernetes.io/pod-deletion-cost",
     "eks-node-viewer/",
     "eks.amazonaws.com/capacityType",
+    "eks.amazonaws.com/instance-",
     "failure-domain.",
     "feature.node.kubernetes.io/",
     "karpenter.azure.com/sku-",
@@ -104,11 +106,17 @@ const PROPERTIES: [&str; 26] = [
     "kubernetes.io/arch",
     "kubernetes.io/config.",
     "kubernetes.io/os",
-    "node.kubernetes.io/",
+    "node.kubernetes.io/instance-type",
+    "node.kubernetes.io/windows-build",
     "nvidia.com/",
     "pv.kubernetes.io/",
-    "topology.",
 ];
+
+/// What the keys of topology end in whose values are places. Others name hosts, as those of drivers of local volumes do.
+const PLACES: [&str; 3] = ["/region", "/zone", "/zone-id"];
+
+/// Keys whose values are the names of objects, also where they look like numbers.
+const NAMING: [&str; 4] = [HOSTNAME, node_pool::KARPENTER, "kubernetes.io/metadata.name", "metadata.name"];
 
 /// Renames an object in all its fields.
 pub(super) fn rename(kind: Kind, object: &mut Value, names: &mut dyn Rename) {
@@ -123,6 +131,7 @@ pub(super) fn rename(kind: Kind, object: &mut Value, names: &mut dyn Rename) {
 /// Renames the value of this field.
 fn value(value: &mut Value, field: &str, names: &mut dyn Rename) {
     match value {
+        Value::String(text) if field == "hostIP" && matches!(&**text, "0.0.0.0" | "::") => {}
         Value::String(text) if field == "message" => *text = message(text, names),
         Value::String(text) if field == "apiVersion" || KEYS.contains(&field) => *text = key(text, names),
         Value::String(text) if !WORDS.contains(&field) && !text.is_empty() => *text = names.name(text),
@@ -179,8 +188,10 @@ fn key(key: &str, names: &mut dyn Rename) -> String {
 /// The value of a label or a taint.
 fn label(key: &str, value: &str, names: &mut dyn Rename) -> String {
     let is_property = PROPERTIES.iter().any(|property| key.starts_with(property));
-    let is_switch = matches!(value, "" | "true" | "false") || value.parse::<f64>().is_ok();
-    if is_property || is_switch { value.to_owned() } else { names.name(value) }
+    let is_place = key.starts_with("topology.") && PLACES.iter().any(|place| key.ends_with(place));
+    let is_naming = NAMING.contains(&key) || node_pool::GROUPS.contains(&key);
+    let is_switch = !is_naming && (matches!(value, "true" | "false") || value.parse::<f64>().is_ok());
+    if value.is_empty() || is_property || is_place || is_switch { value.to_owned() } else { names.name(value) }
 }
 
 /// What Karpenter says of the nodes for a pod: `… on: nodeclaim/NAME, node/NAME`.

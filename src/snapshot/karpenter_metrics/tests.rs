@@ -17,7 +17,8 @@ karpenter_voluntary_disruption_consolidation_timeouts_total{consolidation_type="
 karpenter_voluntary_disruption_failed_validations_total{consolidation_type="empty"} 40
 karpenter_voluntary_disruption_failed_validations_total{consolidation_type="multi"} 3
 karpenter_voluntary_disruption_queue_failures_total{consolidation_type="",decision="replace",reason="drifted"} 9
-karpenter_voluntary_disruption_queue_failures_total{consolidation_type="single",decision="replace",reason="underutilized"} 1"#;
+karpenter_voluntary_disruption_queue_failures_total{consolidation_type="single",decision="replace",reason="underutilized"} 1
+"#;
 
 #[test]
 fn prices_sizes_and_failures_of_consolidation_are_read_however_the_file_was_saved() {
@@ -33,7 +34,7 @@ fn prices_sizes_and_failures_of_consolidation_are_read_however_the_file_was_save
 
 #[test]
 fn other_text_and_a_sample_that_breaks_off_are_refused() {
-    let table = [("", NONE), ("go_goroutines 4\n", NONE), (&METRICS[..METRICS.len() - 9], "line 15: a sample of")];
+    let table = [("", NONE), ("go_goroutines 4\n", NONE), (&METRICS[..METRICS.len() - 1], "line 15: a sample of")];
     for (text, words) in table {
         let error = load(&Folder::new().write("metrics.txt", text)).unwrap_err().to_string();
         assert!(error.contains(words), "{error}");

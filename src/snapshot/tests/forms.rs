@@ -149,3 +149,21 @@ fn a_list_without_objects_says_that_there_are_none() {
         assert_eq!((objects.len(), about.kinds.into_iter().collect::<Vec<_>>()), (0, vec![Kind::Pod]), "{text}");
     }
 }
+
+#[test]
+fn what_was_appended_to_a_file_without_a_mark_is_read_too() {
+    let node = |name: &str| format!("apiVersion: v1\nkind: Node\nmetadata:\n  name: {name}\n");
+    let list =
+        |name: &str| format!("apiVersion: v1\nitems:\n- {}\nkind: List\n", node(name).trim().replace('\n', "\n  "));
+    let empty = "apiVersion: v1\nitems: []\nkind: List\n".to_owned();
+    let text = [list("a"), list("b"), empty, node("c"), node("d"), list("e")].concat();
+    assert_eq!(names(&read_bytes("x", text.as_bytes()).unwrap().0), ["Node a", "Node b", "Node c", "Node d", "Node e"]);
+    let error = read_bytes("x", (list("a") + "items:\n- {}\n").as_bytes()).unwrap_err();
+    assert!(error.contains("line 8: the items of a second list"), "{error}");
+}
+
+#[test]
+fn an_object_that_ends_in_the_middle_of_a_line_is_doubted() {
+    let (_, about) = read_bytes("x", b"apiVersion: v1\nkind: Node\nmetadata:\n  name: ip-10").unwrap();
+    assert!(about.doubts().any(|doubt| doubt.contains("may have been cut off")), "{about:?}");
+}

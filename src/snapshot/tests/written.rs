@@ -159,3 +159,19 @@ fn a_claim_that_is_made_for_a_pod_is_found_by_their_new_names() {
     let claim = format!("PersistentVolumeClaim {}/{}-{}", pod.metadata.namespace, pod.metadata.name, volume.name);
     assert!(names(&objects).contains(&claim), "{claim}: {:?}", names(&objects));
 }
+
+#[test]
+fn labels_that_name_hosts_and_pools_get_other_values_and_zones_of_drivers_stay() {
+    let table = [
+        ("topology.topolvm.io/node", "ip-10-1-2-3", false),
+        ("node.kubernetes.io/instancegroup", "payments", false),
+        ("karpenter.sh/nodepool", "2024", false),
+        ("topology.ebs.csi.aws.com/zone", "eu-west-1a", true),
+        ("topology.gke.io/zone", "europe-west1-b", true),
+    ];
+    for (key, value, stays) in table {
+        let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "a", "labels": {key: value}}});
+        let text = written(&cluster(&node.to_string()).1.anonymised().unwrap());
+        assert_eq!((text.contains(value), text.contains(&format!("{key:?}:{value:?}"))), (stays, stays), "{text}");
+    }
+}

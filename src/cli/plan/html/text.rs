@@ -2,6 +2,8 @@
 
 use std::fmt::{self, Write as _};
 
+use crate::cli::page::is_unseen;
+
 use belay_simulate::{Amounts, Quantity};
 
 /// What is written so far.
@@ -52,16 +54,6 @@ impl fmt::Display for Text<'_> {
         }
         Ok(())
     }
-}
-
-/// Control characters, line separators, and those of Unicode's format characters that reorder text or take no room
-/// (`DerivedCoreProperties.txt`, `Default_Ignorable_Code_Point`, without the selectors of variants).
-fn is_unseen(letter: char) -> bool {
-    letter.is_control()
-        || matches!(letter,
-            '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180e}'
-            | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{3164}' | '\u{feff}'
-            | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}')
 }
 
 /// `1 node`, `2 nodes`, `10,000 nodes`.
