@@ -28,6 +28,9 @@ impl SourceArgs {
             let client = connect.connect().await?;
             let read = Cluster::live(&client, &belay.belay_namespace, Clock::wall()).await;
             let mut cluster = read.map_err(|error| told(&error)).context("cannot read the cluster")?;
+            if let Some(why) = ["Node", "Pod"].iter().find_map(|kind| cluster.about.why_unread(kind)) {
+                anyhow::bail!("nothing can be told without the nodes and the pods of all namespaces: {why}");
+            }
             if metrics.is_none() {
                 cluster.scrape_karpenter(&client).await;
             }

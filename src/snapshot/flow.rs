@@ -11,6 +11,8 @@ use super::text::Text;
 /// How far the end of an object is looked for by its indentation, in bytes.
 const FAR: usize = 4 << 20;
 
+const NULL: &[u8] = b"null";
+
 /// Reads the value that begins here.
 pub(super) fn document(text: &mut Text<'_>, gathering: &mut Gathering) -> Result<(), Trouble> {
     match text.byte(0)? {
@@ -28,12 +30,18 @@ fn object(text: &mut Text<'_>, gathering: &mut Gathering) -> Result<(), Trouble>
     let mut type_ = TypeMeta::default();
     let mut at = 1;
     while let Some((key, value)) = entry(text, at)? {
-        if key == "items" && text.byte(value)? == Some(b'[') && (type_.kind.is_empty() || type_.kind.ends_with("List"))
-        {
+        // `kubectl cluster-info dump` writes `null` for no items.
+        let is_list = key == "items" && (type_.kind.is_empty() || type_.kind.ends_with("List"));
+        let is_null = is_list && text.byte(value + NULL.len())?.is_some() && text.rest()[value..].starts_with(NULL);
+        if is_null || (is_list && text.byte(value)? == Some(b'[')) {
             let line = text.line();
             text.advance(value);
             let mut list = List::new(gathering, Syntax::Flow, line, &type_);
-            items(text, &mut list)?;
+            if is_null {
+                text.advance(NULL.len());
+            } else {
+                items(text, &mut list)?;
+            }
             at = 0;
             while let Some((key, value)) = entry(text, at)? {
                 at = end(text, value)?;

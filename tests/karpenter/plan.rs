@@ -98,7 +98,8 @@ fn unread(plan: &Value) -> Vec<&str> {
 
 /// What kubectl itself writes gives the command of that plan, and says where it lacks the NodePools.
 async fn same_from_dumps(plugin: &Plugin<'_>, at: Timestamp, plan: &Value) -> anyhow::Result<()> {
-    let table: [(&[&str], bool); 3] = [
+    let table: [(&[&str], bool); 4] = [
+        (&["cluster-info", "dump", "-A"], true),
         (&["get", "nodes,pods,nodepools,nodeclaims", "-A", "-o", "json"], false),
         (&["get", "nodes,pods", "-A", "-o", "yaml"], true),
         (&["get", "nodes,pods", "-A", "-o", "kyaml"], true),
@@ -197,8 +198,14 @@ fn what_somebody_may_not_read_is_said_and_the_rest_is_planned() {
     test_on(&cluster, "rights", async |ns: &Namespace| {
         ns.nodes(1).await?;
         allow(&cluster, &[("", &["nodes", "pods"])]).await?;
-        let plan = Plugin::install(&cluster).await?.plan(clock::now(), &["--as", READER]).await?;
+        let plugin = Plugin::install(&cluster).await?;
+        let plan = plugin.plan(clock::now(), &["--as", READER]).await?;
         ensure!(unread(&plan).contains(&"PodDisruptionBudget") && !unread(&plan).contains(&"Pod"), "{plan:#}");
+        // No script is to take these for a cluster in which nothing can go.
+        for (flag, words) in [("--as=nobody", "nodes is forbidden"), ("--node-pool=typo", "there is no pool typo")] {
+            let refusal = plugin.run(&["plan", flag]).await.err().with_context(|| format!("{flag} gave a plan"))?;
+            ensure!(refusal.to_string().contains(words), "{refusal}");
+        }
         Ok(())
     });
 }

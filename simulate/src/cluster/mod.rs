@@ -118,6 +118,11 @@ impl Cluster {
         format!("{}/{}", self.text(pod.namespace), self.text(pod.name))
     }
 
+    /// The names of all NodePools and node groups.
+    pub fn pool_names(&self) -> Vec<&str> {
+        self.pools.iter().map(|pool| self.text(pool.name)).collect()
+    }
+
     pub(crate) fn pool_name(&self, pool: u32) -> &str {
         self.text(self.pools[pool as usize].name)
     }

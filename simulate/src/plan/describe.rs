@@ -29,7 +29,7 @@ pub(super) fn describe(
     let explained = (EXPLAINED / lanes.len().max(1)).max(EXPLAINED_OF_EACH);
     let lanes: Vec<LaneReport> =
         lanes.into_iter().map(|lane| lane_report(ground, lane, explained, simulator)).collect();
-    let diagnosis = diagnosis::diagnosis(ground, &lanes, commands, excluded);
+    let diagnosis = diagnosis::diagnosis(ground, &lanes, commands, excluded, simulator);
     let mut commands = commands.iter().map(|command| command_report(ground, command));
     let (command, further) = (commands.next(), commands.collect());
     Plan {

@@ -51,7 +51,14 @@ impl Simulator<'_> {
         if let Some(why) = self.held_back(of, &refusals) {
             return why;
         }
-        let nodes: Vec<u32> = self.takes_all.iter().collect();
+        let mut nodes: Vec<u32> = self.takes_all.iter().collect();
+        // Where it is meant for some nodes, what these lack is the news, however many others there are.
+        if nodes.iter().any(|node| level.open.contains(*node)) {
+            nodes.retain(|node| {
+                level.open.contains(*node)
+                    || (level.selected.contains(*node) && self.cluster.nodes[*node as usize].is_cordoned)
+            });
+        }
         let of_node =
             |node: u32| refusals.iter().filter(move |(_, open)| !open.contains(node)).map(|(reason, _)| *reason);
         let (mut alone, mut first) = ([0; ORDER.len()], [0; ORDER.len()]);

@@ -38,6 +38,10 @@ pub(crate) struct Report<'a> {
 pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
     let input = Input::read(&args).await?;
     let options = args.search.options(&input.consolidation);
+    let pools = input.cluster.pool_names();
+    if let Some(unknown) = options.node_pools.iter().find(|name| !pools.contains(&name.as_str())) {
+        anyhow::bail!("--node-pool: there is no pool {unknown}; the pools are {pools:?}");
+    }
     let deadline = args.search.deadline(&input.consolidation);
     let begun = Instant::now();
     let mut plan = plan(&input.cluster, &options, &mut || begun.elapsed() < deadline);

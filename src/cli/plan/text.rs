@@ -14,6 +14,9 @@ const OBSTACLES: usize = 5;
 /// Of a longer list of nodes so many are named.
 const NAMED: usize = 3;
 
+/// And fewer where they are longer than this together: one of EKS has 40 letters.
+const NAMES_WIDTH: usize = 48;
+
 impl ForPeople for Report<'_> {
     fn write(&self, page: &mut Page) {
         let plan = self.status;
@@ -24,8 +27,8 @@ impl ForPeople for Report<'_> {
         for line in &plan.diagnosis {
             page.line(2, line);
         }
-        for command in plan.command.iter().chain(&plan.further) {
-            moves(page, command);
+        for (step, command) in (1..).zip(plan.command.iter().chain(&plan.further)) {
+            moves(page, &if plan.further.is_empty() { String::new() } else { format!("{step}. ") }, command);
         }
         lanes(page, plan);
         excluded(page, &plan.excluded);
@@ -43,8 +46,9 @@ fn nodes(count: usize) -> String {
 }
 
 fn few(mut names: Vec<&str>) -> String {
-    let more = names.len().saturating_sub(NAMED);
-    names.truncate(NAMED);
+    let shown = (NAMES_WIDTH / names.first().map_or(1, |name| name.len().max(1))).clamp(1, NAMED);
+    let more = names.len().saturating_sub(shown);
+    names.truncate(shown);
     let names = names.join(", ");
     if more == 0 { names } else { format!("{names} and {more} more") }
 }
@@ -79,9 +83,9 @@ fn winner(page: &mut Page, command: &CommandReport, further: &[CommandReport]) {
     }
 }
 
-fn moves(page: &mut Page, command: &CommandReport) {
+fn moves(page: &mut Page, step: &str, command: &CommandReport) {
     page.gap();
-    let title = format!("{}{}", command.decision, savings(command));
+    let title = format!("{step}{}{}", command.decision, savings(command));
     page.heading(&title, &format!(" ({})", command.lane));
     let mut by_node: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
     for node in &command.nodes {

@@ -167,3 +167,11 @@ fn an_object_that_ends_in_the_middle_of_a_line_is_doubted() {
     let (_, about) = read_bytes("x", b"apiVersion: v1\nkind: Node\nmetadata:\n  name: ip-10").unwrap();
     assert!(about.doubts().any(|doubt| doubt.contains("may have been cut off")), "{about:?}");
 }
+
+#[test]
+fn a_list_whose_items_are_null_may_stand_before_others() {
+    let text = r#"{"kind": "PodList", "apiVersion": "v1", "items": null}
+{"kind": "NodeList", "apiVersion": "v1", "items": [{"metadata": {"name": "a"}}]}"#;
+    let (objects, about) = read_bytes("x", text.as_bytes()).unwrap();
+    assert_eq!((names(&objects), about.has_read(Kind::Pod)), (vec!["Node a".to_owned()], true));
+}

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use belay_core::labels::{INSTANCE_TYPE, ZONE};
+
 use super::{counted, few};
 use crate::KubernetesVersion;
 use crate::cluster::{Cluster, Node, provider_labels};
@@ -28,10 +30,6 @@ pub(super) fn lost(ground: &Ground<'_>, commands: &[Command]) -> Option<String> 
 /// Pools, zones and labels that somebody named, and that are not there.
 pub(super) fn misnamed(ground: &Ground<'_>) -> Vec<String> {
     let cluster = ground.cluster;
-    let names: Vec<&str> = cluster.pools.iter().map(|pool| cluster.text(pool.name)).collect();
-    let is_there = |name: &String| names.contains(&&**name);
-    let asked = ground.options.node_pools.iter().filter(|name| !is_there(name));
-    let asked = asked.map(|name| format!("There is no pool {name}; there are: {}.", names.join(", ")));
     let has_nodes = |budget: &&ZoneBudget| {
         let zone = |node: &Node| node.zone.map(|zone| cluster.text(zone));
         let pool = |node: &Node| node.pool.map(|pool| cluster.text(cluster.pools[pool as usize].name));
@@ -46,20 +44,23 @@ pub(super) fn misnamed(ground: &Ground<'_>) -> Vec<String> {
         cluster.names.find(key).is_some_and(|key| cluster.nodes.iter().any(|node| node.label(key).is_some()))
     };
     let label = cluster.options.group_label.iter().filter(|key| !has_label(key));
-    asked.chain(idle).chain(label.map(|key| format!("No node has the label {key} (--group-label)."))).collect()
+    idle.chain(label.map(|key| format!("No node has the label {key} (--group-label)."))).collect()
 }
 
-/// Signs that the input is only a part of a cluster, in which nodes look emptier than they are, or fewer.
-pub(super) fn partial_input(cluster: &Cluster) -> Vec<String> {
+/// Signs that the input is only a part of a cluster, in which nodes look freer than they are.
+pub(super) fn partial_input(cluster: &Cluster, commands: &[Command]) -> Vec<String> {
     let mut sentences = Vec::new();
-    if let Some(first) = cluster.pods.first()
-        && !cluster.seen.contains(&Kind::Namespace)
-        && cluster.pods.iter().all(|pod| pod.namespace == first.namespace)
-    {
-        let namespace = cluster.text(first.namespace);
+    let namespaces: BTreeSet<&str> = cluster.pods.iter().map(|pod| cluster.text(pod.namespace)).collect();
+    // `kubectl get` writes one namespace unless it is told otherwise, `cluster-info dump` that and kube-system.
+    let is_one = !namespaces.is_empty() && namespaces.iter().filter(|name| **name != "kube-system").count() <= 1;
+    if is_one && !cluster.seen.contains(&Kind::Namespace) {
+        let namespaces = Vec::from_iter(namespaces).join(" and ");
         sentences.push(format!(
-            "All pods are of the namespace {namespace}. If kubectl was called without -A, this plan is wrong."
+            "Only pods of {namespaces} were read. If there are others (kubectl needs -A), this plan is wrong."
         ));
+    }
+    if !commands.is_empty() && !cluster.seen.contains(&Kind::PodDisruptionBudget) {
+        sentences.push("No PodDisruptionBudget was read: if there are any, they may keep these nodes.".to_owned());
     }
     if cluster.pods_of_unknown_nodes > 0 {
         let pods = counted(cluster.pods_of_unknown_nodes, "pod");
@@ -79,11 +80,16 @@ pub(super) fn pending(cluster: &Cluster) -> Option<String> {
 pub(super) fn unknown_prices(ground: &Ground<'_>) -> Option<String> {
     let unknown: Vec<usize> = (0..ground.candidates.len()).filter(|one| ground.price(&[*one]).is_none()).collect();
     let first = &ground.cluster.nodes[ground.candidates[*unknown.first()?].node as usize];
-    let [of_type, zone, paid] = [first.instance_type, first.zone, first.capacity_type]
-        .map(|name| name.map_or("?", |name| ground.cluster.text(name)));
+    let remedy =
+        match [first.instance_type, first.zone, first.capacity_type].map(|name| Some(ground.cluster.text(name?))) {
+            [Some(of_type), Some(zone), Some(paid)] => {
+                format!("--instance-types with an offering like {of_type}, {paid}, in {zone}")
+            }
+            _ => format!("the labels {INSTANCE_TYPE} and {ZONE}, and --instance-types"),
+        };
     let is_balanced = unknown.iter().any(|one| ground.totals.contains_key(&ground.candidates[*one].pool));
     Some(format!(
-        "The price of {} is not known: such nodes are removed, never replaced{}. It takes --instance-types with an offering like {of_type}, {paid}, in {zone}.",
+        "The price of {} is not known: such nodes are removed, never replaced{}. It takes {remedy}.",
         few(&ground.names(&unknown)),
         if is_balanced { ", and consolidationPolicy: Balanced is not asked" } else { "" },
     ))

@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{TOLD, an_hour, counted, few};
 use crate::Reason;
 use crate::cluster::{Cluster, Node, PoolKind};
+use crate::fresh::price::replace;
 use crate::plan::budget::{Budgets, EMPTY};
 use crate::plan::candidates::{self, Kept};
 use crate::plan::{Command, Ground};
-use crate::simulation::Place;
+use crate::simulation::{Fit, Place, Simulator};
 
 /// Where there is no candidate or a single one, the rule that keeps most of the others.
 pub(super) fn few_candidates(ground: &Ground<'_>, excluded: &[(u32, Kept)]) -> Option<String> {
@@ -27,14 +28,21 @@ pub(super) fn few_candidates(ground: &Ground<'_>, excluded: &[(u32, Kept)]) -> O
     Some(format!("{who} is a candidate. The commonest reason, for {count} of {all}, is {reason}: {}.", kept[0].message))
 }
 
-/// What somebody could change, and which nodes would be candidates then; what keeps most money first.
-pub(super) fn keepers(cluster: &Cluster, excluded: &[(u32, Kept)]) -> Vec<String> {
+/// What somebody could change, so that a node could go; what keeps most money first.
+pub(super) fn keepers(simulator: &mut Simulator<'_>, excluded: &[(u32, Kept)]) -> Vec<String> {
+    let cluster = simulator.cluster;
     let mut keepers: BTreeMap<(Reason, &str), Vec<&Node>> = BTreeMap::new();
+    // Those without which at least one of their nodes could go.
+    let mut worth_it = BTreeSet::new();
     for (node, kept) in excluded {
-        if let Some(by) = &kept.by {
-            keepers.entry((kept.reason, by)).or_default().push(&cluster.nodes[*node as usize]);
+        let Some(key) = kept.by.as_deref().map(|by| (kept.reason, by)) else { continue };
+        keepers.entry(key).or_default().push(&cluster.nodes[*node as usize]);
+        let saves = |fit: Fit| fit.new_node.is_none_or(|new| replace(cluster, &[*node], &new, false).is_ok());
+        if !worth_it.contains(&key) && simulator.remove(&[*node]).is_ok_and(saves) {
+            worth_it.insert(key);
         }
     }
+    keepers.retain(|key, _| worth_it.contains(key));
     let mut keepers: Vec<_> = keepers.into_iter().collect();
     keepers.sort_by(|(_, one), (_, other)| {
         let by_price = price(other).unwrap_or_default().total_cmp(&price(one).unwrap_or_default());

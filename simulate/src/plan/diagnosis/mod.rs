@@ -8,6 +8,7 @@ use super::candidates::Kept;
 use super::{Command, Ground, LaneReport};
 use crate::KarpenterFailures;
 use crate::objects::Kind;
+use crate::simulation::Simulator;
 
 /// Of one kind of sentence so many are told, and of a list so many names: the plan's own lists have all.
 const TOLD: usize = 3;
@@ -17,6 +18,7 @@ pub(super) fn diagnosis(
     lanes: &[LaneReport],
     commands: &[Command],
     excluded: &[(u32, Kept)],
+    simulator: &mut Simulator<'_>,
 ) -> Vec<String> {
     let cluster = ground.cluster;
     if cluster.nodes.is_empty() {
@@ -26,11 +28,11 @@ pub(super) fn diagnosis(
     if !cluster.seen.contains(&Kind::Pod) {
         return vec!["No pods were read, so that nothing can be said of any node.".to_owned()];
     }
-    let mut sentences = caveats::partial_input(cluster);
+    let mut sentences = caveats::partial_input(cluster, commands);
     sentences.extend(caveats::lost(ground, commands));
     sentences.extend(caveats::misnamed(ground));
     sentences.extend(excluded::few_candidates(ground, excluded));
-    sentences.extend(excluded::keepers(cluster, excluded));
+    sentences.extend(excluded::keepers(simulator, excluded));
     sentences.extend(lanes::small_budgets(ground));
     sentences.extend(lanes::obstacles(ground, lanes, commands));
     sentences.extend(lanes::time_was_up(lanes));

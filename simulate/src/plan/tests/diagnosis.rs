@@ -42,7 +42,8 @@ fn what_to_change_first_is_said_with_what_it_holds() {
         (between_pools().pool("b", &budget(&json!({"nodes": "0"}))), "The budgets of b let no node go now"),
         (between_pools(), "the pod shop/x-2 keeps b1: its node selector"),
         (three_nodes().change("n1", &priced("")), "The price of n1 is not known"),
-        (three_nodes().without(&["Namespace"]), "All pods are of the namespace shop."),
+        (three_nodes().without(&["Namespace"]), "Only pods of shop were read."),
+        (three_nodes().without(&["PodDisruptionBudget"]), "No PodDisruptionBudget was read"),
         (three_nodes().pod("x-1", "elsewhere", "1", &json!({})), "The nodes of 1 pod are not in the input"),
         (
             Scene {
@@ -64,6 +65,7 @@ fn nothing_is_said_to_keep_a_node_alone_that_something_else_keeps_too() {
     let table = [
         (kept().change("web-1", &do_not_disrupt()), "alone keeps n1"),
         (kept().change("n1", &do_not_disrupt()), "alone keeps n1"),
+        (three_nodes().pod("web-1", "n1", "4", &do_not_disrupt()), "alone keeps"),
         (kept().pool("a", &never()), "alone keeps"),
     ];
     for (scene, words) in table {

@@ -32,7 +32,8 @@ fn between_pools() -> Scene {
 /// Three nodes of one pool, each with a pod of the app `web`.
 fn three_nodes() -> Scene {
     let namespace = json!({"kind": "Namespace", "metadata": {"name": "shop"}});
-    (1..=3).fold(Scene::default().with(namespace).pool("a", &json!({})), |scene, number| {
+    let budget = json!({"kind": "PodDisruptionBudget", "metadata": {"name": "none", "namespace": "shop"}});
+    (1..=3).fold(Scene::default().with(namespace).with(budget).pool("a", &json!({})), |scene, number| {
         let node = format!("n{number}");
         scene.node(&node, "a", &json!({})).pod(&format!("web-{number}"), &node, "1", &json!({}))
     })

@@ -127,6 +127,7 @@ fn an_obstacle_names_the_rule_that_really_is_in_the_way() {
     let scene = || two_nodes(&json!({}), &do_not_disrupt());
     let settling = scene().pool("a", &json!({"spec": {"disruption": {"consolidateAfter": "1h"}}}));
     let disk = json!({"spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
+    let own_pool = json!({"spec": {"nodeSelector": {"karpenter.sh/nodepool": "a"}}});
     let full = scene().node("n3", "a", &json!({})).pod("db-2", "n3", "4", &do_not_disrupt());
     let table = [
         (scene().group_node("n2", "g", &json!({})), "n2 would take it, but is of another pool"),
@@ -135,6 +136,14 @@ fn an_obstacle_names_the_rule_that_really_is_in_the_way() {
             "but is inside its consolidateAfter",
         ),
         (full.change("n2", &json!({"spec": {"unschedulable": true}})), "keeps it off n2"),
+        (
+            scene()
+                .pod("db-2", "n2", "3", &json!({}))
+                .group_node("g1", "g", &json!({}))
+                .group_node("g2", "g", &json!({}))
+                .change("web-1", &own_pool),
+            "it asks for 500m cpu",
+        ),
         (scene().change("web-1", &disk), "the PersistentVolumeClaim data was not read"),
     ];
     for (scene, words) in table {
