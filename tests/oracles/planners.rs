@@ -76,8 +76,7 @@ fn a_planner_that_overlooks_something_is_told_by_a_small_cluster_with_it() {
             features.extend(FEATURES.iter().filter(|one| one.name == feature));
             Recipe { seed: chance.number(), features }
         });
-        let found = referee.hold(&planner, recipes.take(200)).expect_err("it overlooks something");
-        println!("{found}\n");
+        let found = referee.hold(&planner, recipes.take(200), 1).1.pop().expect("it overlooks something");
         let features: Vec<&str> = found.recipe.features.iter().map(|feature| feature.name).collect();
         assert_eq!(features, [feature]);
         assert!(found.snapshot.of("Node").count() <= 5, "{found}");

@@ -88,7 +88,7 @@ impl Referee {
         if found(&answer) {
             return Verdict::Right;
         }
-        if answer.commands.iter().flatten().any(|command| self.refusal(snapshot, command).is_some())
+        if answer.commands.iter().flatten().any(|command| self.refusal_now(snapshot, command).is_some())
             || overlooks_zones(snapshot)
         {
             return Verdict::Open;
@@ -103,15 +103,16 @@ impl Referee {
     /// A move of a command that kube-scheduler would not make, whichever pods come first: neither at once, nor when those
     /// that are about to stop have stopped.
     pub(crate) fn refusal(&mut self, snapshot: &Snapshot, command: &Command) -> Option<String> {
-        self.refusal_in(snapshot, command)?;
+        self.refusal_now(snapshot, command)?;
         let is_stopping = |object: &Value| {
             let is_pod = object["kind"] == "Pod" && object["metadata"].get("deletionTimestamp").is_some();
             is_pod && !command.moves.contains_key(&path(object))
         };
-        self.refusal_in(&snapshot.without(is_stopping), command)
+        self.refusal_now(&snapshot.without(is_stopping), command)
     }
 
-    fn refusal_in(&mut self, snapshot: &Snapshot, command: &Command) -> Option<String> {
+    /// The same at once: a pod that is stopping still keeps others away, which Karpenter overlooks.
+    pub(crate) fn refusal_now(&mut self, snapshot: &Snapshot, command: &Command) -> Option<String> {
         let mut objects = snapshot.objects.clone();
         objects.extend(snapshot.new_node(NEW, &command.node_pool, &command.instance_types, &command.zones));
         // What is on nodes that are on their way out moves as well, and counts nowhere.
@@ -169,14 +170,15 @@ impl Referee {
         Some((number, Step { pod: others[number].clone(), to: Some(to.to_owned()) }))
     }
 
-    /// Asks a planner about these snapshots. What comes back where it was wrong is the smallest cluster for which it still
-    /// is.
+    /// Asks a planner about these snapshots, until it was wrong so often. For each time the smallest cluster is printed for
+    /// which it still is.
     pub(crate) fn hold(
         &mut self,
         planner: Planner<'_>,
         recipes: impl Iterator<Item = Recipe>,
-    ) -> Result<Tally, Box<Disagreement>> {
-        let mut tally = Tally::default();
+        patience: usize,
+    ) -> (Tally, Vec<Disagreement>) {
+        let (mut tally, mut disagreements) = (Tally::default(), Vec::new());
         for recipe in recipes {
             tally.snapshots += 1;
             let snapshot = recipe.snapshot();
@@ -184,7 +186,14 @@ impl Referee {
             match self.judge(&snapshot, &status) {
                 Verdict::Right => {}
                 Verdict::Open => tally.open += 1,
-                Verdict::Refused(_) | Verdict::Wrong(_) => return Err(Box::new(self.smallest(planner, &recipe))),
+                Verdict::Refused(_) | Verdict::Wrong(_) => {
+                    let found = self.smallest(planner, &recipe);
+                    println!("snapshot {}: {found}", tally.snapshots);
+                    disagreements.push(found);
+                    if disagreements.len() == patience {
+                        break;
+                    }
+                }
             }
             tally.commands += usize::from(plan::command(&status).is_some());
             plan::count_reasons(&status, &mut tally.reasons);
@@ -193,7 +202,7 @@ impl Referee {
             }
         }
         println!("{tally:#?}");
-        Ok(tally)
+        (tally, disagreements)
     }
 
     fn smallest(&mut self, planner: Planner<'_>, recipe: &Recipe) -> Disagreement {

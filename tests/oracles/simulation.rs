@@ -19,6 +19,9 @@ const SNAPSHOTS: &str = "BELAY_ORACLE_SNAPSHOTS";
 /// Reasons that no plan names: what they are about is on no node, or on none that may go.
 const OF_PENDING_PODS: [Reason; 2] = [Reason::SchedulingGates, Reason::ClaimNotFound];
 
+/// A long run goes on after a disagreement, and ends at so many.
+const PATIENCE: usize = 20;
+
 fn snapshots(usual: usize) -> usize {
     std::env::var(SNAPSHOTS).map_or(usual, |count| count.parse().expect("a number"))
 }
@@ -41,8 +44,9 @@ pub(crate) fn status(snapshot: &Snapshot, search: Search) -> Value {
 fn a_plan_by_prefixes_is_what_karpenter_does_and_kube_scheduler_takes_its_pods() {
     let mut chance = chance();
     let recipes = std::iter::repeat_with(|| Recipe::draw(&mut chance)).take(snapshots(600));
-    let tally = Referee::start().hold(&|snapshot| status(snapshot, Search::Prefixes), recipes);
-    let tally = tally.unwrap_or_else(|disagreement| panic!("{disagreement}"));
+    let (tally, disagreements) =
+        Referee::start().hold(&|snapshot| status(snapshot, Search::Prefixes), recipes, PATIENCE);
+    assert!(disagreements.is_empty(), "{} disagreements, each printed above", disagreements.len());
     assert!(tally.commands * 3 > tally.snapshots, "something could go in {} of {}", tally.commands, tally.snapshots);
     let told: BTreeSet<&str> = tally.reasons.keys().map(String::as_str).collect();
     let silent = |reason: &&Reason| !told.contains(reason.as_str()) && !OF_PENDING_PODS.contains(reason);
@@ -69,7 +73,7 @@ fn a_search_that_goes_on_saves_no_less_than_karpenter() {
         if savings > theirs.savings + 0.000_1 {
             better += 1;
         } else if savings < theirs.savings - 0.000_1 {
-            let left_pending = referee.refusal(&snapshot, &theirs);
+            let left_pending = referee.refusal_now(&snapshot, &theirs);
             assert!(left_pending.is_some(), "{savings}, and Karpenter saves {theirs:?}\n{recipe:?}\n{snapshot}");
             pending += 1;
         }

@@ -322,6 +322,15 @@ impl Builder {
         let mut known: HashMap<(Name, Box<[Name]>), u32> = HashMap::new();
         let mut all: Vec<PodVolumes> = Vec::new();
         for pod in pods.iter_mut().filter(|pod| !pod.claims.is_empty()) {
+            if pod.moves_anyway && pod.node.is_some_and(|node| nodes[node as usize].is_deleting) {
+                // No plan saves a volume that is gone, or goes with the node. Karpenter keeps room for such a pod all the same.
+                let namespace = self.names.text(pod.namespace).to_owned();
+                let lasts = |claim: &Name| {
+                    let volume = finder.find(&mut self.names, &namespace, &[*claim], |_| false);
+                    volume.problem.is_none() && !volume.terms.iter().any(Vec::is_empty)
+                };
+                pod.claims = pod.claims.iter().copied().filter(lasts).collect();
+            }
             let key = (pod.namespace, std::mem::take(&mut pod.claims));
             pod.volumes = Some(*known.entry(key).or_insert_with_key(|(namespace, claims)| {
                 let is_shared = |claim| users.get(&(*namespace, claim)).is_some_and(|users| *users > 1);

@@ -279,11 +279,9 @@ impl<'a> Simulator<'a> {
         stranded.map_or(Ok(()), |(pod, cause)| Err(Failure { pod, cause }))
     }
 
-    /// It has waited before, or will in any case: its node is being removed, and a volume that it asks for is gone.
+    /// It has waited before.
     fn may_wait(&self, pod: u32) -> bool {
-        let of = &self.cluster.pods[pod as usize];
-        let has_no_volume = || of.volumes.is_some_and(|of| self.cluster.volumes.of_pods[of as usize].problem.is_some());
-        of.is_waiting || (self.moves_anyway(of) && has_no_volume())
+        self.cluster.pods[pod as usize].is_waiting
     }
 
     /// Others that are placed later could make a place for it: those that it wants to be with, or that fill up other zones.

@@ -61,6 +61,10 @@ impl Simulator<'_> {
                 open.keep(&near);
             }
             GroupKind::AntiAffinity { .. } | GroupKind::Repelling => {
+                // To Karpenter a node without the label is in no domain that is known to be free.
+                if self.is_karpenters {
+                    open.keep(&domains.labelled);
+                }
                 counts.iter().filter(|(_, count)| *count > 0).for_each(|(value, _)| domains.take_out(open, value));
             }
         }
@@ -88,9 +92,12 @@ impl Simulator<'_> {
         let counts = &self.counts[number as usize];
         let allowed = level.strict.of(domains.key);
         let (mut among_nodes, mut possible) = (Fewest::default(), Fewest::default());
+        let of_new_node = self.new_node.as_ref().and_then(|node| node.requirements.get(domains.key));
+        let of_new_node = of_new_node.filter(|one| one.is_listed()).map_or(&[][..], |one| one.values());
         for domain in &domains.values {
             let count = counts.of(domain.value);
-            let is_live = domain.nodes.iter().any(|node| self.takes_some.contains(*node));
+            let is_live = domain.nodes.iter().any(|node| self.takes_some.contains(*node))
+                || (count > 0 && of_new_node == [domain.value]);
             if is_live && count == 0 {
                 return 0;
             }

@@ -132,6 +132,10 @@ pub(super) fn foreign(snapshot: &mut Snapshot, chance: &mut Chance) {
         if chance.one_in(2) {
             labels.insert("eks.amazonaws.com/nodegroup".into(), "system".into());
         }
+        // Karpenter taints only its own.
+        if let Some(taints) = node["spec"].get_mut("taints").and_then(|taints| taints.as_array_mut()) {
+            taints.retain(|taint| taint["key"] != "karpenter.sh/disrupted");
+        }
         node["spec"]["providerID"] = format!("example:///{}", name(node)).into();
     }
 }

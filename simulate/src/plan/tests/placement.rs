@@ -159,3 +159,18 @@ fn each_node_whose_replacement_is_not_cheaper_has_its_obstacle() {
     let dear = plan.lanes[0].obstacles.iter().filter(|one| one.reason == Reason::NotCheaper);
     assert_eq!(dear.map(|one| one.nodes.join(" ")).collect::<Vec<_>>(), ["n1", "n2"]);
 }
+
+#[test]
+fn a_drained_pod_whose_volume_goes_with_its_node_keeps_no_other_node() {
+    let disk = json!({"spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
+    let here = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["n3"]}]});
+    let scene = (three_nodes().change("web-3", &disk))
+        .change("n3", &json!({"metadata": {"deletionTimestamp": crate::testing::NOW}}))
+        .with(json!({"kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "shop"},
+            "spec": {"volumeName": "pv"}}))
+        .with(json!({"kind": "PersistentVolume", "metadata": {"name": "pv"},
+            "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [here]}}}}));
+    for kinds in [&[][..], &["PersistentVolumeClaim"]] {
+        assert_eq!(nodes(&scene.clone().without(kinds).plan(&PlanOptions::default())), ["n1"], "without {kinds:?}");
+    }
+}
