@@ -180,8 +180,13 @@ fn no_job_is_lost_while_a_node_is_drained_and_jobs_are_assigned() {
         ensure!(exit.success(), "{exit}");
         ensure!(arc.lost().is_empty(), "{ended} jobs ended, lost: {:#?}\n{exit}", arc.lost());
         ensure!(ended > 0 && arc.running().is_empty(), "{ended} jobs ended");
-        ensure!(arc.api().list(&kube::api::ListParams::default()).await?.items.is_empty(), "runners are left");
-        Ok(())
+        // A drain waits for pods; a runner loses its finalizer after its pod has gone.
+        ns.eventually("no runner is left", SOON, async || {
+            let left = arc.api().list(&kube::api::ListParams::default()).await?.items;
+            ensure!(left.is_empty(), "{} are", left.len());
+            Ok(())
+        })
+        .await
     });
 }
 

@@ -69,7 +69,7 @@ fn a_pod_that_is_made_for_work_is_told_as_busy_in_its_own_create() {
 fn a_pod_is_told_as_idle_only_when_that_lasts() {
     test_with_belay("debounce", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        worker(ns, "flickers", "patient", "working").await?;
+        worker(ns, "flickers", "steady", "working").await?;
         worker(ns, "marker", "all-hints", "nothing").await?;
         for round in 1..=3 {
             does(ns, "flickers", "nothing").await?;
@@ -82,9 +82,10 @@ fn a_pod_is_told_as_idle_only_when_that_lasts() {
             let writes = written(ns)?;
             ensure!(writes.iter().all(|name| name == "marker"), "round {round}: {writes:?}");
         }
-        does(ns, "flickers", "nothing").await?;
+        worker(ns, "rests", "patient", "working").await?;
         let idle = clock::now();
-        told(ns, "flickers", IDLE, &[]).await?;
+        does(ns, "rests", "nothing").await?;
+        told(ns, "rests", IDLE, &[]).await?;
         let took = clock::now().duration_since(idle);
         ensure!(took >= SignedDuration::from_secs(4), "told after {took:#}");
         Ok(())

@@ -78,6 +78,7 @@ fn rules() -> anyhow::Result<Value> {
     Ok(json!([
         by_label("all-hints", &json!({ "hints": all, "idleDebounce": "1s" })),
         by_label("patient", &json!({ "idleDebounce": "4s" })),
+        by_label("steady", &json!({ "idleDebounce": "1h" })),
         by_label("on-completion", &json!({ "hints": { "clusterAutoscaler": "OnCompletion" } })),
         by_label("soon-too-long", &json!({ "maxBusy": "8s" })),
         late,
