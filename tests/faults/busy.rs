@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::api_server::{die, rise};
 use crate::busy_support::{IDLE, WORKING, ensure_told, held_as, marks, succeeded, written};
-use crate::stage::{PATIENCE, fault, finally, scale};
+use crate::stage::{PATIENCE, SYSTEM, fault, finally, scale};
 use crate::support::SOON;
 use crate::webhook::kill_and_await;
 
@@ -28,19 +28,22 @@ fn a_leader_that_is_killed_while_it_annotates_a_hundred_pods_leaves_none_out_and
             for runner in runners.iter().step_by(2) {
                 arc.assign(runner, Listener::New).await?;
             }
+            // So slowly that it is still at it when a standby has started, on any machine.
+            writes_per_second(ns, 1).await?;
+            scale(ns, belay, "controller", 1).await?;
+            ns.eventually("some are annotated", PATIENCE, async || {
+                ensure!(!written(ns)?.is_empty(), "none is");
+                Ok(())
+            })
+            .await?;
             Ok(runners)
         };
         let back = async {
+            writes_per_second(ns, 20).await?;
             scale(ns, belay, "controller", 2).await?;
             scale(ns, belay, "webhook", 2).await
         };
         let runners = finally(away, back).await?;
-        ns.eventually("some are annotated", PATIENCE, async || {
-            let count = written(ns)?.len();
-            ensure!(count > 0, "none is");
-            Ok(())
-        })
-        .await?;
         let leader = belay.leader().await?;
         let before = written(ns)?.len();
         belay.kill(&leader)?;
@@ -163,4 +166,15 @@ fn once_each(ns: &Namespace, jobs: &[(&str, bool)]) -> anyhow::Result<()> {
     names.sort_unstable();
     ensure!(written == names, "{} writes for {} pods: {written:?}", written.len(), names.len());
     Ok(())
+}
+
+/// How fast the programs write that start from now on.
+async fn writes_per_second(ns: &Namespace, rate: u32) -> anyhow::Result<()> {
+    let kubectl = |args: [&str; 3]| {
+        ns.cluster().kubectl(args.into_iter().chain(["--namespace", SYSTEM, "configmap/belay-config"]))
+    };
+    let config = kubectl(["get", "--output", r"jsonpath={.data.config\.yaml}"]).ok().await?;
+    let others: Vec<&str> = config.lines().filter(|line| !line.starts_with("writesPerSecond:")).collect();
+    let patch = json!({ "data": { "config.yaml": format!("{}\nwritesPerSecond: {rate}\n", others.join("\n")) } });
+    kubectl(["patch", "--patch", &patch.to_string()]).ok().await.map(drop)
 }
