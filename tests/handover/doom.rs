@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Namespace, PodInfo, Workload};
+use k8s_openapi::api::core::v1::{Node, Taint};
+use kube::Api;
+use kube::api::{Patch, PatchParams};
+use serde_json::json;
 
 use crate::scene::{Scene, handed_over, only_node, web};
 use crate::stage::{STABILITY, handover};
@@ -108,12 +112,16 @@ fn a_signal_that_is_gone_before_it_is_stable_starts_nothing() {
     handover("doom-passing", async |ns: &Namespace| {
         let (web, pod) = restarted(ns).await?;
         let generation = web.deployment().await?.metadata.generation;
-        // Together they last longer than a signal has to; none of them does.
-        for _ in 0..4 {
-            taint(ns, &pod.node, &format!("{HARD}=1:NoSchedule")).await?;
-            untouched(ns, &web, &pod, generation, STABILITY / 2).await?;
-            taint(ns, &pod.node, &format!("{HARD}-")).await?;
-            untouched(ns, &web, &pod, generation, Duration::from_millis(500)).await?;
+        let nodes: Api<Node> = Api::all(ns.client());
+        let own = nodes.get(&pod.node).await?.spec.and_then(|spec| spec.taints).unwrap_or_default();
+        let signal = Taint { key: HARD.to_owned(), effect: "NoSchedule".to_owned(), ..Taint::default() };
+        let with_signal = [own.clone(), vec![signal]].concat();
+        // Together they last longer than a signal has to; none of them does. No kubectl runs while one stands: on a busy
+        // machine that takes seconds.
+        for taints in [&with_signal, &own].repeat(13) {
+            let patch = Patch::Merge(json!({ "spec": { "taints": taints } }));
+            nodes.patch(&pod.node, &PatchParams::default(), &patch).await?;
+            tokio::time::sleep(STABILITY / 12).await;
         }
         untouched(ns, &web, &pod, generation, STABILITY + Duration::from_secs(1)).await
     });

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 /// How long a signal has to last in these tests, for a handover to begin by it: long enough for several looks at what must
 /// not begin before.
-pub(crate) const STABILITY: Duration = Duration::from_secs(3);
+pub(crate) const STABILITY: Duration = Duration::from_secs(6);
 
 /// The chart's values for these tests.
 pub(crate) fn values() -> Value {
