@@ -20,7 +20,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_mins(3);
 pub(crate) const SETTLE: Duration = Duration::from_secs(1);
 
 /// How long Belay leaves alone what another controller writes on, the first time.
-pub(crate) const STAND_DOWN: Duration = Duration::from_secs(4);
+pub(crate) const STAND_DOWN: Duration = Duration::from_secs(8);
 
 /// A label that names a node's pool, one of those that Belay reads, and the pool of these tests' nodes.
 pub(crate) const POOL: (&str, &str) = ("cloud.google.com/gke-nodepool", "tests");

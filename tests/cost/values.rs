@@ -136,9 +136,10 @@ pub(crate) fn sheet(pods: &[PodInfo]) -> Vec<String> {
 
 /// The Events with this reason about an object, in whatever namespace they are told.
 pub(crate) async fn told(ns: &Namespace, reason: &str, object: &str) -> anyhow::Result<Vec<Value>> {
-    let text = ns.cluster().kubectl(["get", "events.events.k8s.io", "--all-namespaces", "-o", "json"]).ok().await?;
-    let mut list: Value = serde_json::from_str(&text).context("kubectl wrote no JSON")?;
-    let Value::Array(mut events) = list["items"].take() else { bail!("kubectl listed no items") };
+    // Not by kubectl, which may take seconds: this is asked pod by pod, and while a stand-down runs out.
+    let path = format!("/apis/events.k8s.io/v1/events?fieldSelector=reason%3D{reason}");
+    let mut list: Value = ns.client().request(http::Request::get(path).body(Vec::new())?).await?;
+    let Value::Array(mut events) = list["items"].take() else { bail!("the API server listed no items") };
     events.retain(|event| event["reason"] == *reason && event["regarding"]["name"] == *object);
     Ok(events)
 }

@@ -232,12 +232,12 @@ fn a_dry_run_of_a_drain_says_what_would_happen_and_does_nothing() {
 fn a_pod_that_has_done_its_work_or_works_for_too_long_is_let_go() {
     test_with_belay("let-go", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        for (name, rule, doing) in [("done", "patient", "ending"), ("hung", "soon-too-long", "working")] {
-            worker(ns, name, rule, doing).await?;
-            ns.ready(name, SOON).await?;
-        }
+        worker(ns, "done", "patient", "ending").await?;
+        ns.ready("done", SOON).await?;
         ensure!(evict(ns, "done").await?.is_none(), "the done one is held");
-        let hung = ns.pod_info("hung").await?;
+        // Only now: its few seconds of being busy run from its creation.
+        worker(ns, "hung", "soon-too-long", "working").await?;
+        let hung = ns.ready("hung", SOON).await?;
         held_as(ns, "hung", "PodBusy").await?;
         evict_until_it_passes(ns, &hung).await?;
         let hold = hold_in_phase(ns, &hung, "Completed").await?;

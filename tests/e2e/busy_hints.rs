@@ -43,8 +43,13 @@ fn each_state_is_told_by_exactly_its_keys_and_values_with_one_write_a_change() {
         for (count, (doing, expected)) in (1..).zip(table) {
             does(ns, "worker", doing).await?;
             told(ns, "worker", expected, &[]).await.with_context(|| format!("{count}: it is {doing}"))?;
-            let writes = written(ns)?.len();
-            ensure!(writes == count, "{writes} writes for {count} changes");
+            // A write can be read before it is in the audit log.
+            ns.eventually("the write is logged", SOON, async || {
+                let writes = written(ns)?.len();
+                ensure!(writes == count, "{writes} writes for {count} changes");
+                Ok(())
+            })
+            .await?;
         }
         Ok(())
     });

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use belay_e2e::node_agent::READY_AFTER;
 use belay_e2e::world::Namespace;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
@@ -10,8 +11,8 @@ use kube::api::PostParams;
 use serde_json::{Value, json};
 
 use crate::support::{
-    SOON, condition, events, evict, evict_until_it_passes, hold_in_phase, hold_of, holds, policy, protected,
-    protected_web, restarts, test_with_belay,
+    SOON, condition, events, events_with, evict, evict_until_it_passes, hold_in_phase, hold_of, holds, policy,
+    protected, protected_web, restarts, test_with_belay,
 };
 
 #[test]
@@ -21,8 +22,8 @@ fn a_victim_is_released_at_its_deadline_and_stays_released() {
         ns.nodes(1).await?;
         let web = ns.web("web").create().await?;
         web.available(SOON).await?;
-        // Two tries of kubectl's are held, at 0 and 5 s, and one well after.
-        ns.apply(&policy("web", "readinessDeadlineSeconds: 9")).await?;
+        // Tries of kubectl's are held at 0, 5 and 10 s: by the last, a busy machine has found that no node fits.
+        ns.apply(&policy("web", "readinessDeadlineSeconds: 14")).await?;
         ns.apply(
             "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: web}\nspec: {minAvailable: 1, selector: \
              {matchLabels: {app: web}}}",
@@ -59,7 +60,7 @@ fn a_victim_is_released_at_its_deadline_and_stays_released() {
 fn a_failed_handover_is_rolled_back_where_the_policy_says_so() {
     test_with_belay("roll-back", async |ns: &Namespace| {
         ns.nodes(1).await?;
-        let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 4\nonFailure: RollBack").await?;
+        let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 8\nonFailure: RollBack").await?;
         ns.cordon(&victim.node).await?;
         ensure!(evict(ns, &victim.name).await?.is_some());
         let hold = hold_in_phase(ns, &victim, "Released").await?;
@@ -106,10 +107,12 @@ fn a_dry_run_ends_changes_nothing_and_says_what_would_happen() {
 fn a_release_under_way_is_the_handover_of_its_old_pod() {
     test_with_belay("mid-release-old", async |ns: &Namespace| {
         ns.nodes(2).await?;
-        let (web, victim) = protected_web(ns.web("web").ready_after(Duration::from_secs(6)).pre_stop(3), "").await?;
+        let (web, victim) = protected_web(ns.web("web").pre_stop(3), "").await?;
         let load = ns.load("web", 50).await?;
         load.ok(10, SOON).await?;
-        web.release("2").await?;
+        // A release that is still under way when kubectl has started and asks.
+        let annotations = json!({ READY_AFTER: "15s" });
+        web.patch(json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } })).await?;
         ns.eventually("the release has begun", SOON, async || {
             ensure!(web.replica_sets().await?.len() == 2);
             Ok(())
@@ -220,8 +223,7 @@ fn a_template_that_somebody_puts_back_is_not_fought_over() {
         })
         .await?;
         ensure!(slot(ns, "web").await?.is_null() && restarts(ns, "web").await? == 1, "it was fought over");
-        let told = events(ns, "web").await?;
-        ensure!(told.iter().any(|event| event.starts_with("HandoverFailed")), "{told:#?}");
+        events_with(ns, "web", &["HandoverFailed"]).await?;
         Ok(())
     });
 }
@@ -310,7 +312,7 @@ fn a_restart_that_no_node_takes_is_withdrawn_and_blocks_no_release() {
     test_with_belay("one-node", async |ns: &Namespace| {
         // The only node stays open: the replacement is kept off it by us alone.
         ns.nodes(1).await?;
-        let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 5").await?;
+        let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 8").await?;
         ensure!(evict(ns, &victim.name).await?.is_some(), "the victim was not held");
         evict_until_it_passes(ns, &victim).await?;
         ns.eventually("the restart is withdrawn and the Deployment whole again", SOON, async || {

@@ -8,8 +8,8 @@ use jiff::SignedDuration;
 use serde_json::json;
 
 use crate::support::{
-    SOON, asked_to_go, events, evict, evict_until_it_passes, hold_in_phase, holds, policy, protected, protected_web,
-    ready_since, restarts, test_with_belay,
+    SOON, asked_to_go, events_with, evict, evict_until_it_passes, hold_in_phase, holds, policy, protected,
+    protected_web, ready_since, restarts, test_with_belay,
 };
 
 #[test]
@@ -35,8 +35,9 @@ fn a_drain_is_held_until_the_replacement_serves_and_no_request_fails() {
         let served = load.stop().await;
         ensure!(served.failed() == 0 && served.ok > 0, "{served}");
 
-        let events = events(ns, "web").await?;
-        for reason in ["EvictionHeld", "HandoverStarted", "EvictionReleased"] {
+        let reasons = ["EvictionHeld", "HandoverStarted", "EvictionReleased"];
+        let events = events_with(ns, "web", &reasons).await?;
+        for reason in reasons {
             let count = events.iter().filter(|event| event.starts_with(reason)).count();
             ensure!(count == 1, "{reason} was told {count} times: {events:#?}");
         }
@@ -232,6 +233,7 @@ fn nothing_is_written_while_nothing_changes() {
             Ok(())
         })
         .await?;
+        events_with(ns, "web", &["EvictionReleased"]).await?;
         let written = || {
             let all = ns.cluster().writes_by("system:serviceaccount:belay-system:")?;
             anyhow::Ok(all.into_iter().filter(|write| write.namespace == ns.name()).collect::<Vec<_>>())

@@ -80,6 +80,18 @@ pub(crate) async fn events(ns: &Namespace, object: &str) -> anyhow::Result<Vec<S
     Ok(about.map(|event| format!("{}: {}", text(&event["reason"]), text(&event["note"]))).collect())
 }
 
+/// As [`events`], once there is one of each of these reasons: an Event is written after what it tells of.
+pub(crate) async fn events_with(ns: &Namespace, object: &str, reasons: &[&str]) -> anyhow::Result<Vec<String>> {
+    ns.eventually(&format!("Events {reasons:?} on {object}"), SOON, async || {
+        let told = events(ns, object).await?;
+        for reason in reasons {
+            ensure!(told.iter().any(|event| event.starts_with(*reason)), "no {reason} in {told:#?}");
+        }
+        Ok(told)
+    })
+    .await
+}
+
 /// Asks for the eviction of a pod by its name, as a client that neither cordons nor retries.
 ///
 /// Gives back the refusal's message where it is held, `None` where it passed (or the pod is gone).

@@ -15,6 +15,9 @@ use crate::surge::{up_and_back, written_by_belay};
 /// How long a stand-in takes: long enough for a death in the meantime.
 const SLOW: Duration = Duration::from_secs(6);
 
+/// How long it takes where a right is to be taken in the meantime: four calls of kubectl, on a machine that is busy.
+const SLOWER: Duration = Duration::from_secs(13);
+
 /// The right without which no number is raised, nor put back.
 const NUMBERS: (&str, &str) = ("patch", "deployments.apps");
 
@@ -29,9 +32,9 @@ struct Surge<'a> {
 }
 
 impl<'a> Surge<'a> {
-    async fn set(ns: &'a Namespace) -> anyhow::Result<Self> {
+    async fn set(ns: &'a Namespace, ready_after: Duration) -> anyhow::Result<Self> {
         ns.nodes(3).await?;
-        let scene = Scene::set(spread(web(ns, 3).ready_after(SLOW)), "handover: Scale").await?;
+        let scene = Scene::set(spread(web(ns, 3).ready_after(ready_after)), "handover: Scale").await?;
         ns.nodes(1).await?;
         let victim = scene.pods.first().context("no pod")?.clone();
         Ok(Self { ns, scene, victim })
@@ -90,7 +93,7 @@ impl<'a> Surge<'a> {
 #[test]
 fn a_leader_killed_before_it_could_raise_the_number_raises_it_once_when_it_is_back() {
     fault("surge-recorded", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::set(ns).await?;
+        let surge = Surge::set(ns, SLOW).await?;
         let right = Right::take(ns, "controller", NUMBERS.0, NUMBERS.1).await?;
         let body = async {
             let drain = surge.drain().await?;
@@ -107,7 +110,7 @@ fn a_leader_killed_before_it_could_raise_the_number_raises_it_once_when_it_is_ba
 #[test]
 fn the_standby_goes_on_with_a_surge_whose_stand_in_is_starting() {
     fault("surge-starting", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::set(ns).await?;
+        let surge = Surge::set(ns, SLOW).await?;
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
         surge.stand_in(false).await?;
@@ -122,7 +125,7 @@ fn the_standby_goes_on_with_a_surge_whose_stand_in_is_starting() {
 #[test]
 fn a_leader_killed_when_the_stand_in_is_available_lets_the_victim_go_when_it_is_back() {
     fault("surge-available", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::set(ns).await?;
+        let surge = Surge::set(ns, SLOWER).await?;
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
         // The leader sees that the victim may go and gets no further: the only way to stop it at this very point from
@@ -142,7 +145,7 @@ fn a_leader_killed_when_the_stand_in_is_available_lets_the_victim_go_when_it_is_
 #[test]
 fn a_leader_killed_with_the_scale_back_written_and_the_hold_still_open_ends_both_when_it_is_back() {
     fault("surge-released", async |ns: &Namespace, belay: &Belay| {
-        let surge = Surge::set(ns).await?;
+        let surge = Surge::set(ns, SLOWER).await?;
         let drain = surge.drain().await?;
         surge.scene.surged().await?;
         let right = Right::take(ns, "controller", HOLDS.0, HOLDS.1).await?;

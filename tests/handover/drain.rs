@@ -8,7 +8,7 @@ use belay_e2e::world::Namespace;
 
 use crate::scene::{Scene, handed_over, only_node, spread, web};
 use crate::stage::handover;
-use crate::support::{SOON, asked_to_go, events, holds, ready_since};
+use crate::support::{SOON, asked_to_go, events_with, holds, ready_since};
 use crate::surge::{PATIENCE, up_and_back, written_by_belay};
 
 const SCALE: &str = "handover: Scale";
@@ -36,7 +36,7 @@ fn one_of_three_pods_is_replaced_before_it_goes_and_the_scale_back_takes_it() {
         let written = written_by_belay(ns, "deployments", "replicas")?;
         ensure!(written == up_and_back(3), "{written:?}");
         for reason in ["EvictionHeld", "EvictionReleased"] {
-            let told = events(ns, "web").await?;
+            let told = events_with(ns, "web", &[reason]).await?;
             let count = told.iter().filter(|event| event.starts_with(reason)).count();
             ensure!(count == 1, "{reason} was told {count} times: {told:#?}");
         }

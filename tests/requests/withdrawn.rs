@@ -65,7 +65,7 @@ fn a_request_that_is_withdrawn_before_anything_was_done_is_forgotten_and_the_nex
 fn a_handover_that_has_begun_goes_on_when_its_request_is_withdrawn() {
     requested("begun", async |ns: &Namespace, player: &Player| {
         ns.nodes(2).await?;
-        let slow = ns.web("web").ready_after(Duration::from_secs(6)).pre_stop(3);
+        let slow = ns.web("web").ready_after(Duration::from_secs(10)).pre_stop(3);
         let (web, victim) = protected_before(slow, "").await?;
         let load = ns.load("web", 50).await?;
         load.ok(20, SOON).await?;
