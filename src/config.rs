@@ -10,7 +10,11 @@ mod consolidation;
 mod costs;
 mod doom;
 mod handover;
+mod mistakes;
 mod probe;
+mod schemas;
+mod selector;
+mod yaml;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -27,7 +31,9 @@ pub use consolidation::{Consolidation, CoverageConfig, DestinationsConfig, Isola
 pub use costs::DeletionCost;
 pub use doom::Doom;
 pub use handover::{DefaultPolicyConfig, ScaleConfig};
+pub use mistakes::Mistake;
 pub use probe::Probe;
+pub use schemas::Schemas;
 
 /// A namespace that runs what everything else depends on: holding its pods could block the repair of a cluster.
 const ALWAYS_EXCLUDED: &str = "kube-system";
@@ -207,7 +213,7 @@ impl Config {
     /// Reads the text of the file at `path`.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
         let mut config: Self = serde_saphyr::from_str(text)
-            .map_err(|error| ConfigError::Parse { path: path.into(), message: error.to_string() })?;
+            .map_err(|error| ConfigError::Parse { path: path.into(), message: yaml::describe(&error) })?;
         for rule in &mut config.busy_hints.rules {
             rule.hints.costs_are_ranked = config.deletion_cost.enabled;
         }
@@ -289,109 +295,4 @@ impl Config {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MINIMAL: &str = "certs: {secretName: belay-ca, dnsNames: [belay-webhook.belay-system.svc]}
-webhookConfigurations: {validating: belay, mutating: belay}
-";
-
-    fn parse(text: &str) -> Result<Config, ConfigError> {
-        Config::parse(Path::new("config.yaml"), text)
-    }
-
-    #[test]
-    fn what_is_left_out_has_the_documented_default() {
-        let config = parse(MINIMAL).unwrap();
-        assert!(config.eviction_hold.enabled);
-        assert_eq!(config.eviction_hold.history_ttl, Duration::from_hours(1));
-        assert_eq!(config.timing().lease_duration, Duration::from_secs(15));
-        assert_eq!(config.default_policy().settings.readiness_deadline_seconds, 600);
-        assert_eq!(config.rules("belay-system").excluded_namespaces, ["kube-system", "belay-system"]);
-    }
-
-    #[test]
-    fn nobody_asks_about_evictions_that_are_not_held() {
-        let rule = "{name: a, podSelector: {matchLabels: {a: b}}, states: [{state: Busy, when: 'true'}]}";
-        let busy = format!("evictionHold: {{enabled: false}}\nbusyHints: {{enabled: true, rules: [{rule}]}}");
-        let table =
-            [("", true), ("probe: {enabled: false}", false), ("evictionHold: {enabled: false}", false), (&*busy, true)];
-        for (extra, probes) in table {
-            assert_eq!(parse(&format!("{MINIMAL}{extra}\n")).unwrap().probes(), probes, "{extra}");
-        }
-    }
-
-    #[test]
-    fn a_wrong_file_is_told_by_key_and_fix() {
-        let table: &[(&str, &str, &[&str])] = &[
-            ("an unknown key", "evictionHold: {enable: true}", &["enable", "enabled"]),
-            ("an unknown section", "evictionHolds: {}", &["evictionHolds", "evictionHold"]),
-            ("a bad duration", "evictionHold: {historyTTL: soon}", &["soon", "10m"]),
-            ("a number for a duration", "evictionHold: {historyTTL: 60}", &["60", "10m"]),
-            ("words for a duration", "evictionHold: {historyTTL: 2 hours ago}", &["duration", "10m"]),
-            ("a mode that does not exist", "evictionHold: {defaultPolicy: {handover: Move}}", &["Move", "Restart"]),
-            ("a wrong type", "writesPerSecond: many", &["writesPerSecond"]),
-            ("no writes", "writesPerSecond: 0", &["writesPerSecond", "1 or more"]),
-            (
-                "a deadline that outlives the lease",
-                "leaderElection: {renewDeadline: 20s}",
-                &["leaderElection.renewDeadline", "shorter"],
-            ),
-            ("no node to rank", "deletionCost: {maxNodes: 0}", &["deletionCost.maxNodes", "500"]),
-            ("more nodes than ranks", "deletionCost: {maxNodes: 501}", &["deletionCost.maxNodes", "500"]),
-            ("a settling time of nothing", "deletionCost: {settlePeriod: 0s}", &["deletionCost.settlePeriod", "1h"]),
-            ("an endless one", "deletionCost: {standDownPeriod: 25h}", &["deletionCost.standDownPeriod", "24h"]),
-            ("no cost writes", "deletionCost: {writesPerSecond: 0}", &["deletionCost.writesPerSecond", "100"]),
-            (
-                "as many cost writes as writes",
-                "deletionCost: {enabled: true, writesPerSecond: 20}",
-                &["deletionCost.writesPerSecond", "below writesPerSecond (20)"],
-            ),
-            ("a probe without a pause", "probe: {interval: 4s}", &["probe.interval", "5s"]),
-            ("a probe now and then", "probe: {interval: 11m}", &["probe.interval", "10m"]),
-            (
-                "a default for no namespace",
-                "evictionHold: {defaultPolicy: {enabled: true}}",
-                &["evictionHold.defaultPolicy.namespaces", "\"*\""],
-            ),
-        ];
-        for (name, extra, expected) in table {
-            let error = parse(&format!("{MINIMAL}{extra}\n")).expect_err(name).to_string();
-            for word in *expected {
-                assert!(error.contains(word), "{name}: {error:?} lacks {word:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn certificates_that_contradict_each_other_are_told_by_key_and_fix() {
-        for (certs, expected) in [
-            ("{secretName: a, dnsNames: []}", Err(["certs.dnsNames", "at least one"])),
-            ("{dnsNames: [a]}", Err(["certs.secretName", "belay-ca"])),
-            ("{mode: automatic, secretName: a, dnsNames: [a]}", Err(["automatic", "existingSecret"])),
-            ("{mode: existingSecret, secretName: a, dnsNames: [a]}", Err(["certs.secretName", "remove it"])),
-            ("{secretName: a, caInjector: true, dnsNames: [a]}", Err(["certs.caInjector", "certManager"])),
-            ("{mode: existingSecret, caInjector: true, dnsNames: [a]}", Err(["certs.caInjector", "certManager"])),
-            ("{mode: auto, secretName: a, dnsNames: [a]}", Ok(CertsMode::Auto)),
-            ("{mode: certManager, caInjector: true, dnsNames: [a]}", Ok(CertsMode::CertManager)),
-            ("{mode: certManager, dnsNames: [a]}", Ok(CertsMode::CertManager)),
-            ("{mode: existingSecret, dnsNames: [a]}", Ok(CertsMode::ExistingSecret)),
-        ] {
-            let parsed = parse(&format!("certs: {certs}\nwebhookConfigurations: {{validating: a, mutating: a}}\n"));
-            match (parsed, expected) {
-                (Ok(config), Ok(mode)) => assert_eq!(config.certs.mode, mode, "{certs}"),
-                (Err(error), Err(words)) => {
-                    let error = error.to_string();
-                    assert!(words.iter().all(|word| error.contains(word)), "{certs}: {error}");
-                }
-                (parsed, _) => panic!("{certs}: {:?}", parsed.err()),
-            }
-        }
-    }
-
-    #[test]
-    fn a_missing_file_says_which() {
-        let error = Config::load(Path::new("/nonexistent/config.yaml")).unwrap_err().to_string();
-        assert!(error.contains("/nonexistent/config.yaml"), "{error}");
-    }
-}
+mod tests;

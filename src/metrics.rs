@@ -55,6 +55,13 @@ struct BusyLabel {
     state: &'static str,
 }
 
+/// A hint of a busy rule.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct HintLabel {
+    rule: String,
+    hint: String,
+}
+
 /// The phase of a hold.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct PhaseLabel {
@@ -76,6 +83,7 @@ pub struct Metrics {
     leader: Gauge,
     watch_failing: Family<KindLabel, Gauge>,
     busy_pods: Family<BusyLabel, Gauge>,
+    foreign_hints: Family<HintLabel, Gauge>,
     busy_holds_ended: Family<Outcome, Counter>,
     hint_conflicts: Counter,
     stamped: Counter,
@@ -149,6 +157,12 @@ impl Default for Metrics {
         );
         let busy_pods = Family::default();
         registry.register("busy_pods", "Pods that busy rules govern, by rule and state", busy_pods.clone());
+        let foreign_hints = Family::default();
+        registry.register(
+            "foreign_hints",
+            "Pods on which a hint of their rule is somebody else's",
+            foreign_hints.clone(),
+        );
         let busy_holds_ended = Family::default();
         registry.register(
             "busy_holds_ended",
@@ -188,6 +202,7 @@ impl Default for Metrics {
             leader,
             watch_failing,
             busy_pods,
+            foreign_hints,
             busy_holds_ended,
             hint_conflicts,
             stamped,
@@ -262,9 +277,15 @@ impl Metrics {
         self.busy_pods.get_or_create(&BusyLabel { rule: rule.to_owned(), state }).inc_by(change);
     }
 
+    /// On so many pods of a rule this hint is somebody else's.
+    pub fn foreign_hints(&self, rule: &str, hint: &str, pods: i64) {
+        self.foreign_hints.get_or_create(&HintLabel { rule: rule.to_owned(), hint: hint.to_owned() }).set(pods);
+    }
+
     /// No pod is counted any more.
     pub fn no_busy_pods(&self) {
         self.busy_pods.clear();
+        self.foreign_hints.clear();
     }
 
     /// A hold of a busy pod, or of an idle one to be retired, ended.
@@ -303,6 +324,7 @@ impl Metrics {
         self.holds(&[("Active", 1)], Some(1.0));
         self.watch_failing("pods".into());
         self.busy_pod("arc-runner", "Busy", 1);
+        self.foreign_hints("arc-runner", "karpenter.sh/do-not-disrupt", 1);
         self.busy_hold_ended("JobEnded");
         self.responded("Held");
         self.cost_nodes(&[("Normal", 1)]);
@@ -333,6 +355,6 @@ mod tests {
         let text = metrics.encode().unwrap();
         assert!(text.contains(r#"belay_eviction_reviews_total{decision="Hold",reason="AwaitingRestart"} 1"#), "{text}");
         let helped: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("# HELP ")).collect();
-        assert_eq!(helped.len(), 33, "each metric has its HELP: {text}");
+        assert_eq!(helped.len(), 34, "each metric has its HELP: {text}");
     }
 }

@@ -109,7 +109,7 @@ evictionHold:
 #     onUnknown: Busy                    # or Idle: what the pod counts as while an expression fails or the owner is missing
 #     startupGrace: 0s                   # an Idle pod counts as Starting until it has been Ready this long
 #     idleDebounce: 15s                  # hints go from busy to idle only after this
-#     maxBusy: 6h                        # longest that a pod counts as busy, and longest hold; at most 120h
+#     maxBusy: 6h                        # longest job, and longest hold; at most 120h
 #     hints:
 #       clusterAutoscaler: SafeToEvict   # or OnCompletion (needs Cluster Autoscaler 1.36 or newer) or None
 #       karpenter: true                  # karpenter.sh/do-not-disrupt
@@ -131,13 +131,15 @@ busyHints:
   presetOverrides: {}
   # Rules of your own (the shape stands in values.yaml). The first rule that selects a pod governs it; these come before the presets'.
   rules: []
+  # Check the expressions of your own rules by a Job, before an installation or upgrade. A mistake ends a first installation; an upgrade goes on with what the program can run with.
+  checkRules: true
 
 deletionCost:
   # Deletion costs: when a ReplicaSet scales down, the pods on the nodes that ought to empty first go first. Nodes are ranked as consolidation would remove them, and each pod's `controller.kubernetes.io/pod-deletion-cost` follows its node's rank, keeping the workload's spread over zones. A value that somebody else set is never touched.
   enabled: false
   # How many nodes are ranked, from 1 to 500; pods on the others get no cost.
   maxNodes: 50
-  # Rank only nodes of these pools, as the first label says that a node has of `karpenter.sh/nodepool`, `cloud.google.com/gke-nodepool`, `eks.amazonaws.com/nodegroup`, `kubernetes.azure.com/agentpool`, `alpha.eksctl.io/nodegroup-name` and `kops.k8s.io/instancegroup`; empty means all nodes.
+  # Rank only nodes of these pools, as the first label says that a node has of `karpenter.sh/nodepool`, `cloud.google.com/gke-nodepool`, `eks.amazonaws.com/nodegroup`, `kubernetes.azure.com/agentpool`, `alpha.eksctl.io/nodegroup-name` and `kops.k8s.io/instancegroup`. `*` stands for any text, and `key=value,key=value` selects by labels. Empty means Karpenter's nodes where it runs, else all nodes.
   nodePools: []
   # Treat workloads without topology spread constraints as if they asked to be spread over zones.
   spreadZones: false

@@ -3,13 +3,14 @@
 //! "Why is this node still here?" and "may this pod be killed?" have as many answers as a cluster has removers, since
 //! each reads other hints, in another order, and takes another spelling for nothing. This is each one's own rule, as
 //! its source has it, applied to one pod: what `belay explain pod` prints. It knows the pod and whether Belay would
-//! refuse its eviction; it does not know budgets, the other pods of the node, or how a remover is configured, so every
+//! refuse its eviction; it does not know the other pods of the node, or how a remover is configured, so every
 //! answer is for the remover's defaults, and says which setting would change it.
 
 mod cluster_autoscaler;
 mod drainers;
 mod karpenter;
 mod others;
+mod stay;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +20,8 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::evictors::Evictor;
+pub use cluster_autoscaler::looks_for_controller;
+pub use stay::{Stay, must_stay};
 
 /// What is known of the pod.
 #[derive(Clone, Copy, Debug)]
@@ -31,16 +34,37 @@ pub struct PodFacts<'a> {
     pub annotations: &'a BTreeMap<String, String>,
     /// Kind of the owner reference with `controller: true`; absent for a bare pod.
     pub controller_kind: Option<&'a str>,
+    /// There is no such object where Cluster Autoscaler [looks for it](looks_for_controller).
+    pub controller_is_missing: bool,
     /// How far its life has come.
     pub stage: Stage,
     /// It has the annotation `kubernetes.io/config.mirror`: the kubelet's picture of a static pod.
     pub is_mirror: bool,
     /// Its volumes that live on the node.
     pub local_volumes: &'a [LocalVolume<'a>],
+    /// The PodDisruptionBudgets that select it.
+    pub budgets: Budgets<'a>,
+    /// `spec.priority`.
+    pub priority: i32,
+    /// `metadata.creationTimestamp`.
+    pub created: Timestamp,
+    /// `metadata.deletionTimestamp`, and its grace period once more.
+    pub overdue_at: Option<Timestamp>,
     /// `status.startTime`.
     pub started: Option<Timestamp>,
     /// Belay would refuse its eviction now.
     pub held: bool,
+}
+
+/// What the PodDisruptionBudgets of a pod say.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Budgets<'a> {
+    /// None selects it.
+    None,
+    /// Each allows a disruption.
+    Allow,
+    /// The one of this name allows none.
+    Exhausted(&'a str),
 }
 
 /// How far a pod's life has come.
@@ -50,7 +74,7 @@ pub enum Stage {
     Active,
     /// Phase `Succeeded` or `Failed`.
     Finished,
-    /// `metadata.deletionTimestamp` is set.
+    /// `metadata.deletionTimestamp` is set, and it has not finished.
     Terminating,
 }
 
@@ -83,7 +107,7 @@ pub enum Verdict {
     Waits,
     /// It removes the pod.
     Goes,
-    /// The pod does not count for it: it neither removes it nor waits for it.
+    /// The pod does not count for it: it keeps no node and is not waited for.
     Ignored,
 }
 
@@ -100,7 +124,8 @@ pub struct Outlook {
 
 /// What each remover would do with the pod, always in the same order.
 pub fn outlooks(pod: &PodFacts<'_>, now: Timestamp) -> Vec<Outlook> {
-    let mut outlooks = vec![cluster_autoscaler::outlook(pod), karpenter::outlook(pod, now), others::descheduler(pod)];
+    let mut outlooks =
+        vec![cluster_autoscaler::outlook(pod, now), karpenter::outlook(pod, now), others::descheduler(pod)];
     outlooks.extend(drainers::outlooks(pod));
     outlooks.extend([others::cast_ai(pod), others::spot_ocean(pod)]);
     outlooks.extend(others::scale_down(pod));
@@ -125,7 +150,7 @@ impl PodFacts<'_> {
     fn out_of_reach(&self) -> Option<&'static str> {
         if self.is_mirror {
             Some("a static pod: the API server shows it, but only the node's kubelet can remove it")
-        } else if self.stage == Stage::Terminating {
+        } else if self.overdue_at.is_some() {
             Some("it is being deleted already")
         } else {
             None

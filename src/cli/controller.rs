@@ -21,7 +21,7 @@ use crate::cluster::trust::Trust;
 use crate::cluster::watch::{Health, RuleHealth, Watches, settled, synced};
 use crate::config::{CertsMode, Config};
 use crate::controllers::work::Written;
-use crate::controllers::{OwnPod, Shared, busy, certificates, costs, handover, policies, probe, requests};
+use crate::controllers::{OwnPod, Shared, busy, certificates, costs, handover, mistakes, policies, probe, requests};
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 use crate::tasks::Tasks;
@@ -85,7 +85,14 @@ pub(super) async fn run(args: ServerArgs) -> anyhow::Result<()> {
     let left_out = LeftOut::of(config.rules(&args.namespace), &selects, shared.index.rules());
     let handover = handover::Loop::new(shared.clone(), left_out);
     let (written, remembered) = (Written::default(), busy::Remembered::default());
-    let busy = busy::Loop { shared: shared.clone(), selects, rule_health: rule_health.clone(), written, remembered };
+    let busy = busy::Loop {
+        shared: shared.clone(),
+        selects,
+        rule_health: rule_health.clone(),
+        own_pod: own_pod(&args),
+        written,
+        remembered,
+    };
     let cost_writes = config.deletion_cost.writes_per_second;
     let ranking = costs.clone().map(|Filled { costs, health, .. }| {
         costs::Loop::new(shared.clone(), costs, health, own_pod(&args), cost_writes)
@@ -93,7 +100,6 @@ pub(super) async fn run(args: ServerArgs) -> anyhow::Result<()> {
     let responding = config.holds().then(|| responding(&watches, &shared, &rule_health, &resources));
     let requests = responding.as_ref().map(|responding| responding.evictions.clone());
     let probe = config.probes().then(|| probing(&args, &config, &shared));
-    let policies = policies::Loop { shared };
     let certificates = certificates(&args, &config, &watches, (leadership, applier, Arc::clone(&metrics)));
     let certificates = certificates.map(|keep| tasks.spawn("certificates", keep.run(terminate.clone())));
     let ranking = ranking.map(|costs| tasks.spawn("deletion costs", costs.run(terminate.clone())));
@@ -102,7 +108,8 @@ pub(super) async fn run(args: ServerArgs) -> anyhow::Result<()> {
     let loops = [
         tasks.spawn("handovers", handover.run(terminate.clone())),
         tasks.spawn("busy pods", busy.run(terminate.clone())),
-        tasks.spawn("policies", policies.run(terminate.clone())),
+        tasks.spawn("mistakes", mistakes::run(shared.clone(), config, own_pod(&args), terminate.clone())),
+        tasks.spawn("policies", policies::Loop { shared }.run(terminate.clone())),
     ];
     let conditions = conditions(&terminate, health, &rule_health, costs.as_ref(), requests.as_ref());
     let admin = Admin { conditions: Arc::new(conditions), metrics };

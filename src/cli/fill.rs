@@ -27,7 +27,9 @@ use crate::cluster::index::{
 use crate::cluster::owners::{self, Followed, Resources};
 use crate::cluster::pool::Alike;
 use crate::cluster::project_cost::{self, LeftOut};
-use crate::cluster::subset::{AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
+use crate::cluster::subset::{
+    AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
+};
 use crate::cluster::watch::{Health, RuleHealth, Watches};
 use crate::cluster::{project, project_autoscaler, project_busy, project_lifecycle};
 use crate::config::{Config, Selects};
@@ -90,16 +92,19 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
         };
         reading.add(watches.start("pods", Api::all(client()), config(), project, both()), holds, costs);
     }
-    if handovers || costs {
+    // Busy rules see drains by them, and go on without.
+    if holds || costs {
         let of_nodes = Arc::clone(&alike);
         let project = move |node: &NodeSubset| {
             let mut cost = costs.then(|| project_cost::node(node, Clock::wall()));
-            let mut seen = handovers.then(|| SeenNode { view: project::node(node), at: Clock::wall() });
+            let mut seen = holds.then(|| SeenNode { view: project::node(node), at: Clock::wall() });
             let views = seen.iter_mut().map(|seen| &mut seen.view).chain(cost.iter_mut().map(|facts| &mut facts.node));
             views.for_each(|view| of_nodes.node(view));
             Some((seen, cost))
         };
         reading.add(watches.start("nodes", Api::all(client()), config(), project, both()), handovers, costs);
+    }
+    if handovers || costs {
         let project = move |set: &ReplicaSetSubset| {
             let mut cost = costs.then(|| project_cost::set(set));
             let mut view = handovers.then(|| project::replica_set(set));
@@ -112,14 +117,22 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
             Some((view, cost))
         };
         reading.add(watches.start("ReplicaSets", Api::all(client()), config(), project, both()), handovers, costs);
+        // Deletion costs go on without these two kinds, for which roles that were written by hand may have no right: a
+        // ReplicaSet repeats what its Deployment says, and pods of what is not known keep what they have.
+        let project = move |one: &DeploymentSubset| {
+            Some((handovers.then(|| project::deployment(one)), costs.then(|| project_cost::deployment(one))))
+        };
+        reading.add(watches.start("Deployments", Api::all(client()), config(), project, both()), handovers, false);
+    }
+    if costs {
+        let project = |set: &ReplicationControllerSubset| Some(project_cost::replication_controller(set));
+        watches.start("ReplicationControllers", Api::all(client()), config(), project, CostSink(purpose.costs.clone()));
     }
     if holds {
         reading.holds.push(watches.start("EvictionHolds", Api::all(client()), config(), hold, index()));
     }
     if handovers {
-        let project = |deployment: &DeploymentSubset| Some(project::deployment(deployment));
         reading.holds.extend([
-            watches.start("Deployments", Api::all(client()), config(), project, index()),
             watches.start("HandoverPolicies", Api::all(client()), config(), |object| Some(policy(object)), index()),
             watches.start(
                 "HorizontalPodAutoscalers",

@@ -157,7 +157,7 @@ fn ended(called: Called, result: anyhow::Result<ExitCode>) -> ExitCode {
     match result {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("{}: {error:#}", called.name());
+            output::write_err(format_args!("{}: {error:#}", called.name()));
             ExitCode::from(if error.is::<UsageError>() { USAGE } else { FAILED })
         }
     }

@@ -101,6 +101,12 @@ pub(super) fn write_out(text: &[u8]) -> anyhow::Result<()> {
     }
 }
 
+/// Writes a line on standard error. `eprintln!` panics where that is closed, as behind `2>&1 | head`.
+pub(super) fn write_err(line: impl std::fmt::Display) {
+    // There is nowhere left to say that it failed.
+    let _ = writeln!(std::io::stderr(), "{line}");
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -45,7 +45,7 @@ pub(super) struct SnapshotArgs {
 pub(super) async fn run(args: SnapshotArgs) -> anyhow::Result<()> {
     let mut cluster = args.source.read(&args.connect, &args.belay).await?;
     for unread in cluster.about.header.iter().flat_map(|header| &header.unread) {
-        eprintln!("without {}: {}", unread.kind, unread.message);
+        super::output::write_err(format_args!("without {}: {}", unread.kind, unread.message));
     }
     if args.anonymise {
         cluster = cluster.anonymised()?;

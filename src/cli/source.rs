@@ -41,7 +41,7 @@ impl SourceArgs {
         if let Some(metrics) = metrics {
             cluster.about.set_karpenter_metrics(metrics);
         }
-        cluster.about.doubts().for_each(|doubt| eprintln!("{doubt}"));
+        cluster.about.doubts().for_each(super::output::write_err);
         Ok(cluster)
     }
 }

@@ -8,15 +8,17 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use belay_decide::cost::NodeFacts;
-use belay_decide::cost::cluster::{Budget, Claim, Cluster, KnownPod, KnownSet, Look, Looking, PodName};
+use belay_decide::cost::cluster::{
+    Budget, Claim, Cluster, KnownDeployment, KnownPod, KnownSet, Look, Looking, PodName,
+};
+use belay_decide::cost::{NodeFacts, SetKind};
 use jiff::Timestamp;
 use parking_lot::{RwLock, RwLockWriteGuard};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::clock::Clock;
-use super::project_cost::Pool;
+use super::project_cost::{Pool, ReplicationController};
 use super::watch::{Health, Sink, synced};
 
 /// What changes together is ranked together. Shorter than a scheduler needs to bind what comes next.
@@ -174,7 +176,47 @@ impl Told for KnownSet {
     }
 
     fn retain(cluster: &mut Cluster, keys: &HashSet<Arc<str>>) {
-        cluster.retain_sets(keys);
+        cluster.retain_sets(SetKind::ReplicaSet, keys);
+    }
+}
+
+impl Told for ReplicationController {
+    type Key = Arc<str>;
+
+    fn key(&self) -> Arc<str> {
+        self.0.key()
+    }
+
+    fn put(self, cluster: &mut Cluster, now: Timestamp) {
+        self.0.put(cluster, now);
+    }
+
+    fn take(self, cluster: &mut Cluster) {
+        self.0.take(cluster);
+    }
+
+    fn retain(cluster: &mut Cluster, keys: &HashSet<Arc<str>>) {
+        cluster.retain_sets(SetKind::ReplicationController, keys);
+    }
+}
+
+impl Told for KnownDeployment {
+    type Key = Box<str>;
+
+    fn key(&self) -> Box<str> {
+        self.uid.clone()
+    }
+
+    fn put(self, cluster: &mut Cluster, _now: Timestamp) {
+        cluster.put_deployment(self);
+    }
+
+    fn take(self, cluster: &mut Cluster) {
+        cluster.remove_deployment(&self.uid);
+    }
+
+    fn retain(cluster: &mut Cluster, keys: &HashSet<Box<str>>) {
+        cluster.retain_deployments(keys);
     }
 }
 
@@ -250,7 +292,7 @@ impl Told for Pool {
     }
 
     fn take(self, cluster: &mut Cluster) {
-        cluster.put_pool(&self.name, false);
+        cluster.remove_pool(&self.name);
     }
 
     fn retain(cluster: &mut Cluster, keys: &HashSet<Box<str>>) {

@@ -15,6 +15,8 @@ pub mod project_autoscaler;
 pub mod project_busy;
 pub mod project_cost;
 pub mod project_lifecycle;
+pub mod project_removers;
+pub mod schemas;
 pub mod subset;
 pub mod trust;
 pub mod watch;

@@ -52,6 +52,12 @@ impl Served {
         Api::all_with(client.clone(), &self.resource)
     }
 
+    /// Where its OpenAPI v3 document is, which every user may read (ClusterRole `system:discovery`).
+    pub fn schema_path(&self) -> String {
+        let apis = if self.resource.group.is_empty() { "api" } else { "apis" };
+        format!("/openapi/v3/{apis}/{}", self.resource.api_version)
+    }
+
     /// Its objects live in namespaces.
     pub fn is_namespaced(&self) -> bool {
         self.namespaced

@@ -48,8 +48,12 @@ fn revision(meta: &ObjectMeta) -> Option<u64> {
 pub(super) fn controller_uid<T: for<'a> From<&'a str>>(meta: &ObjectMeta, kind: &str) -> Option<T> {
     let owners = meta.owner_references.as_ref()?;
     let owner = owners.iter().find(|owner| owner.controller == Some(true))?;
-    let apps = owner.api_version.starts_with("apps/");
-    (apps && owner.kind == kind).then(|| owner.uid.as_str().into())
+    let is_built_in = if kind == "ReplicationController" {
+        owner.api_version == "v1"
+    } else {
+        owner.api_version.starts_with("apps/")
+    };
+    (is_built_in && owner.kind == kind).then(|| owner.uid.as_str().into())
 }
 
 pub(super) fn condition<'a>(conditions: &'a [Condition], type_: &str) -> Option<&'a Condition> {

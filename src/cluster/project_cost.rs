@@ -6,18 +6,19 @@ mod tests;
 use std::sync::Arc;
 
 use belay_core::annotations::SCALE_DOWN_DISABLED;
-use belay_core::do_not_disrupt::{DO_NOT_DISRUPT, DoNotDisrupt};
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::CONTROL_PLANE;
 use belay_core::node_pool;
 use belay_decide::busy::Rule;
-use belay_decide::busy::hints::SAFE_TO_EVICT;
-use belay_decide::cost::cluster::{Budget, Claim, KnownPod, KnownSet};
+use belay_decide::cost::cluster::{Budget, Claim, KnownDeployment, KnownPod, KnownSet};
 use belay_decide::cost::{
-    COST_ANNOTATION, Constraint, CostPod, Keep, NodeFacts, PodHold, Readiness, SetView, Standing,
+    COST_ANNOTATION, Constraint, CostPod, Keep, LeftAlone, NodeFacts, OPT_OUT, Readiness, SetKind, SetView, Standing,
+    opts_out,
 };
 use belay_decide::handover::close::ClosePod;
 use belay_decide::hold::Rules;
 use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
+use belay_decide::removers::must_stay;
 use belay_decide::view::PodPhase;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::TopologySpreadConstraint;
@@ -27,8 +28,10 @@ use kube::api::DynamicObject;
 use kube::core::{Selector, SelectorExt as _};
 
 use super::project::{self, annotation, condition, controller_uid, label, text};
-use super::project_busy::MIRROR_ANNOTATION;
-use super::subset::{NodeSubset, PodSubset, ReplicaSetSubset};
+use super::subset::{
+    DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSpec, ReplicaSetSubset, ReplicationControllerSubset,
+};
+use super::{project_busy, project_removers};
 use crate::config::Selects;
 
 /// Which pods get no value from ranks.
@@ -79,12 +82,12 @@ pub fn pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> KnownPod {
     // Until the kubelet says anything about it, the pod starts from when it got its node.
     let scheduled = condition(&pod.status.conditions, "PodScheduled").filter(|scheduled| scheduled.status == "True");
     let ready_since = ready.or(scheduled).and_then(|told| told.last_transition_time.as_ref()).map(|time| time.0);
-    let is_mirror = annotation(meta, MIRROR_ANNOTATION).is_some();
-    let movable = !is_mirror && controller_uid::<Box<str>>(meta, "DaemonSet").is_none();
+    let facts = project_removers::pod(pod, now);
+    let movable = !facts.is_mirror && controller_uid::<Box<str>>(meta, "DaemonSet").is_none();
     let created = created(meta, now);
-    let started = pod.status.start_time.as_ref().map(|time| time.0);
-    let (hold, hold_until) = hold(meta, movable, started, now);
-    let set = controller_uid(meta, "ReplicaSet").filter(|_| !left_out.rules.excludes(&namespace));
+    let (hold, hold_until) = must_stay(&facts, now).map_or((None, None), |stay| (Some(stay.hold), stay.until));
+    let set = controller_uid(meta, "ReplicaSet").or_else(|| controller_uid(meta, "ReplicationController"));
+    let set = set.filter(|_| !left_out.rules.excludes(&namespace));
     KnownPod {
         pod: CostPod {
             name: text(meta.name.as_ref()),
@@ -130,33 +133,6 @@ fn sidecar_restarts(pod: &PodSubset) -> i32 {
     sidecars.map(|status| status.restart_count).max().unwrap_or(0)
 }
 
-/// Why a pod keeps its node from being emptied, and until when. What lasts goes before what ends.
-fn hold(
-    meta: &ObjectMeta,
-    movable: bool,
-    started: Option<Timestamp>,
-    now: Timestamp,
-) -> (Option<PodHold>, Option<Timestamp>) {
-    let do_not_disrupt = annotation(meta, DO_NOT_DISRUPT);
-    let has_controller = meta.owner_references.iter().flatten().any(|owner| owner.controller == Some(true));
-    let lasting = if do_not_disrupt == Some("true") {
-        Some(PodHold::DoNotDisrupt)
-    } else if movable && annotation(meta, SAFE_TO_EVICT) == Some("false") {
-        Some(PodHold::NotSafeToEvict)
-    } else if movable && !has_controller {
-        Some(PodHold::Unmanaged)
-    } else {
-        None
-    };
-    let (None, Some(value)) = (lasting, do_not_disrupt) else { return (lasting, None) };
-    match DoNotDisrupt::read(value, started, now) {
-        DoNotDisrupt::Until(until) => (Some(PodHold::DoNotDisrupt), Some(until)),
-        // A time from a start that is not known yet, or one beyond all times.
-        DoNotDisrupt::NotStarted | DoNotDisrupt::Always => (Some(PodHold::DoNotDisrupt), None),
-        DoNotDisrupt::Over | DoNotDisrupt::Unreadable => (None, None),
-    }
-}
-
 /// Projects a Node.
 pub fn node(node: &NodeSubset, now: Timestamp) -> NodeFacts {
     let meta = &node.metadata;
@@ -182,8 +158,26 @@ pub fn node(node: &NodeSubset, now: Timestamp) -> NodeFacts {
 
 /// Projects a ReplicaSet.
 pub fn set(set: &ReplicaSetSubset) -> KnownSet {
-    let meta = &set.metadata;
-    let template = &set.spec.template;
+    known_set(SetKind::ReplicaSet, &set.metadata, &set.spec)
+}
+
+/// A ReplicationController. A type of its own, since a list of them says nothing of ReplicaSets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicationController(pub KnownSet);
+
+/// Projects a ReplicationController.
+pub fn replication_controller(set: &ReplicationControllerSubset) -> ReplicationController {
+    ReplicationController(known_set(SetKind::ReplicationController, &set.metadata, &set.spec))
+}
+
+/// Projects a Deployment.
+pub fn deployment(deployment: &DeploymentSubset) -> KnownDeployment {
+    let meta = &deployment.metadata;
+    KnownDeployment { uid: text(meta.uid.as_ref()), opts_out: opts_out(annotation(meta, OPT_OUT)) }
+}
+
+fn known_set(kind: SetKind, meta: &ObjectMeta, spec: &ReplicaSetSpec) -> KnownSet {
+    let template = &spec.template;
     let own = |constraint: &&TopologySpreadConstraint| {
         let selector = constraint.label_selector.clone().and_then(|selector| Selector::try_from(selector).ok());
         selector.is_some_and(|selector| selector.matches(&template.metadata.labels))
@@ -196,14 +190,16 @@ pub fn set(set: &ReplicaSetSubset) -> KnownSet {
     });
     KnownSet {
         set: SetView {
+            kind,
             namespace: text(meta.namespace.as_ref()),
             name: text(meta.name.as_ref()),
             uid: text(meta.uid.as_ref()),
-            replicas: set.spec.replicas.unwrap_or(1),
+            replicas: spec.replicas.unwrap_or(1),
             constraints: constraints.collect(),
             stood_down: false,
+            left_alone: opts_out(annotation(meta, OPT_OUT)).then_some(LeftAlone::OptedOut),
         },
-        deployment: controller_uid(meta, "Deployment"),
+        deployment: project_busy::controller(meta).map(|controller| controller.uid),
     }
 }
 

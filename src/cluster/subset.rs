@@ -5,7 +5,7 @@
 
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
-use k8s_openapi::api::core::v1::{Node, Pod, TopologySpreadConstraint};
+use k8s_openapi::api::core::v1::{Node, Pod, ReplicationController, TopologySpreadConstraint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, Time};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Resource;
@@ -29,6 +29,7 @@ pub struct PodSubset {
 pub(super) struct PodSpec {
     pub(super) node_name: Option<String>,
     pub(super) priority: Option<i32>,
+    pub(super) termination_grace_period_seconds: Option<i64>,
     #[serde(default)]
     pub(super) init_containers: Vec<InitContainer>,
 }
@@ -107,6 +108,16 @@ pub(super) struct NodeSpec {
 #[derive(Deserialize, Clone, Debug, Default)]
 pub(super) struct Taint {
     pub(super) key: String,
+}
+
+/// A ReplicationController.
+#[derive(Resource, Deserialize, Clone, Debug)]
+#[resource(inherit = ReplicationController)]
+pub struct ReplicationControllerSubset {
+    /// `metadata`.
+    pub metadata: ObjectMeta,
+    #[serde(default)]
+    pub(super) spec: ReplicaSetSpec,
 }
 
 /// A ReplicaSet.

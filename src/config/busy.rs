@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use belay_decide::busy::{GroupKind, HintSwitches, OnBusy, OnIdle, OnUnknown, OwnerRule, Rule, RuleSpec, State};
 use jiff::SignedDuration;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize;
 
 use super::duration;
+use super::selector::PodSelector;
 
 /// Busy hints.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -36,7 +36,7 @@ pub struct RuleConfig {
     #[serde(default)]
     pub namespaces: Vec<String>,
     /// Which pods.
-    pub pod_selector: LabelSelector,
+    pub pod_selector: PodSelector,
     /// Whom to ask.
     #[serde(default)]
     pub owner: Option<OwnerConfig>,
@@ -54,7 +54,7 @@ pub struct RuleConfig {
     /// Hints go from busy to idle only after this.
     #[serde(default = "default_idle_debounce", deserialize_with = "duration")]
     pub idle_debounce: Duration,
-    /// Longest that a pod counts as busy.
+    /// Longest job, and longest hold.
     #[serde(default = "default_max_busy", deserialize_with = "duration")]
     pub max_busy: Duration,
     /// Which hints.
@@ -180,13 +180,7 @@ impl BusyHints {
 
 impl RuleConfig {
     fn selects(&self) -> Result<Selects, String> {
-        let name = &self.name;
-        check_requirements(&self.pod_selector).map_err(|problem| format!("rule {name}: podSelector: {problem}"))?;
-        let selector = Selector::try_from(self.pod_selector.clone())
-            .map_err(|error| format!("rule {name}: podSelector is not a valid label selector: {error}"))?;
-        if selector.selects_all() {
-            return Err(format!("rule {name}: podSelector is empty and would select every pod"));
-        }
+        let selector = self.pod_selector.compile().map_err(|problem| format!("rule {}: {problem}", self.name))?;
         Ok(Selects { selector, namespaces: self.namespaces.clone() })
     }
 
@@ -211,24 +205,4 @@ impl RuleConfig {
             on_idle: self.eviction.idle,
         }
     }
-}
-
-/// What the API server would refuse, which a watch would only ask for in vain.
-fn check_requirements(selector: &LabelSelector) -> Result<(), String> {
-    for LabelSelectorRequirement { key, operator, values } in selector.match_expressions.iter().flatten() {
-        let has_values = values.as_ref().is_some_and(|values| !values.is_empty());
-        match (operator.as_str(), has_values) {
-            ("In" | "NotIn", true) | ("Exists" | "DoesNotExist", false) => {}
-            ("In" | "NotIn", false) => {
-                return Err(format!("{operator} of {key} has no values: list at least one"));
-            }
-            ("Exists" | "DoesNotExist", true) => {
-                return Err(format!("{operator} of {key} has values: take them away, or write In or NotIn"));
-            }
-            _ => {
-                return Err(format!("{operator:?} of {key} is no operator: write In, NotIn, Exists or DoesNotExist"));
-            }
-        }
-    }
-    Ok(())
 }

@@ -23,7 +23,7 @@ pub struct DeletionCost {
     pub enabled: bool,
     /// How many nodes are ranked.
     pub max_nodes: usize,
-    /// Only nodes of these pools are ranked; empty for all nodes.
+    /// Only nodes that these name are ranked, by pool, pattern or labels; empty for all that somebody removes.
     pub node_pools: Vec<String>,
     /// Treat workloads without topology spread constraints as if they asked to be spread over zones.
     pub spread_zones: bool,

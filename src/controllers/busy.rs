@@ -1,6 +1,7 @@
 //! The busy loop: keeps the hints of each governed pod true, and looks after the holds of busy pods, by what
 //! `decide::busy::reconcile` says.
 
+mod foreign;
 #[cfg(test)]
 mod tests;
 
@@ -8,7 +9,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use belay_decide::action::Action;
-use belay_decide::busy::reconcile::{self, Input, Memory, Plan};
+use belay_decide::busy::reconcile::{self, Input, Memory, NodeDrain, Plan};
 use belay_decide::busy::{Seen, State};
 use belay_decide::hold::HoldStatus;
 use jiff::{SignedDuration, Timestamp};
@@ -17,8 +18,8 @@ use kube::Api;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::Shared;
 use super::work::{self, RETRY, Work, Written};
+use super::{OwnPod, Shared};
 use crate::cluster::apply::{ApplyError, bounded, object_ref};
 use crate::cluster::clock::Clock;
 use crate::cluster::index::{BusyFacts, PodKey};
@@ -38,6 +39,8 @@ pub struct Loop {
     pub selects: Arc<Vec<Selects>>,
     /// The watches that busy rules need.
     pub rule_health: RuleHealth,
+    /// Where what concerns a whole rule is told.
+    pub own_pod: OwnPod,
     /// What was written and not yet seen again.
     pub written: Written<PodKey>,
     /// What is remembered of pods.
@@ -50,6 +53,7 @@ pub struct Remembered {
     memories: Mutex<HashMap<PodKey, Memory>>,
     /// Rule and state of each governed pod, as counted.
     states: Mutex<HashMap<PodKey, (usize, State)>>,
+    foreign: Mutex<foreign::Tally>,
 }
 
 /// What is to be done about a pod.
@@ -90,9 +94,10 @@ impl Loop {
             }
             let number = governed.as_ref().map(|governed| governed.number);
             let siblings = governed.as_ref().map_or(0, |governed| governed.siblings);
+            let node = governed.as_ref().map_or(NodeDrain::None, |governed| governed.node);
             let governed = governed.map(|governed| (governed.rule, governed.seen));
             let history_ttl = settings.handovers.history_ttl;
-            let input = Input { governed, living, siblings, holds, history_ttl, now };
+            let input = Input { governed, living, siblings, holds, node, history_ttl, now };
             let before = self.remembered.memories.lock().get(key).cloned();
             let plan = reconcile::reconcile(&input, before.as_ref());
             let counted = number.zip(plan.state);
@@ -109,13 +114,16 @@ impl Loop {
                 self.count(key, None);
                 self.written.forget(key);
                 self.remembered.memories.lock().remove(key);
-                // Without rules there is no right to write to pods; the cleanup Job has been there.
-                let is_left = !self.shared.index.rules().is_empty() && self.shared.index.is_marked(key);
-                return if is_left { self.forget(key, now).await } else { None };
+                self.count_foreign(key, None, &[]);
+                return self.forget(key, now).await;
             }
         };
         self.count(key, counted);
+        self.count_foreign(key, counted.map(|(number, _)| number), &plan.foreign);
         let mut wake = plan.wake_at;
+        if plan.state.is_none() {
+            wake = wake.into_iter().chain(self.forget(key, now).await).min();
+        }
         let mut memory = plan.memory;
         for sequence in &plan.sequences {
             let is_patch = matches!(sequence.first(), Some(Action::PatchPod { .. }));
@@ -146,6 +154,10 @@ impl Loop {
 
     /// Takes our hints off a pod that no rule governs any more.
     async fn forget(&self, key: &PodKey, now: Timestamp) -> Option<Timestamp> {
+        // Without rules there is no right to write to pods; the cleanup Job has been there.
+        if self.shared.index.rules().is_empty() || !self.shared.index.is_marked(key) {
+            return None;
+        }
         let pods: Api<Pod> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         let object = format!("Pod {key}");
         let pod = match bounded(object, pods.get_metadata_opt(&key.name)).await {
@@ -252,6 +264,7 @@ impl Work for Loop {
         if !leading {
             self.remembered.memories.lock().clear();
             self.remembered.states.lock().clear();
+            *self.remembered.foreign.lock() = foreign::Tally::default();
             self.shared.metrics.no_busy_pods();
         }
     }

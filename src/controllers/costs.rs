@@ -163,7 +163,7 @@ impl Loop {
     fn rank(&self, now: Timestamp) -> BTreeSet<PodKey> {
         let everything = self.remembered.everything.swap(false, Ordering::Relaxed);
         let (look, took) = self.costs.look(now);
-        let Look { ranked, mut pods, stances } = look;
+        let Look { ranked, mut pods, stances, steered } = look;
         let seconds = took.as_secs_f64();
         let stood_down = self.costs.read(|cluster| {
             if everything {
@@ -192,6 +192,9 @@ impl Loop {
             }
             metrics.cost_stood_down(stood_down.0, stood_down.1);
             self.tell_order(now);
+            for steered in &steered {
+                self.tell_steered(steered);
+            }
             for stance in &stances {
                 self.tell_stance(stance);
             }

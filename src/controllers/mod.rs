@@ -4,6 +4,7 @@ pub mod busy;
 pub mod certificates;
 pub mod costs;
 pub mod handover;
+pub mod mistakes;
 pub mod policies;
 pub mod probe;
 pub mod requests;

@@ -59,7 +59,8 @@ fn keeps() -> Vec<Keep> {
         Keep::DoNotDisrupt => Some(Keep::ScaleDownDisabled),
         Keep::ScaleDownDisabled => Some(Keep::ControlPlane),
         Keep::ControlPlane => Some(Keep::ConsolidationOff),
-        Keep::ConsolidationOff => None,
+        Keep::ConsolidationOff => Some(Keep::FixedGroup),
+        Keep::FixedGroup => None,
     });
     all.collect()
 }
@@ -67,7 +68,8 @@ fn keeps() -> Vec<Keep> {
 fn holds() -> Vec<PodHold> {
     let all = successors(Some(PodHold::DoNotDisrupt), |last| match last {
         PodHold::DoNotDisrupt => Some(PodHold::NotSafeToEvict),
-        PodHold::NotSafeToEvict => Some(PodHold::Unmanaged),
+        PodHold::NotSafeToEvict => Some(PodHold::OnCompletion),
+        PodHold::OnCompletion => Some(PodHold::Unmanaged),
         PodHold::Unmanaged => None,
     });
     all.collect()
@@ -91,7 +93,9 @@ fn withheld() -> Vec<Withheld> {
     let all = successors(Some(Withheld::SinglePod), |last| match last {
         Withheld::SinglePod => Some(Withheld::StoodDown),
         Withheld::StoodDown => Some(Withheld::Steered { pod: "web-1".into() }),
-        Withheld::Steered { .. } => None,
+        Withheld::Steered { .. } => Some(Withheld::WasSteered),
+        Withheld::WasSteered => Some(Withheld::OptedOut),
+        Withheld::OptedOut => None,
     });
     all.collect()
 }
@@ -117,7 +121,7 @@ fn every_reason_why_a_node_has_no_rank_is_explained() {
                 assert_eq!(around, 1, "the reason is one text");
                 for hold in holds() {
                     let name = format!("PodHold::{}", variant(hold));
-                    let pieces = [literal(EXPLAIN, "            };\n            format!("), literal(EXPLAIN, &name)];
+                    let pieces = [literal(EXPLAIN, "Protection::Pod"), literal(EXPLAIN, &name)];
                     assert_explained(&name, &pieces.concat());
                 }
             }

@@ -97,7 +97,7 @@ impl<'a> Scene<'a> {
             "labels": { "test.belay.dev/rule": "all-hints", "belay.dev/busy": "no", "doing": "working" },
         });
         ns.pod(json!({ "metadata": own })).await?;
-        // Finished with its hints.
+        // Finished in its job.
         worker(ns, "finished", "patient", "working").await?;
         ns.ready("finished", PATIENCE).await?;
         ns.cluster().finish_pod(ns.name(), "finished", 0)?;
@@ -107,6 +107,7 @@ impl<'a> Scene<'a> {
             Ok(())
         })
         .await?;
+        told(ns, "finished", IDLE, &[]).await?;
         Ok(Self { arc, busy, idle, begun, changed })
     }
 

@@ -7,6 +7,7 @@
 #[path = "../e2e/busy_support.rs"]
 mod busy_support;
 mod leaving;
+mod mistakes;
 mod restart;
 mod stage;
 #[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]

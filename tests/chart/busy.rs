@@ -290,3 +290,20 @@ fn the_examples_of_the_readme_are_accepted() {
         assert!(!rules(&Objects::render(&chart::parse(example)[0])).is_empty(), "{example}");
     }
 }
+
+#[test]
+fn a_job_checks_the_users_own_rules_unless_the_values_speak_against_hooks() {
+    let table = [
+        (json!({}), true),
+        (json!({ "busyHints": { "rules": [], "presets": ["arc"] } }), false),
+        (json!({ "busyHints": { "checkRules": false } }), false),
+        (json!({ "cleanup": { "enabled": false } }), false),
+        (json!({ "controller": { "serviceAccount": { "create": false, "name": "own" } } }), false),
+    ];
+    for (more, expected) in table {
+        let mut values = crate::matrix::busy_alone();
+        belay_e2e::world::merge(&mut values, &more);
+        let is_there = Objects::render(&values).iter().any(|object| object["metadata"]["name"] == "belay-check");
+        assert_eq!(is_there, expected, "{more}");
+    }
+}

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use belay::config::{Config, Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig};
+use belay::config::{Config, Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, Schemas};
 use serde_json::{Value, json};
 
 use crate::busy;
@@ -34,6 +34,7 @@ fn the_program_compiles_the_rules_of_every_preset() {
         let values = json!({ "busyHints": { "enabled": true, "presets": [preset] } });
         let config = read(&Objects::render(&values));
         assert!(!config.busy_hints.rules.is_empty(), "{preset}");
+        assert_eq!(config.mistakes(&Schemas::built_in()), [], "{preset}");
     }
 }
 
@@ -106,4 +107,42 @@ fn what_is_searched_by_default_is_not_rendered() {
     assert_eq!(own, Consolidation::default());
     let one = json!({ "consolidation": { "coverage": "NodePool" } });
     assert_eq!(Objects::render(&one).config()["consolidation"], one["consolidation"]);
+}
+
+#[test]
+fn check_config_and_the_chart_refuse_the_same_rules_and_pools() {
+    let rule = |more: Value| {
+        let mut rule = json!({ "name": "a", "podSelector": { "matchLabels": { "a": "b" } }, "states": [{ "state": "Busy", "when": "true" }] });
+        belay_e2e::world::merge(&mut rule, &more);
+        json!({ "busyHints": { "enabled": true, "rules": [rule] } })
+    };
+    let selector = |selector: Value| rule(json!({ "podSelector": selector }));
+    let pools = |entry: &str| json!({ "deletionCost": { "enabled": true, "nodePools": [entry] } });
+    let table = [
+        (selector(json!({ "matchLabels": { "example.com/A_b": "" } })), true),
+        (selector(json!({ "matchLabels": { "app": "press line" } })), false),
+        (selector(json!({ "matchLabels": { "Example.com/a": "b" } })), false),
+        (selector(json!({ "matchExpressions": [{ "key": "a", "operator": "In", "values": ["b*"] }] })), false),
+        (selector(json!({ "matchExpressions": [{ "key": "", "operator": "Exists" }] })), false),
+        (selector(json!({ "matchExpresions": [] })), false),
+        (rule(json!({ "namespaces": ["team-*"] })), false),
+        (rule(json!({ "namespaces": ["a", "a"] })), false),
+        (rule(json!({ "namespaces": ["kube-system"] })), false),
+        (rule(json!({ "owner": { "group": "apps/v1", "kind": "StatefulSet" } })), false),
+        (rule(json!({ "owner": { "group": "apps", "kind": "statefulset" } })), false),
+        (rule(json!({ "owner": { "group": "", "kind": "Pod", "resource": "*" } })), false),
+        (rule(json!({ "owner": { "group": "", "kind": "Pod", "jobFields": ["status[0]"] } })), false),
+        (pools("*"), true),
+        (pools("example.com/tier=batch-*,a="), true),
+        (pools("a,b"), false),
+        (pools("tier!=batch"), false),
+    ];
+    for (values, is_good) in table {
+        let mut file = values.clone();
+        file["certs"] = json!({ "secretName": "a", "dnsNames": ["a"] });
+        file["webhookConfigurations"] = json!({ "validating": "a", "mutating": "a" });
+        let config = Config::parse(Path::new("config.yaml"), &file.to_string()).expect("the servers run with it");
+        let said = [chart::template(&values, &[]).is_ok(), config.mistakes(&Schemas::built_in()).is_empty()];
+        assert_eq!(said, [is_good; 2], "{values}");
+    }
 }

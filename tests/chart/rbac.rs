@@ -109,7 +109,7 @@ const PROBE: &[&str] = &["pods/eviction[belay-canary]: create"];
 const OWN_REPLICA_SET: &[&str] = &["apps/replicasets: get"];
 const OWN_POD: &[&str] = &["pods: get"];
 
-const BUSY_READS: &[&str] = &["pods: get list watch", "belay.dev/evictionholds: list watch"];
+const BUSY_READS: &[&str] = &["pods: get list watch", "nodes, belay.dev/evictionholds: list watch"];
 const BUSY_WEBHOOK_WRITES: &[&str] = &["belay.dev/evictionholds: create"];
 const BUSY_CONTROLLER_WRITES: &[&str] = &[
     "pods: patch",
@@ -121,7 +121,7 @@ const BUSY_CONTROLLER_WRITES: &[&str] = &[
 ];
 
 const COST_READS: &[&str] = &[
-    "pods, nodes, apps/replicasets, policy/poddisruptionbudgets: list watch",
+    "pods, nodes, replicationcontrollers, apps/deployments, apps/replicasets, policy/poddisruptionbudgets: list watch",
     "karpenter.sh/nodeclaims, karpenter.sh/nodepools: list watch",
 ];
 const COST_WEBHOOK_READS: &[&str] = &["pods: get"];

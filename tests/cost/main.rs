@@ -8,6 +8,7 @@ mod bind;
 #[path = "../e2e/busy_support.rs"]
 mod busy_support;
 mod explained;
+mod named;
 mod order;
 mod outage;
 mod owners;

@@ -2,11 +2,12 @@
 
 use anyhow::{bail, ensure};
 use belay_e2e::world::{Belay, Namespace};
+use serde_json::{Value, json};
 
-use crate::busy_support::written;
+use crate::busy_support::{SAFE, patch_metadata, written};
 use crate::stage::{cost, nodes};
 use crate::support::SOON;
-use crate::values::{only_on, order, placement, ranked_in_order, resize, shrink};
+use crate::values::{by_node, only_on, order, ours, placement, ranked_in_order, resize, shrink, steady};
 
 #[test]
 fn a_workload_that_shrinks_and_grows_empties_one_node_after_the_other_and_nothing_is_written_for_it() {
@@ -47,6 +48,87 @@ fn a_cordoned_node_empties_before_others_and_a_fuller_one_after_them() {
         ensure!(placement(&web, &nodes).await? == [3, 0, 3], "{:?}", placement(&web, &nodes).await?);
         shrink(ns, &web, 3).await?;
         ensure!(placement(&web, &nodes).await? == [0, 0, 3], "{:?}", placement(&web, &nodes).await?);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_budget_that_blocks_a_drain_does_not_put_the_pods_of_that_node_last() {
+    cost("blocked", async |ns: &Namespace, _: &Belay| {
+        let nodes = nodes(ns, 2, 2).await?;
+        let web = ns.web("web").replicas(4).grace(1).create().await?;
+        web.available(SOON).await?;
+        ns.kubectl(["create", "poddisruptionbudget", "web", "--selector=app=web", "--max-unavailable=0"]).ok().await?;
+        let ranked = async |node: &str| {
+            for pod in steady(&web).await? {
+                ensure!(ours(&pod)?.is_some() == (pod.node == node), "{} carries {:?}", pod.name, ours(&pod));
+            }
+            Ok(())
+        };
+        ns.eventually("no node is ranked", SOON, async || ranked("").await).await?;
+        ns.cordon(&nodes[1]).await?;
+        ns.eventually("the cordoned node is ranked", SOON, async || ranked(&nodes[1]).await).await?;
+        shrink(ns, &web, 2).await?;
+        ensure!(placement(&web, &nodes).await? == [2, 0], "{:?}", placement(&web, &nodes).await?);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_replication_controller_empties_a_node_as_a_replica_set_does() {
+    cost("controller", async |ns: &Namespace, _: &Belay| {
+        let nodes = nodes(ns, 2, 2).await?;
+        let mut template = json!(ns.web("web").replicas(0).grace(1).create().await?.deployment().await?.spec.template);
+        template["metadata"]["labels"] = json!({ "app": "old" });
+        let spec = json!({ "replicas": 4, "template": template });
+        let object =
+            json!({ "apiVersion": "v1", "kind": "ReplicationController", "metadata": { "name": "old" }, "spec": spec });
+        ns.apply(&object.to_string()).await?;
+        let values = async |count: usize| {
+            let mut pods = ns.pods("app=old").await?;
+            pods.retain(|pod| pod.ready && !pod.terminating);
+            ensure!(pods.len() == count, "{} are ready", pods.len());
+            by_node(&pods)
+        };
+        ns.eventually("its pods carry values", SOON, async || values(4).await).await?;
+        ns.cordon(&nodes[1]).await?;
+        ns.eventually("the cordoned node is first", SOON, async || {
+            let values = values(4).await?;
+            ensure!(values[&nodes[1]] < values[&nodes[0]], "{values:?}");
+            Ok(())
+        })
+        .await?;
+        ns.kubectl(["scale", "replicationcontroller/old", "--replicas=2"]).ok().await?;
+        let left = ns.eventually("two are left", SOON, async || values(2).await).await?;
+        ensure!(left.keys().eq(&nodes[..1]), "{left:?}");
+        Ok(())
+    });
+}
+
+#[test]
+fn values_and_both_explanations_agree_on_whether_a_bare_pod_must_stay() {
+    cost("bare", async |ns: &Namespace, belay: &Belay| {
+        let node = nodes(ns, 1, 3).await?.swap_remove(0);
+        let web = ns.web("web").replicas(2).grace(1).create().await?;
+        ns.pod(json!({ "metadata": { "name": "bare" } })).await?;
+        ns.ready("bare", SOON).await?;
+        let explained = async |kind: &str, name: &str| {
+            let text = belay.run(["explain", kind, name, "-o", "json"]).await?.ok().await?;
+            anyhow::Ok(serde_json::from_str::<Value>(&text)?)
+        };
+        for (hint, stays) in [(Some("true"), false), (Some("on-completion"), true), (None, true)] {
+            patch_metadata(ns, "bare", json!({ "annotations": { SAFE: hint } })).await?;
+            let pod = explained("pod", &format!("{}/bare", ns.name())).await?;
+            let node = explained("node", &node).await?;
+            let said =
+                [pod["mustStay"].is_string(), pod["removers"][0]["verdict"] == "Stays", node["group"] == "Protected"];
+            ensure!(said == [stays; 3], "{hint:?}: {said:?}");
+            ns.eventually("the values say the same", SOON, async || {
+                ensure!(by_node(&steady(&web).await?).is_err() == stays, "{hint:?}");
+                Ok(())
+            })
+            .await?;
+        }
         Ok(())
     });
 }

@@ -15,8 +15,8 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::busy_support::{
-    BUSY, DESCHEDULER, IDLE, KARPENTER, NOTHING, SAFE, SINCE, SOMETIME, WORKING, ensure_told, held_as, marks,
-    patch_metadata, refusal, told, written,
+    BUSY, DESCHEDULER, IDLE, KARPENTER, NOTHING, SAFE, SINCE, SOMETIME, WORKING, ensure_told, held_as, patch_metadata,
+    record, refusal, told, written,
 };
 use crate::support::{SOON, test_with_belay};
 
@@ -67,16 +67,16 @@ async fn passes(ns: &Namespace, pod: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A pod whose job is over: nobody writes to it any more, and its eviction passes.
+/// A pod whose job is over: it says no more that it is busy, and its eviction passes.
 async fn ended_passes(ns: &Namespace, pod: &PodInfo, phase: &str) -> anyhow::Result<()> {
-    let before = (marks(pod), written(ns)?);
     ns.eventually("the pod has ended", SOON, async || {
         let now = ns.pod_info(&pod.name).await?.pod.status.and_then(|status| status.phase);
         ensure!(now.as_deref() == Some(phase), "it is {now:?}");
+        let ours = record(&ns.pod_info(&pod.name).await?)?;
+        ensure!(ours.iter().all(|(key, value)| key == SAFE && value.as_deref() == Some("true")), "it says {ours:?}");
         Ok(())
     })
     .await?;
-    ensure!((marks(&ns.pod_info(&pod.name).await?), written(ns)?) == before, "a pod that has ended was written to");
     passes(ns, &pod.name).await
 }
 

@@ -76,14 +76,15 @@ fn rules() -> anyhow::Result<Value> {
         "states": [{ "state": "Busy", "when": "has(owner.status) && has(owner.status.job)" }],
     });
     Ok(json!([
-        by_label("all-hints", &json!({ "hints": all, "idleDebounce": "1s" })),
+        by_label("all-hints", &json!({ "hints": all, "idleDebounce": "0s" })),
         by_label("patient", &json!({ "idleDebounce": "4s" })),
-        by_label("steady", &json!({ "idleDebounce": "1h" })),
+        by_label("steady", &json!({ "idleDebounce": "1h", "maxBusy": "120h" })),
+        by_label("queue", &json!({ "idleDebounce": "1h", "hints": { "deletionCost": true } })),
         by_label("on-completion", &json!({ "hints": { "clusterAutoscaler": "OnCompletion" } })),
-        by_label("soon-too-long", &json!({ "maxBusy": "8s" })),
+        by_label("soon-too-long", &json!({ "maxBusy": "20s" })),
         late,
         like_arc("allow", &json!({ "eviction": { "idle": "Allow" } }))?,
-        like_arc("grace", &json!({ "startupGrace": "12s", "eviction": { "idle": "Allow" } }))?,
+        like_arc("grace", &json!({ "startupGrace": "20s", "eviction": { "idle": "Allow" } }))?,
     ]))
 }
 

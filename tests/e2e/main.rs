@@ -9,6 +9,7 @@ mod busy_drain;
 mod busy_explain;
 mod busy_foreign;
 mod busy_hints;
+mod busy_jobs;
 mod busy_presets;
 mod busy_support;
 mod columns;

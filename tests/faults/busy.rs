@@ -28,7 +28,7 @@ fn a_leader_that_is_killed_while_it_annotates_a_hundred_pods_leaves_none_out_and
             for runner in runners.iter().step_by(2) {
                 arc.assign(runner, Listener::New).await?;
             }
-            // So slowly that it is still at it when a standby has started, on any machine.
+            // So slowly that it is still at it when a standby has started: that leaves a minute and a half.
             writes_per_second(ns, 1).await?;
             scale(ns, belay, "controller", 1).await?;
             ns.eventually("some are annotated", PATIENCE, async || {

@@ -18,7 +18,9 @@ const NOW: Timestamp = Timestamp::constant(1_796_047_200, 123_456_789);
 const CASES: usize = 12_000;
 
 /// Annotations: ours, a user's, and what Kubernetes takes for none.
-const COSTS: [&str; 18] = [
+const COSTS: [&str; 20] = [
+    "-2000000000",
+    "1048576",
     "0",
     "-0",
     "-1",

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use belay_decide::cost::{
-    Constraint, CostPod, Ground, Input, Keep, NodeFacts, Nodes, Options, Pass, Readiness, SetView, Standing, at_bind,
-    pass, removal,
+    Constraint, CostPod, Ground, Input, Keep, LeftAlone, NodeFacts, Nodes, Options, Pass, Readiness, SetKind, SetView,
+    Standing, at_bind, pass, removal,
 };
 use belay_decide::view::{NodeView, PodPhase};
 use belay_e2e::chance::Chance;
@@ -50,6 +50,8 @@ impl Case {
             _ => vec![over(ZONE, max_skew, true)],
         };
         let set = SetView {
+            kind: SetKind::ReplicaSet,
+            left_alone: None,
             namespace: "shop".into(),
             name: "web".into(),
             uid: "web-set".into(),
@@ -298,4 +300,31 @@ fn without_values_kubernetes_does_not_keep_the_skew() {
     let check = |(case, answer): (&Case, &ask::Answer)| case.check(&over(ZONE, 1, true), &answer.order);
     let broken = cases.iter().zip(&answers).map(check).filter(Result::is_err).count();
     assert!(broken > 50, "{broken} of 200: then the promise is worth nothing");
+}
+
+/// The pod is named and the ReplicaSet shrinks before the controller looks again.
+#[test]
+fn the_pod_that_somebody_names_is_the_first_in_kubernetes_own_order() {
+    let mut chance = chance();
+    let recipes = [
+        (None, -2_000_000_000, true),
+        (Some(LeftAlone::OptedOut), -1, true),
+        (Some(LeftAlone::Steered), -1, true),
+        (None, -1, false),
+    ];
+    for (left_alone, value, always) in recipes {
+        let cases = (0..CASES / 20).map(|_| {
+            let mut case = Case::new(&mut chance);
+            case.pass();
+            case.set.left_alone = left_alone;
+            case.pass();
+            case.bind(&mut chance);
+            let named = chance.below(case.pods.len());
+            case.pods[named].standing = Standing::Theirs { value, replaced: true };
+            (named, case.question())
+        });
+        let (named, questions): (Vec<usize>, Vec<Question>) = cases.unzip();
+        let first: Vec<usize> = ask::kubernetes(&questions).iter().map(|answer| answer.order[0]).collect();
+        assert_eq!(first == named, always, "{value} with {left_alone:?}");
+    }
 }

@@ -37,6 +37,12 @@ is granted by that name; the `create` of an object cannot be (RBAC knows no name
 {{/* What the busy hints read, in both components: the rules' owners, whose state is the pod's. */}}
 {{- define "belay.rules.busyHints.read" -}}
 {{- if not .Values.evictionHold.enabled -}}
+{{- if not .Values.deletionCost.enabled -}}
+# Tell of drains that ask for no eviction.
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [list, watch]
+{{ end -}}
 - apiGroups: [belay.dev]
   resources: [evictionholds]
   verbs: [list, watch]
@@ -51,9 +57,12 @@ is granted by that name; the `create` of an object cannot be (RBAC knows no name
   resources: [nodes]
   verbs: [list, watch]
 - apiGroups: [apps]
-  resources: [replicasets]
+  resources: [deployments, replicasets]
   verbs: [list, watch]
 {{ end -}}
+- apiGroups: [""]
+  resources: [replicationcontrollers]
+  verbs: [list, watch]
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [list, watch]

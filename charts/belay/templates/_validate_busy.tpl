@@ -1,6 +1,6 @@
 {{/*
 What the schema cannot see of the busy rules: the schema never reads a preset, nor two values at once. Each message
-names the rule and the way out. The program checks more (it compiles the expressions), but only once it runs.
+names the rule and the way out. The program checks more (it compiles the expressions), in the Job of check.yaml.
 */}}
 {{- define "belay.validate.busyHints" -}}
 {{- $busy := .Values.busyHints -}}
@@ -26,6 +26,7 @@ names the rule and the way out. The program checks more (it compiles the express
 {{- if not (or $selector.matchLabels $selector.matchExpressions) -}}
 {{- fail (printf "%s has an empty podSelector, which would select every pod of the cluster: give it matchLabels or matchExpressions" $where) -}}
 {{- end -}}
+{{- include "belay.validate.labels" (dict "where" $where "selector" $selector) -}}
 {{- range $rule.namespaces -}}
 {{- if has . $excluded -}}
 {{- fail (printf "%s is for namespace %s, which is excluded (the release namespace, kube-system and evictionHold.excludedNamespaces are): remove it from one of them" $where .) -}}
@@ -55,6 +56,27 @@ names the rule and the way out. The program checks more (it compiles the express
 
 {{- if or (gt (include "belay.seconds" ($rule.maxBusy | default "6h") | int) 432000) (lt (include "belay.seconds" ($rule.maxBusy | default "6h") | int) 1) -}}
 {{- fail (printf "%s has maxBusy %s: it must be more than 0s and at most 120h (the five days that GitHub lets a self-hosted job take)" $where $rule.maxBusy) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The API server would refuse the webhook entry in the middle of an upgrade (`apimachinery/pkg/util/validation`). */}}
+{{- define "belay.validate.labels" -}}
+{{- $word := `[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?` -}}
+{{- $part := `[a-z0-9]([-a-z0-9]*[a-z0-9])?` -}}
+{{- $how := "at most 63 letters, digits, '-', '_' and '.', with a letter or digit at both ends" -}}
+{{- $terms := .selector.matchExpressions | default list -}}
+{{- range $key, $value := .selector.matchLabels -}}
+{{- $terms = append $terms (dict "key" $key "values" (list $value)) -}}
+{{- end -}}
+{{- range $terms -}}
+{{- if or (not (regexMatch (printf `^(%s(\.%s)*/)?%s$` $part $part $word) .key)) (regexMatch `^[^/]{254}` .key) -}}
+{{- fail (printf "%s: podSelector: %q is not the key of a label: %s, perhaps after a domain and '/'" $.where .key $how) -}}
+{{- end -}}
+{{- range .values -}}
+{{- if not (regexMatch (printf `^(%s)?$` $word) .) -}}
+{{- fail (printf "%s: podSelector: %q is not the value of a label: %s" $.where . $how) -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

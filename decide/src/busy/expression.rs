@@ -8,7 +8,10 @@
 //! It also walks through a map in another order each time, so that an expression that fails for one of its keys would
 //! fail now and then. Here loops have an order: that of the keys.
 
+mod check;
+mod errors;
 mod names;
+mod schema;
 mod shape;
 
 use std::borrow::Cow;
@@ -23,9 +26,10 @@ use cel::parser::Parser;
 use cel::{Context, Env, ExecutionError, Value};
 use jiff::Timestamp;
 use serde_json::Value as Json;
-use thiserror::Error;
 
+pub use self::errors::{CompileError, EvaluationError};
 use self::names::{Names, position};
+pub use self::schema::Schema;
 pub(super) use self::shape::parts;
 use super::fields::{self, Fields};
 
@@ -90,79 +94,6 @@ static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| {
     let _ = environment.add_overload(ORDERED, "ordered", vec![types::DYN_TYPE], ordered);
     Arc::new(environment)
 });
-
-/// Why an expression is not accepted.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum CompileError {
-    /// It is too long to be looked at.
-    #[error("it has {0} bytes; at most {MAX_LENGTH} are allowed")]
-    TooLong(usize),
-    /// It is not CEL.
-    #[error("line {line}, column {column}: {problem}")]
-    Syntax {
-        /// From 1.
-        line: isize,
-        /// From 1.
-        column: isize,
-        /// The parser's words.
-        problem: String,
-    },
-    /// It nests too deeply.
-    #[error("it nests deeper than {MAX_DEPTH} levels")]
-    TooDeep,
-    /// It could take too long.
-    #[error(
-        "it is too much work on lists of {MAX_ENTRIES} entries: put no map or filter into a loop, no matches into two, and no more than one exists, exists_one or all into another"
-    )]
-    TooMuchWork,
-    /// A name that means nothing here.
-    #[error("line {line}, column {column}: {name} is not known; an expression reads {known}")]
-    UnknownName {
-        /// From 1.
-        line: usize,
-        /// From 1.
-        column: usize,
-        /// The name.
-        name: String,
-        /// What may be read in this rule.
-        known: String,
-    },
-    /// A function that does not exist.
-    #[error("line {line}, column {column}: there is no function {name}")]
-    UnknownFunction {
-        /// From 1.
-        line: usize,
-        /// From 1.
-        column: usize,
-        /// Its name.
-        name: String,
-    },
-    /// It can never be true or false.
-    #[error("it is a constant and not a condition")]
-    Constant,
-    /// The parser failed in an unforeseen way.
-    #[error("the parser cannot read it")]
-    Unreadable,
-}
-
-/// Why an expression gave no answer.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum EvaluationError {
-    /// What it reads is too large.
-    #[error(
-        "what it reads is too large: {MAX_ENTRIES} entries of a list or map and {MAX_VALUES} values in all are allowed"
-    )]
-    TooLarge,
-    /// It failed, such as for a field that is absent.
-    #[error("{0}")]
-    Failed(String),
-    /// It is neither true nor false.
-    #[error("it gave {0} instead of true or false")]
-    NotABoolean(String),
-    /// The interpreter failed in an unforeseen way.
-    #[error("the interpreter failed on it")]
-    Broken,
-}
 
 /// What an expression is evaluated on.
 #[derive(Clone, Copy, Debug)]
@@ -231,6 +162,11 @@ impl Expression {
     /// Adds to `fields` what it reads of `variable`.
     pub(super) fn add_fields(&self, variable: &str, fields: &mut Fields) {
         fields::collect(&self.root, variable, fields);
+    }
+
+    /// What is wrong with it whatever the objects hold, by the schemas of pods and of their owner.
+    pub fn mistakes(&self, pod: Schema<'_>, owner: Schema<'_>) -> Vec<String> {
+        check::mistakes(&self.root, pod, owner)
     }
 
     /// Evaluates.
@@ -309,6 +245,11 @@ const TOO_DEEP_FOR_PARSER: &str = "Recursion limit";
 
 /// The parser lists every token that it would have liked; that helps nobody.
 fn brief(message: &str) -> String {
+    if message.contains("invalid argument to has()") {
+        return format!(
+            "{message}: it takes a field after a dot; for a key in brackets write 'key' in pod.metadata.labels"
+        );
+    }
     let (brief, _) = message.split_once(" expecting {").unwrap_or((message, ""));
     one_line(brief.trim_start_matches("Syntax error: "))
 }
@@ -320,6 +261,9 @@ fn describe(error: ExecutionError) -> String {
     let text = match error {
         ExecutionError::NoSuchKey(key) => format!("there is no {key}"),
         ExecutionError::UndeclaredReference(name) => format!("{name} does not take values of these types"),
+        ExecutionError::FunctionError { function, .. } if function == "duration" => {
+            "duration: the text is none like 30s, 10m or 1h30m".to_owned()
+        }
         ExecutionError::FunctionError { function, message } => format!("{function}: {message}"),
         ExecutionError::DivisionByZero(_) | ExecutionError::RemainderByZero(_) => "division by zero".to_owned(),
         ExecutionError::Overflow(operator, ..) => format!("overflow in {operator}"),

@@ -10,9 +10,9 @@ use jiff::{SignedDuration, Timestamp};
 use super::rule::{AutoscalerHint, HintSwitches};
 use crate::cost::VICTIM;
 use crate::cost::view::parse_cost;
-use crate::ownership::{Key, Record};
+use crate::ownership::{Holder, Key, Record, holder};
 
-/// When the pod was first seen busy: what bounds how long it counts as busy, for any replica and after any restart.
+/// When its job was first seen: what bounds how long it counts as busy, for any replica and after any restart.
 pub const BUSY_SINCE: &str = "belay.dev/busy-since";
 
 /// Label of a busy pod: for kured's `--blocking-pod-selector`, a PodDisruptionBudget, or people.
@@ -66,6 +66,23 @@ pub fn are_in(record: &str, costs_are_ranked: bool) -> bool {
     record.keys().any(|key| keys.contains(key) && !is_victims(key, &record))
 }
 
+/// What Belay wrote says of a pod that it is busy.
+pub fn say_busy(record: &Record) -> bool {
+    keys().iter().any(|key| match (key.name(), record.written(key)) {
+        (_, None) => false,
+        (SAFE_TO_EVICT, Some(value)) => value != "true",
+        (DELETION_COST, Some(value)) => value == BUSY_COST,
+        _ => true,
+    })
+}
+
+/// The hints that these switches ask for, and that are somebody else's on a pod.
+pub fn foreign(switches: &HintSwitches, record: &Record, marks: &BTreeMap<Key, String>) -> Vec<Key> {
+    let (asked_for, _) = desired(switches, Told::Busy(Timestamp::UNIX_EPOCH), Timestamp::UNIX_EPOCH);
+    let asked_for = asked_for.into_iter().filter_map(|(key, value)| value.map(|_| key));
+    asked_for.filter(|key| holder(record, key, marks.get(key).map(String::as_str)) == Holder::Other).collect()
+}
+
 /// This key is the deletion cost that a handover gave its victim, which no busy rule touches.
 pub fn is_victims(key: &Key, record: &Record) -> bool {
     key.name() == DELETION_COST && record.written(key).and_then(parse_cost) == Some(VICTIM)
@@ -109,6 +126,21 @@ pub fn desired(
     let leaves_cost = switches.costs_are_ranked && !switches.deletion_cost;
     let is_ours = |(key, _): &(Key, Option<String>)| !leaves_cost || key.name() != DELETION_COST;
     (keys().into_iter().zip(values).filter(is_ours).collect(), changes_at)
+}
+
+/// A job that follows within the debounce need not begin with `"false"`: the pod has not been told as free in between.
+pub(super) fn keep_on_completion(
+    switches: HintSwitches,
+    told: Told,
+    record: &Record,
+    desired: &mut BTreeMap<Key, Option<String>>,
+) {
+    let key = Key::annotation(SAFE_TO_EVICT);
+    if let (AutoscalerHint::OnCompletion, Told::Busy(_), Some(value @ "on-completion")) =
+        (switches.cluster_autoscaler, told, record.written(&key))
+    {
+        desired.insert(key, Some(value.to_owned()));
+    }
 }
 
 fn safe_to_evict(hint: AutoscalerHint, told: Told, now: Timestamp) -> (Option<&'static str>, Option<Timestamp>) {

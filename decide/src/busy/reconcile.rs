@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::hints::{self, BUSY_SINCE, Told};
-use super::rule::{Rule, State};
-use super::state::{Seen, Verdict, judge, later};
+use super::hints::{self, BUSY_SINCE, DELETION_COST, Told};
+use super::rule::{OnBusy, Rule, State};
+use super::state::{BusyPod, Seen, Verdict, judge, later};
 use crate::action::{Action, Event, ObjectRef, Reference};
 use crate::hold::HoldView;
 use crate::ownership::{self, Holder, Key, MANAGED_ANNOTATION, Record, Removals};
@@ -27,10 +27,23 @@ pub struct Input<'a> {
     pub siblings: usize,
     /// The holds of this pod, or of one of its name that is gone, for being busy or to be retired.
     pub holds: Vec<&'a HoldView>,
+    /// What is being done with the pod's node.
+    pub node: NodeDrain,
     /// How long a completed hold is kept.
     pub history_ttl: SignedDuration,
     /// The time.
     pub now: Timestamp,
+}
+
+/// What a node shows of a drain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeDrain {
+    /// Nothing.
+    None,
+    /// A cordon, which may or may not be a drain's.
+    Cordoned,
+    /// An autoscaler's taint. Karpenter then waits for the hints, and asks for no eviction.
+    Removing,
 }
 
 /// What the controller remembers of a pod between looks.
@@ -72,6 +85,8 @@ pub struct Plan {
     pub memory: Option<Memory>,
     /// Keys given up to somebody else, to be counted.
     pub yielded: usize,
+    /// Hints that the rule asks for, and that are somebody else's on this pod.
+    pub foreign: Vec<Key>,
     /// The state that was read; absent where no rule governs the pod.
     pub state: Option<State>,
 }
@@ -92,11 +107,15 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
         let verdict = judge(rule, seen, now);
         plan.wake(verdict.changes_at);
         plan.state = Some(verdict.state);
+        // During a drain jobs count as one: else a worker whose queue is full would never let it end.
+        let is_drained = is_drained(input, rule, seen.pod);
+        if verdict.state == State::Busy && memory.idle_since.is_some() && !is_drained {
+            memory.busy_since = Some(whole_seconds(now));
+        }
         memory.idle_since = (verdict.state != State::Busy).then(|| memory.idle_since.unwrap_or(now));
-        // What ends anyway is left alone: nobody asks whether it may go.
-        let is_told = !seen.pod.terminating && !seen.pod.is_finished() && !seen.pod.mirror;
-        if is_told {
-            tell(rule, seen, &verdict, &mut memory, &mut plan, now);
+        if is_told(seen.pod) {
+            let told = told(rule, seen, &verdict, &mut memory, &mut plan, now);
+            write(rule, seen, (told, is_drained), &mut memory, &mut plan, now);
         }
         holds::look(input, Some((rule, seen, &verdict, &memory)), &mut plan);
         // Without a trace of having been busy there is no debounce to remember.
@@ -107,6 +126,19 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
         holds::look(input, None, &mut plan);
     }
     plan
+}
+
+/// Somebody waits for the pod to go. Where its rule holds nothing, a budget on the label may, and a cordon is all that shows.
+fn is_drained(input: &Input<'_>, rule: &Rule, pod: &BusyPod) -> bool {
+    input.node == NodeDrain::Removing
+        || (input.node == NodeDrain::Cordoned && rule.spec.on_busy == OnBusy::Allow)
+        || input.holds.iter().any(|hold| *hold.spec.victim_uid == *pod.uid)
+}
+
+/// What is being deleted is left alone: nobody asks whether it may go. What has ended stays in lists, so it is written to
+/// once more where it says that it is busy.
+fn is_told(pod: &BusyPod) -> bool {
+    !pod.terminating && !pod.mirror && (!pod.is_finished() || hints::say_busy(&Record::parse(pod.managed.as_deref())))
 }
 
 /// By how much the clock that told the beginning may be behind the one that told the pod's creation.
@@ -131,10 +163,14 @@ fn noted(seen: &Seen<'_>, now: Timestamp) -> Option<Timestamp> {
     since(seen).filter(|since| *since <= later(now, CLOCKS_DIFFER_BY))
 }
 
-/// Plans the hints.
-fn tell(rule: &Rule, seen: &Seen<'_>, verdict: &Verdict, memory: &mut Memory, plan: &mut Plan, now: Timestamp) {
+/// The beginning of a job that follows another is written at most so often in one `maxBusy`: 500 workers with jobs of 20 s
+/// would take all the writes there are. A deadline is early by no more than this part.
+const NOTES_IN_MAX_BUSY: i32 = 100;
+
+/// What the pod is to be told as.
+fn told(rule: &Rule, seen: &Seen<'_>, verdict: &Verdict, memory: &mut Memory, plan: &mut Plan, now: Timestamp) -> Told {
     let noted = noted(seen, now);
-    let known = noted.or(memory.busy_since);
+    let known = noted.max(memory.busy_since);
     let told = match (verdict.state, known) {
         (State::Busy, None) => Told::Busy(whole_seconds(now)),
         (State::Busy, Some(since)) => busy_or_overdue(rule, since, plan, now),
@@ -145,25 +181,50 @@ fn tell(rule: &Rule, seen: &Seen<'_>, verdict: &Verdict, memory: &mut Memory, pl
             let until = later(idle_since, rule.spec.idle_debounce);
             if now < until {
                 plan.wake(Some(until));
-                busy_or_overdue(rule, since, plan, now)
+                // The pause is no part of the job.
+                if idle_since < later(since, rule.spec.max_busy) { Told::Busy(since) } else { Told::Overdue(since) }
             } else {
                 Told::Free
             }
         }
     };
     memory.busy_since = match told {
-        Told::Busy(since) | Told::Overdue(since) if noted.is_none() => Some(since),
+        Told::Busy(since) | Told::Overdue(since) if noted != Some(since) => Some(since),
         _ => None,
     };
-    write(rule, seen, told, memory, plan, now);
+    // With a deletion cost each job is a write anyway.
+    let Some(noted) = noted.filter(|_| memory.busy_since.is_some() && !rule.spec.hints.deletion_cost) else {
+        return told;
+    };
+    let due = later(noted, rule.spec.max_busy / NOTES_IN_MAX_BUSY);
+    if now >= due {
+        return told;
+    }
+    plan.wake(Some(due));
+    Told::Busy(noted)
 }
 
 /// Plans what brings the pod's hints to what it is told as.
-fn write(rule: &Rule, seen: &Seen<'_>, told: Told, memory: &mut Memory, plan: &mut Plan, now: Timestamp) {
+fn write(
+    rule: &Rule,
+    seen: &Seen<'_>,
+    (told, is_drained): (Told, bool),
+    memory: &mut Memory,
+    plan: &mut Plan,
+    now: Timestamp,
+) {
     let pod = seen.pod;
     let (mut desired, changes_at) = hints::desired(&rule.spec.hints, told, now);
     plan.wake(changes_at);
     let record = Record::parse(pod.managed.as_deref());
+    // A scale-down follows a job's end within seconds, and takes one pod in any case: only autoscalers need the debounce.
+    if memory.idle_since.is_some() {
+        desired.entry(Key::annotation(DELETION_COST)).and_modify(|cost| *cost = None);
+    }
+    hints::keep_on_completion(rule.spec.hints, told, &record, &mut desired);
+    if !pod.is_finished() {
+        plan.foreign = hints::foreign(&rule.spec.hints, &record, &pod.marks);
+    }
     desired.retain(|key, _| !hints::is_victims(key, &record));
     memory.removals.look_at(&pod.resource_version);
     let outcome = ownership::reconcile(&record, &pod.marks, &desired, &mut memory.removals, now);
@@ -190,8 +251,9 @@ fn write(rule: &Rule, seen: &Seen<'_>, told: Told, memory: &mut Memory, plan: &m
         sequence.push(event(seen, true, "HintConflict", "Yield", note, Some(about)));
     }
     if overdue {
+        let jobs = if is_drained { "; during a drain jobs count as one" } else { "" };
         let note = format!(
-            "Busy for longer than {:#} (rule {}, maxBusy): it counts as idle from now on",
+            "Busy for longer than {:#} (rule {}, maxBusy{jobs}): it counts as idle from now on",
             rule.spec.max_busy, rule.spec.name
         );
         sequence.push(event(seen, true, "BusyTooLong", "Release", note, None));

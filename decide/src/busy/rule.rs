@@ -2,6 +2,7 @@
 //!
 //! A rule is checked as a whole when it is loaded: what compiles here cannot fail later but for the objects it reads.
 
+use belay_core::names::{is_dns_label, is_label_key};
 use jiff::SignedDuration;
 use serde::Deserialize;
 use thiserror::Error;
@@ -177,7 +178,7 @@ pub struct RuleSpec {
     pub startup_grace: SignedDuration,
     /// Hints go from busy to idle only after this.
     pub idle_debounce: SignedDuration,
-    /// Longest that a pod counts as busy.
+    /// Longest job, and longest hold.
     pub max_busy: SignedDuration,
     /// Which hints.
     pub hints: HintSwitches,
@@ -347,21 +348,5 @@ impl Rule {
 }
 
 fn is_label(name: &str) -> bool {
-    let plain = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
-    plain && !name.is_empty() && name.len() <= MAX_NAME && !name.starts_with('-') && !name.ends_with('-')
-}
-
-/// As the API server has it (`apimachinery/pkg/util/validation`, `IsQualifiedName`); a list by another key would fail.
-fn is_label_key(key: &str) -> bool {
-    let (prefix, name) = key.split_once('/').map_or((None, key), |(prefix, name)| (Some(prefix), name));
-    let of = |text: &str, longest: usize, also: &[u8], upper: bool| {
-        let letter = |byte: u8| {
-            if upper { byte.is_ascii_alphanumeric() } else { byte.is_ascii_lowercase() || byte.is_ascii_digit() }
-        };
-        let ends = [text.bytes().next(), text.bytes().next_back()];
-        text.len() <= longest
-            && ends.into_iter().all(|end| end.is_some_and(letter))
-            && text.bytes().all(|byte| letter(byte) || also.contains(&byte))
-    };
-    of(name, 63, b"-_.", true) && prefix.is_none_or(|prefix| of(prefix, 253, b"-.", false))
+    is_dns_label(name) && name.len() <= MAX_NAME
 }

@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use super::reconcile::{Input, Memory, Plan, reconcile};
+use super::reconcile::{Input, Memory, NodeDrain, Plan, reconcile};
 use super::{
     AutoscalerHint, BusyPod, ControllerRef, Found, GroupKind, HintSwitches, OnBusy, OnIdle, OnUnknown, Owner,
     OwnerRule, Rule, RuleSpec, Seen, State, Verdict, judge,
@@ -74,6 +74,7 @@ pub(crate) fn all_hints() -> HintSwitches {
 /// One moment of one pod.
 #[derive(Clone)]
 pub(crate) struct Scene {
+    pub(crate) node: NodeDrain,
     pub(crate) rule: RuleSpec,
     pub(crate) pod: BusyPod,
     /// Absent where it is missing.
@@ -103,6 +104,7 @@ impl Scene {
             linked: Vec::new(),
             holds: Vec::new(),
             memory: None,
+            node: NodeDrain::None,
             now: after(0),
         }
     }
@@ -166,6 +168,7 @@ impl Scene {
             living: None,
             siblings: 0,
             holds: self.holds.iter().collect(),
+            node: self.node,
             history_ttl: SignedDuration::from_hours(1),
             now: self.now,
         };

@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 
-use super::code;
 use super::view::{CostPod, Keep, NodeFacts, Options, PodHold};
+use super::{code, pools};
 use crate::doom;
 
 /// How soon a node ought to empty: the first group first.
@@ -110,7 +110,7 @@ pub(super) fn is_lately_freed(freed: Timestamp, options: &Options, now: Timestam
 /// The group of a node, or why it has none. Protection is decided first: a node that is to stay must not get the lowest
 /// rank of all for being cordoned as well.
 ///
-/// A budget that is used up protects a node at once from getting a rank, but takes a rank away only after a while: each
+/// A budget that is used up protects a normal node at once from getting a rank, but takes a rank away only after a while: each
 /// rolling update uses budgets up for some moments, and values must not come and go with it. A pod that must stay takes
 /// the rank away at once, since the node cannot empty; after it went (`freed`) the node waits for a while.
 pub(super) fn group(
@@ -124,8 +124,8 @@ pub(super) fn group(
     if facts.stood_down {
         return Err(Protection::StoodDown);
     }
-    if let Some(pools) = &options.pools
-        && !facts.pool.as_ref().is_some_and(|pool| pools.contains(pool))
+    if let Some(entries) = &options.pools
+        && !entries.iter().any(|entry| pools::selects(entry, facts))
     {
         return Err(Protection::OtherPool);
     }
@@ -138,12 +138,16 @@ pub(super) fn group(
     };
     match facts.keep {
         None => {}
-        // Consolidation alone is switched off.
-        Some(Keep::ConsolidationOff) if group != Group::Normal => {}
+        // Nobody would have removed it for being empty, and it goes all the same.
+        Some(Keep::ConsolidationOff | Keep::FixedGroup) if group != Group::Normal => {}
         Some(keep) => return Err(Protection::Node(keep)),
     }
     if let Some((pod, hold)) = &occupancy.hold {
         return Err(Protection::Pod { pod: pod.clone(), hold: *hold });
+    }
+    // No budget binds a scale-down: that is what frees a node whose drain waits for one.
+    if group != Group::Normal {
+        return Ok(group);
     }
     if freed.is_some_and(|freed| is_lately_freed(freed, options, now)) {
         return Err(Protection::JustFreed);

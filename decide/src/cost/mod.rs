@@ -33,6 +33,7 @@ mod nodes;
 mod number;
 mod order;
 mod pass;
+pub mod pools;
 mod ranking;
 pub mod removal;
 mod spread;
@@ -50,11 +51,21 @@ pub use nodes::Nodes;
 pub use pass::{Input, Pass, pass, pass_remembering};
 pub use ranking::{Freed, Occupancies, Ranked, Ranking, Remembered, Verdict, rank};
 pub use values::{Ground, Withheld, at_bind, desired, spread_over, withheld};
-pub use view::{Constraint, CostPod, Keep, NodeFacts, Options, PodHold, Readiness, SetView, Standing};
+pub use view::{
+    Constraint, CostPod, Keep, LeftAlone, NodeFacts, Options, PodHold, Readiness, SetKind, SetView, Standing,
+};
 pub use write::{Write, bind_annotations, write};
 
 /// The annotation that a ReplicaSet's scale-down reads.
 pub const COST_ANNOTATION: &str = belay_core::annotations::DELETION_COST;
+
+/// The annotation by which a workload keeps ranks off its pods, with the value `Off`.
+pub const OPT_OUT: &str = "belay.dev/deletion-cost";
+
+/// This value of [`OPT_OUT`] does so. Who wrote `false` or `disabled` meant it too: in doubt nothing is written.
+pub fn opts_out(value: Option<&str>) -> bool {
+    value.is_some_and(|value| !["", "on", "true"].iter().any(|on| value.trim().eq_ignore_ascii_case(on)))
+}
 
 /// No value of ours is further from nothing than this. See the module's words on Karpenter: at 2^27 a pod would be
 /// free.

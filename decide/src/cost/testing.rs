@@ -14,14 +14,18 @@ use crate::view::{NodeView, PodPhase};
 pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
 pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// A node that has been there for a day.
+/// A node of Karpenter's that has been there for a day.
 pub(super) fn node(name: &str, zone: &str) -> NodeFacts {
     let label = |key: &str, value: &str| (Box::from(key), Box::from(value));
     NodeFacts {
         node: NodeView { name: name.into(), ..NodeView::default() },
         created: START - SignedDuration::from_hours(24),
         pool: None,
-        topology: Arc::new(BTreeMap::from([label(ZONE, zone), label(HOSTNAME, name)])),
+        topology: Arc::new(BTreeMap::from([
+            label(ZONE, zone),
+            label(HOSTNAME, name),
+            label(belay_core::node_pool::KARPENTER, ""),
+        ])),
         leaving: false,
         drifted: false,
         keep: None,
@@ -32,6 +36,8 @@ pub(super) fn node(name: &str, zone: &str) -> NodeFacts {
 /// A ReplicaSet that says nothing about spread.
 pub(super) fn set(name: &str, replicas: i32) -> SetView {
     SetView {
+        kind: super::SetKind::ReplicaSet,
+        left_alone: None,
         namespace: "shop".into(),
         name: name.into(),
         uid: format!("{name}-set").into(),

@@ -9,7 +9,7 @@ use super::code::{self, Code};
 use super::nodes::Nodes;
 use super::ranking::{Ranking, Verdict};
 use super::spread::{self, Member, Place};
-use super::view::{Constraint, CostPod, LOWEST_PRIORITY, NodeFacts, Options, SetView, Standing};
+use super::view::{Constraint, CostPod, LOWEST_PRIORITY, LeftAlone, NodeFacts, Options, SetView, Standing};
 use super::{BOUND, VICTIM};
 
 /// What values are decided on.
@@ -38,12 +38,19 @@ pub enum Withheld {
         /// The pod, the first by name.
         pod: Box<str>,
     },
+    /// A pod of its workload did: the next one is named a moment before the scale-down, too late to take ours off.
+    WasSteered,
+    /// Its workload says so.
+    OptedOut,
 }
 
 /// Why no pod of a ReplicaSet gets a value; absent where they may. `pods` are its pods, in any order.
 pub fn withheld(set: &SetView, pods: &[&CostPod]) -> Option<Withheld> {
     if set.replicas < 2 && active(pods) < 2 {
         return Some(Withheld::SinglePod);
+    }
+    if set.left_alone == Some(LeftAlone::OptedOut) {
+        return Some(Withheld::OptedOut);
     }
     if set.stood_down {
         return Some(Withheld::StoodDown);
@@ -52,7 +59,8 @@ pub fn withheld(set: &SetView, pods: &[&CostPod]) -> Option<Withheld> {
     let is_victim = |pod: &CostPod| pod.standing == Standing::OtherPart(VICTIM);
     let steers = |pod: &CostPod| !pod.standing.is_open() && pod.standing.effective() < 0 && !is_victim(pod);
     let steering = pods.iter().filter(|pod| pod.is_active() && steers(pod));
-    steering.map(|pod| &*pod.name).min().map(|pod| Withheld::Steered { pod: pod.into() })
+    let steered = steering.map(|pod| &*pod.name).min().map(|pod| Withheld::Steered { pod: pod.into() });
+    steered.or(set.left_alone.map(|_| Withheld::WasSteered))
 }
 
 fn active(pods: &[&CostPod]) -> usize {

@@ -24,7 +24,7 @@ pub const LOWEST_PRIORITY: i32 = BOUND / 4 - (1 << 25) + 1;
 pub struct Options {
     /// How many nodes are ranked, at most [`MOST_NODES`].
     pub max_nodes: usize,
-    /// Only nodes of these pools are ranked; absent for all nodes.
+    /// Only nodes that one of these names (see the module `pools`) are ranked; absent for all that somebody removes.
     pub pools: Option<BTreeSet<Box<str>>>,
     /// Treat workloads without topology spread constraints as if they asked to be spread over zones.
     pub span_zones: bool,
@@ -80,6 +80,8 @@ pub enum Keep {
     ControlPlane,
     /// Its pool is never consolidated (`consolidateAfter: Never`). It may still drift.
     ConsolidationOff,
+    /// Karpenter runs, the node is none of its, and no pools are named: nobody is known to remove it.
+    FixedGroup,
 }
 
 /// A pod.
@@ -91,7 +93,7 @@ pub struct CostPod {
     pub name: Arc<str>,
     /// `metadata.uid`.
     pub uid: Arc<str>,
-    /// UID of the ReplicaSet that controls it; absent for every other kind of owner.
+    /// UID of the ReplicaSet or ReplicationController that controls it; absent for every other kind of owner.
     pub set: Option<Arc<str>>,
     /// `spec.nodeName`; absent until the pod is bound.
     pub node: Option<Arc<str>>,
@@ -135,13 +137,46 @@ pub enum PodHold {
     DoNotDisrupt,
     /// Annotation `cluster-autoscaler.kubernetes.io/safe-to-evict: "false"`.
     NotSafeToEvict,
+    /// The same with `"on-completion"`.
+    OnCompletion,
     /// No controller would make it anew.
     Unmanaged,
+}
+
+/// What reads deletion costs. One controller serves both kinds (`pkg/controller/replication`), so "ReplicaSet" stands for
+/// either in this module.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SetKind {
+    /// `apps/v1`.
+    ReplicaSet,
+    /// `v1`.
+    ReplicationController,
+}
+
+impl SetKind {
+    /// Its `kind`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::ReplicaSet => "ReplicaSet",
+            Self::ReplicationController => "ReplicationController",
+        }
+    }
+}
+
+/// Why a workload chooses by itself which of its pods go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeftAlone {
+    /// It says so, by [`OPT_OUT`](super::OPT_OUT).
+    OptedOut,
+    /// Somebody else wrote a value below 0 on a pod of it.
+    Steered,
 }
 
 /// A ReplicaSet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetView {
+    /// Its kind.
+    pub kind: SetKind,
     /// `metadata.namespace`.
     pub namespace: Box<str>,
     /// `metadata.name`.
@@ -154,6 +189,8 @@ pub struct SetView {
     pub constraints: Vec<Constraint>,
     /// Another controller writes deletion costs here, so Belay does not.
     pub stood_down: bool,
+    /// Why its workload gets no values, if so.
+    pub left_alone: Option<LeftAlone>,
 }
 
 /// A topology spread constraint, over the pods of one ReplicaSet.
@@ -296,116 +333,4 @@ pub fn parse_cost(text: &str) -> Option<i32> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_value_is_read_as_kubernetes_reads_it() {
-        let table = [
-            ("0", Some(0)),
-            ("-0", Some(0)),
-            ("-1048576", Some(-1_048_576)),
-            ("-008", Some(-8)),
-            ("2147483647", Some(i32::MAX)),
-            ("-2147483648", Some(i32::MIN)),
-            ("2147483648", None),
-            ("+10", None),
-            ("008", None),
-            ("00", None),
-            ("1.5", None),
-            ("1_0", None),
-            ("-", None),
-            ("--1", None),
-            ("-+1", None),
-            ("", None),
-            (" 1", None),
-        ];
-        for (text, expected) in table {
-            assert_eq!(parse_cost(text), expected, "{text:?}");
-        }
-    }
-
-    #[test]
-    fn a_standing_value_is_ours_only_where_the_record_says_so() {
-        let ours = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-7"}"#));
-        let given_up = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));
-        let victim = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#));
-        let none = Record::default();
-        let theirs = |value, replaced| Standing::Theirs { value, replaced };
-        let table = [
-            (None, &none, Standing::Absent),
-            (Some("-7"), &none, theirs(-7, false)),
-            (Some("seven"), &none, theirs(0, false)),
-            (Some("-7"), &ours, Standing::Ours(-7)),
-            (Some("-8"), &ours, theirs(-8, true)),
-            (None, &ours, Standing::Stripped(-7)),
-            (None, &given_up, Standing::GivenUp),
-            (Some("3"), &given_up, theirs(3, false)),
-            (Some("-1048576"), &victim, Standing::OtherPart(VICTIM)),
-            (None, &victim, Standing::OtherPart(0)),
-            (Some("-7"), &victim, theirs(-7, true)),
-            (Some("-1048576"), &none, theirs(VICTIM, false)),
-        ];
-        for (present, record, expected) in table {
-            assert_eq!(Standing::read(present, record), expected, "{present:?} with {record:?}");
-        }
-    }
-
-    #[test]
-    fn a_write_is_asked_for_where_ownership_has_something_to_say() {
-        let theirs = |replaced| Standing::Theirs { value: 7, replaced };
-        let table = [
-            (Standing::Absent, None, false),
-            (Standing::Absent, Some(-7), true),
-            (Standing::Ours(-7), Some(-7), false),
-            (Standing::Ours(-7), Some(-8), true),
-            (Standing::Ours(-7), None, true),
-            (Standing::Stripped(-7), Some(-7), true),
-            (Standing::Stripped(-7), None, true),
-            (theirs(true), Some(-7), true),
-            (theirs(false), Some(-7), false),
-            (Standing::GivenUp, Some(-7), false),
-        ];
-        let key = Key::annotation(COST_ANNOTATION);
-        for (standing, desired, expected) in table {
-            assert_eq!(standing.asks_for_a_write(desired), expected, "{standing:?} and {desired:?}");
-            let mut record = Record::default();
-            let written = match standing {
-                Standing::Ours(value) | Standing::Stripped(value) => Some(value),
-                Standing::Theirs { replaced: true, .. } => Some(-7),
-                _ => None,
-            };
-            if let Some(value) = written {
-                record.insert(key.clone(), value.to_string());
-            }
-            if standing == Standing::GivenUp {
-                record = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));
-            }
-            let present = matches!(standing, Standing::Ours(_) | Standing::Theirs { .. });
-            let present = present.then(|| (key.clone(), standing.effective().to_string())).into_iter().collect();
-            let desired = BTreeMap::from([(key.clone(), desired.map(|value| value.to_string()))]);
-            let mut removals = ownership::Removals::default();
-            let outcome = ownership::reconcile(&record, &present, &desired, &mut removals, Timestamp::UNIX_EPOCH);
-            assert_eq!(!outcome.changes.is_empty() || outcome.record != record, expected, "{standing:?}");
-        }
-    }
-
-    #[test]
-    fn all_that_came_within_five_minutes_cease_to_be_young_at_once() {
-        use crate::testing::after;
-        let options = Options::default();
-        let came = |at: i64| CostPod { created: after(at), ..crate::cost::testing::pod("web-1", "web", "n1") };
-        // The tests begin on the hour.
-        for (created, until) in [(0, 600), (1, 600), (299, 600), (300, 900)] {
-            assert!(came(created).is_young(&options, after(until - 1)), "{created}");
-            assert!(!came(created).is_young(&options, after(until)), "{created}");
-        }
-    }
-
-    #[test]
-    fn a_pod_of_the_lowest_priority_is_a_pod_to_karpenter_and_one_lower_might_not_be() {
-        let share = |priority: i32| i64::from(1 << 27) - i64::from(BOUND) + 4 * i64::from(priority);
-        assert!(share(LOWEST_PRIORITY) > 0);
-        assert!(share(LOWEST_PRIORITY - 1) <= 0);
-    }
-}
+mod tests;

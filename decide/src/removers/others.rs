@@ -75,9 +75,9 @@ pub(super) fn spot_ocean(pod: &PodFacts<'_>) -> Outlook {
     draft.by("Spot Ocean")
 }
 
-/// A ReplicaSet that gets smaller. Other kinds choose by ordinal or not at all.
+/// A ReplicaSet or ReplicationController that gets smaller. Other kinds choose by ordinal or not at all.
 pub(super) fn scale_down(pod: &PodFacts<'_>) -> Option<Outlook> {
-    if pod.controller_kind != Some("ReplicaSet") || pod.stage != Stage::Active {
+    if !matches!(pod.controller_kind, Some("ReplicaSet" | "ReplicationController")) || pod.stage != Stage::Active {
         return None;
     }
     let cost = match pod.annotation(DELETION_COST) {

@@ -87,6 +87,11 @@ impl Pod {
             labels: &self.labels,
             annotations: &self.annotations,
             controller_kind: self.controller_kind,
+            controller_is_missing: false,
+            budgets: Budgets::None,
+            priority: 0,
+            created: now(),
+            overdue_at: (self.stage == Stage::Terminating).then(now),
             stage: self.stage,
             is_mirror: self.is_mirror,
             local_volumes: &self.local_volumes,
@@ -133,14 +138,14 @@ fn cluster_autoscaler_goes_by_its_rules_in_their_order() {
             (runner().annotated(SAFE, "true "), Stays, "which says nothing"),
             (pod().annotated(SAFE, "on-completion"), Stays, "before version 1.36 this value says nothing"),
             (runner().annotated(SAFE, "on-completion"), Stays, "EphemeralRunner"),
-            // Static, DaemonSet, finished and ending pods keep no node, whatever they say.
+            // Static, DaemonSet and finished pods keep no node, whatever they say; ending ones do.
             (pod().mirrored().annotated(SAFE, "false"), Ignored, "static"),
             (pod().of(Some("DaemonSet")).annotated(SAFE, "false"), Ignored, "DaemonSet"),
             (pod().annotated("cluster-autoscaler.kubernetes.io/daemonset-pod", "true"), Ignored, "DaemonSet"),
             (pod().annotated("cluster-autoscaler.kubernetes.io/daemonset-pod", "yes"), Goes, ""),
             (runner().annotated(SAFE, "false").at(Stage::Finished), Goes, "finished"),
             (runner().annotated(SAFE, "on-completion").at(Stage::Finished), Goes, "finished"),
-            (runner().annotated(SAFE, "false").at(Stage::Terminating), Ignored, "deleted already"),
+            (runner().annotated(SAFE, "false").at(Stage::Terminating), Stays, "counts until it is gone"),
             // Owners.
             (pod().of(None), Stays, "no controller"),
             (pod().of(Some("Job")), Goes, ""),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use belay_core::annotations::{SAFE_TO_EVICT, SCALE_DOWN_DISABLED};
+use belay_core::annotations::SCALE_DOWN_DISABLED;
 use belay_core::do_not_disrupt::{DO_NOT_DISRUPT, DoNotDisrupt};
 use belay_core::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, ZONE};
 use belay_core::taints::DISRUPTED;
@@ -305,7 +305,7 @@ impl Builder {
             is_waiting: pod.is_waiting,
             do_not_disrupt: is_kept.then_some(pod.do_not_disrupt),
             blocked_by: blocking.now,
-            not_safe_to_evict: (pod.not_safe_to_evict && is_movable).then_some(SAFE_TO_EVICT),
+            not_safe_to_evict: pod.not_safe_to_evict.filter(|_| is_movable),
             cost: pod.cost,
             has_device_claims: pod.has_device_claims,
             claims: pod.claims.clone(),

@@ -1,7 +1,7 @@
 //! A pod in numbers.
 
 use belay_core::PodPhase;
-use belay_core::annotations::{DELETION_COST, SAFE_TO_EVICT};
+use belay_core::annotations::{DELETION_COST, SAFE_TO_EVICT, SafeToEvict};
 use jiff::Timestamp;
 
 use crate::names::{Name, Names};
@@ -31,8 +31,8 @@ pub(crate) struct Pod {
     pub(crate) do_not_disrupt: Option<Name>,
     /// The PodDisruptionBudgets that keep it: one that allows nothing, or several, which no eviction can have.
     pub(crate) blocked_by: Option<Box<[Name]>>,
-    /// Cluster Autoscaler's annotation keeps it, by this key.
-    pub(crate) not_safe_to_evict: Option<&'static str>,
+    /// Cluster Autoscaler's annotation keeps it, with this value.
+    pub(crate) not_safe_to_evict: Option<SafeToEvict>,
     /// What Karpenter takes its eviction to cost (`pkg/utils/disruption/disruption.go`, `EvictionCost`).
     pub(crate) cost: f64,
     /// It asks for devices.
@@ -89,7 +89,7 @@ pub(super) struct Entry {
     pub(super) is_waiting: bool,
     pub(super) is_unready: bool,
     pub(super) do_not_disrupt: Name,
-    pub(super) not_safe_to_evict: bool,
+    pub(super) not_safe_to_evict: Option<SafeToEvict>,
     pub(super) cost: f64,
     pub(super) has_device_claims: bool,
     pub(super) claims: Box<[Name]>,
@@ -128,7 +128,10 @@ impl Entry {
             node: some(&spec.node_name),
             owner: owner.map_or(Name::NONE, |owner| some(&owner.name)),
             do_not_disrupt: meta.annotation(belay_core::do_not_disrupt::DO_NOT_DISRUPT).map_or(Name::NONE, &mut some),
-            not_safe_to_evict: meta.annotation(SAFE_TO_EVICT) == Some("false"),
+            not_safe_to_evict: meta
+                .annotation(SAFE_TO_EVICT)
+                .and_then(SafeToEvict::read)
+                .filter(|hint| *hint != SafeToEvict::True),
             shape,
             created: meta.creation_timestamp,
             started: status.start_time,

@@ -3,6 +3,7 @@
 //! `pkg/controllers/disruption/consolidation.go` (`ShouldDisrupt`), `types.go` (`NewCandidate`), and
 //! `pkg/controllers/state/statenode.go` (`ValidateNodeDisruptable`, `ValidatePodsDisruptable`).
 
+use belay_core::annotations::SAFE_TO_EVICT;
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::{CAPACITY_TYPE, CONTROL_PLANE, INSTANCE_TYPE, ZONE};
 
@@ -187,7 +188,10 @@ pub(super) fn keeps(cluster: &Cluster, node: &Node) -> Exclusion {
         Some("true") => Some(annotated(number, DO_NOT_DISRUPT, "")),
         Some(value) => Some(annotated(number, DO_NOT_DISRUPT, &format!(": {value}"))),
         // Whoever scales node groups down reads this one.
-        None => pod.not_safe_to_evict.filter(|_| is_group).map(|key| annotated(number, key, ": \"false\"")),
+        None => pod
+            .not_safe_to_evict
+            .filter(|_| is_group)
+            .map(|hint| annotated(number, SAFE_TO_EVICT, &format!(": {:?}", hint.as_str()))),
     };
     let budget = |(number, pod): (u32, &Pod)| {
         let names = pod.blocked_by.as_ref()?;

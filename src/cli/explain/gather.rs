@@ -4,15 +4,16 @@ use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
 use belay_decide::busy::{BusyPod, GroupKind, Rule, Seen};
-use belay_decide::cost::cluster::Cluster;
+use belay_decide::cost::cluster::{Budget, Cluster};
 use belay_decide::hold::HoldView;
+use belay_decide::removers::looks_for_controller;
 use belay_decide::view::Governor;
 use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{DynamicObject, ListParams};
-use kube::core::{ApiResource, DeserializeGuard};
+use kube::core::{ApiResource, DeserializeGuard, GroupVersionKind};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 
@@ -26,9 +27,11 @@ use crate::cluster::clock::Clock;
 use crate::cluster::index::{AutoscalerSink, Index, IndexSink, SeenNode};
 use crate::cluster::owners::{Resources, look_up};
 use crate::cluster::project_cost::{self, LeftOut, Pool};
-use crate::cluster::subset::{AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
+use crate::cluster::subset::{
+    AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
+};
 use crate::cluster::watch::Sink;
-use crate::cluster::{project, project_autoscaler, project_busy};
+use crate::cluster::{project, project_autoscaler, project_busy, project_removers};
 use crate::config::Config;
 use crate::settings::Settings;
 use crate::webhook::live::{LiveFacts, LiveReader};
@@ -66,6 +69,12 @@ pub(super) async fn config(client: &Client, file: Option<&Path>, namespace: &str
 pub(super) struct SeenPod {
     /// The object.
     pub(super) object: DynamicObject,
+    /// The same, as the servers read it.
+    pub(super) subset: PodSubset,
+    /// The PodDisruptionBudgets that select it.
+    pub(super) budgets: Vec<Budget>,
+    /// Cluster Autoscaler would look for its controller in vain.
+    pub(super) controller_is_missing: bool,
     /// The configuration's settings.
     pub(super) settings: Settings,
     /// The handover's side of the cluster.
@@ -150,7 +159,24 @@ pub(super) async fn pod(
     };
     let uid = object.uid().unwrap_or_default();
     holds.retain(|hold| hold.spec.victim_uid == uid);
-    Ok(SeenPod { object, settings, index, governed, holds, unread: reading.unread })
+    let subset: PodSubset = serde_json::to_value(&object)
+        .and_then(serde_json::from_value)
+        .with_context(|| format!("cannot understand the pod {namespace}/{name}"))?;
+    let budgets = reading.list::<PodDisruptionBudget>("PodDisruptionBudgets").await;
+    let budgets = budgets.iter().map(|budget| project_cost::budget(budget, Clock::wall()));
+    let budgets = budgets.filter(|budget| (budget.selects)(labels)).collect();
+    let controller_is_missing = reading.misses_controller(&subset).await;
+    Ok(SeenPod {
+        object,
+        subset,
+        budgets,
+        controller_is_missing,
+        settings,
+        index,
+        governed,
+        holds,
+        unread: reading.unread,
+    })
 }
 
 /// Reads what ranks are made from, and has them made.
@@ -175,6 +201,14 @@ pub(super) async fn cluster(
         cluster.put_pod(project_cost::pod(&pod, &left_out, now), now);
     }
     let mut unread = Vec::new();
+    match pages(&Api::<ReplicationControllerSubset>::all(client.clone())).await {
+        Ok(sets) => sets.iter().for_each(|set| cluster.put_set(project_cost::replication_controller(set).0)),
+        Err(error) => unread.push(format!("ReplicationControllers: {}", describe(&error))),
+    }
+    match pages(&Api::<DeploymentSubset>::all(client.clone())).await {
+        Ok(all) => all.iter().for_each(|one| cluster.put_deployment(project_cost::deployment(one))),
+        Err(error) => unread.push(format!("Deployments: {}", describe(&error))),
+    }
     match pages(&Api::<PodDisruptionBudget>::all(client.clone())).await {
         Ok(budgets) => budgets.iter().for_each(|budget| cluster.put_budget(project_cost::budget(budget, now))),
         Err(error) => unread.push(format!("PodDisruptionBudgets: {}", describe(&error))),
@@ -296,6 +330,22 @@ impl Reading<'_> {
             Err(error) => {
                 self.unread.push(format!("{what}: {}", describe(&error)));
                 Vec::new()
+            }
+        }
+    }
+
+    async fn misses_controller(&mut self, pod: &PodSubset) -> bool {
+        let Some(controller) = project_busy::controller(&pod.metadata) else { return false };
+        let GroupKind { group, kind } = &controller.kind;
+        let Some(group) = looks_for_controller(&project_removers::pod(pod, Clock::wall()), group) else { return false };
+        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind));
+        let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), self.namespace, &resource);
+        match api.get(&controller.name).await {
+            Ok(_) => false,
+            Err(kube::Error::Api(status)) if status.code == 404 => true,
+            Err(error) => {
+                self.unread.push(format!("{kind} {}: {}", controller.name, describe(&error)));
+                false
             }
         }
     }

@@ -80,6 +80,8 @@ struct Neighbour {
 #[serde(rename_all = "camelCase")]
 struct WorkloadReport {
     namespace: String,
+    /// `ReplicaSet` or `ReplicationController`.
+    kind: &'static str,
     replica_set: String,
     replicas: i32,
     pods_here: usize,
@@ -163,6 +165,9 @@ fn protected(protection: &Protection) -> String {
             Keep::ScaleDownDisabled => {
                 "the node's annotation cluster-autoscaler.kubernetes.io/scale-down-disabled keeps it".to_owned()
             }
+            Keep::FixedGroup => {
+                "Karpenter runs here, and it is none of its nodes nor named in deletionCost.nodePools".to_owned()
+            }
             Keep::ControlPlane => "it carries the control plane".to_owned(),
             Keep::ConsolidationOff => {
                 "its NodePool is never consolidated (consolidateAfter: Never, or a static pool)".to_owned()
@@ -170,16 +175,19 @@ fn protected(protection: &Protection) -> String {
         },
         Protection::OtherPool => "its pool is none of deletionCost.nodePools".to_owned(),
         Protection::StoodDown => "another controller writes deletion costs there".to_owned(),
-        Protection::Pod { pod, hold } => {
-            let why = match hold {
-                PodHold::DoNotDisrupt => "annotation karpenter.sh/do-not-disrupt",
-                PodHold::NotSafeToEvict => "annotation cluster-autoscaler.kubernetes.io/safe-to-evict: \"false\"",
-                PodHold::Unmanaged => "no controller would make it anew",
-            };
-            format!("pod {pod} must stay: {why}")
-        }
+        Protection::Pod { pod, hold } => format!("pod {pod} must stay: {}", why_it_stays(*hold)),
         Protection::JustFreed => "a pod that had to stay has just left, and the next may come".to_owned(),
         Protection::Budget { pod } => format!("the PodDisruptionBudgets of pod {pod} let it not be evicted"),
+    }
+}
+
+/// Why a pod must stay.
+pub(super) fn why_it_stays(hold: PodHold) -> &'static str {
+    match hold {
+        PodHold::DoNotDisrupt => "annotation karpenter.sh/do-not-disrupt",
+        PodHold::NotSafeToEvict => "annotation cluster-autoscaler.kubernetes.io/safe-to-evict: \"false\"",
+        PodHold::OnCompletion => "annotation cluster-autoscaler.kubernetes.io/safe-to-evict: \"on-completion\"",
+        PodHold::Unmanaged => "no controller would make it anew",
     }
 }
 
@@ -209,12 +217,15 @@ fn workload(cluster: &Cluster, uid: &str, node: &str, now: Timestamp) -> Option<
         known.iter().map(|(known, desired)| (&*known.pod.name, *desired)).collect();
     Some(WorkloadReport {
         namespace: set.namespace.to_string(),
+        kind: set.kind.as_str(),
         replica_set: set.name.to_string(),
         replicas: set.replicas,
         pods_here: pods.iter().filter(|pod| pod.is_active() && pod.node.as_deref() == Some(node)).count(),
         spread_over: cluster.spread_over(uid, now).into_iter().map(|level| spread_over(set, level)).collect(),
         withheld: withheld(set, &pods).map(|why| match why {
             Withheld::SinglePod => "it has one pod, or none: there is nothing to choose".to_owned(),
+            Withheld::OptedOut => "its annotation belay.dev/deletion-cost says so".to_owned(),
+            Withheld::WasSteered => "a pod of its workload carried somebody else's value below 0".to_owned(),
             Withheld::StoodDown => "another controller writes deletion costs there".to_owned(),
             Withheld::Steered { pod } => {
                 format!("pod {pod} carries somebody else's value below 0, which values of Belay's would turn round")
@@ -296,9 +307,9 @@ impl RankReport {
 
 impl WorkloadReport {
     fn write(&self, page: &mut Page, here: &str) {
-        let Self { namespace, replica_set, replicas, pods_here, .. } = self;
+        let Self { namespace, kind, replica_set, replicas, pods_here, .. } = self;
         page.gap();
-        page.line(2, &format!("ReplicaSet {namespace}/{replica_set}: {pods_here} of {replicas} pods here"));
+        page.line(2, &format!("{kind} {namespace}/{replica_set}: {pods_here} of {replicas} pods here"));
         if !self.spread_over.is_empty() {
             page.line(2, &format!("kept level over {}", self.spread_over.join(", ")));
         }

@@ -4,19 +4,20 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use belay_decide::action::Action;
-use belay_decide::busy::reconcile::{Input, reconcile};
+use belay_decide::busy::reconcile::{Input, NodeDrain, reconcile};
 use belay_decide::busy::{Because, Found, eviction as busy_eviction, hints, judge};
 use belay_decide::hold::{self, Allowed, Answer, HoldView, Moment};
 use belay_decide::ownership::{Holder, Key, Record, holder};
-use belay_decide::removers::{LocalVolume, LocalVolumeKind, Outlook, PodFacts, Stage, Verdict, outlooks};
+use belay_decide::removers::{Budgets, LocalVolume, LocalVolumeKind, Outlook, PodFacts, Verdict, must_stay, outlooks};
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::gather::SeenPod;
+use super::node::why_it_stays;
 use crate::cli::page::{ForPeople, Page, Row, Tone};
-use crate::cluster::project_busy;
+use crate::cluster::{project_busy, project_removers};
 use crate::webhook::eviction::{facts, left_to_policies};
 
 /// What there is to say about a pod.
@@ -35,6 +36,9 @@ pub(crate) struct Report {
     hints: Vec<Hint>,
     eviction: EvictionReport,
     holds: Vec<HoldReport>,
+    /// Why it keeps its node from being emptied; absent where it does not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    must_stay: Option<&'static str>,
     #[cfg_attr(test, schemars(with = "Vec<()>"))]
     removers: Vec<Outlook>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -106,6 +110,7 @@ pub(super) fn explain(pod: &SeenPod, now: Timestamp) -> Report {
         node: object.data["spec"]["nodeName"].as_str().map(str::to_owned),
         state: state(pod, now),
         hints: hints_of(pod, now),
+        must_stay: must_stay(&project_removers::pod(&pod.subset, now), now).map(|stay| why_it_stays(stay.hold)),
         removers: removers(pod, eviction.held, now),
         eviction,
         holds: pod.holds.iter().map(HoldReport::of).collect(),
@@ -179,6 +184,7 @@ fn coming(pod: &SeenPod, now: Timestamp) -> BTreeMap<Key, Option<String>> {
         living: None,
         siblings: 0,
         holds: Vec::new(),
+        node: NodeDrain::None,
         history_ttl: SignedDuration::ZERO,
         now,
     };
@@ -232,25 +238,17 @@ fn removers(pod: &SeenPod, held: bool, now: Timestamp) -> Vec<Outlook> {
     let object = &pod.object;
     let volumes = object.data["spec"]["volumes"].as_array();
     let local: Vec<_> = volumes.into_iter().flatten().filter_map(local_volume).collect();
-    let phase = object.data["status"]["phase"].as_str();
+    let budgets = match pod.budgets.iter().find(|budget| budget.exhausted_since.is_some()) {
+        Some(budget) => Budgets::Exhausted(&budget.name),
+        None if pod.budgets.is_empty() => Budgets::None,
+        None => Budgets::Allow,
+    };
     let facts = PodFacts {
-        namespace: object.metadata.namespace.as_deref().unwrap_or_default(),
-        labels: object.labels(),
-        annotations: object.annotations(),
-        controller_kind: object
-            .owner_references()
-            .iter()
-            .find(|owner| owner.controller == Some(true))
-            .map(|owner| owner.kind.as_str()),
-        stage: match phase {
-            _ if object.metadata.deletion_timestamp.is_some() => Stage::Terminating,
-            Some("Succeeded" | "Failed") => Stage::Finished,
-            _ => Stage::Active,
-        },
-        is_mirror: object.annotations().contains_key(project_busy::MIRROR_ANNOTATION),
+        controller_is_missing: pod.controller_is_missing,
         local_volumes: &local,
-        started: object.data["status"]["startTime"].as_str().and_then(|at| at.parse().ok()),
+        budgets,
         held,
+        ..project_removers::pod(&pod.subset, now)
     };
     outlooks(&facts, now)
 }
@@ -325,6 +323,10 @@ impl ForPeople for Report {
         });
         page.table(&["KEY", "VALUE", "WHOSE"], "", &rows.collect::<Vec<_>>());
         page.gap();
+        if let Some(why) = self.must_stay {
+            page.heading("Must stay:", &format!(" {why}"));
+            page.gap();
+        }
         page.heading("Removers:", "");
         let rows = self.removers.iter().map(|outlook| {
             let row =

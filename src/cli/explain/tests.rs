@@ -1,5 +1,6 @@
 //! Explanations of pods in a cluster that a server on the loopback plays.
 
+mod autoscaler;
 mod nodes;
 mod workloads;
 

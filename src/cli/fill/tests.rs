@@ -199,8 +199,8 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
         "pods",
         "nodes",
         "replicasets",
-        "evictionholds",
         "deployments",
+        "evictionholds",
         "handoverpolicies",
         "horizontalpodautoscalers",
     ];
@@ -214,7 +214,7 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
         // The webhook still answers, and is ready.
         ([false, false, false], ALL, ALL),
         ([true, false, false], ALL, ALL),
-        ([false, true, false], BUSY, BUSY),
+        ([false, true, false], &["pods", "nodes", "evictionholds"], BUSY),
         ([true, true, false], ALL, ALL),
         ([false, false, true], RANKED, &[]),
         ([true, false, true], ALL, ALL),
@@ -256,16 +256,17 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
             let filled = crate::cluster::watch::synced(&health, &stop);
             assert!(tokio::time::timeout(Duration::from_secs(20), filled).await.expect("the caches are not filled"));
 
-            let is_list = |asked: &Asked| !asked.query.contains_key("watch");
-            let mut listed: Vec<_> = api.asked().into_iter().filter(is_list).map(|asked| asked.what).collect();
             let mut expected: Vec<_> = expected.to_vec();
             expected.extend((hands_over && has_others).then_some(SCALED.1));
+            expected.extend(cost.then_some("replicationcontrollers"));
+            expected.extend((cost && !hands_over).then_some("deployments"));
             match (cost, has_others) {
                 (true, true) => expected.extend(COSTS),
                 (true, false) => expected.push(COSTS[0]),
                 (false, _) => {}
             }
-            let mut listed: Vec<_> = listed.iter_mut().map(|what| what.rsplit('/').next().unwrap()).collect();
+            let listed = lists(&api, expected.len()).await;
+            let mut listed: Vec<_> = listed.iter().map(|what| what.rsplit('/').next().unwrap()).collect();
             listed.sort_unstable();
             expected.sort_unstable();
             assert_eq!(listed, expected, "{label}");
@@ -286,4 +287,15 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
             stop.cancel();
         }
     }
+}
+
+/// What was listed, once it is so much: not every kind is waited for.
+async fn lists(api: &ApiServer, count: usize) -> Vec<String> {
+    let (began, mut listed) = (std::time::Instant::now(), Vec::new());
+    while listed.len() < count && began.elapsed() < Duration::from_secs(20) {
+        listed
+            .extend(api.asked().into_iter().filter(|asked| !asked.query.contains_key("watch")).map(|asked| asked.what));
+        tokio::task::yield_now().await;
+    }
+    listed
 }

@@ -24,7 +24,7 @@ impl Input {
         let configured = args.input.config.as_deref().map(load).transpose()?;
         let types = args.input.instance_types.as_deref().map(instance_types::load).transpose()?;
         if let Some(warning) = args.input.idle_gates() {
-            eprintln!("{warning}");
+            crate::cli::output::write_err(warning);
         }
         let snapshot = args.input.source.read(&args.connect, &args.belay).await?;
         let about = snapshot.about.clone();

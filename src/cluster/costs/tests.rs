@@ -56,6 +56,8 @@ fn pod(at: usize) -> KnownPod {
 
 fn set(at: usize) -> KnownSet {
     let set = SetView {
+        kind: SetKind::ReplicaSet,
+        left_alone: None,
         namespace: "shop".into(),
         name: format!("web-{at}").into(),
         uid: format!("set{at}").into(),

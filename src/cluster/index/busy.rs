@@ -7,6 +7,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use belay_decide::busy::reconcile::NodeDrain;
 use belay_decide::busy::{BusyPod, ControllerRef, Found, GroupKind, OnIdle, Owner, Rule, Seen};
 use belay_decide::hold::{HoldReason, HoldView, hold_name};
 use belay_decide::view::PodView;
@@ -220,6 +221,8 @@ pub struct Governed<'a> {
     /// How many other governed pods that have not ended have the same controller, where the rule may have that one
     /// deleted.
     pub siblings: usize,
+    /// What its node shows of a drain.
+    pub node: NodeDrain,
 }
 
 impl Index {
@@ -234,7 +237,8 @@ impl Index {
         let governed = state.busy.governed(&key.namespace, &key.name).and_then(|(number, pod)| {
             let rule = self.rules.get(number)?;
             let seen = Seen { pod, owner: state.busy.found(rule, pod), linked: state.busy.linked(rule, pod) };
-            Some(Governed { number, rule, seen, siblings: state.busy.siblings(rule, pod) })
+            let node = state.nodes.drain(pod.node.as_deref());
+            Some(Governed { number, rule, seen, siblings: state.busy.siblings(rule, pod), node })
         });
         let names = state.busy.holds_of.get(key).into_iter().flatten();
         let holds = names.filter_map(|name| get(&state.holds, &key.namespace, name)).collect();

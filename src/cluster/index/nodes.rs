@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use belay_core::taints::REMOVING;
+use belay_decide::busy::reconcile::NodeDrain;
 use belay_decide::doom::{Doomed, Signals, judge};
 use belay_decide::view::{NodeView, PodView};
 use jiff::Timestamp;
@@ -32,6 +34,15 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
+    /// What a node shows of a drain.
+    pub(super) fn drain(&self, name: Option<&str>) -> NodeDrain {
+        match name.and_then(|name| self.telling.get(name)) {
+            Some(node) if node.taints.iter().any(|taint| REMOVING.contains(&&**taint)) => NodeDrain::Removing,
+            Some(node) if node.unschedulable => NodeDrain::Cordoned,
+            _ => NodeDrain::None,
+        }
+    }
+
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
         self.telling.is_empty()

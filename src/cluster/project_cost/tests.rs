@@ -2,10 +2,13 @@
 
 mod objects;
 
+use belay_core::annotations::SAFE_TO_EVICT;
+use belay_decide::cost::PodHold;
 use belay_decide::cost::cluster::Labels;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::cluster::project_busy::MIRROR_ANNOTATION;
 use crate::testing;
 
 const COST: &str = COST_ANNOTATION;

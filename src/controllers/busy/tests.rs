@@ -142,7 +142,14 @@ async fn stage_with(pod: Value, more: &str, rule_health: RuleHealth) -> Stage {
         health: Vec::new(),
     };
     let selects = Arc::new(selects);
-    let work = Loop { shared, selects, rule_health, written: Written::default(), remembered: Remembered::default() };
+    let work = Loop {
+        shared,
+        selects,
+        rule_health,
+        own_pod: OwnPod::default(),
+        written: Written::default(),
+        remembered: Remembered::default(),
+    };
     Stage { api, stored, work }
 }
 

@@ -1,8 +1,8 @@
 //! What people are told of deletion costs: the order, and who is yielded to.
 
 use belay_decide::action::{Event, Reference};
-use belay_decide::cost::cluster::{Cluster, Scope, Stance};
-use belay_decide::cost::{Group, Verdict};
+use belay_decide::cost::cluster::{Cluster, Scope, Stance, Steered};
+use belay_decide::cost::{Group, LeftAlone, OPT_OUT, SetKind, SetView, Verdict};
 use jiff::{SignedDuration, Timestamp};
 
 use super::Loop;
@@ -31,12 +31,35 @@ impl Loop {
         self.shared.applier.tell_news(&self.own_pod.event(false, "RankingCompleted", "Rank", note));
     }
 
+    pub(super) fn tell_steered(&self, Steered { set, pod }: &Steered) {
+        let object = self.costs.read(|cluster| {
+            let set = cluster.set(set).filter(|set| set.left_alone == Some(LeftAlone::Steered))?;
+            Some((set.namespace.to_string(), reference(set)))
+        });
+        let Some((namespace, regarding)) = object else { return };
+        tracing::warn!(%namespace, %pod, "a workload names its own pods for removal; leaving it alone");
+        let note = format!(
+            "Somebody else wrote a deletion cost below 0 on pod {pod}: Belay leaves this workload alone until Belay \
+             restarts. So that the pod that is named always goes, annotate the workload with {OPT_OUT}=Off"
+        );
+        let (reason, action) = ("DeletionCostLeftAlone", "Yield");
+        self.shared.applier.tell_news(&Event {
+            namespace,
+            regarding,
+            related: None,
+            warning: true,
+            reason,
+            action,
+            note,
+        });
+    }
+
     pub(super) fn tell_stance(&self, stance: &Stance) {
         let object = self.costs.read(|cluster| match &stance.scope {
             Scope::Node(node) => Some((String::new(), Reference::node(node))),
             Scope::Set(uid) => {
                 let set = cluster.set(uid)?;
-                Some((set.namespace.to_string(), Reference::replica_set(&set.name, &set.uid)))
+                Some((set.namespace.to_string(), reference(set)))
             }
         });
         let Some((namespace, regarding)) = object else { return };
@@ -58,6 +81,14 @@ impl Loop {
         let warning = stance.until.is_some();
         let event = Event { namespace, regarding, related: None, warning, reason, action: "Yield", note };
         self.shared.applier.tell_news(&event);
+    }
+}
+
+fn reference(set: &SetView) -> Reference {
+    let reference = Reference::replica_set(&set.name, &set.uid);
+    match set.kind {
+        SetKind::ReplicaSet => reference,
+        SetKind::ReplicationController => Reference { api_version: "v1", kind: set.kind.as_str(), ..reference },
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use arc_swap::ArcSwap;
 use belay_decide::action::Event;
 use belay_decide::cost::cluster::{Cluster, KnownSet};
-use belay_decide::cost::{COST_ANNOTATION as COST, Options, SetView};
+use belay_decide::cost::{COST_ANNOTATION as COST, Options, SetKind, SetView};
 use belay_decide::ownership::MANAGED_ANNOTATION as MANAGED;
 use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};
@@ -180,6 +180,8 @@ impl Stage {
 
     fn see_set(&self, name: &str, replicas: i32) {
         let set = SetView {
+            kind: SetKind::ReplicaSet,
+            left_alone: None,
             namespace: "shop".into(),
             name: name.into(),
             uid: name.into(),

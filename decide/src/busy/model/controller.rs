@@ -2,7 +2,7 @@
 
 use super::{Cache, Lag, World};
 use crate::action::Action;
-use crate::busy::reconcile::{Input, Memory, Plan, reconcile};
+use crate::busy::reconcile::{Input, Memory, NodeDrain, Plan, reconcile};
 use crate::busy::testing::patch;
 use crate::testing::after;
 
@@ -40,6 +40,7 @@ impl World {
             living: None,
             siblings: 0,
             holds: seen.holds.iter().collect(),
+            node: NodeDrain::None,
             history_ttl: HISTORY,
             now: after(self.time),
         };

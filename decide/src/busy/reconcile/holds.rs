@@ -6,7 +6,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Input, Memory, Plan, event};
+use super::{Input, Memory, NodeDrain, Plan, event};
 use crate::action::{Action, ObjectRef};
 use crate::busy::patience::impatience;
 use crate::busy::rule::{GroupKind, OnBusy, OnIdle, Rule, State};
@@ -90,7 +90,11 @@ fn forgotten(input: &Input<'_>, hold: &HoldView, look: Look<'_>, plan: &mut Plan
     let Some(since) = memory.idle_since.filter(|_| verdict.state == State::Idle && !seen.pod.terminating) else {
         return Vec::new();
     };
-    let until = later(since, FORGOTTEN_AFTER);
+    // A worker whose queue is full has no such pause. Its drain is over when it was let go as long ago and its node is open;
+    // on a cordoned one a budget may be what keeps it.
+    let released =
+        hold.status.released_at.filter(|_| hold.spec.reason == HoldReason::Busy && input.node == NodeDrain::None);
+    let until = later(released.map_or(since, |released| released.min(since)), FORGOTTEN_AFTER);
     if input.now < until {
         plan.wake(Some(until));
         return Vec::new();

@@ -26,7 +26,10 @@ fn a_mistake_is_told_with_its_place() {
         ("pod.\u{e4}", "line 1, column 5: token recognition error at: '\u{e4}'"),
         ("for == 1", "line 1, column 1: reserved identifier: for"),
         ("pod.x == 99999999999999999999", "line 1, column 10: invalid int literal"),
-        ("has(pod)", "line 1, column 5: invalid argument to has() macro"),
+        (
+            "has(pod)",
+            "line 1, column 5: invalid argument to has() macro: it takes a field after a dot; for a key in brackets write 'key' in pod.metadata.labels",
+        ),
         ("linked.exists(1, true)", "line 1, column 15: argument must be a simple name"),
         // What Kubernetes' own dialect has, and this one has not.
         ("pod.?x.orValue(true)", "line 1, column 4: unsupported syntax '.?'"),

@@ -3,7 +3,7 @@
 use jiff::SignedDuration;
 
 use crate::action::Action;
-use crate::busy::reconcile::{Input, Plan, reconcile};
+use crate::busy::reconcile::{Input, NodeDrain, Plan, reconcile};
 use crate::busy::testing::{Scene, hold, in_words};
 use crate::busy::{OnBusy, OnIdle};
 use crate::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
@@ -40,6 +40,7 @@ fn without_pod(holds: &[HoldView], seconds: i64) -> Plan {
         living: None,
         siblings: 0,
         holds: holds.iter().collect(),
+        node: NodeDrain::None,
         history_ttl: SignedDuration::from_hours(1),
         now: after(seconds),
     };
@@ -290,6 +291,7 @@ fn a_hold_of_a_pod_that_is_there_and_ungoverned_waits_for_its_rule() {
             living: Some(&uid),
             siblings: 0,
             holds: vec![&hold],
+            node: NodeDrain::None,
             history_ttl: SignedDuration::from_hours(1),
             now: after(seconds),
         };
@@ -311,6 +313,7 @@ fn an_owner_with_other_pods_or_on_its_way_out_is_not_deleted() {
             living: Some(&scene.pod.uid),
             siblings,
             holds: scene.holds.iter().collect(),
+            node: NodeDrain::None,
             history_ttl: SignedDuration::from_hours(1),
             now: scene.now,
         };

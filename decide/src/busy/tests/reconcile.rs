@@ -1,5 +1,6 @@
 //! The controller's looks at one pod: what it writes, when it looks again, and what it leaves alone.
 
+mod jobs;
 mod others;
 
 use std::collections::BTreeMap;
@@ -130,7 +131,7 @@ fn what_flickers_is_not_told() {
         assert_quiet(&scene);
         scene.look();
     }
-    assert_eq!(scene.mark(&key(BUSY_SINCE)), Some("2026-11-30T14:00:00Z"), "one job all the while");
+    assert_eq!(scene.mark(&key(BUSY_SINCE)), Some("2026-11-30T14:00:00Z"));
 }
 
 #[test]
@@ -238,8 +239,7 @@ fn what_ends_anyway_is_left_alone() {
     assert_eq!(in_words(&stale(|_| ()).plan()), [["w: patch"]]);
     for (name, scene) in [
         ("terminating", stale(|scene| scene.pod.terminating = true)),
-        ("succeeded", stale(|scene| scene.pod.phase = PodPhase::Succeeded)),
-        ("failed", stale(|scene| scene.pod.phase = PodPhase::Failed)),
+        ("ended, and never told", Scene::of("Busy").with(|scene| scene.pod.phase = PodPhase::Succeeded)),
         ("a static pod's mirror", stale(|scene| scene.pod.mirror = true)),
     ] {
         assert_eq!(in_words(&scene.plan()), Vec::<Vec<String>>::new(), "{name}");
@@ -347,6 +347,9 @@ fn on_completion_follows_after_a_minute_and_ends_with_the_job() {
     scene.say("Busy");
     scene = scene.at(70);
     assert_quiet(&scene);
+    let mut later = scene.clone().at(1000);
+    later.settle();
+    assert_eq!(later.mark(&key(SAFE_TO_EVICT)), Some(on_completion));
     scene.say("Idle");
     scene.look();
     let mut scene = scene.at(85);

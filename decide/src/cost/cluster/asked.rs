@@ -48,7 +48,7 @@ impl Cluster {
     pub fn may_have_value(&self, set: &str, node: &str) -> bool {
         let Some(known) = self.sets.get(set) else { return false };
         let is_spread = !known.set.constraints.is_empty() || self.options.span_zones;
-        known.set.replicas > 1 && (is_spread || self.ranking.rank_of(node).is_some())
+        known.set.replicas > 1 && known.set.left_alone.is_none() && (is_spread || self.ranking.rank_of(node).is_some())
     }
 
     /// UID of the ReplicaSet of a pod, if it is of one; absent where the pod is not known.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 use super::rivals::Stance;
-use super::{Cluster, PodName, name_of};
+use super::{Cluster, PodName, Steered, name_of};
 use crate::cost::group::{Occupancy, is_lately_freed};
 use crate::cost::ranking::{Remembered, rank};
 use crate::cost::values::desired;
@@ -30,6 +30,8 @@ pub struct Look {
     pub pods: BTreeSet<PodName>,
     /// Where Belay stands down from now on, or is back.
     pub stances: Vec<Stance>,
+    /// Workloads that are left alone from now on.
+    pub steered: Vec<Steered>,
 }
 
 /// A look that is under way: see [`Cluster::look_on`].
@@ -94,6 +96,7 @@ impl Cluster {
                 if self.looked_in.replace(looked_in) != Some(looked_in) {
                     self.touch_everything(now);
                 }
+                self.look_for_karpenter();
                 let stances = self.rivals.expire(self.stand_down, now);
                 self.take_stances(stances);
                 Stage::Occupy { nodes: mem::take(&mut self.dirty.occupied).into_iter().collect(), differs: false }
@@ -127,12 +130,13 @@ impl Cluster {
         };
         let Stage::End = looking.stage else { return None };
         let Looking { ranked, pods, .. } = mem::take(looking);
-        Some(Look { ranked, pods, stances: mem::take(&mut self.stances) })
+        Some(Look { ranked, pods, stances: mem::take(&mut self.stances), steered: mem::take(&mut self.steering.news) })
     }
 
     fn touch_everything(&mut self, now: Timestamp) {
         self.assumed.retain(|_, assumed| assumed.is_believed(now));
         self.pods.expire(now);
+        self.forget_steered();
         self.dirty.occupied.extend(self.pods.nodes().cloned());
         self.dirty.sets.extend(self.pods.sets().cloned());
         self.dirty.nodes = true;

@@ -13,6 +13,7 @@ mod budgets;
 mod look;
 mod pods;
 mod rivals;
+mod steering;
 #[cfg(test)]
 mod tests;
 mod told;
@@ -20,12 +21,14 @@ mod told;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use belay_core::node_pool;
 use jiff::{SignedDuration, Timestamp};
 
 pub use budgets::{Budget, Selects};
 pub use look::{Look, Looking, Ranked};
 pub use pods::{KnownPod, Labels};
 pub use rivals::{Scope, Stance};
+pub use steering::{KnownDeployment, Steered};
 
 use super::nodes::Nodes;
 use super::ranking::{Freed, Occupancies, Ranking};
@@ -59,7 +62,7 @@ pub struct Claim {
 pub struct KnownSet {
     /// What is decided on.
     pub set: SetView,
-    /// UID of its Deployment.
+    /// UID of its Deployment, or of what else controls it: a Rollout, a DeploymentConfig.
     pub deployment: Option<Box<str>>,
 }
 
@@ -95,8 +98,11 @@ pub struct Cluster {
     claims: HashMap<Arc<str>, Claim>,
     /// NodeClaims by the name of their node: of one name there may be a node that goes and the next.
     claims_of: HashMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// NodePools that are never consolidated.
-    still_pools: BTreeSet<Box<str>>,
+    /// NodePools, and whether each is never consolidated.
+    pools: HashMap<Box<str>, bool>,
+    /// There were NodePools or NodeClaims at the last look.
+    has_karpenter: bool,
+    steering: steering::Steering,
     budgets: budgets::Budgets,
     rivals: Rivals,
     stances: Vec<Stance>,
@@ -136,7 +142,9 @@ impl Cluster {
             nodes: Nodes::new(),
             claims: HashMap::new(),
             claims_of: HashMap::new(),
-            still_pools: BTreeSet::new(),
+            pools: HashMap::new(),
+            has_karpenter: false,
+            steering: steering::Steering::default(),
             budgets: budgets::Budgets::default(),
             rivals: Rivals::default(),
             stances: Vec::new(),
@@ -161,11 +169,14 @@ impl Cluster {
         let facts = self.told.get(name).map(|told| {
             let names = self.claims_of.get(name).into_iter().flatten();
             let claims: Vec<&Claim> = names.filter_map(|claim| self.claims.get(claim)).collect();
-            let is_still = told.pool.as_ref().is_some_and(|pool| self.still_pools.contains(pool));
+            let is_still = told.pool.as_ref().is_some_and(|pool| self.pools.get(pool) == Some(&true));
+            // A new node has the label before its NodeClaim names it.
+            let is_karpenters = !claims.is_empty() || told.topology.contains_key(node_pool::KARPENTER);
+            let is_fixed = self.has_karpenter && !is_karpenters && self.options.pools.is_none();
             NodeFacts {
                 leaving: told.leaving || claims.iter().any(|claim| claim.leaving),
                 drifted: told.drifted || claims.iter().any(|claim| claim.drifted),
-                keep: told.keep.or(is_still.then_some(Keep::ConsolidationOff)),
+                keep: told.keep.or(is_still.then_some(Keep::ConsolidationOff)).or(is_fixed.then_some(Keep::FixedGroup)),
                 stood_down: self.rivals.has(&Scope::Node(name.into())),
                 ..told.clone()
             }
@@ -179,6 +190,16 @@ impl Cluster {
         }
         self.dirty.nodes = true;
         self.dirty.sets.extend(self.pods.on(name).filter_map(|kept| kept.known.pod.set.clone()));
+    }
+
+    /// Whether Karpenter is there says something of all other nodes.
+    fn look_for_karpenter(&mut self) {
+        let has_karpenter = !self.pools.is_empty() || !self.claims.is_empty();
+        if std::mem::replace(&mut self.has_karpenter, has_karpenter) != has_karpenter {
+            for node in self.told.keys().cloned().collect::<Vec<_>>() {
+                self.compose(&node);
+            }
+        }
     }
 
     /// When to look again though nothing changes.

@@ -8,8 +8,8 @@ use jiff::Timestamp;
 use super::budgets::{Budget, Selects};
 use super::pods::KnownPod;
 use super::rivals::{Scope, Sign, Stance};
-use super::{Claim, Cluster, KnownSet, PodName};
-use crate::cost::view::{CostPod, NodeFacts, Standing};
+use super::{Claim, Cluster, KnownSet, PodName, Steered};
+use crate::cost::view::{CostPod, LeftAlone, NodeFacts, SetKind, Standing};
 
 impl Cluster {
     /// Takes a pod in, new or changed.
@@ -30,12 +30,22 @@ impl Cluster {
         for pod in before.iter().map(|before| &before.pod).chain([pod]) {
             self.dirty.touch(pod);
         }
+        let same = before.as_ref().map(|before| &before.pod).filter(|before| before.uid == pod.uid);
+        let (was, is) = (same.map(|before| before.standing).unwrap_or_default(), pod.standing);
+        let changed = pod
+            .set
+            .as_ref()
+            .filter(|_| was != is)
+            .map(|set| Steered { set: Arc::clone(set), pod: Arc::clone(&pod.name) });
         if let Some(set) = &pod.set
             && let Some(against_us) = self.sign(before.as_ref().map(|before| &before.pod), pod)
         {
             let sign = Sign { pod: &pod.uid, node: pod.node.as_deref(), set, against_us };
             let stances = self.rivals.note(sign, self.stand_down, now);
             self.take_stances(stances);
+        }
+        if let Some(pod) = changed {
+            self.note_value(pod, was, is);
         }
     }
 
@@ -69,7 +79,10 @@ impl Cluster {
     pub(super) fn take_stances(&mut self, stances: Vec<Stance>) {
         for stance in &stances {
             match &stance.scope {
-                Scope::Node(node) => self.compose(&node.clone()),
+                Scope::Node(node) => {
+                    self.steering.note_rival();
+                    self.compose(&node.clone());
+                }
                 Scope::Set(uid) => {
                     if let Some(known) = self.sets.get_mut(uid) {
                         known.set.stood_down = stance.until.is_some();
@@ -85,20 +98,27 @@ impl Cluster {
     pub fn put_set(&mut self, mut known: KnownSet) {
         let uid = known.set.uid.clone();
         known.set.stood_down = self.rivals.has(&Scope::Set(uid.clone()));
-        if self.sets.get(&uid) == Some(&known) {
-            return;
+        let opts_out = known.set.left_alone == Some(LeftAlone::OptedOut);
+        known.set.left_alone = self.sets.get(&uid).and_then(|before| before.set.left_alone);
+        if self.sets.get(&uid) != Some(&known) {
+            self.dirty.sets.insert(uid.clone());
+            // It may have been of another Deployment.
+            self.take_set_out(&uid);
+            if let Some(deployment) = &known.deployment {
+                self.sets_of.entry(deployment.clone()).or_default().insert(uid.clone());
+            }
+            self.sets.insert(uid.clone(), known);
         }
-        self.dirty.sets.insert(uid.clone());
-        // It may have been of another Deployment.
-        self.remove_set(&uid);
-        if let Some(deployment) = &known.deployment {
-            self.sets_of.entry(deployment.clone()).or_default().insert(uid.clone());
-        }
-        self.sets.insert(uid, known);
+        self.note_set(&uid, opts_out);
     }
 
     /// A ReplicaSet is gone. Its pods, which go with it or belong to nobody from now on, say so themselves.
     pub fn remove_set(&mut self, uid: &str) {
+        self.take_set_out(uid);
+        self.steering.remove_set(uid);
+    }
+
+    fn take_set_out(&mut self, uid: &str) {
         let Some(known) = self.sets.remove(uid) else { return };
         let Some(deployment) = known.deployment else { return };
         if let Some(sets) = self.sets_of.get_mut(&deployment) {
@@ -151,14 +171,19 @@ impl Cluster {
 
     /// Takes a NodePool in: whether it is never consolidated (`consolidateAfter: Never`).
     pub fn put_pool(&mut self, name: &str, is_still: bool) {
-        let changed = if is_still { self.still_pools.insert(name.into()) } else { self.still_pools.remove(name) };
-        if changed {
+        if self.pools.insert(name.into(), is_still).unwrap_or_default() != is_still {
             let of_pool = |facts: &&NodeFacts| facts.pool.as_deref() == Some(name);
             let nodes: Vec<_> = self.told.values().filter(of_pool).map(|facts| facts.node.name.clone()).collect();
             for node in nodes {
                 self.compose(&node);
             }
         }
+    }
+
+    /// A NodePool is gone.
+    pub fn remove_pool(&mut self, name: &str) {
+        self.put_pool(name, false);
+        self.pools.remove(name);
     }
 
     /// Takes a PodDisruptionBudget in, new or changed.
@@ -203,9 +228,10 @@ impl Cluster {
         }
     }
 
-    /// The same for ReplicaSets, by UID.
-    pub fn retain_sets(&mut self, uids: &HashSet<Arc<str>>) {
-        let gone: Vec<_> = self.sets.keys().filter(|uid| !uids.contains(*uid)).cloned().collect();
+    /// The same for ReplicaSets or ReplicationControllers, by UID.
+    pub fn retain_sets(&mut self, kind: SetKind, uids: &HashSet<Arc<str>>) {
+        let of_kind = self.sets.iter().filter(|(_, known)| known.set.kind == kind);
+        let gone: Vec<_> = of_kind.map(|(uid, _)| uid).filter(|uid| !uids.contains(*uid)).cloned().collect();
         for uid in gone {
             self.remove_set(&uid);
         }
@@ -229,9 +255,9 @@ impl Cluster {
 
     /// The same for NodePools, by name.
     pub fn retain_pools(&mut self, names: &HashSet<Box<str>>) {
-        let gone: Vec<_> = self.still_pools.iter().filter(|name| !names.contains(*name)).cloned().collect();
+        let gone: Vec<_> = self.pools.keys().filter(|name| !names.contains(*name)).cloned().collect();
         for name in gone {
-            self.put_pool(&name, false);
+            self.remove_pool(&name);
         }
     }
 

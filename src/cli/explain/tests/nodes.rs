@@ -11,6 +11,8 @@ use crate::testing::{Asked, Kind};
 
 const ALL_PODS: &str = "GET /api/v1/pods";
 const ALL_SETS: &str = "GET /apis/apps/v1/replicasets";
+const CONTROLLERS: &str = "GET /api/v1/replicationcontrollers";
+const ALL_DEPLOYMENTS: &str = "GET /apis/apps/v1/deployments";
 const BUDGETS: &str = "GET /apis/policy/v1/poddisruptionbudgets";
 const CLAIMS: &str = "GET /apis/karpenter.sh/v1/nodeclaims";
 const POOLS: &str = "GET /apis/karpenter.sh/v1/nodepools";
@@ -120,7 +122,9 @@ impl Scene {
         ApiServer::serving(if self.has_karpenter { KARPENTER } else { &[] }, move |asked| {
             let what = asked.what.as_str();
             scene.replies.get(what).cloned().unwrap_or_else(|| {
-                let empty = [NODES, ALL_SETS, ALL_PODS, BUDGETS, CLAIMS, POOLS].contains(&what).then(Vec::new);
+                let empty = [NODES, ALL_SETS, ALL_PODS, CONTROLLERS, ALL_DEPLOYMENTS, BUDGETS, CLAIMS, POOLS]
+                    .contains(&what)
+                    .then(Vec::new);
                 match scene.objects.get(what).cloned().or(empty) {
                     Some(objects) => page(&objects, asked),
                     None => Reply::Status(404, "there is no such thing"),
@@ -200,12 +204,12 @@ async fn a_ranked_node_is_explained_by_its_place_its_neighbours_and_what_goes_ne
             "after": {"name": "n3", "rank": -5, "pods": 3}},
         "pods": 2,
         "workloads": [
-            {"namespace": "ci", "replicaSet": "api", "replicas": 3, "podsHere": 1, "spreadOver": [], "next": [
+            {"namespace": "ci", "kind": "ReplicaSet", "replicaSet": "api", "replicas": 3, "podsHere": 1, "spreadOver": [], "next": [
                 about_to_be(removal("api-3", "n3", 0, "Nobody", false), -5),
                 about_to_be(removal("api-1", "n2", 0, "Nobody", false), own),
                 removal("api-2", "n3", 100, "Other", false),
             ]},
-            {"namespace": "ci", "replicaSet": "web", "replicas": 4, "podsHere": 1, "spreadOver": [], "next": [
+            {"namespace": "ci", "kind": "ReplicaSet", "replicaSet": "web", "replicas": 4, "podsHere": 1, "spreadOver": [], "next": [
                 removal("web-1", "n1", -900, "Belay", false),
                 removal("web-4", "n3", -5, "Belay", false),
                 about_to_be(removal("web-2", "n2", 0, "Nobody", false), own),

@@ -211,7 +211,10 @@ impl Api {
                 Some(claim) => cluster.put_claim(claim.clone()),
                 None => cluster.remove_claim(name),
             },
-            Object::Pool(name) => cluster.put_pool(name, self.pools.get(name) == Some(&true)),
+            Object::Pool(name) => match self.pools.get(name) {
+                Some(is_still) => cluster.put_pool(name, *is_still),
+                None => cluster.remove_pool(name),
+            },
             Object::Set(uid) => match self.sets.get(uid) {
                 Some(known) => cluster.put_set(known.clone()),
                 None => cluster.remove_set(uid),
@@ -242,7 +245,7 @@ impl Api {
         cluster.retain_nodes(&self.nodes.keys().cloned().collect());
         cluster.retain_claims(&self.claims.keys().cloned().collect());
         cluster.retain_pools(&self.pools.keys().cloned().collect());
-        cluster.retain_sets(&self.sets.keys().cloned().collect());
+        cluster.retain_sets(crate::cost::SetKind::ReplicaSet, &self.sets.keys().cloned().collect());
         cluster.retain_budgets(&self.budgets.keys().cloned().collect());
         cluster.retain_pods(|pod| self.pods.contains_key(&(pod.namespace.clone(), pod.name.clone())));
         self.tell_all(cluster);
@@ -337,8 +340,13 @@ impl Api {
         Some(since.max(pod.created))
     }
 
-    /// Everything decided at once, and the names of the pods in its order.
-    pub(super) fn scratch(&self, down: &BTreeSet<Scope>, remembered: Remembered<'_>) -> (Pass, Vec<PodName>) {
+    /// Everything decided at once, and the names of the pods in its order. `cluster` remembers who steered.
+    pub(super) fn scratch(
+        &self,
+        cluster: &Cluster,
+        down: &BTreeSet<Scope>,
+        remembered: Remembered<'_>,
+    ) -> (Pass, Vec<PodName>) {
         let nodes = self.composed(down);
         let names: Vec<PodName> = self.pods.keys().cloned().collect();
         let pods: Vec<CostPod> = self
@@ -349,7 +357,11 @@ impl Api {
         let sets: Vec<SetView> = self
             .sets
             .values()
-            .map(|known| SetView { stood_down: down.contains(&Scope::Set(known.set.uid.clone())), ..known.set.clone() })
+            .map(|known| SetView {
+                stood_down: down.contains(&Scope::Set(known.set.uid.clone())),
+                left_alone: cluster.set(&known.set.uid).and_then(|set| set.left_alone),
+                ..known.set.clone()
+            })
             .collect();
         let input = Input { nodes: &nodes, pods: &pods, sets: &sets, options: &self.options, now: self.now };
         (pass_remembering(&input, remembered), names)

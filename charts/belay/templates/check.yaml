@@ -1,0 +1,117 @@
+{{- /*
+Helm cannot compile an expression, so the program checks the user's own rules before anything is changed. Whether this is
+a first installation it sees by the release's ConfigMap: to Argo CD every sync is one, and to Helm a second try is none.
+Its settings are variables, which an older image passes over. It needs no role. Who has switched the other Jobs off runs
+no hooks, and who brings an account may have the image's pull secret there: both go without.
+*/}}
+{{- $busy := .Values.busyHints }}
+{{- if and (include "belay.enabled" .) $busy.enabled $busy.checkRules $busy.rules .Values.cleanup.enabled .Values.controller.serviceAccount.create }}
+{{- $values := .Values.controller }}
+{{- $component := dict "root" $ "component" "check" }}
+{{- $hook := dict "hook" "pre-install,pre-upgrade" }}
+{{- $name := printf "%s-check" (include "belay.fullname" .) }}
+{{- $config := pick (include "belay.config" . | fromYaml) "certs" "webhookConfigurations" }}
+{{- $_ := set $config "busyHints" (pick $busy "enabled" "rules") }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ include "belay.serviceAccountName" $component }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "belay.labels" $component | nindent 4 }}
+  annotations:
+    {{- include "belay.cleanup.annotations" (dict "job" $hook "weight" "-10") | nindent 4 }}
+automountServiceAccountToken: false
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "belay.labels" $component | nindent 4 }}
+  annotations:
+    {{- include "belay.cleanup.annotations" (dict "job" $hook "weight" "-5") | nindent 4 }}
+data:
+  rules.yaml: |
+    {{- toYaml $config | nindent 4 }}
+{{- if .Values.networkPolicy.enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "belay.labels" $component | nindent 4 }}
+  annotations:
+    {{- include "belay.cleanup.annotations" (dict "job" $hook "weight" "-5") | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "belay.selectorLabels" $component | nindent 6 }}
+  policyTypes: [Ingress, Egress]
+  egress:
+    {{- include "belay.networkPolicy.egress" $ | nindent 4 }}
+{{- end }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "belay.labels" $component | nindent 4 }}
+  annotations:
+    {{- include "belay.cleanup.annotations" (dict "job" $hook "weight" "0") | nindent 4 }}
+    helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
+spec:
+  # As long as Helm itself waits for a hook by default.
+  activeDeadlineSeconds: 300
+  backoffLimit: 3
+  # Long enough to read why it failed; no release deletes it then.
+  ttlSecondsAfterFinished: 3600
+  # A wrong rule is as wrong the next time; a pod that was lost with its node is tried again.
+  podFailurePolicy:
+    rules:
+      - action: FailJob
+        onExitCodes: {operator: In, values: [1]}
+  template:
+    metadata:
+      {{- with $values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      labels:
+        {{- merge (include "belay.labels" $component | fromYaml) $values.podLabels | toYaml | nindent 8 }}
+    spec:
+      restartPolicy: Never
+      {{- include "belay.podSpec" (dict "root" $ "component" "check" "values" $values) | nindent 6 }}
+      {{- with $values.affinity.nodeAffinity }}
+      affinity:
+        nodeAffinity:
+          {{- toYaml . | nindent 10 }}
+      {{- end }}
+      containers:
+        - name: check
+          {{- include "belay.containerImage" . | nindent 10 }}
+          args: [check-config, /etc/belay-check/rules.yaml]
+          env:
+            - name: BELAY_READ_SCHEMAS
+              value: "true"
+            - name: BELAY_INSTALLED
+              value: /etc/belay/config.yaml
+            {{- with $values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: rules, mountPath: /etc/belay-check, readOnly: true}
+            - {name: installed, mountPath: /etc/belay, readOnly: true}
+          {{- include "belay.containerLimits" (dict "root" $ "values" $values) | trim | nindent 10 }}
+      volumes:
+        - name: rules
+          configMap: {name: {{ $name }}}
+        - name: installed
+          configMap: {name: {{ include "belay.fullname" . }}-config, optional: true}
+{{- end }}

@@ -1,0 +1,38 @@
+//! What the API server takes as a name (`apimachinery/pkg/util/validation` of Kubernetes).
+
+/// Longest DNS label, and longest value of a label.
+const LABEL: usize = 63;
+
+/// Longest DNS name.
+const DOMAIN: usize = 253;
+
+/// As the name of a namespace is.
+pub fn is_dns_label(text: &str) -> bool {
+    text.len() <= LABEL && is_word(text, is_small, b"-")
+}
+
+/// As an API group is.
+pub fn is_dns_subdomain(text: &str) -> bool {
+    text.len() <= DOMAIN && text.split('.').all(|part| is_word(part, is_small, b"-"))
+}
+
+/// The key of a label.
+pub fn is_label_key(text: &str) -> bool {
+    let (prefix, name) = text.split_once('/').map_or((None, text), |(prefix, name)| (Some(prefix), name));
+    !name.is_empty() && is_label_value(name) && prefix.is_none_or(is_dns_subdomain)
+}
+
+/// The value of a label.
+pub fn is_label_value(text: &str) -> bool {
+    text.is_empty() || (text.len() <= LABEL && is_word(text, |byte| byte.is_ascii_alphanumeric(), b"-_."))
+}
+
+fn is_small(byte: u8) -> bool {
+    byte.is_ascii_lowercase() || byte.is_ascii_digit()
+}
+
+fn is_word(text: &str, is_letter: fn(u8) -> bool, within: &[u8]) -> bool {
+    let ends = [text.bytes().next(), text.bytes().next_back()];
+    ends.into_iter().all(|end| end.is_some_and(is_letter))
+        && text.bytes().all(|byte| is_letter(byte) || within.contains(&byte))
+}

@@ -1,0 +1,314 @@
+//! Mistakes in an expression that compiles: it would never be true, or never give an answer.
+//!
+//! The `cel` crate checks no types. This follows them as far as schemas and literals tell, and is silent where they do not.
+
+use std::sync::Arc;
+
+use cel::Context;
+use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, IdedExpr, LiteralValue, SelectExpr, operators as op};
+
+use super::schema::Scalar::{Bool, Duration, Number, Text, Time};
+use super::schema::{Schema, Type};
+use super::{ENVIRONMENT, ORDERED, parts};
+
+/// So many letters may differ between a name and the one that was meant.
+const NEAR: usize = 2;
+
+/// So many fields are listed where none is near.
+const LISTED: usize = 12;
+
+pub(super) fn mistakes(root: &IdedExpr, pod: Schema<'_>, owner: Schema<'_>) -> Vec<String> {
+    let linked = Type::List(Box::new(pod.type_of()));
+    let scope =
+        vec![("pod", pod.type_of()), ("owner", owner.type_of()), ("linked", linked), ("now", Type::Scalar(Time))];
+    let mut check = Check { scope, found: Vec::new(), owner_fields: 0 };
+    check.condition(root);
+    let mut found: Vec<String> = Vec::new();
+    for mistake in check.found {
+        if !found.contains(&mistake.text) {
+            found.push(mistake.text);
+        }
+    }
+    found
+}
+
+struct Mistake {
+    text: String,
+    /// A field of the owner that is like none of its schema's, and may be one in another version of it.
+    may_be_of_another_version: bool,
+}
+
+struct Check<'a> {
+    scope: Vec<(&'a str, Type<'a>)>,
+    found: Vec<Mistake>,
+    /// How many fields within the owner's `spec`, `status` and the like were read.
+    owner_fields: usize,
+}
+
+impl<'a> Check<'a> {
+    fn wrong(&mut self, text: String) {
+        self.found.push(Mistake { text, may_be_of_another_version: false });
+    }
+
+    fn condition(&mut self, expression: &'a IdedExpr) {
+        if let Some([asked, one, other]) = arguments(expression, op::CONDITIONAL) {
+            let outside = self.found.len();
+            self.condition(asked);
+            self.condition(one);
+            let is_sound = self.is_sound_alternative(other);
+            return self.excuse(outside, is_sound);
+        }
+        let found = self.type_of(expression);
+        if !matches!(found, Type::Any | Type::Scalar(Bool)) {
+            let what = path(expression).unwrap_or_else(|| "a condition".to_owned());
+            self.wrong(format!("{what} is {}, not true or false: compare it with something", found.as_str()));
+        }
+    }
+
+    fn type_of(&mut self, expression: &'a IdedExpr) -> Type<'a> {
+        match &expression.expr {
+            Expr::Literal(LiteralValue::Boolean(_)) => Type::Scalar(Bool),
+            Expr::Literal(LiteralValue::String(_)) => Type::Scalar(Text),
+            Expr::Literal(LiteralValue::Int(_) | LiteralValue::UInt(_) | LiteralValue::Double(_)) => {
+                Type::Scalar(Number)
+            }
+            Expr::Ident(name) => {
+                self.scope.iter().rev().find(|(known, _)| known == name).map_or(Type::Any, |(_, found)| found.clone())
+            }
+            Expr::Select(select) => {
+                let field = self.select(select);
+                if select.test { Type::Scalar(Bool) } else { field }
+            }
+            Expr::Call(call) => self.call(call, expression),
+            Expr::Comprehension(one) => self.comprehension(one),
+            Expr::List(_) => match self.types_of(expression).as_slice() {
+                [only] => Type::List(Box::new(only.clone())),
+                [first @ Type::Scalar(_), rest @ ..] if rest.iter().all(|other| other.as_str() == first.as_str()) => {
+                    Type::List(Box::new(first.clone()))
+                }
+                _ => Type::List(Box::new(Type::Any)),
+            },
+            _ => {
+                self.types_of(expression);
+                Type::Any
+            }
+        }
+    }
+
+    fn types_of(&mut self, expression: &'a IdedExpr) -> Vec<Type<'a>> {
+        parts(expression).into_iter().map(|part| self.type_of(part)).collect()
+    }
+
+    fn select(&mut self, select: &'a SelectExpr) -> Type<'a> {
+        let (of, name) = (path(&select.operand).unwrap_or_else(|| "what is read".to_owned()), &select.field);
+        self.owner_fields += usize::from(of.starts_with("owner."));
+        match self.type_of(&select.operand) {
+            Type::Any => {}
+            Type::Object(schema) => match schema.field(name) {
+                Ok(field) => return field,
+                Err(fields) => self.unknown_field(&of, name, &fields.keys().map(String::as_str).collect::<Vec<_>>()),
+            },
+            other => self.wrong(format!("{of} is {}, and has no field {name}", other.as_str())),
+        }
+        Type::Any
+    }
+
+    fn unknown_field(&mut self, of: &str, name: &str, fields: &[&str]) {
+        let distance = |field: &str| strsim::osa_distance(&field.to_lowercase(), &name.to_lowercase());
+        let meant = fields.iter().map(|field| (distance(field), field)).min().filter(|(distance, _)| *distance <= NEAR);
+        let help = match meant {
+            Some((_, field)) => format!("did you mean {field}?"),
+            None if fields.len() <= LISTED => format!("it has {}", fields.join(", ")),
+            None => format!("one of another version is asked for with '{name}' in {of}, and read as {of}['{name}']"),
+        };
+        let may_be_of_another_version = meant.is_none() && of.starts_with("owner");
+        self.found.push(Mistake { text: format!("{of} has no field {name}; {help}"), may_be_of_another_version });
+    }
+
+    fn comprehension(&mut self, one: &'a ComprehensionExpr) -> Type<'a> {
+        let element = match self.type_of(&one.iter_range) {
+            Type::List(element) if one.iter_var2.is_none() => *element,
+            Type::Object(_) => Type::Scalar(Text),
+            _ => Type::Any,
+        };
+        let collected = self.type_of(&one.accu_init);
+        let before = self.scope.len();
+        self.scope.extend([(one.iter_var.as_str(), element), (one.accu_var.as_str(), collected)]);
+        self.scope.extend(one.iter_var2.as_deref().map(|name| (name, Type::Any)));
+        // That of `map` and `filter` says what the list is of.
+        let step = self.type_of(&one.loop_step);
+        let result = if matches!(step, Type::List(_)) { step } else { self.type_of(&one.result) };
+        self.scope.truncate(before);
+        result
+    }
+
+    fn call(&mut self, call: &'a CallExpr, whole: &'a IdedExpr) -> Type<'a> {
+        match (call.func_name.as_str(), call.args.as_slice()) {
+            (op::LOGICAL_OR, alternatives) => self.alternatives(alternatives),
+            (op::LOGICAL_AND | op::LOGICAL_NOT, all) => all.iter().for_each(|part| self.condition(part)),
+            (op::CONDITIONAL, [asked, one, other]) => {
+                self.condition(asked);
+                return match (self.type_of(one), self.type_of(other)) {
+                    (Type::Scalar(one), Type::Scalar(other)) if one == other => Type::Scalar(one),
+                    (list @ Type::List(_), _) if is_collected(other) => list,
+                    _ => Type::Any,
+                };
+            }
+            _ => return self.function(call, whole),
+        }
+        Type::Scalar(Bool)
+    }
+
+    /// A rule for several versions of an operator asks for one field or another: it is enough that the owner has one.
+    fn alternatives(&mut self, alternatives: &'a [IdedExpr]) {
+        let outside = self.found.len();
+        let sound = alternatives.iter().filter(|alternative| self.is_sound_alternative(alternative)).count();
+        self.excuse(outside, sound > 0);
+    }
+
+    /// Checks a condition; it has no mistake, and asks more of the owner than whether it has a status.
+    fn is_sound_alternative(&mut self, alternative: &'a IdedExpr) -> bool {
+        let before = (self.found.len(), self.owner_fields);
+        self.condition(alternative);
+        self.found.len() == before.0 && self.owner_fields > before.1
+    }
+
+    fn excuse(&mut self, from: usize, has_alternative: bool) {
+        let inside = self.found.split_off(from).into_iter();
+        self.found.extend(inside.filter(|mistake| !(has_alternative && mistake.may_be_of_another_version)));
+    }
+
+    fn function(&mut self, call: &'a CallExpr, whole: &'a IdedExpr) -> Type<'a> {
+        let text = call.args.last().and_then(text_of);
+        if let Some(problem) = text.and_then(|text| unreadable(call, text)) {
+            self.wrong(problem);
+        }
+        let types = self.types_of(whole);
+        if let Some(problem) = misused(&call.func_name, &types) {
+            self.wrong(problem);
+            return Type::Any;
+        }
+        Type::Scalar(match (call.func_name.as_str(), types.as_slice()) {
+            (op::ADD, [_, list @ Type::List(_)]) if call.args.first().is_some_and(is_collected) => return list.clone(),
+            (op::IN, [one, Type::List(element)]) => {
+                self.alike(call, one, element);
+                Bool
+            }
+            (ORDERED, [range]) => return range.clone(),
+            (op::INDEX, [Type::List(element), _]) => return (**element).clone(),
+            // In brackets a field need not be known: the way to one that is newer than the schema.
+            (op::INDEX, [Type::Object(schema), _]) => {
+                return text.and_then(|name| schema.field(name).ok()).unwrap_or(Type::Any);
+            }
+            (
+                op::EQUALS | op::NOT_EQUALS | op::LESS | op::LESS_EQUALS | op::GREATER | op::GREATER_EQUALS,
+                [one, other],
+            ) => {
+                self.alike(call, one, other);
+                Bool
+            }
+            (op::SUBSTRACT, [Type::Scalar(Time), Type::Scalar(Time)]) | ("duration", _) => Duration,
+            (
+                op::ADD | op::SUBSTRACT,
+                [Type::Scalar(Time), Type::Scalar(Duration)] | [Type::Scalar(Duration), Type::Scalar(Time)],
+            )
+            | ("timestamp", _) => Time,
+            (op::ADD | op::SUBSTRACT, [one @ Type::Scalar(_), other @ Type::Scalar(_)]) => {
+                return if self.alike(call, one, other) { one.clone() } else { Type::Any };
+            }
+            (op::IN | "contains" | "startsWith" | "endsWith" | "matches", _) => Bool,
+            ("string", _) => Text,
+            ("size" | "int" | "uint" | "double" | op::MULTIPLY | op::DIVIDE | op::MODULO, _) => Number,
+            (name, _) if name.starts_with("get") => Number,
+            _ => return Type::Any,
+        })
+    }
+
+    /// Both sides of an operator may be of one type; it is a mistake where they cannot.
+    fn alike(&mut self, call: &CallExpr, one: &Type<'_>, other: &Type<'_>) -> bool {
+        let help = match (one, other) {
+            (Type::Any, _) | (_, Type::Any) => return true,
+            _ if one.as_str() == other.as_str() => return true,
+            (Type::Scalar(Text), Type::Scalar(with)) | (Type::Scalar(with), Type::Scalar(Text)) => match with {
+                Time | Duration => ": read the text with timestamp() or duration()",
+                Number => ": read the text with int(), or mind the quotes",
+                _ => ": mind the quotes",
+            },
+            _ => "",
+        };
+        let (operator, one, other) = (call.func_name.trim_matches(['_', '@']), one.as_str(), other.as_str());
+        let at = call.args.iter().rev().find_map(path).map(|path| format!(" at {path}")).unwrap_or_default();
+        self.wrong(format!("{operator}{at} has {one} on one side and {other} on the other{help}"));
+        false
+    }
+}
+
+/// Why a function does not take values of these types, its receiver's first.
+fn misused(name: &str, types: &[Type<'_>]) -> Option<String> {
+    Some(match (name, types) {
+        (op::INDEX, [Type::List(_), Type::Scalar(Text)]) => {
+            "a list has no entries by name: search it with exists()".to_owned()
+        }
+        (op::IN, [_, Type::Scalar(_)]) => "in looks into a list or a map: write [ ] around the values".to_owned(),
+        ("duration", [Type::Scalar(Number)]) => "duration takes a text like '30s', '10m' or '1h30m'".to_owned(),
+        (_, [Type::Scalar(Text), ..]) if name.starts_with("get") => {
+            format!("{name} takes a time: read the text with timestamp()")
+        }
+        (_, [_, _]) if name.starts_with("get") => format!("{name} takes no time zone here: now is in UTC"),
+        _ => return None,
+    })
+}
+
+fn arguments<'e>(expression: &'e IdedExpr, function: &str) -> Option<&'e [IdedExpr]> {
+    match &expression.expr {
+        Expr::Call(call) if call.func_name == function => Some(&call.args),
+        _ => None,
+    }
+}
+
+/// It is what a loop has collected so far.
+fn is_collected(expression: &IdedExpr) -> bool {
+    matches!(&expression.expr, Expr::Ident(name) if name.starts_with('@'))
+}
+
+/// Why a function cannot read the text that it is given.
+fn unreadable(call: &CallExpr, text: &str) -> Option<String> {
+    let fails = |target: Option<&IdedExpr>| {
+        let args = call.args.last().cloned().into_iter().collect();
+        let call = CallExpr { func_name: call.func_name.clone(), target: target.cloned().map(Box::new), args };
+        let run = || {
+            Context::with_env(Arc::clone(&ENVIRONMENT)).resolve(&IdedExpr { id: 0, expr: Expr::Call(call) }).is_err()
+        };
+        std::panic::catch_unwind(std::panic::AssertUnwindSafe(run)).unwrap_or(true)
+    };
+    let wanted = match call.func_name.as_str() {
+        // The interpreter reads as far as it understands: `1h 30m` would be an hour.
+        "duration" if belay_core::duration::parse(text).is_none() || fails(None) => {
+            "a duration; write one like 30s, 10m or 1h30m"
+        }
+        "timestamp" if fails(None) => "a time; write one like 2026-01-31T08:00:00Z",
+        "matches" if fails(call.args.last()) => "a regular expression",
+        _ => return None,
+    };
+    Some(format!("{text:?} is not {wanted}"))
+}
+
+fn text_of(expression: &IdedExpr) -> Option<&str> {
+    match &expression.expr {
+        Expr::Literal(LiteralValue::String(text)) => Some(text.inner()),
+        _ => None,
+    }
+}
+
+/// As it is written, where it is a way into an object.
+fn path(expression: &IdedExpr) -> Option<String> {
+    match &expression.expr {
+        Expr::Ident(name) => Some(name.clone()),
+        Expr::Select(select) if !select.test => Some(format!("{}.{}", path(&select.operand)?, select.field)),
+        Expr::Call(call) if call.func_name == op::INDEX => {
+            let key = call.args.last().and_then(text_of).map_or_else(|| "…".to_owned(), |key| format!("{key:?}"));
+            Some(format!("{}[{key}]", path(call.args.first()?)?))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,100 @@
+//! What an OpenAPI schema says of the values that an expression reads.
+
+use serde_json::{Map, Value as Json};
+
+/// References that lead to references: the API server has one, within an `allOf`. More than this are a circle.
+const MOST_REFERENCES: usize = 8;
+
+/// The schema of a value.
+#[derive(Clone, Copy, Debug)]
+pub struct Schema<'a> {
+    /// All schemas of its document, by the last word of a `$ref`.
+    definitions: &'a Json,
+    node: &'a Json,
+}
+
+/// What a value is, as far as that is known beforehand.
+#[derive(Clone, Debug)]
+pub(super) enum Type<'a> {
+    Any,
+    Scalar(Scalar),
+    List(Box<Self>),
+    /// With fields, or a map.
+    Object(Schema<'a>),
+}
+
+/// Values of two of these are never equal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scalar {
+    Bool,
+    Text,
+    Number,
+    Time,
+    Duration,
+}
+
+impl<'a> Schema<'a> {
+    /// The schema of this name; where there is none, one that says nothing.
+    pub fn named(definitions: &'a Json, name: &str) -> Self {
+        Self { definitions, node: &definitions[name] }
+    }
+
+    pub(super) fn type_of(self) -> Type<'a> {
+        let schema = self.resolved();
+        match schema.node["type"].as_str() {
+            Some("array") => Type::List(Box::new(schema.at(&schema.node["items"]).resolved().type_of_item())),
+            _ => schema.type_of_item(),
+        }
+    }
+
+    /// Lists of lists are not looked into.
+    fn type_of_item(self) -> Type<'a> {
+        match self.node["type"].as_str() {
+            _ if self.node["format"] == "int-or-string" => Type::Any,
+            Some("boolean") => Type::Scalar(Scalar::Bool),
+            Some("string") => Type::Scalar(Scalar::Text),
+            Some("integer" | "number") => Type::Scalar(Scalar::Number),
+            Some("object") => Type::Object(self),
+            _ => Type::Any,
+        }
+    }
+
+    /// The type of a field; where there can be none of this name, those that there are.
+    pub(super) fn field(self, name: &str) -> Result<Type<'a>, &'a Map<String, Json>> {
+        let others = &self.node["additionalProperties"];
+        let is_open = !others.is_null() || self.node["x-kubernetes-preserve-unknown-fields"] == true;
+        match self.node["properties"].as_object().map(|fields| (fields, fields.get(name))) {
+            Some((_, Some(field))) => Ok(self.at(field).type_of()),
+            Some((fields, None)) if !is_open => Err(fields),
+            _ => Ok(self.at(others).type_of()),
+        }
+    }
+
+    fn at(self, node: &'a Json) -> Self {
+        Self { node, ..self }
+    }
+
+    fn resolved(self) -> Self {
+        let next = |schema: &Self| {
+            let reference = schema.node["$ref"].as_str().or(schema.node["allOf"][0]["$ref"].as_str())?;
+            Some(Self::named(self.definitions, reference.rsplit('/').next()?))
+        };
+        std::iter::successors(Some(self), next).take(MOST_REFERENCES).last().unwrap_or(self)
+    }
+}
+
+impl Type<'_> {
+    /// For people.
+    pub(super) fn as_str(&self) -> &'static str {
+        match self {
+            Self::Any => "a value",
+            Self::Scalar(Scalar::Bool) => "true or false",
+            Self::Scalar(Scalar::Text) => "a text",
+            Self::Scalar(Scalar::Number) => "a number",
+            Self::Scalar(Scalar::Time) => "a time",
+            Self::Scalar(Scalar::Duration) => "a duration",
+            Self::List(_) => "a list",
+            Self::Object(_) => "an object",
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! The nodes that can go are ranked, and those that are going go first.
+
+use super::super::*;
+use super::api::*;
+use crate::testing::after;
+
+/// A node of Karpenter's, and an emptier one of a node group.
+fn mixed(pools: &[&str]) -> Api {
+    let pools = (!pools.is_empty()).then(|| pools.iter().copied().map(Into::into).collect());
+    let mut api = Api::new(Options { pools, ..Options::default() }).with_nodes(&[("own", "a"), ("fixed", "a")]);
+    api.node("own").pool = Some("general".into());
+    api.node("fixed").pool = Some("system".into());
+    api.node("fixed").topology = Arc::default();
+    api.pools.insert("general".into(), false);
+    api.with_set("web", &[("own", 9), ("fixed", 1)])
+}
+
+fn order(api: &Api, cluster: &mut Cluster) -> String {
+    api.relist(cluster);
+    cluster.look(api.now);
+    cluster.ranking().order().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn beside_karpenter_a_node_group_is_ranked_only_where_it_is_named() {
+    for (pools, expected) in [(&[][..], "own"), (&["sys*"], "fixed"), (&["*"], "fixed own")] {
+        let api = mixed(pools);
+        assert_eq!(order(&api, &mut api.cluster()), expected, "{pools:?}");
+    }
+}
+
+#[test]
+fn it_is_ranked_when_it_drains_or_karpenter_has_gone() {
+    let bends: [fn(&mut Api); 2] = [|api| api.node("fixed").node.unschedulable = true, |api| api.pools.clear()];
+    for bend in bends {
+        let mut api = mixed(&[]);
+        let mut cluster = api.cluster();
+        assert_eq!(order(&api, &mut cluster), "own");
+        bend(&mut api);
+        assert_eq!(order(&api, &mut cluster), "fixed own");
+    }
+}
+
+#[test]
+fn a_budget_that_blocks_keeps_no_rank_from_a_node_that_is_going() {
+    for (leaving, drifted, expected) in [(false, false, ""), (true, false, "own"), (false, true, "own")] {
+        let mut api = mixed(&[]);
+        api.budgets.insert(shop("web"), Budget { exhausted_since: Some(after(-900)), ..budget("web", ("app", "web")) });
+        api.node("own").leaving = leaving;
+        api.node("own").drifted = drifted;
+        assert_eq!(order(&api, &mut api.cluster()), expected);
+    }
+}

@@ -1,0 +1,73 @@
+//! Workloads that name their own pods for removal.
+
+use super::super::*;
+use super::api::*;
+use crate::cost::testing::set;
+use crate::cost::{LeftAlone, Standing};
+
+fn settled() -> (Api, Cluster) {
+    let api = Api::new(Options::default()).with_nodes(&[("a1", "a")]);
+    let mut api = api.with_set("agents", &[("a1", 4)]).with_set("web", &[("a1", 2)]);
+    let mut cluster = api.cluster();
+    api.settle(&mut cluster);
+    (api, cluster)
+}
+
+/// How many pods of the agents, and of the bystander, carry values of ours at rest.
+fn ours(api: &mut Api, cluster: &mut Cluster) -> [usize; 2] {
+    api.settle(cluster);
+    let ours = api.pods.values().filter(|known| matches!(known.pod.standing, Standing::Ours(_)));
+    ["agents", "web"].map(|name| ours.clone().filter(|known| known.pod.name.starts_with(name)).count())
+}
+
+fn write(api: &mut Api, cluster: &mut Cluster, pod: &str, value: Option<&str>) {
+    api.change(&shop(pod), |known| annotate(known, value, None));
+    api.tell_pod(cluster, &shop(pod));
+}
+
+#[test]
+fn a_value_below_zero_is_remembered_when_its_pod_is_gone_and_told_once() {
+    for (value, told, left) in [("-1", 1, 0), ("-2000000000", 1, 0), ("0", 0, 2), ("100", 0, 2)] {
+        let (mut api, mut cluster) = settled();
+        for pod in ["agents-001", "agents-002"] {
+            write(&mut api, &mut cluster, pod, Some(value));
+            api.pods.remove(&shop(pod));
+            api.tell_pod(&mut cluster, &shop(pod));
+        }
+        assert_eq!(cluster.look(api.now).steered.len(), told, "{value}");
+        assert_eq!(ours(&mut api, &mut cluster), [left, 2], "{value}");
+    }
+}
+
+#[test]
+fn it_is_remembered_when_it_is_taken_back_and_by_the_next_release() {
+    let (mut api, mut cluster) = settled();
+    write(&mut api, &mut cluster, "agents-001", Some("-1"));
+    write(&mut api, &mut cluster, "agents-001", None);
+    assert_eq!(ours(&mut api, &mut cluster), [0, 2]);
+    cluster.put_set(KnownSet { set: set("next", 4), deployment: Some("agents-deployment".into()) });
+    cluster.remove_set("agents-set");
+    assert_eq!(cluster.set("next-set").unwrap().left_alone, Some(LeftAlone::Steered));
+}
+
+#[test]
+fn the_word_of_a_deployment_counts_for_more_than_the_copy_on_its_replica_set() {
+    let (mut api, mut cluster) = settled();
+    api.set("agents").left_alone = Some(LeftAlone::OptedOut);
+    api.tell_all(&mut cluster);
+    assert_eq!(ours(&mut api, &mut cluster), [0, 2]);
+    for (opts_out, left) in [(false, 4), (true, 0)] {
+        cluster.put_deployment(KnownDeployment { uid: "agents-deployment".into(), opts_out });
+        assert_eq!(ours(&mut api, &mut cluster), [left, 2]);
+    }
+}
+
+#[test]
+fn what_another_controller_left_before_the_start_is_forgotten_when_it_is_taken_off() {
+    let (mut api, mut cluster) = settled();
+    write(&mut api, &mut cluster, "agents-001", Some("-7"));
+    let mut cluster = api.cluster();
+    assert_eq!(ours(&mut api, &mut cluster), [0, 2]);
+    write(&mut api, &mut cluster, "agents-001", None);
+    assert_eq!(ours(&mut api, &mut cluster), [4, 2]);
+}

@@ -1,0 +1,113 @@
+//! What is read of values, and of the ages of pods.
+
+use super::*;
+
+#[test]
+fn a_value_is_read_as_kubernetes_reads_it() {
+    let table = [
+        ("0", Some(0)),
+        ("-0", Some(0)),
+        ("-1048576", Some(-1_048_576)),
+        ("-008", Some(-8)),
+        ("2147483647", Some(i32::MAX)),
+        ("-2147483648", Some(i32::MIN)),
+        ("2147483648", None),
+        ("+10", None),
+        ("008", None),
+        ("00", None),
+        ("1.5", None),
+        ("1_0", None),
+        ("-", None),
+        ("--1", None),
+        ("-+1", None),
+        ("", None),
+        (" 1", None),
+    ];
+    for (text, expected) in table {
+        assert_eq!(parse_cost(text), expected, "{text:?}");
+    }
+}
+
+#[test]
+fn a_standing_value_is_ours_only_where_the_record_says_so() {
+    let ours = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-7"}"#));
+    let given_up = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));
+    let victim = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#));
+    let none = Record::default();
+    let theirs = |value, replaced| Standing::Theirs { value, replaced };
+    let table = [
+        (None, &none, Standing::Absent),
+        (Some("-7"), &none, theirs(-7, false)),
+        (Some("seven"), &none, theirs(0, false)),
+        (Some("-7"), &ours, Standing::Ours(-7)),
+        (Some("-8"), &ours, theirs(-8, true)),
+        (None, &ours, Standing::Stripped(-7)),
+        (None, &given_up, Standing::GivenUp),
+        (Some("3"), &given_up, theirs(3, false)),
+        (Some("-1048576"), &victim, Standing::OtherPart(VICTIM)),
+        (None, &victim, Standing::OtherPart(0)),
+        (Some("-7"), &victim, theirs(-7, true)),
+        (Some("-1048576"), &none, theirs(VICTIM, false)),
+    ];
+    for (present, record, expected) in table {
+        assert_eq!(Standing::read(present, record), expected, "{present:?} with {record:?}");
+    }
+}
+
+#[test]
+fn a_write_is_asked_for_where_ownership_has_something_to_say() {
+    let theirs = |replaced| Standing::Theirs { value: 7, replaced };
+    let table = [
+        (Standing::Absent, None, false),
+        (Standing::Absent, Some(-7), true),
+        (Standing::Ours(-7), Some(-7), false),
+        (Standing::Ours(-7), Some(-8), true),
+        (Standing::Ours(-7), None, true),
+        (Standing::Stripped(-7), Some(-7), true),
+        (Standing::Stripped(-7), None, true),
+        (theirs(true), Some(-7), true),
+        (theirs(false), Some(-7), false),
+        (Standing::GivenUp, Some(-7), false),
+    ];
+    let key = Key::annotation(COST_ANNOTATION);
+    for (standing, desired, expected) in table {
+        assert_eq!(standing.asks_for_a_write(desired), expected, "{standing:?} and {desired:?}");
+        let mut record = Record::default();
+        let written = match standing {
+            Standing::Ours(value) | Standing::Stripped(value) => Some(value),
+            Standing::Theirs { replaced: true, .. } => Some(-7),
+            _ => None,
+        };
+        if let Some(value) = written {
+            record.insert(key.clone(), value.to_string());
+        }
+        if standing == Standing::GivenUp {
+            record = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));
+        }
+        let present = matches!(standing, Standing::Ours(_) | Standing::Theirs { .. });
+        let present = present.then(|| (key.clone(), standing.effective().to_string())).into_iter().collect();
+        let desired = BTreeMap::from([(key.clone(), desired.map(|value| value.to_string()))]);
+        let mut removals = ownership::Removals::default();
+        let outcome = ownership::reconcile(&record, &present, &desired, &mut removals, Timestamp::UNIX_EPOCH);
+        assert_eq!(!outcome.changes.is_empty() || outcome.record != record, expected, "{standing:?}");
+    }
+}
+
+#[test]
+fn all_that_came_within_five_minutes_cease_to_be_young_at_once() {
+    use crate::testing::after;
+    let options = Options::default();
+    let came = |at: i64| CostPod { created: after(at), ..crate::cost::testing::pod("web-1", "web", "n1") };
+    // The tests begin on the hour.
+    for (created, until) in [(0, 600), (1, 600), (299, 600), (300, 900)] {
+        assert!(came(created).is_young(&options, after(until - 1)), "{created}");
+        assert!(!came(created).is_young(&options, after(until)), "{created}");
+    }
+}
+
+#[test]
+fn a_pod_of_the_lowest_priority_is_a_pod_to_karpenter_and_one_lower_might_not_be() {
+    let share = |priority: i32| i64::from(1 << 27) - i64::from(BOUND) + 4 * i64::from(priority);
+    assert!(share(LOWEST_PRIORITY) > 0);
+    assert!(share(LOWEST_PRIORITY - 1) <= 0);
+}

@@ -1,0 +1,88 @@
+//! `explain pod` beside what Cluster Autoscaler's own code answered for 590 pods.
+//!
+//! In `cluster-autoscaler.json` each pod was given to the default drainability rules of the commit that the file names:
+//! each value of nine properties alone and in pairs, odd owners and spellings, and each time's limit to the second.
+//! `unseen` marks pods that a running autoscaler never shows to its rules, `ownerGone` those whose controller is deleted.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::*;
+
+/// A cluster with the pod of a record, its budgets and its controller.
+fn answer(case: &Value, asked: &str) -> Reply {
+    let meta = &case["pod"]["metadata"];
+    let is_asked_for = |owner: &Value| {
+        let [version, kind, name] = ["apiVersion", "kind", "name"].map(|key| owner[key].as_str().unwrap());
+        asked.contains(&format!("/{version}/")) && asked.ends_with(&format!("/{}s/{name}", kind.to_lowercase()))
+    };
+    if asked.ends_with("/pods/pod") {
+        Reply::Json(case["pod"].clone())
+    } else if asked.ends_with("/poddisruptionbudgets") {
+        let all = case["budgets"].as_array().unwrap().iter();
+        list(&all.filter(|budget| budget["metadata"]["namespace"] == meta["namespace"]).cloned().collect::<Vec<_>>())
+    } else if case["ownerGone"] != true && meta["ownerReferences"].as_array().into_iter().flatten().any(is_asked_for) {
+        Reply::Json(json!({"metadata": {}}))
+    } else {
+        Reply::Status(404, "there is no such thing")
+    }
+}
+
+/// The verdicts that agree with a record, and words of the reason.
+fn expected(case: &Value) -> (&'static [&'static str], &'static str) {
+    match (case["outcome"].as_str().unwrap(), case["rule"].as_str().unwrap_or_default()) {
+        _ if case["unseen"].is_string() => (&["Goes", "Ignored"], ""),
+        ("skip", _) | ("drain", "DaemonSet") => (&["Ignored"], ""),
+        ("drain" | "undefined", _) => (&["Goes"], ""),
+        ("wait", _) => (&["Stays"], "on-completion"),
+        ("block", "ReplicaCount") => (&["Stays"], "is not found"),
+        ("block", "Replicated") => (&["Stays"], "again"),
+        ("block", "System") => (&["Stays"], "kube-system"),
+        ("block", "NotSafeToEvict") => (&["Stays"], "\"false\""),
+        ("block", "LocalStorage") => (&["Stays"], "its volume"),
+        ("block", "PDB") => (&["Stays"], "allows no disruption"),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Whether ranks have to take the pod for one that must stay; absent where a flag or a budget decides.
+fn must_stay(case: &Value) -> Option<bool> {
+    let meta = &case["pod"]["metadata"];
+    match case["rule"].as_str() {
+        _ if case["unseen"].is_string() || meta["deletionTimestamp"].is_string() => Some(false),
+        Some("NotSafeToEvict" | "OnCompletion") => Some(true),
+        Some("Replicated") if meta["ownerReferences"].is_null() => Some(true),
+        Some("Replicated" | "ReplicaCount" | "System") => None,
+        _ => Some(false),
+    }
+}
+
+#[tokio::test]
+async fn every_recorded_answer_of_cluster_autoscaler_is_ours_with_its_reason_and_ranks_go_by_it() {
+    let records: Value = serde_json::from_str(include_str!("cluster-autoscaler.json")).unwrap();
+    let now: Timestamp = records["now"].as_str().unwrap().parse().unwrap();
+    let cases = records["cases"].as_array().unwrap();
+    assert_eq!(cases.len(), 590);
+    let current = Arc::new(Mutex::new(Value::Null));
+    let served = Arc::clone(&current);
+    let api = ApiServer::start(move |asked| answer(&served.lock(), &asked.what)).await;
+    let config = testing::config("evictionHold: {enabled: false}");
+    let mut differences = Vec::new();
+    for case in cases {
+        current.lock().clone_from(case);
+        let namespace = case["pod"]["metadata"]["namespace"].as_str().unwrap();
+        let seen = gather::pod(&api.client, &config, "belay-system", namespace, "pod").await.unwrap();
+        let (report, _) = told(&pod::explain(&seen, now));
+        let (ours, stays) = (&report["removers"][0], report["mustStay"].is_string());
+        let (verdicts, words) = expected(case);
+        let agrees = verdicts.iter().any(|verdict| ours["verdict"] == *verdict)
+            && ours["because"].as_str().unwrap().contains(words)
+            && must_stay(case).is_none_or(|expected| expected == stays);
+        if !agrees {
+            differences
+                .push(format!("{}: {} by {}, not {ours} ({stays})", case["name"], case["outcome"], case["rule"]));
+        }
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}

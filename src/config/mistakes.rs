@@ -1,0 +1,142 @@
+//! Mistakes in a configuration that the servers can run with, though it does not do what was meant.
+//!
+//! They do run with it, and name them: an upgrade must not end what has worked. `belay check-config` refuses them.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashSet;
+use std::fmt;
+
+use belay_core::names::{is_dns_label, is_dns_subdomain};
+use belay_decide::busy::{GroupKind, Rule};
+use belay_decide::cost::pools;
+
+use super::busy::{OwnerConfig, RuleConfig};
+use super::{ALWAYS_EXCLUDED, Config, Schemas};
+
+const NAMESPACE: &str = "the name of a namespace: small letters, digits and '-', and no pattern";
+
+/// A mistake.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mistake {
+    /// Under which key.
+    pub key: &'static str,
+    /// What is wrong, and how to mend it.
+    pub problem: String,
+}
+
+impl fmt::Display for Mistake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.key, self.problem)
+    }
+}
+
+impl Config {
+    /// Its mistakes, as far as these schemas show them.
+    pub fn mistakes(&self, schemas: &Schemas) -> Vec<Mistake> {
+        let hold = &self.eviction_hold;
+        let rules = match self.busy_hints.compile() {
+            Ok((rules, _)) => rules,
+            Err((key, problem)) => return vec![Mistake { key, problem }],
+        };
+        let of_rules = self.busy_hints.rules.iter().zip(&rules).flat_map(|(written, rule)| {
+            let problems = [of_selection(written, &hold.excluded_namespaces), of_expressions(rule, schemas)].concat();
+            let problems = problems.into_iter().chain(written.owner.iter().flat_map(|owner| of_owner(owner, schemas)));
+            problems.map(|problem| format!("rule {}: {problem}", written.name))
+        });
+        let is_evictor = |name: &str| {
+            Some(name.strip_suffix('*').unwrap_or(name)).is_some_and(|name| !name.is_empty() && !name.contains('*'))
+        };
+        let pool = "a pool's name, a pattern like gpu-*, or labels like \"tier=batch,arch=arm64\"";
+        let all = [
+            ("busyHints.rules", of_rules.collect()),
+            ("deletionCost.nodePools", of_list(&self.deletion_cost.node_pools, pools::is_valid, pool)),
+            ("evictionHold.excludedNamespaces", of_list(&hold.excluded_namespaces, is_dns_label, NAMESPACE)),
+            (
+                "evictionHold.ignoreEvictors",
+                of_list(&hold.ignore_evictors, is_evictor, "a user's name, or its beginning and '*'"),
+            ),
+            (
+                "evictionHold.defaultPolicy.namespaces",
+                of_list(&hold.default_policy.namespaces, |name| name == "*" || is_dns_label(name), NAMESPACE),
+            ),
+        ];
+        all.into_iter()
+            .flat_map(|(key, problems)| problems.into_iter().map(move |problem| Mistake { key, problem }))
+            .collect()
+    }
+
+    /// The kinds of the owners that its rules name.
+    pub fn owner_kinds(&self) -> impl Iterator<Item = GroupKind> {
+        let rules = self.busy_hints.rules.iter().filter(|_| self.busy_hints.enabled);
+        rules.filter_map(|rule| rule.owner.as_ref()).map(|owner| GroupKind::new(&owner.group, &owner.kind))
+    }
+}
+
+fn of_list(entries: &[String], is_valid: impl Fn(&str) -> bool, wanted: &str) -> Vec<String> {
+    let mut seen = HashSet::new();
+    let problems = entries.iter().filter_map(|entry| match (is_valid(entry), seen.insert(entry)) {
+        (false, _) => Some(format!("{entry:?} is not {wanted}")),
+        (true, false) => Some(format!("{entry:?} stands twice: keep one")),
+        (true, true) => None,
+    });
+    problems.collect()
+}
+
+fn of_selection(rule: &RuleConfig, excluded: &[String]) -> Vec<String> {
+    let excluded = rule.namespaces.iter().filter(|name| *name == ALWAYS_EXCLUDED || excluded.contains(name));
+    let excluded =
+        excluded.map(|name| format!("{name} is excluded (kube-system and evictionHold.excludedNamespaces are)"));
+    let namespaces = of_list(&rule.namespaces, is_dns_label, NAMESPACE).into_iter().chain(excluded);
+    namespaces.map(|problem| format!("namespaces: {problem}")).chain(rule.pod_selector.mistakes()).collect()
+}
+
+fn of_owner(owner: &OwnerConfig, schemas: &Schemas) -> Vec<String> {
+    let is_word =
+        |text: &str, first: fn(char) -> bool, rest: fn(char) -> bool| text.starts_with(first) && text.chars().all(rest);
+    let through = owner.through.iter().map(|one| ("owner.through", &one.group, &one.kind, &one.resource));
+    let mut problems = Vec::new();
+    for (key, group, kind, resource) in
+        [("owner", &owner.group, &owner.kind, &owner.resource)].into_iter().chain(through)
+    {
+        if !group.is_empty() && !is_dns_subdomain(group) {
+            problems
+                .push(format!("{key}.group: {group:?} is not an API group: write it without its version, like apps"));
+        }
+        if !is_word(kind, |first| first.is_ascii_uppercase(), |letter| letter.is_ascii_alphanumeric()) {
+            problems.push(format!("{key}.kind: {kind:?} is not a kind: write it as its objects do, like StatefulSet"));
+        }
+        if let Some(GroupKind { group, kind }) =
+            schemas.meant(&GroupKind::new(group, kind)).filter(|_| problems.is_empty())
+        {
+            problems.push(format!("{key}: Kubernetes has no such kind; did you mean group {group:?}, kind {kind}?"));
+        }
+        let is_plural = |text: &str| {
+            is_word(text, |first| first.is_ascii_lowercase(), |letter| matches!(letter, 'a'..='z' | '0'..='9'))
+        };
+        if let Some(resource) = resource.as_ref().filter(|resource| !is_plural(resource)) {
+            problems.push(format!("{key}.resource: {resource:?} is not a plural in small letters, like statefulsets"));
+        }
+    }
+    let is_field = |name: &str| {
+        is_word(
+            name,
+            |first| first.is_ascii_alphabetic() || first == '_',
+            |letter| letter.is_ascii_alphanumeric() || "-_".contains(letter),
+        )
+    };
+    let fields = of_list(&owner.job_fields, |path| path.split('.').all(is_field), "a path like status.jobId");
+    problems.extend(fields.into_iter().map(|problem| format!("owner.jobFields: {problem}")));
+    problems
+}
+
+fn of_expressions(rule: &Rule, schemas: &Schemas) -> Vec<String> {
+    let pod = schemas.of(&GroupKind::new("", "Pod"));
+    let owner = rule.spec.owner.as_ref().map_or(pod, |owner| schemas.of(&owner.kind));
+    let states = rule.states.iter().enumerate().flat_map(|(index, (state, expression))| {
+        let problems = expression.mistakes(pod, owner).into_iter();
+        problems.map(move |problem| format!("states[{index}] ({}): {problem}", state.as_str()))
+    });
+    states.collect()
+}

@@ -1,0 +1,124 @@
+//! Mistakes that the servers run with: each is named, and nothing else is.
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::testing;
+
+fn mistakes(more: &Value, schemas: &Schemas) -> Vec<String> {
+    let mut rule = json!({
+        "name": "one", "podSelector": {"matchLabels": {"app": "press"}}, "states": [{"state": "Busy", "when": "true"}],
+        "owner": {"group": "batch", "kind": "Job"}, "linkedPods": {"labelKey": "of"},
+    });
+    json_patch::merge(&mut rule, more);
+    let config = testing::config(&format!("busyHints: {}", json!({"enabled": true, "rules": [rule]})));
+    config.mistakes(schemas).iter().map(ToString::to_string).collect()
+}
+
+fn when(expression: &str) -> Value {
+    json!({"states": [{"state": "Busy", "when": expression}]})
+}
+
+#[test]
+fn a_rule_that_cannot_do_what_was_meant_is_read_and_its_one_mistake_named() {
+    let table = [
+        (
+            when("has(pod.stauts) && pod.stauts.phase == 'Running'"),
+            "rule one: states[0] (Busy): pod has no field stauts; did you mean status?",
+        ),
+        (when("pod.status.conditions.exists(c, c.typ == 'Ready')"), "c has no field typ; did you mean type?"),
+        (when("linked.exists(p, has(p.spec.nodename))"), "did you mean nodeName?"),
+        (when("pod.spec.containers[0].picture == ''"), "pod.spec.containers[…] has no field picture"),
+        (when("pod.spec.containers.name == 'a'"), "pod.spec.containers is a list"),
+        (when("has(pod.labels)"), "it has apiVersion, kind, metadata, spec, status"),
+        (when("owner.status.activ > 0"), "did you mean active?"),
+        (when("pod.metadata.name"), "pod.metadata.name is a text, not true or false"),
+        (when("has(pod.spec) && pod.metadata.labels['busy']"), "is a text, not true or false"),
+        (when("pod.status.conditions.filter(c, c.type == 'Ready')[0].stauts == 'True'"), "did you mean status?"),
+        (when("has(pod.metadata.labels.busy) ? pod.metadata.labels.busy : false"), "is a text, not true or false"),
+        (when("'runner' in pod.spec.containers"), "a text on one side and an object"),
+        (when("pod.status.phase in 'Running'"), "a list or a map"),
+        (when("pod.status.conditions['Ready'].status == 'True'"), "exists()"),
+        (when("duration(600) > duration('1s')"), "takes a text"),
+        (when("now.getHours('Europe/Berlin') > 8"), "no time zone"),
+        (when("has(pod.spec.newer)"), "'newer' in pod.spec"),
+        (when("has(owner.status) == false || has(owner.status.running)"), "no field running"),
+        (json!({"owner": {"group": "apps", "kind": "Statefulset"}}), "group \"apps\", kind StatefulSet"),
+        (json!({"owner": {"group": "apps"}}), "group \"batch\", kind Job"),
+        (when("linked.size()"), "is a number, not true or false"),
+        (when("linked.filter(p, true)"), "is a list, not true or false"),
+        (when("linked.exists(p, p.status.phase)"), "p.status.phase is a text"),
+        (when("pod.metadata.labels.busy == true"), "mind the quotes"),
+        (when("pod.metadata.annotations['jobs'] > 0"), "int()"),
+        (when("now - pod.status.startTime < duration('1h')"), "timestamp()"),
+        (when("now - timestamp(pod.status.startTime) < duration('10 min')"), "\"10 min\" is not a duration"),
+        (when("duration('1h 30m') > duration('1h')"), "\"1h 30m\" is not a duration"),
+        (when("now < timestamp('2027-01-01')"), "is not a time"),
+        (when("pod.metadata.name.matches('*-job')"), "is not a regular expression"),
+        (json!({"podSelector": {"matchExpresions": []}}), "unknown key matchExpresions"),
+        (
+            json!({"podSelector": {"matchExpressions": [{"key": "a", "operator": "Exists", "value": "b"}]}}),
+            "unknown key value",
+        ),
+        (json!({"podSelector": {"matchLabels": {"app": "press line"}}}), "\"press line\" is not the value of a label"),
+        (json!({"podSelector": {"matchLabels": {"a/b/c": "d"}}}), "\"a/b/c\" is not the key of a label"),
+        (json!({"owner": {"group": "apps/v1"}}), "without its version"),
+        (json!({"owner": {"kind": "statefulset"}}), "like StatefulSet"),
+        (json!({"namespaces": ["team-*"]}), "no pattern"),
+        (json!({"namespaces": ["kube-system"]}), "is excluded"),
+    ];
+    let schemas = Schemas::built_in();
+    for (more, expected) in table {
+        let found = mistakes(&more, &schemas);
+        assert!(matches!(&found[..], [only] if only.contains(expected)), "{more}: {found:?}");
+    }
+}
+
+#[test]
+fn what_may_be_right_is_no_mistake() {
+    let schemas = Schemas::built_in();
+    for expression in [
+        "has(pod.metadata.labels.anything) && int(pod.metadata.labels.anything) > 0.5",
+        "pod.metadata.annotations.exists(key, key.startsWith('job/'))",
+        "pod.status.containerStatuses.exists_one(pod, pod.ready && has(pod.state.running))",
+        "pod.spec.containers.map(c, c.name).all(name, name.matches('^job-[0-9]+$'))",
+        "pod.spec.containers[0].livenessProbe.httpGet.port == 80",
+        "has(owner.status.newer) || !has(owner.status.completionTime)",
+        "has(owner.status.newer) ? owner.status.newer > 0 : owner.status.active > 0",
+        "'runner' in pod.spec.containers.map(c, c.name) && 'a' in pod.metadata.finalizers",
+        "'newer' in pod.spec && pod.spec['newer'].on",
+        "timestamp(pod.status.startTime) + duration('1h30m') > now && now.getHours() < 18",
+        "has(owner.spec.suspend) ? !owner.spec.suspend : owner.status.active != null",
+        "pod.status.phase in ['Running'] && type(pod.spec.priority) == int",
+    ] {
+        assert_eq!(mistakes(&when(expression), &schemas), [""; 0], "{expression}");
+    }
+}
+
+#[test]
+fn the_fields_of_a_custom_owner_are_checked_where_its_schema_was_read() {
+    let mut read = Schemas::built_in();
+    let status = json!({"type": "object", "properties": {"task": {"type": "string"},
+        "free": {"type": "object", "properties": {}, "x-kubernetes-preserve-unknown-fields": true}}});
+    let worker = json!({"type": "object", "x-kubernetes-group-version-kind": [{"group": "ci.example", "kind": "Worker"}],
+        "properties": {"status": {"allOf": [{"$ref": "#/components/schemas/status"}]}}});
+    read.add(
+        &GroupKind::new("ci.example", "Worker"),
+        json!({"components": {"schemas": {"w": worker, "status": status}}}),
+    );
+    // How many without its schema, and with it.
+    let table = [
+        ("has(owner.status.task) && has(owner.status.free.form)", 0, 0),
+        ("has(owner.status.jobId)", 0, 1),
+        ("has(owner.status.jobId) || has(owner.status.runId) || has(owner.status.task)", 0, 0),
+        ("has(owner.status.tsak) || has(owner.status.task)", 0, 1),
+        ("!has(owner.status) || !has(owner.status.jobId)", 0, 1),
+        ("has(owner.metadata.lables)", 1, 1),
+    ];
+    for (expression, without, with) in table {
+        let mut rule = when(expression);
+        rule["owner"] = json!({"group": "ci.example", "kind": "Worker"});
+        let found = [&Schemas::built_in(), &read].map(|schemas| mistakes(&rule, schemas).len());
+        assert_eq!(found, [without, with], "{expression}");
+    }
+}

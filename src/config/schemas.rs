@@ -1,0 +1,118 @@
+//! The schemas that expressions are checked against: Kubernetes' own are built in, others come from a cluster.
+
+use std::collections::BTreeMap;
+
+use belay_decide::busy::GroupKind;
+use belay_decide::busy::expression::Schema;
+use serde_json::{Value, json};
+
+/// Pods and their usual owners, by kind and group. The test below writes it from the API's types, without their
+/// descriptions, which would add a megabyte to the program.
+const BUILT_IN: &str = include_str!("schemas.json");
+
+/// Its entry for a kind of which only `metadata` is known.
+const ANY_KIND: &str = "*";
+
+/// Schemas by kind.
+#[derive(Debug)]
+pub struct Schemas {
+    built_in: Value,
+    /// All definitions of a kind's group, and the name of its own.
+    served: BTreeMap<GroupKind, (Value, String)>,
+}
+
+impl Schemas {
+    /// Those that need no cluster.
+    pub fn built_in() -> Self {
+        Self { built_in: serde_json::from_str(BUILT_IN).unwrap_or_default(), served: BTreeMap::new() }
+    }
+
+    /// The schema of this kind is known.
+    pub fn has(&self, kind: &GroupKind) -> bool {
+        self.served.contains_key(kind) || self.built_in.get(kind.to_string()).is_some()
+    }
+
+    /// Takes the schema of a kind out of the OpenAPI v3 document of its group and version, if it is there.
+    pub fn add(&mut self, kind: &GroupKind, mut document: Value) {
+        let definitions = document.pointer_mut("/components/schemas").map(Value::take).unwrap_or_default();
+        let is_it = |schema: &Value| {
+            let of = &schema["x-kubernetes-group-version-kind"][0];
+            of["group"] == json!(kind.group) && of["kind"] == json!(kind.kind)
+        };
+        let name = definitions
+            .as_object()
+            .into_iter()
+            .flatten()
+            .find(|(_, schema)| is_it(schema))
+            .map(|(name, _)| name.clone());
+        self.served.extend(name.map(|name| (kind.clone(), (definitions, name))));
+    }
+
+    /// The built-in kind that this one is a misspelling of. No other project's group is without a dot.
+    pub(super) fn meant(&self, kind: &GroupKind) -> Option<GroupKind> {
+        let names = self.built_in.as_object().filter(|_| !kind.group.contains('.') && !self.has(kind))?.keys();
+        let mut kinds = names.map(|name| name.split_once('.').unwrap_or((name, "")));
+        kinds.find(|(name, _)| name.eq_ignore_ascii_case(&kind.kind)).map(|(name, group)| GroupKind::new(group, name))
+    }
+
+    pub(super) fn of(&self, kind: &GroupKind) -> Schema<'_> {
+        match self.served.get(kind) {
+            Some((definitions, name)) => Schema::named(definitions, name),
+            None if self.has(kind) => Schema::named(&self.built_in, &kind.to_string()),
+            None => Schema::named(&self.built_in, ANY_KIND),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::{apps, batch, core};
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+    use schemars::{JsonSchema, SchemaGenerator};
+
+    use super::*;
+
+    fn kind<K: JsonSchema + k8s_openapi::Resource>(generator: &mut SchemaGenerator) -> (String, Value) {
+        (GroupKind::new(K::GROUP, K::KIND).to_string(), json!(generator.subschema_for::<K>()))
+    }
+
+    /// Without what no check reads.
+    fn lean(schema: &Value) -> Value {
+        let Some(schema) = schema.as_object() else { return schema.clone() };
+        let kept = schema.iter().filter_map(|(key, value)| match key.as_str() {
+            "properties" => Some((key, value.as_object()?.iter().map(|(name, field)| (name, lean(field))).collect())),
+            "type" | "$ref" | "items" | "additionalProperties" => Some((key, lean(value))),
+            _ => None,
+        });
+        let mut kept: Value = kept.collect();
+        kept.sort_all_objects();
+        kept
+    }
+
+    #[test]
+    fn the_built_in_schemas_are_those_of_the_api_types() {
+        let generator = &mut SchemaGenerator::default();
+        let metadata = generator.subschema_for::<ObjectMeta>();
+        let mut all = BTreeMap::from([
+            (
+                ANY_KIND.to_owned(),
+                json!({"type": "object", "properties": {"metadata": metadata}, "additionalProperties": true}),
+            ),
+            kind::<core::v1::Pod>(generator),
+            kind::<core::v1::ReplicationController>(generator),
+            kind::<apps::v1::DaemonSet>(generator),
+            kind::<apps::v1::Deployment>(generator),
+            kind::<apps::v1::ReplicaSet>(generator),
+            kind::<apps::v1::StatefulSet>(generator),
+            kind::<batch::v1::CronJob>(generator),
+            kind::<batch::v1::Job>(generator),
+        ]);
+        all.extend(generator.definitions().clone());
+        let lines: Vec<_> = all.iter().map(|(name, schema)| format!("{}: {}", json!(name), lean(schema))).collect();
+        let expected = format!("{{\n{}\n}}\n", lines.join(",\n"));
+        if std::env::var_os("UPDATE_GOLDEN").is_some() {
+            return std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/src/config/schemas.json"), expected).unwrap();
+        }
+        assert!(BUILT_IN == expected, "src/config/schemas.json is out of date: run this test with UPDATE_GOLDEN=1");
+    }
+}

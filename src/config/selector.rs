@@ -1,0 +1,85 @@
+//! The label selector of a busy rule. Kubernetes' own type passes over keys that it does not know, and selects more then.
+
+use std::collections::BTreeMap;
+
+use belay_core::names::{is_label_key, is_label_value};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
+use kube::core::Selector;
+use serde::Deserialize;
+use serde_json::Value;
+
+const LABEL_WORD: &str = "at most 63 letters, digits, '-', '_' and '.', with a letter or digit at both ends";
+
+/// Which pods.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PodSelector {
+    match_labels: Option<BTreeMap<String, String>>,
+    match_expressions: Option<Vec<Requirement>>,
+    #[serde(flatten)]
+    unknown: BTreeMap<String, Value>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+struct Requirement {
+    key: String,
+    operator: String,
+    values: Option<Vec<String>>,
+    #[serde(flatten)]
+    unknown: BTreeMap<String, Value>,
+}
+
+impl PodSelector {
+    /// The selector; else why there can be none.
+    pub(super) fn compile(&self) -> Result<Selector, String> {
+        let requirements = self.match_expressions.iter().flatten().map(Requirement::compile);
+        let requirements =
+            requirements.collect::<Result<_, _>>().map_err(|problem| format!("podSelector: {problem}"))?;
+        let selector = LabelSelector { match_labels: self.match_labels.clone(), match_expressions: Some(requirements) };
+        let selector = Selector::try_from(selector)
+            .map_err(|error| format!("podSelector is not a valid label selector: {error}"))?;
+        if selector.selects_all() {
+            let cause = self.mistakes().into_iter().next();
+            return Err(cause.unwrap_or_else(|| "podSelector is empty and would select every pod".to_owned()));
+        }
+        Ok(selector)
+    }
+
+    /// What is passed over, and what the API server would refuse.
+    pub(super) fn mistakes(&self) -> Vec<String> {
+        let (labels, requirements) = (self.match_labels.iter().flatten(), self.match_expressions.iter().flatten());
+        let unknown = self.unknown.keys().map(|key| {
+            format!(
+                "podSelector has the unknown key {key}: labels go under matchLabels, conditions under matchExpressions"
+            )
+        });
+        let within = requirements.clone().flat_map(|requirement| requirement.unknown.keys()).map(|key| {
+            format!("podSelector.matchExpressions has the unknown key {key}: there are key, operator and values")
+        });
+        let keys = labels.clone().map(|(key, _)| key).chain(requirements.clone().map(|requirement| &requirement.key));
+        let keys = keys.filter(|key| !is_label_key(key)).map(|key| {
+            format!("podSelector: {key:?} is not the key of a label: {LABEL_WORD}, perhaps after a domain and '/'")
+        });
+        let values = labels.map(|(_, value)| value).chain(requirements.flat_map(|one| one.values.iter().flatten()));
+        let values = values.filter(|value| !is_label_value(value));
+        let values = values.map(|value| format!("podSelector: {value:?} is not the value of a label: {LABEL_WORD}"));
+        unknown.chain(within).chain(keys).chain(values).collect()
+    }
+}
+
+impl Requirement {
+    fn compile(&self) -> Result<LabelSelectorRequirement, String> {
+        let Self { key, operator, values, .. } = self.clone();
+        match (operator.as_str(), values.as_ref().is_some_and(|values| !values.is_empty())) {
+            ("In" | "NotIn", true) | ("Exists" | "DoesNotExist", false) => {
+                Ok(LabelSelectorRequirement { key, operator, values })
+            }
+            ("In" | "NotIn", false) => Err(format!("{operator} of {key} has no values: list at least one")),
+            ("Exists" | "DoesNotExist", true) => {
+                Err(format!("{operator} of {key} has values: take them away, or write In or NotIn"))
+            }
+            _ => Err(format!("{operator:?} of {key} is no operator: write In, NotIn, Exists or DoesNotExist")),
+        }
+    }
+}

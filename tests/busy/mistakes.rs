@@ -1,0 +1,41 @@
+//! A rule with a mistake: an upgrade goes on and names it, a first installation is refused.
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::world::{Belay, Namespace};
+use serde_json::json;
+
+use crate::busy_support::PRESETS;
+use crate::stage::{PATIENCE, lifecycle, off};
+
+/// Only the cluster has the schema that shows it.
+const NAMED: &str = "rule typo: states[0] (Busy): owner.status has no field stat; did you mean state?";
+
+#[test]
+fn a_field_that_the_owner_does_not_have_is_named_by_an_upgrade_and_ends_a_first_installation() {
+    let rule = json!({
+        "name": "typo",
+        "podSelector": { "matchLabels": { "app": "game" } },
+        "owner": { "group": "agones.dev", "kind": "GameServer" },
+        "states": [{ "state": "Busy", "when": "has(owner.status) && has(owner.status.stat)" }],
+    });
+    let values = json!({ "busyHints": { "enabled": true, "presets": PRESETS, "rules": [rule] } });
+    lifecycle("mistakes", &off(), async |ns: &Namespace, belay: &Belay| {
+        belay.upgrade(values.clone()).await?;
+        let get = |what: &str| ns.cluster().kubectl(["get", "--namespace=belay-system", "--no-headers", what]).ok();
+        ns.eventually("the controller names it, and none of a preset", PATIENCE, async || {
+            let events = get("events").await?;
+            let told: Vec<_> = events.lines().filter(|line| line.contains("ConfigurationMistake")).collect();
+            ensure!(!told.is_empty() && told.iter().all(|line| line.contains(NAMED)), "{told:?}");
+            Ok(())
+        })
+        .await?;
+        belay.uninstall().await?;
+        // To Helm the second try is an upgrade.
+        for _ in 0..2 {
+            let refusal = ns.cluster().install_belay(values.clone()).await.err().context("it was installed")?;
+            ensure!(refusal.to_string().contains(&format!("is wrong: busyHints.rules: {NAMED}")), "{refusal}");
+            ensure!(get("deployments").await?.is_empty(), "something was installed");
+        }
+        Ok(())
+    });
+}

@@ -1,0 +1,70 @@
+//! Who names a pod for removal gets that pod.
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::world::{Belay, Namespace, Workload};
+
+use crate::busy_support::COST;
+use crate::stage::{after_passes, cost, nodes};
+use crate::support::SOON;
+use crate::values::{self, order, ours, resize, steady, told};
+
+/// The recipe: marks the pod that would go last, and takes a replica away.
+async fn name_one(ns: &Namespace, agents: &Workload, value: &str, flags: &[&str]) -> anyhow::Result<()> {
+    let pods = steady(agents).await?;
+    let named = pods.iter().max_by_key(|pod| values::cost(pod)).context("no pod")?;
+    ns.kubectl(["annotate", "pod", &named.name, &format!("{COST}={value}")].iter().chain(flags)).ok().await?;
+    let left = resize(ns, agents, pods.len() as i32 - 1).await?;
+    ensure!(!left.contains(&named.uid), "{} was named, and stayed", named.name);
+    Ok(())
+}
+
+async fn without_values(ns: &Namespace, belay: &Belay, agents: &Workload) -> anyhow::Result<()> {
+    after_passes(ns, belay, 2).await?;
+    ns.eventually("no pod carries a value", SOON, async || {
+        for pod in steady(agents).await? {
+            ensure!(ours(&pod)?.is_none(), "{} does", pod.name);
+        }
+        Ok(())
+    })
+    .await
+}
+
+#[test]
+fn the_usual_recipe_works_as_it_is_written_while_a_deployment_opts_out() {
+    cost("opt-out", async |ns: &Namespace, belay: &Belay| {
+        nodes(ns, 2, 2).await?;
+        let agents =
+            ns.web("agents").replicas(4).grace(1).annotation("belay.dev/deletion-cost", "Off").create().await?;
+        agents.available(SOON).await?;
+        without_values(ns, belay, &agents).await?;
+        // Its ReplicaSet keeps the copy.
+        ns.kubectl(["annotate", "deployment/agents", "belay.dev/deletion-cost-"]).ok().await?;
+        order(ns, belay, &agents).await?;
+        ns.kubectl(["annotate", "deployment/agents", "belay.dev/deletion-cost=Off"]).ok().await?;
+        without_values(ns, belay, &agents).await?;
+        name_one(ns, &agents, "-1", &[]).await
+    });
+}
+
+#[test]
+fn a_workload_that_has_named_a_pod_once_is_left_alone_and_told_of_the_annotation() {
+    cost("steered", async |ns: &Namespace, belay: &Belay| {
+        nodes(ns, 2, 3).await?;
+        let agents = ns.web("steering").replicas(4).grace(1).create().await?;
+        agents.available(SOON).await?;
+        order(ns, belay, &agents).await?;
+        let set = agents.replica_sets().await?.pop().and_then(|set| set.metadata.name).context("no ReplicaSet")?;
+        name_one(ns, &agents, "-2000000000", &["--overwrite"]).await?;
+        without_values(ns, belay, &agents).await?;
+        name_one(ns, &agents, "-1", &[]).await?;
+        ns.eventually("it is told once", SOON, async || {
+            let events = told(ns, "DeletionCostLeftAlone", &set).await?;
+            ensure!(
+                events.len() == 1 && events[0]["note"].to_string().contains("belay.dev/deletion-cost=Off"),
+                "{events:?}"
+            );
+            Ok(())
+        })
+        .await
+    });
+}

@@ -1,0 +1,116 @@
+//! What stands on a worker when its job ends, the next one begins, or its rule lets go of it.
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::world::{Namespace, PodInfo};
+use serde_json::json;
+
+use crate::busy_support::{
+    COST, DOING, IDLE, NOTHING, RULE, SAFE, SINCE, WORKING, does, held_as, mark, patch_metadata, told, worker,
+};
+use crate::support::{SOON, hold_in_phase, test_with_belay};
+
+/// Ends the job of a pod of the rule `queue` and begins the next; the pod as it is told then.
+async fn next_job(ns: &Namespace, pod: &str) -> anyhow::Result<PodInfo> {
+    does(ns, pod, "nothing").await?;
+    told(ns, pod, WORKING, &[]).await?;
+    does(ns, pod, "working").await?;
+    told(ns, pod, &[WORKING, &[(COST, "1048576")]].concat(), &[]).await
+}
+
+#[test]
+fn each_job_has_max_busy_for_itself_until_somebody_drains() {
+    test_with_belay("jobs", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        let first = mark(&worker(ns, "worker", "queue", "working").await?, SINCE);
+        let pod = ns.ready("worker", SOON).await?;
+        // Its time is told in whole seconds.
+        let next = ns
+            .eventually("a job has a beginning of its own", SOON, async || {
+                let since = mark(&next_job(ns, "worker").await?, SINCE);
+                ensure!(since > first, "it is busy since {since:?}");
+                Ok(since)
+            })
+            .await?;
+        let drain = ns.drain(&pod.node, &["--force", "--timeout=6s"]).await?.exit(SOON).await?;
+        ensure!(!drain.success(), "{drain}");
+        held_as(ns, "worker", "PodBusy").await?;
+        hold_in_phase(ns, &pod, "Active").await?;
+        ensure!(mark(&next_job(ns, "worker").await?, SINCE) == next, "the drain's end was put off");
+        Ok(())
+    });
+}
+
+#[test]
+fn a_scale_down_within_the_debounce_takes_the_worker_whose_job_has_ended() {
+    test_with_belay("queue", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        let web =
+            ns.web("web").replicas(4).grace(1).pod_label(RULE, "queue").pod_label(DOING, "working").create().await?;
+        web.available(SOON).await?;
+        for pod in web.pods().await? {
+            told(ns, &pod.name, &[WORKING, &[(COST, "1048576")]].concat(), &[]).await?;
+        }
+        let idle = web.pods().await?.pop().context("no pod")?.name;
+        does(ns, &idle, "nothing").await?;
+        told(ns, &idle, WORKING, &[]).await?;
+        web.scale(3).await?;
+        ns.eventually("the busy ones are left", SOON, async || {
+            let left: Vec<_> =
+                web.pods().await?.into_iter().filter(|pod| !pod.terminating).map(|pod| pod.name).collect();
+            ensure!(left.len() == 3 && !left.contains(&idle), "{left:?} are");
+            Ok(())
+        })
+        .await
+    });
+}
+
+#[test]
+fn a_pod_whose_eviction_was_held_loses_its_hints_with_its_rule() {
+    test_with_belay("unruled", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        worker(ns, "worker", "steady", "working").await?;
+        let pod = ns.ready("worker", SOON).await?;
+        held_as(ns, "worker", "PodBusy").await?;
+        hold_in_phase(ns, &pod, "Active").await?;
+        patch_metadata(ns, "worker", json!({ "labels": { RULE: null } })).await?;
+        told(ns, "worker", NOTHING, &[]).await.map(drop)
+    });
+}
+
+#[test]
+fn pods_that_have_ended_are_not_listed_as_busy() {
+    test_with_belay("ended", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        for (name, exit_code) in [("succeeds", 0), ("fails", 1)] {
+            worker(ns, name, "steady", "working").await?;
+            ns.ready(name, SOON).await?;
+            ns.cluster().finish_pod(ns.name(), name, exit_code)?;
+            told(ns, name, IDLE, &[]).await?;
+        }
+        ensure!(ns.pods("belay.dev/busy=true").await?.is_empty(), "some are");
+        Ok(())
+    });
+}
+
+#[test]
+fn a_hint_that_stands_in_a_template_is_counted_and_told_once() {
+    test_with_belay("templated", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        let belay = ns.cluster().belay_with(crate::busy_support::values()?).await?;
+        let web = ns.web("web").grace(1).pod_label(RULE, "steady").pod_annotation(SAFE, "false").create().await?;
+        for replicas in [4, 1, 3] {
+            web.scale(replicas).await?;
+            ns.eventually(&format!("{replicas} pods are counted"), SOON, async || {
+                let counted =
+                    belay.counted(&belay.controller_pods().await?, "belay_foreign_hints", "rule=\"steady\"").await?;
+                let events = ["get", "events", "--namespace=belay-system", "--field-selector=reason=HintNotManaged"];
+                let events = ns.cluster().kubectl(events).ok().await?;
+                let told = events.matches(&format!("Rule steady: {SAFE}")).count();
+                ensure!(counted == replicas as u64 && told == 1, "{counted} are, and {events}");
+                Ok(())
+            })
+            .await?;
+        }
+        Ok(())
+    });
+}
