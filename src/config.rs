@@ -275,12 +275,13 @@ impl Config {
             excluded_namespaces: always.into_iter().chain(hold.excluded_namespaces.iter().cloned()).collect(),
             ignore_evictors: hold.ignore_evictors.clone(),
             ignore_restarters: hold.ignore_restarters,
+            abandon_after: hold.scale.abandon_after(),
         }
     }
 
     /// The platform's default.
     pub fn default_policy(&self) -> DefaultPolicy {
-        self.eviction_hold.default_policy.policy()
+        self.eviction_hold.default_policy.policy(&self.eviction_hold.scale)
     }
 
     /// How the election is timed.

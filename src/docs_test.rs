@@ -77,7 +77,12 @@ fn deployment() -> DeploymentView {
         resource_version: "1".into(),
         generation: 1,
         labels: BTreeMap::new(),
-        selector: BTreeMap::new(),
+        kind: belay_decide::view::WorkloadKind::Deployment,
+        autoscaler_surge: None,
+        claims: Vec::new(),
+        failure: None,
+        tolerates_disruption: false,
+
         query: String::new(),
         handover: None,
         records: Vec::new(),
@@ -101,32 +106,39 @@ fn unsupported() -> Vec<Unsupported> {
         Unsupported::LossyStrategy => Some(Unsupported::Recreate),
         Unsupported::Recreate => Some(Unsupported::AutoscalerAtMaximum(3)),
         Unsupported::AutoscalerAtMaximum(_) => Some(Unsupported::AutoscalerPaused),
-        Unsupported::AutoscalerPaused => None,
+        Unsupported::AutoscalerPaused => Some(Unsupported::ScaleDisabled),
+        Unsupported::ScaleDisabled => Some(Unsupported::RolloutNeedsScale),
+        Unsupported::RolloutNeedsScale => Some(Unsupported::RolloutInProgress),
+        Unsupported::RolloutInProgress => None,
     });
     all.collect()
 }
 
 fn allowed() -> Vec<Allowed> {
-    let all = successors(Some(Allowed::DryRun { would_hold: None, unsupported: None }), |last| match last {
-        Allowed::DryRun { .. } => Some(Allowed::ExcludedNamespace),
-        Allowed::ExcludedNamespace => Some(Allowed::NotSynced),
-        Allowed::NotSynced => Some(Allowed::UnknownPod),
-        Allowed::UnknownPod => Some(Allowed::UidMismatch),
-        Allowed::UidMismatch => Some(Allowed::Terminating),
-        Allowed::Terminating => Some(Allowed::Finished),
-        Allowed::Finished => Some(Allowed::Pending),
-        Allowed::Pending => Some(Allowed::NotReady),
-        Allowed::NotReady => Some(Allowed::NotProtected),
-        Allowed::NotProtected => Some(Allowed::IgnoredEvictor),
-        Allowed::IgnoredEvictor => Some(Allowed::Released),
-        Allowed::Released => Some(Allowed::DeadlinePassed),
-        Allowed::DeadlinePassed => Some(Allowed::NotRecorded),
-        Allowed::NotRecorded => Some(Allowed::ReplacementAvailable { replacement: "web-2".into() }),
-        Allowed::ReplacementAvailable { .. } => Some(Allowed::Reverted),
-        Allowed::Reverted => Some(Allowed::Idle),
-        Allowed::Idle => Some(Allowed::Unsupported(Unsupported::Paused)),
-        Allowed::Unsupported(_) => None,
-    });
+    let all =
+        successors(
+            Some(Allowed::DryRun(Box::new(belay_decide::hold::Answer::Allow(Allowed::Idle)))),
+            |last| match last {
+                Allowed::DryRun { .. } => Some(Allowed::ExcludedNamespace),
+                Allowed::ExcludedNamespace => Some(Allowed::NotSynced),
+                Allowed::NotSynced => Some(Allowed::UnknownPod),
+                Allowed::UnknownPod => Some(Allowed::UidMismatch),
+                Allowed::UidMismatch => Some(Allowed::Terminating),
+                Allowed::Terminating => Some(Allowed::Finished),
+                Allowed::Finished => Some(Allowed::Pending),
+                Allowed::Pending => Some(Allowed::NotReady),
+                Allowed::NotReady => Some(Allowed::NotProtected),
+                Allowed::NotProtected | Allowed::OptedInInVain(_) => Some(Allowed::IgnoredEvictor),
+                Allowed::IgnoredEvictor => Some(Allowed::Released),
+                Allowed::Released | Allowed::ReleasedUnreplaced(_) => Some(Allowed::DeadlinePassed),
+                Allowed::DeadlinePassed => Some(Allowed::NotRecorded),
+                Allowed::NotRecorded => Some(Allowed::ReplacementAvailable { replacement: "web-2".into() }),
+                Allowed::ReplacementAvailable { .. } => Some(Allowed::Reverted),
+                Allowed::Reverted => Some(Allowed::Idle),
+                Allowed::Idle => Some(Allowed::Unsupported(Unsupported::Paused)),
+                Allowed::Unsupported(_) => None,
+            },
+        );
     all.chain(unsupported().into_iter().map(Allowed::Unsupported)).collect()
 }
 
@@ -135,7 +147,10 @@ fn situations(pod: &PodView) -> Vec<Situation<'_>> {
         Situation::Unobserved => Some(Situation::Settling),
         Situation::Settling => Some(Situation::Steady),
         Situation::Steady => Some(Situation::Rolling(Replacement::NotCreated)),
-        Situation::Rolling(Replacement::NotCreated) => Some(Situation::Rolling(Replacement::AfterTermination)),
+        Situation::Rolling(Replacement::NotCreated | Replacement::Refused(_)) => {
+            Some(Situation::Rolling(Replacement::AwaitsVolume(pod, "data")))
+        }
+        Situation::Rolling(Replacement::AwaitsVolume(..)) => Some(Situation::Rolling(Replacement::AfterTermination)),
         Situation::Rolling(Replacement::AfterTermination) => Some(Situation::Rolling(Replacement::Unschedulable(pod))),
         Situation::Rolling(Replacement::Unschedulable(_)) => Some(Situation::Rolling(Replacement::Starting(pod))),
         Situation::Rolling(Replacement::Starting(_)) => Some(Situation::Rolling(Replacement::NotReady(pod))),
@@ -197,7 +212,14 @@ fn every_state_and_outcome_of_a_hold_is_explained() {
 }
 
 fn status_target<'a>(deployment: &'a DeploymentView, protection: Option<&'a Protection>) -> policy_status::Target<'a> {
-    policy_status::Target { deployment, protection, autoscaler: None }
+    policy_status::Target {
+        deployment,
+        protection,
+        autoscaler: None,
+        exclusive_claim: None,
+        draining: Vec::new(),
+        abandon_after: jiff::SignedDuration::from_mins(6),
+    }
 }
 
 #[test]

@@ -53,6 +53,7 @@ pub(crate) fn surge(original: Option<i32>) -> SurgeRecord {
         released: Vec::new(),
         since: Timestamp::UNIX_EPOCH,
         renewed: false,
+        revision: None,
     }
 }
 

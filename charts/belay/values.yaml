@@ -65,7 +65,9 @@ evictionHold:
     # Types of node conditions that say so while they are true, e.g. `KernelDeadlock`.
     conditions: []
   scale:
-    # How long after the last request for an eviction a surge (`handover: Scale`) is kept for it; then the replicas are put back. At least `4m30s`: Cluster Autoscaler asks again after a pause of 3 minutes.
+    # Whether workloads may be handed over by `handover: Scale`. Off, the controller may patch no autoscalers and Rollouts, and no pods of yours unless busy hints or deletion costs are on.
+    enabled: true
+    # A pod's drain is over when nobody has asked for its eviction for so long, by Restart as by Scale: added replicas are put back, and the next request is held anew. At least `4m30s`: Cluster Autoscaler asks again after a pause of 3 minutes.
     abandonAfter: 6m
   defaultPolicy:
     # Cover Deployments that no HandoverPolicy selects.
@@ -188,6 +190,8 @@ admission:
     timeoutSeconds: 3
     # CEL conditions on the eviction request, all of which must be true for Belay to be called; they see the Eviction, not the pod.
     matchConditions: []
+    # Two more entries, each with half of the replicas, that hold an eviction which meets a replica that has just died; only with `Ignore` and two replicas or more. `Auto`: with `certs.mode: auto`. `Always`: the certificate needs the names of the Services `…-webhook-a` and `…-webhook-b` too. Or `Never`.
+    standby: Auto
   podCreation:
     # What the API server does with a new pod when Belay cannot answer. `Fail` makes pods of Deployments (eviction hold) and those that a busy rule selects depend on Belay.
     failurePolicy: Ignore

@@ -14,7 +14,7 @@ use crate::handover::surge::SurgeRecord;
 use crate::hold::{HoldSpec, HoldStatus};
 use crate::lifecycle::Report;
 use crate::ownership::Key;
-use crate::view::Governor;
+use crate::view::{DeploymentView, Governor, WorkloadKind};
 
 /// An object as it was when the decision was made.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +62,20 @@ pub enum Action {
         /// Field manager to write as; absent for Belay's own.
         field_manager: Option<String>,
     },
+    /// Delete an empty ReplicaSet that a restart has left beside another one of the same release.
+    DeleteReplicaSet {
+        /// The ReplicaSet.
+        set: ObjectRef,
+    },
+    /// Change the copy that a workload carries of its autoscaler's surge.
+    CopySurge {
+        /// Which kind of workload.
+        kind: WorkloadKind,
+        /// The workload.
+        workload: ObjectRef,
+        /// The surge; absent takes the copy away.
+        record: Option<SurgeRecord>,
+    },
     /// Create an EvictionHold for an eviction that nobody asked for yet. Where it exists, that is as well.
     CreateHold {
         /// Its namespace.
@@ -94,6 +108,8 @@ pub enum Action {
     },
     /// Set `spec.replicas` of a Deployment whose autoscaler was put back, so that it need not find out by itself.
     Scale {
+        /// Which kind of workload.
+        kind: WorkloadKind,
         /// The Deployment.
         deployment: ObjectRef,
         /// The number.
@@ -146,6 +162,20 @@ impl Reference {
     /// A Deployment.
     pub fn deployment(name: &str, uid: &str) -> Self {
         Self { api_version: "apps/v1", kind: "Deployment", name: name.to_owned(), uid: uid.to_owned(), field: None }
+    }
+
+    /// A workload.
+    pub fn workload(workload: &DeploymentView) -> Self {
+        Self::of_kind(workload.kind, &workload.name, &workload.uid)
+    }
+
+    /// The workload of a handover's hold.
+    pub fn workload_of(hold: &HoldSpec) -> Self {
+        Self::of_kind(WorkloadKind::of(&hold.workload.kind), &hold.workload.name, &hold.workload.uid)
+    }
+
+    fn of_kind(kind: WorkloadKind, name: &str, uid: &str) -> Self {
+        Self { api_version: kind.api_version(), kind: kind.as_str(), ..Self::deployment(name, uid) }
     }
 
     /// A Node. Its UID is its name, as the kubelet has it in its Events, which `kubectl describe node` looks for.

@@ -31,6 +31,10 @@ pub struct Doomed {
     pub soft: bool,
     /// How long after `since` an eviction from it may be held, where the node goes at a time of its own.
     pub notice: Option<SignedDuration>,
+    /// Until when it may be held, where the signal names a time; that goes before the notice.
+    pub deadline: Option<Timestamp>,
+    /// Nothing but a cordon says so.
+    pub only_cordoned: bool,
 }
 
 impl Doomed {
@@ -39,12 +43,13 @@ impl Doomed {
     pub fn seen(before: Option<&Self>, judged: Judged, now: Timestamp) -> Self {
         let goes_on = before.filter(|before| before.soft == judged.soft && before.notice == judged.notice);
         let since = goes_on.map_or(now, |before| before.since);
-        Self { by: judged.by.into(), since, soft: judged.soft, notice: judged.notice }
+        let Judged { by, soft, notice, deadline, only_cordoned } = judged;
+        Self { by: by.into(), since, soft, notice, deadline, only_cordoned }
     }
 
     /// Until when an eviction from the node may be held; absent where the node waits for its pods.
     pub fn until(&self) -> Option<Timestamp> {
-        self.notice.map(|notice| self.since.saturating_add(notice).unwrap_or(Timestamp::MAX))
+        self.deadline.or(self.notice.map(|notice| self.since.saturating_add(notice).unwrap_or(Timestamp::MAX)))
     }
 }
 
@@ -84,6 +89,35 @@ const GOOGLE_SPOT: SignedDuration = SignedDuration::from_secs(15);
 
 /// A Spot VM of Azure has 30 s or a little more (`Preempt` of the Scheduled Events documentation); ten are left to stop in.
 const AZURE_SPOT: SignedDuration = SignedDuration::from_secs(20);
+
+/// What is left to stop in before the time that Azure names, as with [`AZURE_SPOT`].
+const AZURE_STOP: SignedDuration = SignedDuration::from_secs(10);
+
+/// The condition by which AKS tells of a Spot VM's end, and of a mere advice to leave it.
+pub const PREEMPTION_SCHEDULED: &str = "PreemptionScheduled";
+
+/// What [`PREEMPTION_SCHEDULED`] means. Only its message tells (Azure/karpenter-provider-azure
+/// `pkg/controllers/node/interruption`, `controller.go` and `preemption.go`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Preemption {
+    /// `SpotRebalanceRecommendation`, or whatever else is no preemption: the VM may go on for days.
+    Advisory,
+    /// The VM goes; not before this time, where one is named.
+    Notice(Option<Timestamp>),
+}
+
+impl Preemption {
+    /// Reads a message such as `Preempt Scheduled: Sat, 01 Aug 2026 05:41:02 GMT. For more information…`. A condition
+    /// without one means what its name says.
+    pub fn read(message: &str) -> Self {
+        let message = message.trim();
+        if !message.is_empty() && !message.starts_with("Preempt") {
+            return Self::Advisory;
+        }
+        let time = message.split_once(':').and_then(|(_, rest)| rest.split_inclusive("GMT").next());
+        Self::Notice(time.and_then(|time| jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(time.trim()).ok()))
+    }
+}
 
 const fn taint(key: &'static str, by: &'static str, source: &'static str) -> Signal {
     Signal { place: Place::Taint, key, by, soft: false, notice: None, source }
@@ -135,7 +169,7 @@ pub const SIGNALS: &[Signal] = &[
         AZURE_SPOT,
         Signal {
             place: Place::Condition,
-            ..taint("PreemptionScheduled", "AKS", "Azure/karpenter-provider-azure pkg/controllers/node/interruption")
+            ..taint(PREEMPTION_SCHEDULED, "AKS", "Azure/karpenter-provider-azure pkg/controllers/node/interruption")
         },
     ),
     within(AZURE_SPOT, taint("aks-node-termination-handler/preempt", AKS_NTH, AKS_NTH_SOURCE)),
@@ -161,7 +195,7 @@ pub struct Signals {
 }
 
 /// What a node's signals come to.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Judged {
     /// See [`Doomed::by`].
     pub by: Cow<'static, str>,
@@ -169,6 +203,22 @@ pub struct Judged {
     pub soft: bool,
     /// See [`Doomed::notice`].
     pub notice: Option<SignedDuration>,
+    /// See [`Doomed::deadline`].
+    pub deadline: Option<Timestamp>,
+    /// See [`Doomed::only_cordoned`].
+    pub only_cordoned: bool,
+}
+
+impl Signal {
+    /// What it says on this node.
+    fn on(&self, node: &NodeView) -> Judged {
+        let judged = Judged { by: self.by.into(), soft: self.soft, notice: self.notice, ..Judged::default() };
+        match node.preemption.filter(|_| self.key == PREEMPTION_SCHEDULED) {
+            Some(Preemption::Advisory) => Judged { soft: true, notice: None, ..judged },
+            Some(Preemption::Notice(Some(at))) => Judged { deadline: at.checked_sub(AZURE_STOP).ok(), ..judged },
+            _ => judged,
+        }
+    }
 }
 
 /// Whether the node is about to go, or may be; absent for a node that stays.
@@ -178,12 +228,11 @@ pub struct Judged {
 pub fn judge(node: &NodeView, signals: &Signals) -> Option<Judged> {
     let has_taint = |key: &str| node.taints.iter().any(|taint| **taint == *key);
     let has_condition = |kind: &str| node.conditions.iter().any(|condition| **condition == *kind);
-    let cordon = node.unschedulable.then_some(Judged { by: "cordoned".into(), soft: false, notice: None });
     let taints = signals.taints.iter().filter(|(key, _)| has_taint(key));
-    let taints = taints.map(|(key, notice)| Judged { by: format!("taint {key}").into(), soft: false, notice: *notice });
+    let taints =
+        taints.map(|(key, notice)| Judged { by: format!("taint {key}").into(), notice: *notice, ..Judged::default() });
     let conditions = signals.conditions.iter().filter(|kind| has_condition(kind));
-    let conditions =
-        conditions.map(|kind| Judged { by: format!("condition {kind}").into(), soft: false, notice: None });
+    let conditions = conditions.map(|kind| Judged { by: format!("condition {kind}").into(), ..Judged::default() });
     let replaced = |signal: &Signal| match signal.place {
         Place::Taint => signals.taints.iter().any(|(key, _)| key == signal.key),
         Place::Condition => signals.conditions.iter().any(|kind| kind == signal.key),
@@ -195,8 +244,11 @@ pub fn judge(node: &NodeView, signals: &Signals) -> Option<Judged> {
             Place::Condition => has_condition(signal.key),
         })
         .filter(|signal| !replaced(signal))
-        .map(|signal| Judged { by: signal.by.into(), soft: signal.soft, notice: signal.notice });
-    let all = cordon.into_iter().chain(taints).chain(conditions).chain(known);
+        .map(|signal| signal.on(node));
+    let others = taints.chain(conditions).chain(known);
+    let only_cordoned = others.clone().all(|judged| judged.soft);
+    let cordon = node.unschedulable.then(|| Judged { by: "cordoned".into(), only_cordoned, ..Judged::default() });
+    let all = cordon.into_iter().chain(others);
     // Of equals the first.
     all.min_by_key(|judged| (judged.soft, judged.notice.unwrap_or(SignedDuration::MAX)))
 }
@@ -213,7 +265,13 @@ mod tests {
 
     fn node(unschedulable: bool, taints: &[&str], conditions: &[&str]) -> NodeView {
         let boxed = |words: &[&str]| words.iter().map(|word| (*word).into()).collect();
-        NodeView { name: "n".into(), unschedulable, taints: boxed(taints), conditions: boxed(conditions) }
+        NodeView {
+            name: "n".into(),
+            unschedulable,
+            taints: boxed(taints),
+            conditions: boxed(conditions),
+            ..NodeView::default()
+        }
     }
 
     #[test]
@@ -275,8 +333,36 @@ mod tests {
     }
 
     #[test]
+    fn the_message_of_aks_tells_an_advisory_from_a_notice_and_when_that_ends() {
+        for (message, soft, until) in [
+            ("SpotRebalanceRecommendation Advisory: . For more information, see", true, None),
+            ("Preempt Scheduled: Mon, 30 Nov 2026 14:01:00 GMT. For more information, see", false, Some(50)),
+            ("Preempt Scheduled:  Tue, 1 Dec 2026 14:00:10 GMT", false, Some(86_400)),
+            ("Preempt Scheduled: Mon, 30 Nov 2026 13:59:00 GMT.", false, Some(-70)),
+            ("Preempt Scheduled: tomorrow", false, Some(20)),
+            ("Preempt Started: . EventId: 1", false, Some(20)),
+            ("", false, Some(20)),
+        ] {
+            let preemption = Some(Preemption::read(message));
+            let node = NodeView { preemption, ..node(false, &[], &[PREEMPTION_SCHEDULED]) };
+            let doomed = Doomed::seen(None, judge(&node, &Signals::default()).unwrap(), START);
+            assert_eq!((doomed.soft, doomed.until()), (soft, until.map(after)), "{message}");
+            assert_eq!(reason(&node).is_none(), soft, "{message}");
+        }
+    }
+
+    #[test]
+    fn a_cordon_is_alone_unless_a_hard_signal_stands_beside_it() {
+        for (taint, alone) in
+            [("x", true), ("DeletionCandidateOfClusterAutoscaler", true), (taints::TO_BE_DELETED, false)]
+        {
+            assert_eq!(judge(&node(true, &[taint], &[]), &Signals::default()).unwrap().only_cordoned, alone, "{taint}");
+        }
+    }
+
+    #[test]
     fn a_signal_goes_on_while_nothing_new_is_said() {
-        let hard = || Judged { by: "cordoned".into(), soft: false, notice: None };
+        let hard = || Judged { by: "cordoned".into(), ..Judged::default() };
         let soft = || Judged { soft: true, ..hard() };
         let noticed = || Judged { notice: Some(SignedDuration::from_secs(90)), ..hard() };
         let first = Doomed::seen(None, hard(), START);

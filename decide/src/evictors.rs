@@ -10,6 +10,7 @@
 //! whose user no public source names (the upgraders of AKS and GKE), is in the table for what it does, but is never
 //! recognised: a guess would put wrong limits into messages.
 
+pub mod pace;
 mod table;
 
 use std::time::Duration;

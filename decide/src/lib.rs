@@ -22,6 +22,7 @@ pub mod policy;
 pub mod policy_status;
 pub mod probe;
 pub mod removers;
+pub mod standby;
 pub mod steer;
 pub mod view;
 

@@ -4,7 +4,7 @@
 //! Deployment, the HandoverPolicy that selects it, the platform's default for chosen namespaces. The annotation
 //! decides *whether*, and by which mode; the policy or the default decides everything else.
 
-use crate::view::{AutoscalerView, DeploymentView, Strategy};
+use crate::view::{AutoscalerView, DeploymentView, Strategy, WorkloadKind};
 
 /// Annotation on a Deployment: `Restart` or `Scale` opts it in (with or without a policy) and says how, `Off` opts it
 /// out.
@@ -46,6 +46,8 @@ pub struct Settings {
     pub field_manager: Option<String>,
     /// `ignoreEvictors`: user names whose evictions pass; a trailing `*` matches a prefix.
     pub ignore_evictors: Vec<String>,
+    /// The platform has switched Scale off (`evictionHold.scale.enabled`), which no policy overrules.
+    pub scale_disabled: bool,
 }
 
 impl Default for Settings {
@@ -58,6 +60,7 @@ impl Default for Settings {
             on_failure: OnFailure::Release,
             field_manager: None,
             ignore_evictors: Vec::new(),
+            scale_disabled: false,
         }
     }
 }
@@ -154,11 +157,12 @@ pub fn protection(
     default: &DefaultPolicy,
 ) -> Option<Protection> {
     let annotation = deployment.handover.as_deref().map(str::trim);
-    if annotation.is_some_and(|value| value.eq_ignore_ascii_case("off")) {
+    if annotation.is_some_and(is_off) {
         return None;
     }
     let mode = annotation.and_then(Mode::parse);
-    let settings = |of: &Settings| Settings { mode: mode.unwrap_or(of.mode), ..of.clone() };
+    let scale_disabled = default.settings.scale_disabled;
+    let settings = |of: &Settings| Settings { mode: mode.unwrap_or(of.mode), scale_disabled, ..of.clone() };
     if let Some(policy) = governing(policies) {
         let source = Source::Policy(policy.name.clone());
         return Some(Protection { source, settings: settings(&policy.settings) });
@@ -167,8 +171,34 @@ pub fn protection(
         return Some(Protection { source: Source::Annotation, settings: settings(&default.settings) });
     }
     let covered = |name: &String| name == "*" || *name == deployment.namespace;
-    (default.enabled && default.namespaces.iter().any(covered))
+    (default.enabled && deployment.kind == WorkloadKind::Deployment && default.namespaces.iter().any(covered))
         .then(|| Protection { source: Source::Default, settings: default.settings.clone() })
+}
+
+fn is_off(annotation: &str) -> bool {
+    annotation.trim().eq_ignore_ascii_case("off")
+}
+
+/// What is wrong with a workload's annotation, where it has one that says nothing.
+pub fn mistyped(deployment: &DeploymentView) -> Option<String> {
+    /// As much of a value as tells which one is meant; an Event's note is short.
+    const SHOWN: usize = 40;
+    let value = deployment.handover.as_deref().filter(|value| !is_off(value) && Mode::parse(value.trim()).is_none())?;
+    let value: String = value.chars().take(SHOWN).collect();
+    Some(format!(
+        "{HANDOVER_ANNOTATION}: {value:?} on {} says nothing; write Restart, Scale or Off",
+        deployment.title()
+    ))
+}
+
+/// What is wrong with a StatefulSet that has this annotation.
+pub fn opted_in_stateful_set(name: &str, annotation: &str) -> Option<String> {
+    (!is_off(annotation)).then(|| {
+        format!(
+            "StatefulSet {name} has {HANDOVER_ANNOTATION}, but a StatefulSet is not handed over: a pod's successor takes \
+             its name, so it starts only when the pod is gone; give it a PodDisruptionBudget"
+        )
+    })
 }
 
 /// Why a Deployment cannot be handed over in its mode, right now.
@@ -188,9 +218,20 @@ pub enum Unsupported {
     AutoscalerAtMaximum(i32),
     /// The autoscaler that governs the replicas is paused, so raising its minimum does nothing (Scale).
     AutoscalerPaused,
+    /// The platform has switched Scale off.
+    ScaleDisabled,
+    /// A new template would take a Rollout through all its steps (Restart).
+    RolloutNeedsScale,
+    /// A Rollout is between two revisions, for as long as people like, and gives a replica to either (Scale).
+    RolloutInProgress,
 }
 
 impl Unsupported {
+    /// Somebody has let go: holds that have begun end too. Any other reason only keeps new ones from beginning.
+    pub fn ends_holds(self) -> bool {
+        matches!(self, Self::ZeroReplicas | Self::ScaleDisabled)
+    }
+
     /// The reason in conditions, Events and metrics.
     pub fn reason(self) -> &'static str {
         match self {
@@ -201,6 +242,9 @@ impl Unsupported {
             Self::Recreate => "Recreate",
             Self::AutoscalerAtMaximum(_) => "AutoscalerAtMaximum",
             Self::AutoscalerPaused => "AutoscalerPaused",
+            Self::ScaleDisabled => "ScaleDisabled",
+            Self::RolloutNeedsScale => "RolloutNeedsScale",
+            Self::RolloutInProgress => "RolloutInProgress",
         }
     }
 
@@ -225,6 +269,15 @@ impl Unsupported {
                 "the Deployment's autoscaler is at its maximum of {maximum} replicas and leaves no room for a stand-in; \
                  raise its maximum by one"
             ),
+            Self::ScaleDisabled => "handover: Scale is switched off in this cluster (Helm value \
+                 evictionHold.scale.enabled); set handover: Restart for one replica, or use a PodDisruptionBudget"
+                .to_owned(),
+            Self::RolloutNeedsScale => {
+                "a restart would take the Rollout through all its steps; set handover: Scale".to_owned()
+            }
+            Self::RolloutInProgress => "the Rollout is between two revisions and may give one more replica to either; \
+                 promoting it or going back to the stable revision protects it again"
+                .to_owned(),
             Self::AutoscalerPaused => "the Deployment's autoscaler is paused, so no stand-in can be asked of it; \
                  take the annotation that pauses it away"
                 .to_owned(),
@@ -236,13 +289,17 @@ impl Unsupported {
 /// strategy and autoscaler may change after a policy was accepted.
 pub fn supported(
     deployment: &DeploymentView,
-    mode: Mode,
+    settings: &Settings,
     autoscaler: Option<&AutoscalerView>,
 ) -> Result<(), Unsupported> {
     if deployment.replicas == 0 {
         return Err(Unsupported::ZeroReplicas);
     }
-    match mode {
+    let is_rollout = deployment.kind == WorkloadKind::Rollout;
+    match settings.mode {
+        Mode::Restart if is_rollout => Err(Unsupported::RolloutNeedsScale),
+        Mode::Scale if settings.scale_disabled => Err(Unsupported::ScaleDisabled),
+        Mode::Scale if is_rollout && deployment.paused => Err(Unsupported::RolloutInProgress),
         Mode::Restart => supports_restart(deployment, autoscaler),
         Mode::Scale => supports_scale(deployment, autoscaler),
     }
@@ -294,149 +351,4 @@ pub fn evictor_matches(patterns: &[String], user: &str) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::action::ObjectRef;
-    use crate::handover::surge::{self, SurgeRecord};
-    use crate::testing::{START, deployment};
-    use crate::view::{Governor, IntOrPercent};
-
-    type Case<'a> = (&'a str, Option<&'a str>, &'a [&'a PolicyView], &'a DefaultPolicy, Option<Source>);
-
-    fn policy(name: &str, created: i64, by_name: bool) -> PolicyView {
-        PolicyView { namespace: "shop".into(), name: name.into(), created, by_name, settings: Settings::default() }
-    }
-
-    #[test]
-    fn the_most_particular_source_decides() {
-        let covering = DefaultPolicy { enabled: true, namespaces: vec!["shop".into()], settings: Settings::default() };
-        let elsewhere = DefaultPolicy { namespaces: vec!["bank".into()], ..covering.clone() };
-        let everywhere = DefaultPolicy { namespaces: vec!["*".into()], ..covering.clone() };
-        let off = DefaultPolicy { enabled: false, ..covering.clone() };
-        let one = policy("one", 1, true);
-        let table: &[Case<'_>] = &[
-            ("nothing said", None, &[], &off, None),
-            ("a policy", None, &[&one], &off, Some(Source::Policy("one".into()))),
-            ("a policy before the default", None, &[&one], &covering, Some(Source::Policy("one".into()))),
-            ("Off beats a policy", Some("Off"), &[&one], &covering, None),
-            ("Off beats the default", Some("off"), &[], &covering, None),
-            ("the annotation alone opts in", Some("Restart"), &[], &off, Some(Source::Annotation)),
-            ("an unknown value opts nothing in", Some("yes"), &[], &off, None),
-            ("an unknown value opts nothing out", Some("yes"), &[&one], &off, Some(Source::Policy("one".into()))),
-            ("the default in its namespace", None, &[], &covering, Some(Source::Default)),
-            ("the default elsewhere", None, &[], &elsewhere, None),
-            ("the default everywhere", None, &[], &everywhere, Some(Source::Default)),
-        ];
-        for (name, annotation, policies, default, expected) in table {
-            let mut target = deployment("shop", "web");
-            target.handover = annotation.map(str::to_owned);
-            let source = protection(&target, policies, default).map(|protection| protection.source);
-            assert_eq!(source, *expected, "{name}");
-        }
-    }
-
-    #[test]
-    fn among_several_policies_a_named_target_then_the_oldest_then_the_name_governs() {
-        let (selector, young, old, twin) =
-            (policy("a", 1, false), policy("b", 9, true), policy("z", 5, true), policy("y", 5, true));
-        assert_eq!(governing(&[&selector, &young, &old, &twin]).map(|policy| policy.name.as_str()), Some("y"));
-        assert_eq!(governing(&[&selector, &young]).map(|policy| policy.name.as_str()), Some("b"));
-        assert_eq!(governing(&[]), None);
-    }
-
-    #[test]
-    fn a_restart_needs_one_running_replica_and_a_strategy_that_surges() {
-        let surging =
-            Strategy::RollingUpdate { max_surge: IntOrPercent::Int(1), max_unavailable: IntOrPercent::Int(0) };
-        let lossy = Strategy::RollingUpdate { max_surge: IntOrPercent::Int(0), max_unavailable: IntOrPercent::Int(1) };
-        let table = [
-            ("one replica that surges", 1, false, surging, Ok(())),
-            ("one replica, Recreate", 1, false, Strategy::Recreate, Ok(())),
-            ("paused", 1, true, surging, Err(Unsupported::Paused)),
-            ("zero", 0, false, surging, Err(Unsupported::ZeroReplicas)),
-            ("three", 3, false, surging, Err(Unsupported::MoreThanOneReplica(3))),
-            ("lossy", 1, false, lossy, Err(Unsupported::LossyStrategy)),
-        ];
-        for (name, replicas, paused, strategy, expected) in table {
-            let target = DeploymentView { replicas, paused, strategy, ..deployment("shop", "web") };
-            assert_eq!(supported(&target, Mode::Restart, None), expected, "{name}");
-        }
-    }
-
-    #[test]
-    fn a_surge_needs_room_below_the_autoscalers_maximum_but_for_what_it_has_taken_itself() {
-        let autoscaler = |surge: Option<SurgeRecord>, paused| AutoscalerView {
-            governor: Governor::HorizontalPodAutoscaler,
-            object: ObjectRef {
-                namespace: "shop".into(),
-                name: "web".into(),
-                uid: "h".into(),
-                resource_version: "1".into(),
-            },
-            target: "web".into(),
-            minimum: Some(3),
-            maximum: 4,
-            paused,
-            surge,
-        };
-        let target = |replicas| DeploymentView { replicas, ..deployment("shop", "web") };
-        let of = |workload: &str, surge: i32| {
-            let text = format!(
-                r#"{{"workload": "{workload}", "original": 3, "base": 3, "floor": 3, "surge": {surge}, "since": "{START}"}}"#
-            );
-            surge::parse(Some(&text))
-        };
-        let ours = target(4).uid;
-        let full = Err(Unsupported::AutoscalerAtMaximum(4));
-        let table = [
-            ("room", 3, autoscaler(None, false), Ok(())),
-            ("no room", 4, autoscaler(None, false), full),
-            ("paused", 3, autoscaler(None, true), Err(Unsupported::AutoscalerPaused)),
-            ("its own surge", 4, autoscaler(of(&ours, 1), false), Ok(())),
-            ("its own surge, the minimum already back", 4, autoscaler(of(&ours, 0), false), Ok(())),
-            ("a surge of its predecessor", 4, autoscaler(of("other", 1), false), full),
-        ];
-        for (name, replicas, autoscaler, expected) in table {
-            assert_eq!(supported(&target(replicas), Mode::Scale, Some(&autoscaler)), expected, "{name}");
-        }
-    }
-
-    #[test]
-    fn replicas_of_a_surge_are_not_held_against_a_restart() {
-        let strategy =
-            Strategy::RollingUpdate { max_surge: IntOrPercent::Int(1), max_unavailable: IntOrPercent::Int(0) };
-        let surge = |base, surge| SurgeRecord {
-            workload: "web-uid".into(),
-            original: Some(base),
-            base,
-            floor: 1,
-            surge,
-            awaited: Vec::new(),
-            released: Vec::new(),
-            since: START,
-            renewed: false,
-        };
-        let others = SurgeRecord { workload: "other".into(), ..surge(1, 1) };
-        let table = [
-            ("raised from one", 2, Some(surge(1, 1)), Ok(())),
-            ("raised from two", 3, Some(surge(2, 1)), Err(Unsupported::MoreThanOneReplica(2))),
-            ("changed by somebody", 3, Some(surge(1, 1)), Err(Unsupported::MoreThanOneReplica(3))),
-            ("put back already", 2, Some(surge(1, 0)), Err(Unsupported::MoreThanOneReplica(2))),
-            ("another workload's", 2, Some(others), Err(Unsupported::MoreThanOneReplica(2))),
-            ("none", 2, None, Err(Unsupported::MoreThanOneReplica(2))),
-        ];
-        for (name, replicas, surge, expected) in table {
-            let target = DeploymentView { surge, replicas, strategy, ..deployment("shop", "web") };
-            assert_eq!(supported(&target, Mode::Restart, None), expected, "{name}");
-        }
-    }
-
-    #[test]
-    fn evictors_match_exactly_or_by_prefix() {
-        let patterns = ["system:serviceaccount:kube-system:vpa-updater".to_owned(), "argo-*".to_owned()];
-        assert!(evictor_matches(&patterns, "system:serviceaccount:kube-system:vpa-updater"));
-        assert!(evictor_matches(&patterns, "argo-rollouts"));
-        assert!(!evictor_matches(&patterns, "system:serviceaccount:kube-system:vpa"));
-        assert!(!evictor_matches(&[], "anybody"));
-    }
-}
+mod tests;

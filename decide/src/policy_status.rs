@@ -2,6 +2,9 @@
 //!
 //! Told before the drain, not during it: `kubectl describe handoverpolicy` answers from these conditions.
 
+use jiff::SignedDuration;
+
+use crate::hold::{HoldView, Outcome};
 use crate::policy::{self, Mode, PolicyView, Protection, Settings, Source, Trigger, Unsupported};
 use crate::view::{AutoscalerView, DeploymentView, Strategy};
 
@@ -22,7 +25,7 @@ pub struct Condition {
 }
 
 /// One Deployment that the policy selects.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Target<'a> {
     /// It.
     pub deployment: &'a DeploymentView,
@@ -30,12 +33,33 @@ pub struct Target<'a> {
     pub protection: Option<&'a Protection>,
     /// What governs its replicas, where that is not the Deployment itself.
     pub autoscaler: Option<&'a AutoscalerView>,
+    /// A claim of its pods that only one node can mount.
+    pub exclusive_claim: Option<&'a str>,
+    /// The holds of its pods that are still there, as far as their drains go on.
+    pub draining: Vec<&'a HoldView>,
+    /// The pause that ends a drain.
+    pub abandon_after: SignedDuration,
 }
 
 impl Target<'_> {
+    /// What its owner should know although it is protected.
+    fn caveats(&self) -> impl Iterator<Item = String> {
+        let blocked = self.draining.iter().find(|hold| hold.status.is_blocked());
+        let blocked = blocked.map(|hold| format!("{} is held now: {}", hold.spec.victim_name, hold.status.message));
+        let tolerates = self.deployment.tolerates_disruption.then(|| {
+            format!(
+                "the pods of {} tolerate the taint {}, so Karpenter neither evicts them nor waits for them: narrow \
+                 the toleration where Karpenter runs",
+                self.deployment.name,
+                belay_core::taints::DISRUPTED
+            )
+        });
+        [blocked, tolerates, policy::mistyped(self.deployment)].into_iter().flatten()
+    }
+
     /// Why an eviction of its pods would pass unheld, where it would.
     fn supported(&self, settings: &Settings) -> Result<(), Unsupported> {
-        policy::supported(self.deployment, settings.mode, self.autoscaler)
+        policy::supported(self.deployment, settings, self.autoscaler)
     }
 
     /// How it is handed over, as far as its own source says; else as the policy does.
@@ -46,7 +70,8 @@ impl Target<'_> {
     /// Its rollouts' loss, for people: `web (1 of 4)`; absent where they lose none, or all at once. Of one that is
     /// scaled by itself, at its maximum: a status that followed its replicas would be written all day.
     fn loss(&self) -> Option<String> {
-        let replicas = self.autoscaler.map_or(self.deployment.replicas, |autoscaler| autoscaler.maximum).max(1);
+        let own = self.deployment.surge.as_ref().map_or(self.deployment.replicas, |surge| surge.base);
+        let replicas = self.autoscaler.map_or(own, |autoscaler| autoscaler.maximum).max(1);
         let missing = self.deployment.strategy.max_missing(replicas)?;
         (missing > 0).then(|| format!("{} ({} of {replicas})", self.deployment.name, missing.min(replicas)))
     }
@@ -97,7 +122,7 @@ fn by_targets(policy: &PolicyView, invalid: Option<&str>, targets: &[Target<'_>]
     }
     if targets.is_empty() {
         let message = if policy.by_name {
-            "no Deployment of that name exists in this namespace"
+            "no workload of that kind and name exists in this namespace"
         } else {
             "no Deployment in this namespace has labels that the selector matches"
         };
@@ -150,10 +175,18 @@ fn strategy(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     if !recreate.is_empty() {
         let message = format!(
             "{}: strategy Recreate stops the old pod before the new one starts, so each rollout has a gap, and so has \
-             a handover by Restart; two copies never run at once",
+             a handover by Restart; no two copies run while an eviction is held",
             names(recreate.into_iter())
         );
         return Condition { kind, status: Some(false), reason: "Recreate", message };
+    }
+    if let Some((target, claim)) = targets.iter().find_map(|target| Some((target, target.exclusive_claim?))) {
+        let message = format!(
+            "{}: the volume of PersistentVolumeClaim {claim} is ReadWriteOnce, so a replacement on another node cannot \
+             start while the old pod runs; set strategy Recreate",
+            target.deployment.name
+        );
+        return Condition { kind, status: Some(false), reason: "ReadWriteOnceVolume", message };
     }
     let message = "the replacement serves before the old pod goes".to_owned();
     Condition { kind, status: Some(true), reason: "SurgingStrategy", message }
@@ -179,6 +212,9 @@ fn protected(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
         if let Err(why) = target.supported(target.settings(policy)) {
             return refuse(why.reason(), format!("{}: {}", deployment.name, why.advice()));
         }
+        if let Some(hold) = target.draining.iter().find(|hold| hold.status.outcome.is_some_and(Outcome::is_failure)) {
+            return refuse("Released", format!("{}: {}", deployment.name, hold.why_it_passes(target.abandon_after)));
+        }
     }
     let of_mode = |mode: Mode| targets.iter().filter(move |target| target.settings(policy).mode == mode);
     let by_restart = of_mode(Mode::Restart).next().map(|_| {
@@ -195,8 +231,20 @@ fn protected(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
         Trigger::OnEviction => "",
         Trigger::OnDoom => "; a handover begins by itself when a pod's node is seen to be about to go",
     };
-    let message =
-        format!("{}, for {} s at most{by_itself}", both.join(", "), policy.settings.readiness_deadline_seconds);
+    let promise = format!(
+        "{}, for {} s at most in each drain{by_itself}",
+        both.join(", "),
+        policy.settings.readiness_deadline_seconds
+    );
+    let rarely = targets.first().map(|target| {
+        format!(
+            "a request after a pause of {:#} (abandonAfter) begins a new drain, so an evictor that asks more rarely is \
+             refused for as long as no replacement can start",
+            target.abandon_after
+        )
+    });
+    let caveats = targets.iter().flat_map(Target::caveats).take(NAMED);
+    let message = std::iter::once(promise).chain(caveats).chain(rarely).collect::<Vec<_>>().join("; ");
     Condition { kind, status: Some(true), reason: "Protected", message }
 }
 
@@ -233,218 +281,4 @@ fn shown(all: &[String]) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::action::ObjectRef;
-    use crate::handover::surge::SurgeRecord;
-    use crate::testing::{deployment, protection};
-    use crate::view::{Governor, IntOrPercent};
-
-    type Case<'a> = (&'a str, Option<&'a str>, Vec<Target<'a>>, [(Option<bool>, &'a str); 3]);
-
-    fn target<'a>(deployment: &'a DeploymentView, protection: Option<&'a Protection>) -> Target<'a> {
-        Target { deployment, protection, autoscaler: None }
-    }
-
-    fn autoscaler(maximum: i32) -> AutoscalerView {
-        AutoscalerView {
-            governor: Governor::HorizontalPodAutoscaler,
-            object: ObjectRef {
-                namespace: "shop".into(),
-                name: "web-hpa".into(),
-                uid: "h".into(),
-                resource_version: "1".into(),
-            },
-            target: "web".into(),
-            minimum: Some(2),
-            maximum,
-            paused: false,
-            surge: None,
-        }
-    }
-
-    fn policy() -> PolicyView {
-        PolicyView {
-            namespace: "shop".into(),
-            name: "web".into(),
-            created: 1,
-            by_name: true,
-            settings: Settings::default(),
-        }
-    }
-
-    #[test]
-    fn the_status_tells_what_the_next_drain_will_meet() {
-        let ours = protection();
-        let others = Protection { source: Source::Policy("older".into()), ..protection() };
-        let base = || deployment("shop", "web");
-        let three = DeploymentView { replicas: 3, ..base() };
-        let paused = DeploymentView { paused: true, ..base() };
-        let recreate = DeploymentView { strategy: Strategy::Recreate, ..base() };
-        let lossy = DeploymentView {
-            strategy: Strategy::RollingUpdate {
-                max_surge: IntOrPercent::Int(0),
-                max_unavailable: IntOrPercent::Int(1),
-            },
-            ..base()
-        };
-        let plain = base();
-        let table: Vec<Case<'_>> = vec![
-            (
-                "a surging single replica",
-                None,
-                vec![target(&plain, Some(&ours))],
-                [(Some(true), "Supported"), (Some(true), "SurgingStrategy"), (Some(true), "Protected")],
-            ),
-            (
-                "Recreate is protected, with a gap",
-                None,
-                vec![target(&recreate, Some(&ours))],
-                [(Some(true), "Supported"), (Some(false), "Recreate"), (Some(true), "Protected")],
-            ),
-            (
-                "a lossy strategy",
-                None,
-                vec![target(&lossy, Some(&ours))],
-                [(Some(true), "Supported"), (Some(false), "LossyStrategy"), (Some(false), "LossyStrategy")],
-            ),
-            (
-                "three replicas",
-                None,
-                vec![target(&three, Some(&ours))],
-                [
-                    (Some(false), "MoreThanOneReplica"),
-                    (Some(true), "SurgingStrategy"),
-                    (Some(false), "MoreThanOneReplica"),
-                ],
-            ),
-            (
-                "one of two is paused",
-                None,
-                vec![target(&plain, Some(&ours)), target(&paused, Some(&ours))],
-                [(Some(false), "Paused"), (Some(true), "SurgingStrategy"), (Some(false), "Paused")],
-            ),
-            (
-                "opted out",
-                None,
-                vec![target(&plain, None)],
-                [(Some(true), "Supported"), (Some(true), "SurgingStrategy"), (Some(false), "OptedOut")],
-            ),
-            (
-                "an older policy governs",
-                None,
-                vec![target(&plain, Some(&others))],
-                [(Some(true), "Supported"), (Some(true), "SurgingStrategy"), (Some(false), "GovernedByAnotherPolicy")],
-            ),
-            (
-                "nothing found",
-                None,
-                vec![],
-                [(Some(false), "TargetNotFound"), (None, "TargetNotFound"), (Some(false), "TargetNotFound")],
-            ),
-            (
-                "an invalid policy",
-                Some("spec.selector is not a valid label selector"),
-                vec![],
-                [(Some(false), "InvalidPolicy"), (None, "InvalidPolicy"), (Some(false), "InvalidPolicy")],
-            ),
-        ];
-        for (name, invalid, targets, expected) in table {
-            let found = conditions(&policy(), invalid, false, &targets);
-            let seen: Vec<_> = found.iter().map(|condition| (condition.status, condition.reason)).collect();
-            assert_eq!(seen, expected, "{name}");
-            assert!(found.iter().all(|condition| !condition.message.is_empty()), "{name}");
-        }
-    }
-
-    #[test]
-    fn the_status_of_a_policy_that_scales_says_by_what_and_how_far() {
-        let settings = Settings { mode: Mode::Scale, trigger: Trigger::OnDoom, ..Settings::default() };
-        let policy = PolicyView { settings: settings.clone(), ..policy() };
-        let ours = Protection { settings, ..protection() };
-        let three = DeploymentView { replicas: 3, ..deployment("shop", "web") };
-        let raised = DeploymentView {
-            replicas: 4,
-            surge: Some(SurgeRecord {
-                workload: "web-uid".into(),
-                original: Some(3),
-                base: 3,
-                floor: 3,
-                surge: 1,
-                awaited: Vec::new(),
-                released: Vec::new(),
-                since: crate::testing::START,
-                renewed: false,
-            }),
-            ..three.clone()
-        };
-        let recreate = DeploymentView { strategy: Strategy::Recreate, ..three.clone() };
-        let all =
-            Strategy::RollingUpdate { max_surge: IntOrPercent::Int(1), max_unavailable: IntOrPercent::Percent(100) };
-        let lossy = DeploymentView { strategy: all, ..three.clone() };
-        let (room, full) = (autoscaler(9), autoscaler(3));
-        let of = |deployment, autoscaler| Target { deployment, protection: Some(&ours), autoscaler };
-        let table = [
-            (of(&three, None), "TargetSupported", "Supported", "web can be handed over"),
-            (of(&three, None), "Protected", "Protected", "web (3 replicas, 4 meanwhile)"),
-            (of(&three, None), "Protected", "Protected", "begins by itself"),
-            (of(&raised, None), "Protected", "Protected", "web (3 replicas, 4 meanwhile)"),
-            (
-                of(&three, Some(&room)),
-                "Protected",
-                "Protected",
-                "web (1 more meanwhile, by the minimum of HorizontalPodAutoscaler web-hpa, 9 at most)",
-            ),
-            (of(&three, Some(&full)), "Protected", "AutoscalerAtMaximum", "maximum of 3"),
-            (of(&recreate, None), "Protected", "Recreate", "handover: Restart"),
-            (of(&recreate, None), "ZeroDowntimeUpdateStrategy", "Recreate", "two copies never run at once"),
-            (of(&lossy, None), "ZeroDowntimeUpdateStrategy", "LossyStrategy", "web (3 of 3); handovers are not"),
-            (of(&lossy, None), "Protected", "Protected", "3 replicas"),
-        ];
-        for (target, kind, reason, words) in table {
-            let found = conditions(&policy, None, false, &[target]);
-            let condition = found.iter().find(|condition| condition.kind == kind).expect(kind);
-            assert_eq!(condition.reason, reason, "{kind}: {}", condition.message);
-            assert!(condition.message.contains(words), "{kind}, {reason}: {}", condition.message);
-        }
-    }
-
-    #[test]
-    fn the_status_stays_as_it_is_while_an_autoscaler_works() {
-        let settings = Settings { mode: Mode::Scale, ..Settings::default() };
-        let policy = PolicyView { settings: settings.clone(), ..policy() };
-        let ours = Protection { settings, ..protection() };
-        let autoscaler = autoscaler(20);
-        let said = |replicas| {
-            let web = DeploymentView { replicas, ..deployment("shop", "web") };
-            conditions(
-                &policy,
-                None,
-                false,
-                &[Target { deployment: &web, protection: Some(&ours), autoscaler: Some(&autoscaler) }],
-            )
-        };
-        let first = said(1);
-        for replicas in 2..20 {
-            assert_eq!(said(replicas), first, "at {replicas} replicas");
-        }
-    }
-
-    #[test]
-    fn a_policy_in_an_excluded_namespace_protects_nothing() {
-        let (web, ours) = (deployment("kube-system", "web"), protection());
-        let [_, _, protected] = conditions(&policy(), None, true, &[target(&web, Some(&ours))]);
-        assert_eq!((protected.status, protected.reason), (Some(false), "NamespaceExcluded"));
-        let [_, _, protected] = conditions(&policy(), None, true, &[]);
-        assert_eq!(protected.reason, "NamespaceExcluded", "it comes before a target that is not found");
-    }
-
-    #[test]
-    fn many_targets_are_counted_rather_than_listed() {
-        let many: Vec<_> = (0..9).map(|number| deployment("shop", &format!("web-{number}"))).collect();
-        let ours = protection();
-        let targets: Vec<_> = many.iter().map(|web| target(web, Some(&ours))).collect();
-        let message = &conditions(&policy(), None, false, &targets)[2].message;
-        assert!(message.contains("web-0, web-1, web-2, web-3, web-4 and 4 more"), "{message}");
-    }
-}
+mod tests;

@@ -25,6 +25,7 @@ pub use stay::{Stay, must_stay};
 
 /// What is known of the pod.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "facts that have nothing to do with each other")]
 pub struct PodFacts<'a> {
     /// `metadata.namespace`.
     pub namespace: &'a str,
@@ -40,6 +41,8 @@ pub struct PodFacts<'a> {
     pub stage: Stage,
     /// It has the annotation `kubernetes.io/config.mirror`: the kubelet's picture of a static pod.
     pub is_mirror: bool,
+    /// It tolerates the taint by which Karpenter removes a node.
+    pub tolerates_disruption: bool,
     /// Its volumes that live on the node.
     pub local_volumes: &'a [LocalVolume<'a>],
     /// The PodDisruptionBudgets that select it.

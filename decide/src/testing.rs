@@ -31,7 +31,11 @@ pub(crate) fn deployment(namespace: &str, name: &str) -> DeploymentView {
         resource_version: "100".into(),
         generation: 1,
         labels: BTreeMap::new(),
-        selector: BTreeMap::from([("app".into(), name.into())]),
+        kind: crate::view::WorkloadKind::Deployment,
+        autoscaler_surge: None,
+        claims: Vec::new(),
+        failure: None,
+        tolerates_disruption: false,
         query: format!("app={name}"),
         handover: None,
         records: Vec::new(),
@@ -45,13 +49,7 @@ pub(crate) fn deployment(namespace: &str, name: &str) -> DeploymentView {
         },
         slot: None,
         revision: Some(1),
-        status: DeploymentStatus {
-            observed_generation: 1,
-            replicas: 1,
-            updated: 1,
-            available: 1,
-            progress_deadline_exceeded: false,
-        },
+        status: DeploymentStatus { observed_generation: 1, replicas: 1, updated: 1, available: 1 },
     }
 }
 
@@ -64,6 +62,10 @@ pub(crate) fn replica_set(hash: &str, revision: u64, slot: Option<&str>) -> Repl
         revision: Some(revision),
         template_hash: Some(hash.into()),
         slot: slot.map(Into::into),
+        resource_version: "1".into(),
+        replicas: 1,
+        release: 0,
+        failure: None,
     }
 }
 
@@ -109,6 +111,7 @@ pub(crate) fn hold(victim: &str, hash: &str) -> HoldView {
             deadline: after(600),
         },
         status: HoldStatus::default(),
+        created_at: jiff::Timestamp::UNIX_EPOCH,
     }
 }
 
@@ -125,6 +128,8 @@ pub(crate) fn workload<'a>(
         doomed_nodes: doomed.iter().copied().collect::<BTreeSet<_>>(),
         dooms: BTreeMap::new(),
         autoscaler: None,
+        exclusive_claim: None,
+        unreachable_nodes: BTreeSet::new(),
     }
 }
 
@@ -292,6 +297,8 @@ pub(crate) fn record() -> HandoverRecord {
         from: None,
         to: "a".into(),
         rolled_back: false,
+        revision: Some(1),
+        second_try: false,
     }
 }
 
@@ -316,6 +323,8 @@ pub(crate) fn in_words(plan: &Plan) -> Vec<Vec<String>> {
             format!("{}: {}", governor.kind(), if record.is_some() { "record" } else { "no record" })
         }
         Action::Scale { deployment, replicas, .. } => format!("{}: scale to {replicas}", deployment.name),
+        Action::DeleteReplicaSet { set } => format!("{}: delete", set.name),
+        Action::CopySurge { record, .. } => if record.is_some() { "copy" } else { "no copy" }.to_owned(),
         Action::PatchPod { pod, .. } => format!("{}: patch", pod.name),
         Action::DeleteOwner { kind, owner } => format!("{kind} {}: delete", owner.name),
         Action::NoteRequest { hold, .. } => format!("{}: asked for", hold.name),

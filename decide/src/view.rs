@@ -3,6 +3,7 @@
 //! Tens of thousands of pods stand in memory as [`PodView`]s, so their strings are shared ones, of which each stands
 //! there once, and whole sub-objects (containers, volumes, managed fields) never get here.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,8 +12,10 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::action::ObjectRef;
 use crate::cost::{self, COST_ANNOTATION, Standing, VICTIM};
+use crate::doom::Preemption;
 use crate::handover::record::HandoverRecord;
 use crate::handover::surge::SurgeRecord;
+use crate::hold::HoldView;
 use crate::ownership::{Key, Record};
 
 /// A pod, as far as decisions care.
@@ -103,6 +106,10 @@ pub struct NodeView {
     pub taints: Vec<Box<str>>,
     /// Types of the node's conditions that are true, in the order of the object, without `Ready`.
     pub conditions: Vec<Box<str>>,
+    /// What the message of AKS' condition `PreemptionScheduled` says, where that is true.
+    pub preemption: Option<Preemption>,
+    /// Its kubelet does not answer: `Ready` is unknown, or it is tainted so.
+    pub unreachable: bool,
 }
 
 /// A ReplicaSet of a Deployment.
@@ -122,11 +129,65 @@ pub struct ReplicaSetView {
     pub template_hash: Option<Arc<str>>,
     /// Template annotation `belay.dev/restart`.
     pub slot: Option<Box<str>>,
+    /// `metadata.resourceVersion`: the precondition of its deletion.
+    pub resource_version: Box<str>,
+    /// `spec.replicas`.
+    pub replicas: i32,
+    /// A hash of its pod template without slot and template hash: what a restart leaves as it is.
+    pub release: u64,
+    /// Why the API server refuses its pods (condition `ReplicaFailure`): a quota, an admission policy.
+    pub failure: Option<Box<str>>,
 }
 
-/// A Deployment.
+/// What makes the ReplicaSets of a workload.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum WorkloadKind {
+    /// A Deployment.
+    #[default]
+    Deployment,
+    /// A Rollout of Argo Rollouts, which at rest is scaled as a Deployment is.
+    Rollout,
+}
+
+impl WorkloadKind {
+    /// Reads a `kind`; what is no Rollout is a Deployment.
+    pub fn of(kind: &str) -> Self {
+        if kind == Self::Rollout.as_str() { Self::Rollout } else { Self::Deployment }
+    }
+
+    /// Its `kind`.
+    pub fn as_str(self) -> &'static str {
+        self.governor().kind()
+    }
+
+    /// Its `apiVersion`.
+    pub fn api_version(self) -> &'static str {
+        self.governor().api_version()
+    }
+
+    /// Itself, as what says how many replicas it has.
+    pub fn governor(self) -> Governor {
+        match self {
+            Self::Deployment => Governor::Deployment,
+            Self::Rollout => Governor::Rollout,
+        }
+    }
+
+    /// What tells a workload from all others of its namespace. A Rollout often has the name of the Deployment that its
+    /// `workloadRef` names.
+    pub fn qualified(self, name: &str) -> Cow<'_, str> {
+        match self {
+            Self::Deployment => name.into(),
+            Self::Rollout => format!("rollout/{name}").into(),
+        }
+    }
+}
+
+/// A Deployment, or a Rollout in a Deployment's terms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeploymentView {
+    /// Which of the two.
+    pub kind: WorkloadKind,
     /// `metadata.namespace`.
     pub namespace: String,
     /// `metadata.name`.
@@ -139,9 +200,7 @@ pub struct DeploymentView {
     pub generation: i64,
     /// `metadata.labels`: what a HandoverPolicy's selector matches.
     pub labels: BTreeMap<String, String>,
-    /// `spec.selector.matchLabels`: what all of its pods carry.
-    pub selector: BTreeMap<String, String>,
-    /// The whole of `spec.selector`, as a query for pods states it.
+    /// `spec.selector`, as a query for pods states it.
     pub query: String,
     /// Annotation `belay.dev/handover`, as written.
     pub handover: Option<String>,
@@ -149,9 +208,15 @@ pub struct DeploymentView {
     pub records: Vec<HandoverRecord>,
     /// Annotation `belay.dev/surge`: the durable record of raised `spec.replicas`.
     pub surge: Option<SurgeRecord>,
+    /// The copy that it carries of its autoscaler's surge, for the case that the autoscaler is deleted.
+    pub autoscaler_surge: Option<SurgeRecord>,
+    /// Names of the PersistentVolumeClaims that its pods share.
+    pub claims: Vec<String>,
+    /// Its pods tolerate the taint by which Karpenter removes a node.
+    pub tolerates_disruption: bool,
     /// `spec.replicas` (1 where absent, as the API server defaults it).
     pub replicas: i32,
-    /// `spec.paused`.
+    /// `spec.paused`; of a Rollout, that its newest revision is not promoted yet.
     pub paused: bool,
     /// `spec.minReadySeconds`.
     pub min_ready_seconds: i32,
@@ -162,6 +227,8 @@ pub struct DeploymentView {
     /// Annotation `deployment.kubernetes.io/revision`: the revision of the newest ReplicaSet, once the
     /// Deployment controller has observed `generation`.
     pub revision: Option<u64>,
+    /// Why the API server refuses its newest ReplicaSet (condition `Progressing`, reason `ReplicaSetCreateError`).
+    pub failure: Option<String>,
     /// `status`, as far as rollouts need it.
     pub status: DeploymentStatus,
 }
@@ -171,6 +238,8 @@ pub struct DeploymentView {
 pub enum Governor {
     /// The Deployment itself, by `spec.replicas`.
     Deployment,
+    /// The Rollout itself, by `spec.replicas`.
+    Rollout,
     /// A HorizontalPodAutoscaler, from `spec.minReplicas` up.
     HorizontalPodAutoscaler,
     /// A KEDA ScaledObject, from `spec.minReplicaCount` up; KEDA makes a HorizontalPodAutoscaler of it.
@@ -184,7 +253,32 @@ impl Governor {
             Self::Deployment => "Deployment",
             Self::HorizontalPodAutoscaler => "HorizontalPodAutoscaler",
             Self::ScaledObject => "ScaledObject",
+            Self::Rollout => "Rollout",
         }
+    }
+
+    /// Its `apiVersion`.
+    pub fn api_version(self) -> &'static str {
+        match self {
+            Self::Deployment => "apps/v1",
+            Self::Rollout => "argoproj.io/v1alpha1",
+            Self::HorizontalPodAutoscaler => "autoscaling/v2",
+            Self::ScaledObject => "keda.sh/v1alpha1",
+        }
+    }
+
+    /// The field of `spec` that says how many replicas there are to be, at least.
+    pub fn field(self) -> &'static str {
+        match self {
+            Self::Deployment | Self::Rollout => "replicas",
+            Self::HorizontalPodAutoscaler => "minReplicas",
+            Self::ScaledObject => "minReplicaCount",
+        }
+    }
+
+    /// It is not the workload itself.
+    pub fn is_autoscaler(self) -> bool {
+        matches!(self, Self::HorizontalPodAutoscaler | Self::ScaledObject)
     }
 }
 
@@ -195,7 +289,7 @@ pub struct AutoscalerView {
     pub governor: Governor,
     /// The object, for a write.
     pub object: ObjectRef,
-    /// Name of the Deployment that it scales, in its namespace; empty where it scales none any more, and a surge is left on
+    /// [Name](WorkloadKind::qualified) of the workload that it scales; empty where it scales none any more, and a surge is left on
     /// it.
     pub target: String,
     /// `spec.minReplicas` or `spec.minReplicaCount`; absent where the object leaves it out.
@@ -219,8 +313,6 @@ pub struct DeploymentStatus {
     pub updated: i32,
     /// `status.availableReplicas`: those ready for `minReadySeconds`.
     pub available: i32,
-    /// Condition `Progressing` has the reason `ProgressDeadlineExceeded`.
-    pub progress_deadline_exceeded: bool,
 }
 
 /// How a Deployment replaces pods.
@@ -297,62 +389,22 @@ impl DeploymentView {
             && status.available >= status.updated
     }
 
-    /// The record of the restart made for this victim, if one was.
+    /// Kind and name, for people.
+    pub fn title(&self) -> String {
+        format!("{} {}", self.kind.as_str(), self.name)
+    }
+
+    /// The record of the restart made in the drain that this hold is of, if one was.
+    pub fn record_for(&self, hold: &HoldView) -> Option<&HandoverRecord> {
+        self.record_of(&hold.spec.victim_uid)
+            .filter(|record| record.requested_at.max(record.restarted_at) >= hold.spec.requested_at)
+    }
+
+    /// The record of the last restart made for this victim, in whichever drain.
     pub fn record_of(&self, victim_uid: &str) -> Option<&HandoverRecord> {
         self.records.iter().find(|record| record.victim == victim_uid)
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use IntOrPercent::{Int, Percent};
-
-    #[test]
-    fn missing_pods_resolve_as_the_deployment_controller_resolves_them() {
-        let table = [
-            ("the default of 25% and 25% surges for one replica", Percent(25), Percent(25), 1, 0),
-            ("the default lets one of four go", Percent(25), Percent(25), 4, 1),
-            ("surge 0 and unavailable 0 let one go, or nothing could move", Int(0), Int(0), 1, 1),
-            ("surge 0 and a share that rounds to nothing let one go", Int(0), Percent(25), 1, 1),
-            ("surge 1 and unavailable 0 let none go", Int(1), Int(0), 1, 0),
-            ("unavailable 1 lets one go even with surge", Int(1), Int(1), 1, 1),
-            ("100% unavailable lets all go", Percent(0), Percent(100), 3, 3),
-        ];
-        for (name, max_surge, max_unavailable, replicas, expected) in table {
-            let strategy = Strategy::RollingUpdate { max_surge, max_unavailable };
-            assert_eq!(strategy.max_missing(replicas), Some(expected), "{name}");
-        }
-        assert_eq!(Strategy::Recreate.max_missing(1), None);
-    }
-
-    #[test]
-    fn a_mark_is_ours_only_where_the_record_says_so() {
-        let victim = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#));
-        let ranked = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-7"}"#));
-        let given_up = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));
-        let none = Record::default();
-        let table = [
-            ("nothing stands there", None, &none, Mark::Free),
-            ("a rank stands there", Some("-7"), &ranked, Mark::Free),
-            ("a rank was taken away", None, &ranked, Mark::Free),
-            ("it is marked", Some("-1048576"), &victim, Mark::Lowest),
-            ("the mark was taken away", None, &victim, Mark::Stripped),
-            ("the mark was changed", Some("5"), &victim, Mark::Taken),
-            ("a user's value", Some("5"), &none, Mark::Taken),
-            ("a user's value that happens to be the mark", Some("-1048576"), &none, Mark::Taken),
-            ("given up", None, &given_up, Mark::Taken),
-        ];
-        for (name, cost, record, expected) in table {
-            assert_eq!(Mark::read(cost, record), expected, "{name}");
-        }
-    }
-
-    #[test]
-    fn only_whole_percentages_parse() {
-        assert_eq!(IntOrPercent::parse_percent("25%"), Some(Percent(25)));
-        for wrong in ["25", "%", "-5%", "2.5%", ""] {
-            assert_eq!(IntOrPercent::parse_percent(wrong), None, "{wrong:?}");
-        }
-    }
-}
+mod tests;

@@ -134,6 +134,9 @@ pub struct EvictionHoldStatus {
     /// When the Deployment was restarted for this victim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarted_at: Option<Time>,
+    /// When somebody was seen to have taken the first try back; the second time ends the hold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reverted_at: Option<Time>,
     /// When its eviction was last asked for, as far as that is after requestedAt; noted once a minute at most.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_requested_at: Option<Time>,

@@ -45,7 +45,7 @@ use serde::{Deserialize, Serialize};
 )]
 #[serde(rename_all = "camelCase")]
 pub struct HandoverPolicySpec {
-    /// The Deployment by name.
+    /// The workload by name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_ref: Option<TargetRef>,
     /// The Deployments by their labels (those of the Deployment, not of its pods).
@@ -96,10 +96,10 @@ fn default_readiness_deadline() -> i32 {
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TargetRef {
-    /// Deployment.
+    /// Deployment, or Rollout (Argo Rollouts, with handover: Scale).
     #[serde(default)]
     pub kind: TargetKind,
-    /// Name of the Deployment.
+    /// Its name.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
 }
@@ -110,6 +110,8 @@ pub enum TargetKind {
     /// apps/v1 Deployment.
     #[default]
     Deployment,
+    /// argoproj.io/v1alpha1 Rollout.
+    Rollout,
 }
 
 /// How the replacement is made to serve.
@@ -167,6 +169,9 @@ pub struct LastHandover {
     pub workload: String,
     /// How it ended.
     pub outcome: String,
+    /// Why, in a sentence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
     /// When the victim was released.
     pub released_at: Time,
 }

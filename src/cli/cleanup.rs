@@ -5,6 +5,7 @@
 //! there. What writes must be silent first, or it would put back what is taken away: at an uninstall the controller is
 //! scaled to zero and the mutating webhooks are removed; after an upgrade the controller's rollout is awaited.
 
+mod holds;
 mod report;
 mod surges;
 #[cfg(test)]
@@ -80,6 +81,9 @@ pub(super) struct CleanupArgs {
     mutating_configuration: String,
     #[command(flatten)]
     keep: Keep,
+    /// Leave EvictionHolds alone, as --keep-handovers does: the eviction hold is on, and only Scale is off.
+    #[arg(long, conflicts_with = "stop_controller")]
+    keep_holds: bool,
     /// Say what would be taken away, and change nothing.
     #[arg(long, conflicts_with = "stop_controller")]
     dry_run: bool,
@@ -123,14 +127,20 @@ impl Keep {
 pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
     let client = args.connect.connect().await?;
     let namespace = &args.belay.belay_namespace;
+    let holds = async |rate: Option<&TokenBucket>| {
+        if args.keep_holds || args.keep.handovers { Ok(Pass::default()) } else { holds::pass(&client, rate).await }
+    };
     if args.stop_controller {
         remove_webhooks(&client, &args.mutating_configuration).await?;
         stop_controller(&client, namespace, &args.controller).await?;
     } else {
         // Most clusters have nothing to be cleaned after an upgrade, and should not wait for anything.
         let found = Passes::run(&client, None, args.keep).await?;
-        if args.dry_run || found.found() == 0 {
-            return args.output.print(&Report::of(args.dry_run, [found.surges.objects, found.pods.objects].concat()));
+        let holds = holds(None).await?;
+        if args.dry_run || found.found() + holds.found == 0 {
+            return args
+                .output
+                .print(&Report::of(args.dry_run, [found.surges.objects, found.pods.objects, holds.objects].concat()));
         }
         await_rollout(&client, namespace, &args.controller).await?;
     }
@@ -141,6 +151,8 @@ pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
         let is_over = passes.found() == 0 && passes.pods.is_whole && passes.surges.is_whole;
         done.add(passes.surges.objects.into_iter().chain(passes.pods.objects));
         if is_over {
+            // Once, and last: a webhook that still runs records them again for as long as somebody drains.
+            done.add(holds(Some(&rate)).await?.objects);
             return args.output.print(&done);
         }
         // What is refused now is so in the next pass.

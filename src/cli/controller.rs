@@ -8,9 +8,9 @@ use kube::Client;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::ServerArgs;
 use super::fill::fill_requests;
 use super::process::{Filled, Prepared, Process, conditions, identity};
+use super::{ControllerArgs, ServerArgs};
 use crate::cluster::apply::Applier;
 use crate::cluster::index::Index;
 use crate::cluster::lease::{self, Leadership};
@@ -21,14 +21,16 @@ use crate::cluster::trust::Trust;
 use crate::cluster::watch::{Health, RuleHealth, Watches, settled, synced};
 use crate::config::{CertsMode, Config};
 use crate::controllers::work::Written;
-use crate::controllers::{OwnPod, Shared, busy, certificates, costs, handover, mistakes, policies, probe, requests};
+use crate::controllers::{
+    OwnPod, Shared, busy, certificates, costs, handover, mistakes, policies, probe, requests, standby,
+};
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 use crate::tasks::Tasks;
 use crate::webhook::admin::{self, Admin};
 use crate::webhook::live::LiveReader;
 
-pub(super) async fn run(args: ServerArgs) -> anyhow::Result<()> {
+pub(super) async fn run(ControllerArgs { server: args, standby_pods }: ControllerArgs) -> anyhow::Result<()> {
     let mut prepared = Prepared::load(&args)?;
     let (index, dirty) = Index::following(std::mem::take(&mut prepared.rules));
     let cluster = prepared.cluster();
@@ -105,6 +107,8 @@ pub(super) async fn run(args: ServerArgs) -> anyhow::Result<()> {
     let ranking = ranking.map(|costs| tasks.spawn("deletion costs", costs.run(terminate.clone())));
     let responding = responding.map(|requests| tasks.spawn("eviction requests", requests.run(terminate.clone())));
     let probing = probe.map(|probe| tasks.spawn("probe", probe.run(terminate.clone())));
+    let standby = standby_pods.map(|pods| standby::Loop::new(shared.clone(), &watches, &args.namespace, &pods));
+    let standby = standby.map(|standby| tasks.spawn("standby", standby.run(terminate.clone())));
     let loops = [
         tasks.spawn("handovers", handover.run(terminate.clone())),
         tasks.spawn("busy pods", busy.run(terminate.clone())),
@@ -116,7 +120,7 @@ pub(super) async fn run(args: ServerArgs) -> anyhow::Result<()> {
     let serving = tokio::spawn(admin::serve(admin_listener, admin, stop.clone()));
 
     let failed = ended(&tasks, &terminate).await;
-    for task in loops.into_iter().chain(certificates).chain(ranking).chain(responding).chain(probing) {
+    for task in loops.into_iter().chain(certificates).chain(ranking).chain(responding).chain(probing).chain(standby) {
         task.await.context("a controller loop failed")?;
     }
     resign.cancel();

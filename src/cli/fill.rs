@@ -9,7 +9,7 @@ use std::sync::Arc;
 use belay_decide::busy::{GroupKind, Rule};
 use belay_decide::hold::{HoldView, Rules};
 use belay_decide::lifecycle;
-use belay_decide::view::Governor;
+use belay_decide::view::{Governor, WorkloadKind};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::Api;
@@ -17,7 +17,7 @@ use kube::api::DynamicObject;
 use kube::core::{ApiResource, DeserializeGuard};
 use kube::runtime::watcher;
 
-use crate::api::{EvictionHold, HandoverPolicy, HandoverPolicySpec};
+use crate::api::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
 use crate::cluster::apply::scaled_object;
 use crate::cluster::clock::Clock;
 use crate::cluster::costs::{CostSink, Costs, Pair};
@@ -31,7 +31,7 @@ use crate::cluster::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
 };
 use crate::cluster::watch::{Health, RuleHealth, Watches};
-use crate::cluster::{project, project_autoscaler, project_busy, project_lifecycle};
+use crate::cluster::{project, project_autoscaler, project_busy, project_lifecycle, project_rollout};
 use crate::config::{Config, Selects};
 
 /// What the watches of a server are for.
@@ -149,6 +149,25 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
                 autoscalers(Governor::ScaledObject),
             ),
         ]);
+        // Roles that were written by hand may have no right to these, and Deployments are handed over without them.
+        let optional = [
+            owners::follow(watches, resources.clone(), project_rollout::kind(), project_rollout::rollout, index()),
+            watches.start(
+                "PersistentVolumeClaims",
+                Api::all(client()),
+                config(),
+                |claim| Some(project::claim(claim)),
+                index(),
+            ),
+            watches.start(
+                "StatefulSets",
+                Api::all(client()),
+                config(),
+                |set| Some(project::stateful_set(set)),
+                index(),
+            ),
+        ];
+        reading.holds.extend(optional.map(Health::optional));
     }
     reading
 }
@@ -258,7 +277,11 @@ pub(super) fn policy(policy: &DeserializeGuard<HandoverPolicy>) -> Policy {
         }
     };
     let spec = &readable.spec;
-    let target = Target::of(spec.target_ref.as_ref().map(|target| target.name.as_str()), spec.selector.as_ref());
+    let name = spec.target_ref.as_ref().map(|target| match target.kind {
+        TargetKind::Deployment => WorkloadKind::Deployment.qualified(&target.name),
+        TargetKind::Rollout => WorkloadKind::Rollout.qualified(&target.name),
+    });
+    let target = Target::of(name.as_deref(), spec.selector.as_ref());
     Policy {
         view: project::policy(&readable),
         target: problem.map_or(target, Target::Invalid),

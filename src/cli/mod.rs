@@ -54,7 +54,7 @@ enum Command {
     /// Serve the admission webhooks.
     Webhook(WebhookArgs),
     /// Run the controller: hand workloads over, keep statuses and certificates. One of its replicas leads.
-    Controller(ServerArgs),
+    Controller(ControllerArgs),
     /// Print the CustomResourceDefinitions, for `kubectl apply -f -`.
     #[command(after_help = crds::HELP)]
     Crds,
@@ -115,6 +115,15 @@ struct ServerArgs {
     pod_uid: Option<String>,
     #[command(flatten)]
     log: LogArgs,
+}
+
+#[derive(Debug, Args)]
+struct ControllerArgs {
+    /// Label selector of the webhook's pods, where these are to be parted among the standby entries.
+    #[arg(long, env = "BELAY_STANDBY_PODS", value_name = "SELECTOR")]
+    standby_pods: Option<String>,
+    #[command(flatten)]
+    server: ServerArgs,
 }
 
 #[derive(Debug, Args)]

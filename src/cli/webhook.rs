@@ -76,6 +76,10 @@ pub(super) async fn run(args: WebhookArgs) -> anyhow::Result<()> {
         replica: identity(server_args.pod_name.as_deref()),
         ..Handlers::new(index, settings, recorder, Arc::clone(&metrics))
     });
+    tasks.spawn(
+        "last requests",
+        handlers.recorder.clone().keep_up(handlers.index.clone(), handlers.clock, stop.clone()),
+    );
     if let Some(filled) = costs.clone() {
         tasks.spawn("ranks", filled.costs.keep_ranked(filled.health, stop.clone()));
     }

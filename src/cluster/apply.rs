@@ -4,6 +4,7 @@
 //! preconditions that it carries (UID and resourceVersion), and counts what came of it. A sequence is abandoned
 //! at its first write that fails: the next look at the cluster decides anew, from what is there then.
 
+mod error;
 pub mod holds;
 mod surges;
 #[cfg(test)]
@@ -20,7 +21,7 @@ use belay_decide::hold::hold_name;
 use belay_decide::lifecycle::{self, Report};
 use belay_decide::ownership::Key;
 use belay_decide::view::Governor;
-use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
@@ -28,7 +29,6 @@ use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
 use kube::runtime::events::{Event as KubeEvent, EventType, Recorder, Reporter};
 use kube::{Api, Client};
 use serde_json::json;
-use thiserror::Error;
 use tokio::sync::mpsc;
 
 use super::lease::Leadership;
@@ -36,8 +36,9 @@ use super::owners::{Resources, Served};
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 use crate::tasks::Tasks;
-pub use surges::{governor_kind, governor_name, number_field, scaled_object, write_surge};
-use surges::{record_patch, surge_patch};
+pub use error::ApplyError;
+use surges::{copy_patch, record_patch, replicas_patch, surge_patch};
+pub use surges::{governor_kind, governor_name, scaled_object, write_surge};
 
 /// Field manager of everything that Belay writes, where a policy names no other.
 pub const FIELD_MANAGER: &str = "belay";
@@ -51,89 +52,6 @@ const EVENT_QUEUE: usize = 512;
 
 /// Events a second in the long run: beside the writes that a drain waits for, they must not crowd the API server.
 const EVENTS_PER_SECOND: u32 = 10;
-
-/// Why a write did not happen. The variant's name is the metric label.
-#[derive(Debug, Error)]
-pub enum ApplyError {
-    /// Another replica leads now.
-    #[error("not leading any more: {object} is left to the new leader")]
-    NotLeading {
-        /// What was to be written.
-        object: String,
-    },
-    /// Somebody wrote in between; the next look decides anew.
-    #[error("{object} changed in the meantime, looking again")]
-    Conflict {
-        /// What was to be written.
-        object: String,
-    },
-    /// The object is gone.
-    #[error("{object} is gone")]
-    Gone {
-        /// What was to be written.
-        object: String,
-    },
-    /// A right is missing.
-    #[error("missing right to write {object}: {message}; grant it in the chart's RBAC")]
-    Forbidden {
-        /// What was to be written.
-        object: String,
-        /// The API server's words.
-        message: String,
-    },
-    /// The API server refuses the object.
-    #[error("the API server refuses the write of {object}: {message}")]
-    Refused {
-        /// What was to be written.
-        object: String,
-        /// The API server's words.
-        message: String,
-    },
-    /// The API server is not reached, or asks for patience.
-    #[error("cannot write {object} now: {message}")]
-    Unreachable {
-        /// What was to be written.
-        object: String,
-        /// What the client says.
-        message: String,
-    },
-}
-
-impl ApplyError {
-    /// The metric label.
-    pub fn label(&self) -> &'static str {
-        match self {
-            Self::NotLeading { .. } => "NotLeading",
-            Self::Conflict { .. } => "Conflict",
-            Self::Gone { .. } => "Gone",
-            Self::Forbidden { .. } => "Forbidden",
-            Self::Refused { .. } => "Refused",
-            Self::Unreachable { .. } => "Unreachable",
-        }
-    }
-
-    /// Nothing is wrong; a fresher view decides anew.
-    pub fn is_benign(&self) -> bool {
-        matches!(self, Self::NotLeading { .. } | Self::Conflict { .. } | Self::Gone { .. })
-    }
-
-    /// Reads the client's error about an object.
-    pub fn of(error: kube::Error, object: String) -> Self {
-        match error {
-            kube::Error::Api(status) => match status.code {
-                // 410: of a list that goes on from a version that the API server does not have any more.
-                409 | 410 => Self::Conflict { object },
-                404 => Self::Gone { object },
-                401 | 403 => Self::Forbidden { object, message: status.message.clone() },
-                // A merge patch whose `metadata.uid` is another object's is answered 422.
-                422 if status.message.contains("metadata.uid") => Self::Gone { object },
-                429 | 500.. => Self::Unreachable { object, message: status.message.clone() },
-                _ => Self::Refused { object, message: status.message.clone() },
-            },
-            other => Self::Unreachable { object, message: super::client::describe(&other) },
-        }
-    }
-}
 
 /// A version of an object that a write of ours has superseded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -247,11 +165,24 @@ impl Applier {
                 self.surge(*governor, object, &patch, field_manager.as_deref()).await
             }
             Action::NoteSurge { governor, object, record } => {
-                self.surge(*governor, object, &record_patch(object, record.as_ref()), None).await
+                self.surge(*governor, object, &record_patch(*governor, object, record.as_ref()), None).await
             }
-            Action::Scale { deployment, replicas, field_manager } => {
-                let patch = surge_patch(Governor::Deployment, deployment, Some(*replicas), None);
-                self.surge(Governor::Deployment, deployment, &patch, field_manager.as_deref()).await
+            Action::Scale { kind, deployment, replicas, field_manager } => {
+                self.surge(
+                    kind.governor(),
+                    deployment,
+                    &replicas_patch(deployment, *replicas),
+                    field_manager.as_deref(),
+                )
+                .await
+            }
+            Action::CopySurge { kind, workload, record } => {
+                self.surge(kind.governor(), workload, &copy_patch(workload, record.as_ref()), None).await
+            }
+            Action::DeleteReplicaSet { set } => {
+                let api = Served::built_in::<ReplicaSet>().api(&self.client, &set.namespace);
+                let object = format!("ReplicaSet {}/{}", set.namespace, set.name);
+                self.write("ReplicaSet", object, api.delete(&set.name, &as_it_was(set))).await.map(|_| None)
             }
             Action::PatchPod { pod, changes } => {
                 let object = format!("Pod {}/{}", pod.namespace, pod.name);
@@ -360,6 +291,12 @@ fn written_as(manager: &str) -> PatchParams {
 /// How a patch is written under Belay's own name.
 pub fn as_belay() -> PatchParams {
     written_as(FIELD_MANAGER)
+}
+
+/// How an object is deleted only where it is as it was.
+fn as_it_was(object: &ObjectRef) -> DeleteParams {
+    let (uid, resource_version) = (Some(object.uid.clone()), Some(object.resource_version.clone()));
+    DeleteParams { preconditions: Some(Preconditions { uid, resource_version }), ..DeleteParams::default() }
 }
 
 /// Awaits a call, for as long as a write may take.

@@ -8,6 +8,7 @@ mod autoscalers;
 mod busy;
 mod dirty;
 mod nodes;
+mod obstacles;
 mod requests;
 mod sinks;
 #[cfg(test)]
@@ -31,9 +32,10 @@ pub use autoscalers::AutoscalerSink;
 pub use busy::{BusyFacts, BusyPodSink, Governed, Linked, LinkedSink, OwnerSink, hold_of};
 pub use dirty::{Dirty, PodKey, WorkloadKey};
 pub use nodes::SeenNode;
+pub use obstacles::{Claim, StatefulSet};
 pub use requests::Requested;
 pub use sinks::IndexSink;
-pub use workloads::{PolicyState, Selected, Target};
+pub use workloads::{PolicyState, Selected, Target, workload_named_in};
 
 use crate::api;
 
@@ -72,6 +74,7 @@ struct State {
     sets_of: HashMap<Box<str>, BTreeSet<Box<str>>>,
     /// UID of the Deployment (and its namespace) by the UID of the ReplicaSet.
     set_owner: HashMap<Arc<str>, Box<str>>,
+    /// Rollouts too, by their qualified names.
     deployments: Named<DeploymentView>,
     /// Name of a Deployment by its UID.
     deployment_names: HashMap<Box<str>, WorkloadKey>,
@@ -83,6 +86,10 @@ struct State {
     nodes: nodes::Nodes,
     /// Those that are about to go, or may be.
     doomed: HashMap<Arc<str>, Doomed>,
+    /// The PersistentVolumeClaims that only one node can mount.
+    exclusive_claims: Named<()>,
+    /// The StatefulSets that are opted in.
+    stateful_sets: Named<StatefulSet>,
     policies: Named<Policy>,
     holds: Named<HoldView>,
     /// Names of holds for a handover by the name of their workload.
@@ -132,6 +139,8 @@ impl Index {
             surged,
             nodes,
             doomed,
+            exclusive_claims,
+            stateful_sets,
             policies,
             holds,
             holds_of,
@@ -150,6 +159,8 @@ impl Index {
             && surged.is_empty()
             && nodes.is_empty()
             && doomed.is_empty()
+            && exclusive_claims.is_empty()
+            && stateful_sets.is_empty()
             && policies.is_empty()
             && holds.is_empty()
             && holds_of.is_empty()

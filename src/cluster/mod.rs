@@ -16,6 +16,7 @@ pub mod project_busy;
 pub mod project_cost;
 pub mod project_lifecycle;
 pub mod project_removers;
+pub mod project_rollout;
 pub mod schemas;
 pub mod subset;
 pub mod trust;

@@ -3,26 +3,47 @@
 //! Projection never fails: an object that lacks what a view needs projects to a view without it, so one odd
 //! object cannot stop a watch.
 
+#[cfg(test)]
+mod tests;
+
 use belay_decide::busy::hints;
 use belay_decide::cost::COST_ANNOTATION;
-use belay_decide::handover::{record, surge};
+use belay_decide::doom::{PREEMPTION_SCHEDULED, Preemption};
+use belay_decide::handover::record;
+use belay_decide::handover::surge::{self, Raised, SURGE_LABEL, SurgeRecord};
 use belay_decide::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef};
 use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
-use belay_decide::policy::{HANDOVER_ANNOTATION, Mode, OnFailure, PolicyView, Settings, Trigger};
-use belay_decide::steer::TEMPLATE_HASH_LABEL;
+use belay_decide::policy::{
+    HANDOVER_ANNOTATION, Mode, OnFailure, PolicyView, Settings, Trigger, opted_in_stateful_set,
+};
+use belay_decide::steer::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_decide::view::{
     DeploymentStatus, DeploymentView, IntOrPercent, Mark, NodeView, PodPhase, PodView, ReplicaSetView, Strategy,
+    WorkloadKind,
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::Selector;
 
-use super::subset::{Condition, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
+use super::clock::Clock;
+use super::index::{Claim, StatefulSet};
+use super::project_removers::tolerates_disruption;
+use super::subset::{
+    ClaimSubset, Condition, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, StatefulSetSubset,
+    WordedCondition,
+};
 use crate::api;
 
 /// Annotation by which the Deployment controller numbers revisions, on Deployments and ReplicaSets.
-const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
+pub(super) const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
+
+/// The same of Argo Rollouts (`utils/annotations/annotations.go`).
+const ROLLOUT_REVISION_ANNOTATION: &str = "rollout.argoproj.io/revision";
+
+/// Longest text of somebody else's that is passed on, in bytes: whoever writes a webhook's refusal may write a page, and
+/// the note of an Event has 1,024.
+const LONGEST_QUOTE: usize = 500;
 
 /// The API server's defaults where a RollingUpdate leaves its bounds out (`pkg/apis/apps/v1/defaults.go`).
 const DEFAULT_BOUND: IntOrPercent = IntOrPercent::Percent(25);
@@ -41,19 +62,51 @@ pub(super) fn annotation<'a>(meta: &'a ObjectMeta, key: &str) -> Option<&'a str>
 }
 
 fn revision(meta: &ObjectMeta) -> Option<u64> {
-    annotation(meta, REVISION_ANNOTATION)?.parse().ok()
+    annotation(meta, ROLLOUT_REVISION_ANNOTATION)
+        .filter(|_| is_of_argo(meta))
+        .or(annotation(meta, REVISION_ANNOTATION))?
+        .parse()
+        .ok()
+}
+
+/// A manifest that was moved from one kind to the other may carry the annotations of both.
+fn is_of_argo(meta: &ObjectMeta) -> bool {
+    annotation(meta, REVISION_ANNOTATION).is_none() || controller_uid::<String>(meta, "Rollout").is_some()
+}
+
+fn template_hash<T: for<'a> From<&'a str>>(meta: &ObjectMeta) -> Option<T> {
+    label(meta, TEMPLATE_HASH_LABEL).or_else(|| label(meta, ROLLOUT_HASH_LABEL))
+}
+
+/// As much of somebody else's words as is passed on.
+pub fn quote(words: &str) -> String {
+    words.char_indices().take_while(|(at, _)| *at < LONGEST_QUOTE).map(|(_, letter)| letter).collect()
+}
+
+/// The message of a condition that has this status.
+fn message<'a>(conditions: &'a [WordedCondition], type_: &str, status: &str) -> Option<&'a str> {
+    let found = conditions.iter().find(|condition| condition.type_ == type_ && condition.status == status)?;
+    Some(found.message.as_deref().unwrap_or_default())
+}
+
+/// The surge of a workload's own replicas, and the copy that it carries of its autoscaler's.
+pub fn surges(meta: &ObjectMeta, now: Timestamp) -> (Option<SurgeRecord>, Option<SurgeRecord>) {
+    let label: Option<String> = label(meta, SURGE_LABEL);
+    let copy = |of: Raised| of.read(label.as_deref(), meta.uid.as_deref().unwrap_or_default(), revision(meta));
+    let record = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
+    (surge::of_workload(record, copy(Raised::Replicas), revision(meta), now), copy(Raised::Minimum))
 }
 
 /// UID of the controlling owner, if it is of this kind.
 pub(super) fn controller_uid<T: for<'a> From<&'a str>>(meta: &ObjectMeta, kind: &str) -> Option<T> {
     let owners = meta.owner_references.as_ref()?;
     let owner = owners.iter().find(|owner| owner.controller == Some(true))?;
-    let is_built_in = if kind == "ReplicationController" {
-        owner.api_version == "v1"
-    } else {
-        owner.api_version.starts_with("apps/")
+    let is_of_its_group = match kind {
+        "ReplicationController" => owner.api_version == "v1",
+        "Rollout" => owner.api_version.starts_with("argoproj.io/"),
+        _ => owner.api_version.starts_with("apps/"),
     };
-    (is_built_in && owner.kind == kind).then(|| owner.uid.as_str().into())
+    (is_of_its_group && owner.kind == kind).then(|| owner.uid.as_str().into())
 }
 
 pub(super) fn condition<'a>(conditions: &'a [Condition], type_: &str) -> Option<&'a Condition> {
@@ -73,7 +126,7 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
         uid: text(meta.uid.as_ref()),
         node: pod.spec.node_name.as_deref().filter(|node| !node.is_empty()).map(Into::into),
         replica_set: controller_uid(meta, "ReplicaSet"),
-        template_hash: label(meta, TEMPLATE_HASH_LABEL),
+        template_hash: template_hash(meta),
         phase: PodPhase::parse(pod.status.phase.as_deref()),
         // A condition without its time is as old as can be: the pod counts as long available.
         ready_since: ready
@@ -97,6 +150,9 @@ pub fn node(node: &NodeSubset) -> NodeView {
         name: text(node.metadata.name.as_ref()),
         unschedulable: node.spec.unschedulable,
         taints: node.spec.taints.iter().map(|taint| taint.key.as_str().into()).collect(),
+        preemption: message(&node.status.conditions, PREEMPTION_SCHEDULED, "True").map(Preemption::read),
+        unreachable: message(&node.status.conditions, "Ready", "Unknown").is_some()
+            || node.spec.taints.iter().any(|taint| taint.key == "node.kubernetes.io/unreachable"),
         conditions: node
             .status
             .conditions
@@ -114,11 +170,34 @@ pub fn replica_set(set: &ReplicaSetSubset) -> ReplicaSetView {
         namespace: text(meta.namespace.as_ref()),
         name: text(meta.name.as_ref()),
         uid: text(meta.uid.as_ref()),
-        deployment: controller_uid(meta, "Deployment"),
+        deployment: controller_uid(meta, "Deployment").or_else(|| controller_uid(meta, "Rollout")),
+        resource_version: text(meta.resource_version.as_ref()),
+        replicas: set.spec.replicas.unwrap_or(1),
+        release: set.spec.template.release,
+        failure: message(&set.status.conditions, "ReplicaFailure", "True").map(|why| quote(why).into()),
         revision: revision(meta),
-        template_hash: label(meta, TEMPLATE_HASH_LABEL),
+        template_hash: template_hash(meta),
         slot: set.spec.template.metadata.annotations.get(record::SLOT_ANNOTATION).map(|slot| slot.as_str().into()),
     }
+}
+
+/// Projects a PersistentVolumeClaim. What its volume can do counts, where it has one.
+pub fn claim(claim: &ClaimSubset) -> Claim {
+    let mut modes = claim.spec.access_modes.iter().chain(&claim.status.access_modes);
+    let meta = &claim.metadata;
+    Claim {
+        namespace: text(meta.namespace.as_ref()),
+        name: text(meta.name.as_ref()),
+        is_exclusive: modes.all(|mode| mode.starts_with("ReadWriteOnce")),
+    }
+}
+
+/// Projects a StatefulSet.
+pub fn stateful_set(set: &StatefulSetSubset) -> StatefulSet {
+    let object = super::apply::object_ref(&set.metadata);
+    let mistake =
+        annotation(&set.metadata, HANDOVER_ANNOTATION).and_then(|value| opted_in_stateful_set(&object.name, value));
+    StatefulSet { object, mistake }
 }
 
 fn bound(value: Option<&IntOrString>) -> IntOrPercent {
@@ -149,19 +228,26 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
             max_unavailable: bound(bounds.and_then(|bounds| bounds.max_unavailable.as_ref())),
         }
     };
-    let progressing = condition(&status.conditions, "Progressing");
+    let (surge, autoscaler_surge) = surges(meta, Clock::wall());
+    let claims =
+        spec.template.spec.volumes.iter().filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str());
+    let failure = status.conditions.iter().find(|one| one.reason.as_deref() == Some("ReplicaSetCreateError"));
     DeploymentView {
+        failure: failure.map(|failure| quote(failure.message.as_deref().unwrap_or_default())),
+        kind: WorkloadKind::Deployment,
         namespace: meta.namespace.clone().unwrap_or_default(),
         name: meta.name.clone().unwrap_or_default(),
         uid: meta.uid.clone().unwrap_or_default(),
         resource_version: meta.resource_version.clone().unwrap_or_default(),
         generation: meta.generation.unwrap_or_default(),
         labels: meta.labels.clone().unwrap_or_default(),
-        selector: spec.selector.match_labels.clone().unwrap_or_default(),
         query: query(&spec.selector),
         handover: annotation(meta, HANDOVER_ANNOTATION).map(str::to_owned),
         records: record::parse(annotation(meta, record::RECORDS_ANNOTATION)),
-        surge: surge::parse(annotation(meta, surge::SURGE_ANNOTATION)),
+        surge,
+        autoscaler_surge,
+        claims: claims.map(str::to_owned).collect(),
+        tolerates_disruption: tolerates_disruption(&spec.template.spec.tolerations),
         replicas: spec.replicas.unwrap_or(1),
         paused: spec.paused,
         min_ready_seconds: spec.min_ready_seconds,
@@ -173,8 +259,6 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
             replicas: status.replicas,
             updated: status.updated_replicas,
             available: status.available_replicas,
-            progress_deadline_exceeded: progressing
-                .is_some_and(|progressing| progressing.reason.as_deref() == Some("ProgressDeadlineExceeded")),
         },
     }
 }
@@ -213,6 +297,7 @@ pub fn policy(policy: &api::HandoverPolicy) -> PolicyView {
             },
             field_manager: spec.field_manager.clone(),
             ignore_evictors: spec.ignore_evictors.clone(),
+            ..Settings::default()
         },
     }
 }
@@ -227,6 +312,7 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
         name: meta.name.clone().unwrap_or_default(),
         uid: meta.uid.clone().unwrap_or_default(),
         resource_version: meta.resource_version.clone().unwrap_or_default(),
+        created_at: meta.creation_timestamp.as_ref().unwrap_or(&spec.requested_at).0,
         spec: HoldSpec {
             victim_name: spec.victim.name.clone(),
             victim_uid: spec.victim.uid.clone(),
@@ -275,6 +361,7 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
             }),
             from_revision: status.from_revision.and_then(|revision| u64::try_from(revision).ok()),
             restarted_at: status.restarted_at.map(|time| time.0),
+            reverted_at: status.reverted_at.map(|time| time.0),
             last_requested_at: status.last_requested_at.map(|time| time.0),
             deadline: status.deadline.map(|time| time.0),
             released_at: status.released_at.map(|time| time.0),

@@ -4,7 +4,7 @@
 mod tests;
 
 use belay_decide::handover::surge;
-use belay_decide::view::{AutoscalerView, Governor};
+use belay_decide::view::{AutoscalerView, Governor, WorkloadKind};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
 
@@ -79,15 +79,18 @@ fn nameless(surge: Option<&surge::SurgeRecord>) -> Option<String> {
     surge.map(|_| String::new())
 }
 
-/// Name of the Deployment that is scaled.
+/// [Name](WorkloadKind::qualified) of the workload that is scaled.
 fn deployment(target: &ScaleTarget) -> Option<String> {
-    let is_deployment = target.kind.as_deref() == Some("Deployment")
-        && target.api_version.as_deref().is_some_and(|version| version.starts_with("apps/"));
-    (is_deployment && !target.name.is_empty()).then(|| target.name.clone())
+    let kind = match (target.api_version.as_deref()?.split_once('/')?.0, target.kind.as_deref()?) {
+        ("apps", "Deployment") => WorkloadKind::Deployment,
+        ("argoproj.io", "Rollout") => WorkloadKind::Rollout,
+        _ => return None,
+    };
+    (!target.name.is_empty()).then(|| kind.qualified(&target.name).into_owned())
 }
 
 /// Projects a ScaledObject of `keda.sh/v1alpha1`, whose target is a Deployment where it does not say otherwise
-/// (`apis/keda/v1alpha1/gvkr_types.go`, `ParseGVKR`).
+/// (`apis/keda/v1alpha1/gvkr.go`, `ParseGVKR`).
 pub fn scaled_object(object: &DynamicObject) -> Autoscaler {
     let (meta, spec) = (&object.metadata, &object.data["spec"]);
     let target = &spec["scaleTargetRef"];

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use belay_core::taints::DISRUPTED;
 use belay_decide::removers::{Budgets, PodFacts, Stage};
 use belay_decide::view::PodPhase;
 use jiff::{SignedDuration, Timestamp};
+use serde_json::Value;
 
 use super::project::annotation;
 use super::project_busy::MIRROR_ANNOTATION;
@@ -15,7 +17,7 @@ const GRACE_SECONDS: i64 = 30;
 
 static NONE: BTreeMap<String, String> = BTreeMap::new();
 
-/// Projects a Pod, as one without volumes and budgets, whose controller is there and whose eviction would pass.
+/// Projects a Pod, as one without volumes, tolerations and budgets, whose controller is there and whose eviction would pass.
 pub fn pod(pod: &PodSubset, now: Timestamp) -> PodFacts<'_> {
     let meta = &pod.metadata;
     let controller = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
@@ -33,6 +35,7 @@ pub fn pod(pod: &PodSubset, now: Timestamp) -> PodFacts<'_> {
             _ => Stage::Active,
         },
         is_mirror: annotation(meta, MIRROR_ANNOTATION).is_some(),
+        tolerates_disruption: false,
         local_volumes: &[],
         budgets: Budgets::None,
         priority: pod.spec.priority.unwrap_or(0),
@@ -41,4 +44,16 @@ pub fn pod(pod: &PodSubset, now: Timestamp) -> PodFacts<'_> {
         overdue_at: deleted.map(|time| time.0.saturating_add(grace).unwrap_or(Timestamp::MAX)),
         held: false,
     }
+}
+
+/// Whether one of these tolerates `karpenter.sh/disrupted:NoSchedule`, which has no value (`k8s.io/api`
+/// `core/v1/toleration.go`, `ToleratesTaint`).
+pub fn tolerates_disruption(tolerations: &[Value]) -> bool {
+    tolerations.iter().any(|toleration| {
+        let [key, effect, operator, value] =
+            ["key", "effect", "operator", "value"].map(|field| toleration[field].as_str().unwrap_or_default());
+        matches!(key, "" | DISRUPTED)
+            && matches!(effect, "" | "NoSchedule")
+            && (operator == "Exists" || value.is_empty())
+    })
 }

@@ -3,14 +3,18 @@
 //! A whole Pod decodes to tens of kilobytes of which decisions read a handful of fields; these types make the
 //! decoder skip the rest. They inherit the real types' group, version and paths.
 
-use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
+use belay_decide::handover::record::SLOT_ANNOTATION;
+use belay_decide::steer::TEMPLATE_HASH_LABEL;
+use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
-use k8s_openapi::api::core::v1::{Node, Pod, ReplicationController, TopologySpreadConstraint};
+use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod, ReplicationController, TopologySpreadConstraint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, Time};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Resource;
 use serde::Deserialize;
+use serde_json::Value;
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 /// A Pod.
 #[derive(Resource, Deserialize, Clone, Debug)]
@@ -87,14 +91,17 @@ pub struct NodeSubset {
 #[derive(Deserialize, Clone, Debug, Default)]
 pub(super) struct NodeStatus {
     #[serde(default)]
-    pub(super) conditions: Vec<NodeCondition>,
+    pub(super) conditions: Vec<WordedCondition>,
 }
 
+/// A condition whose message is read.
 #[derive(Deserialize, Clone, Debug)]
-pub(super) struct NodeCondition {
+pub(super) struct WordedCondition {
     #[serde(rename = "type")]
     pub(super) type_: String,
     pub(super) status: String,
+    pub(super) reason: Option<String>,
+    pub(super) message: Option<String>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
@@ -128,6 +135,14 @@ pub struct ReplicaSetSubset {
     pub metadata: ObjectMeta,
     #[serde(default)]
     pub(super) spec: ReplicaSetSpec,
+    #[serde(default)]
+    pub(super) status: ReplicaSetStatus,
+}
+
+#[derive(Deserialize, Clone, Debug, Default)]
+pub(super) struct ReplicaSetStatus {
+    #[serde(default)]
+    pub(super) conditions: Vec<WordedCondition>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
@@ -138,11 +153,26 @@ pub(super) struct ReplicaSetSpec {
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
+#[serde(try_from = "Value")]
 pub(super) struct Template {
-    #[serde(default)]
     pub(super) metadata: TemplateMeta,
-    #[serde(default)]
     pub(super) spec: TemplateSpec,
+    /// See [`belay_decide::view::ReplicaSetView::release`]. Compared within one process only.
+    pub(super) release: u64,
+}
+
+impl TryFrom<Value> for Template {
+    type Error = serde_json::Error;
+
+    fn try_from(template: Value) -> Result<Self, Self::Error> {
+        let metadata = Option::<TemplateMeta>::deserialize(&template["metadata"])?.unwrap_or_default();
+        let spec = Option::<TemplateSpec>::deserialize(&template["spec"])?.unwrap_or_default();
+        let labels: Vec<_> = metadata.labels.iter().filter(|(key, _)| *key != TEMPLATE_HASH_LABEL).collect();
+        let annotations: Vec<_> = metadata.annotations.iter().filter(|(key, _)| *key != SLOT_ANNOTATION).collect();
+        let mut hasher = DefaultHasher::new();
+        (labels, annotations, &template["metadata"]["finalizers"], &template["spec"]).hash(&mut hasher);
+        Ok(Self { release: hasher.finish(), metadata, spec })
+    }
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
@@ -150,6 +180,10 @@ pub(super) struct Template {
 pub(super) struct TemplateSpec {
     #[serde(default)]
     pub(super) topology_spread_constraints: Vec<TopologySpreadConstraint>,
+    #[serde(default)]
+    pub(super) tolerations: Vec<Value>,
+    #[serde(default)]
+    pub(super) volumes: Vec<Value>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
@@ -214,7 +248,34 @@ pub(super) struct DeploymentStatus {
     #[serde(default)]
     pub(super) available_replicas: i32,
     #[serde(default)]
-    pub(super) conditions: Vec<Condition>,
+    pub(super) conditions: Vec<WordedCondition>,
+}
+
+/// A StatefulSet.
+#[derive(Resource, Deserialize, Clone, Debug)]
+#[resource(inherit = StatefulSet)]
+pub struct StatefulSetSubset {
+    /// `metadata`.
+    pub metadata: ObjectMeta,
+}
+
+/// A PersistentVolumeClaim.
+#[derive(Resource, Deserialize, Clone, Debug)]
+#[resource(inherit = PersistentVolumeClaim)]
+pub struct ClaimSubset {
+    /// `metadata`.
+    pub metadata: ObjectMeta,
+    #[serde(default)]
+    pub(super) spec: AccessModes,
+    #[serde(default)]
+    pub(super) status: AccessModes,
+}
+
+#[derive(Deserialize, Clone, Debug, Default)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct AccessModes {
+    #[serde(default)]
+    pub(super) access_modes: Vec<String>,
 }
 
 /// A HorizontalPodAutoscaler.

@@ -57,6 +57,8 @@ pub struct Health {
     /// Cancelled when it is known for the first time whether it can be complete.
     known: CancellationToken,
     failing: Gauge,
+    /// See [`Health::optional`].
+    optional: bool,
 }
 
 #[derive(Debug)]
@@ -76,18 +78,30 @@ impl Health {
             first: CancellationToken::new(),
             known: CancellationToken::new(),
             failing,
+            optional: false,
         }
+    }
+
+    /// The same, for who goes on without the objects once it is known that they cannot be seen.
+    #[must_use]
+    pub fn optional(self) -> Self {
+        Self { first: self.known.clone(), optional: true, ..self }
+    }
+
+    /// It is optional, and its objects have not been seen.
+    pub fn is_passed_over(&self) -> bool {
+        self.optional && !self.state.lock().synced
     }
 
     /// The complete set was seen at least once.
     pub fn is_synced(&self) -> bool {
-        self.state.lock().synced
+        self.state.lock().synced || self.optional && self.known.is_cancelled()
     }
 
     /// `Err` with one line while the watch has never been complete.
     pub fn ready(&self) -> Result<(), String> {
-        let state = self.state.lock();
-        match (&state.trouble, state.synced) {
+        let synced = self.is_synced();
+        match (&self.state.lock().trouble, synced) {
             (_, true) => Ok(()),
             (Some(trouble), false) => Err(format!("cache of {} not filled: {trouble}", self.what)),
             (None, false) => Err(format!("cache of {} not filled yet", self.what)),

@@ -69,7 +69,7 @@ impl DefaultPolicyConfig {
     }
 
     /// What decisions read.
-    pub(super) fn policy(&self) -> DefaultPolicy {
+    pub(super) fn policy(&self, scale: &ScaleConfig) -> DefaultPolicy {
         DefaultPolicy {
             enabled: self.enabled,
             namespaces: self.namespaces.clone(),
@@ -82,6 +82,7 @@ impl DefaultPolicyConfig {
                     api::OnFailure::Release => OnFailure::Release,
                     api::OnFailure::RollBack => OnFailure::RollBack,
                 },
+                scale_disabled: !scale.enabled,
                 ..Settings::default()
             },
         }
@@ -92,14 +93,16 @@ impl DefaultPolicyConfig {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ScaleConfig {
-    /// A surge ends when nobody has asked for its victims' evictions for this long.
+    /// Off: no workload is handed over by Scale, and its rights are not needed.
+    pub enabled: bool,
+    /// A drain is over, and its surge with it, when nobody has asked for this long.
     #[serde(deserialize_with = "duration")]
     pub abandon_after: Duration,
 }
 
 impl Default for ScaleConfig {
     fn default() -> Self {
-        Self { abandon_after: HandoverRules::default().abandon_after.unsigned_abs() }
+        Self { enabled: true, abandon_after: HandoverRules::default().abandon_after.unsigned_abs() }
     }
 }
 

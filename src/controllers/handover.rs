@@ -14,6 +14,7 @@ use belay_decide::action::{Action, Event, Reference};
 use belay_decide::handover::close::ClosePod;
 use belay_decide::handover::{Plan, Workload, reconcile, reconcile::Input, scale};
 use belay_decide::hold::Phase;
+use belay_decide::view::WorkloadKind;
 use jiff::Timestamp;
 use kube::Api;
 use kube::api::ListParams;
@@ -26,6 +27,7 @@ use crate::cluster::apply::{ApplyError, bounded};
 use crate::cluster::clock::Clock;
 use crate::cluster::index::WorkloadKey;
 use crate::cluster::project_cost::{self, LeftOut};
+use crate::cluster::project_rollout;
 use crate::cluster::subset::PodSubset;
 
 /// What the loop works with.
@@ -36,7 +38,7 @@ pub struct Loop {
     written: Written<WorkloadKey>,
     /// Pods whose deletion cost another part of Belay writes.
     left_out: LeftOut,
-    /// Workloads whose number of replicas the API server does not let be changed.
+    /// Workloads whose restart or surge the API server refuses.
     refusals: Refusals,
 }
 
@@ -81,6 +83,9 @@ impl Loop {
     /// Looks at one workload; when to look again.
     async fn look_at(&self, key: &WorkloadKey) -> Option<Timestamp> {
         let now = Clock::wall();
+        if self.is_out_of_sight(key) {
+            return None;
+        }
         let Some(first) = self.decide(key, None, now) else {
             // It is not being handed over any more.
             self.written.forget(key);
@@ -104,6 +109,13 @@ impl Loop {
         }
         let performed = self.perform(key, &plan, now).await;
         plan.wake_at.into_iter().chain(retry).chain(performed).min()
+    }
+
+    /// A Rollout that cannot be seen is not gone. It is looked at when it is seen; the webhook keeps its deadlines.
+    fn is_out_of_sight(&self, key: &WorkloadKey) -> bool {
+        let mut unseen = self.shared.health.iter().filter(|health| health.is_passed_over());
+        unseen.any(|health| *health.what == project_rollout::kind().to_string())
+            && key.name.starts_with(&*WorkloadKind::Rollout.qualified(""))
     }
 
     /// What is to be done; absent where the workload is not being handed over.
@@ -155,7 +167,7 @@ impl Loop {
             match result {
                 Ok(()) => {
                     self.refusals.succeeded(key, sequence);
-                    self.tell(key, sequence);
+                    self.tell(key, sequence, now);
                 }
                 Err(error) => {
                     if error.is_benign() {
@@ -165,7 +177,7 @@ impl Loop {
                     }
                     let news = self.refusals.failed(key, sequence, &error);
                     if let Some(why) = &news {
-                        self.tell_refusal(key, why);
+                        self.tell_refusal(key, sequence, why);
                     }
                     // The holds are to say so at once.
                     let again = if news.is_some() { now.saturating_add(RETRY).ok() } else { None };
@@ -176,28 +188,35 @@ impl Loop {
         wake
     }
 
-    fn tell_refusal(&self, key: &WorkloadKey, why: &str) {
-        let settings = self.shared.settings.load();
-        let uid = self
-            .shared
-            .index
-            .deployment(key, &settings.default_policy, |selected, _, _| selected.deployment.uid.clone());
+    fn tell_refusal(&self, key: &WorkloadKey, sequence: &[Action], why: &str) {
+        let default = &self.shared.settings.load().default_policy;
+        let regarding =
+            self.shared.index.deployment(key, default, |selected, _, _| Reference::workload(selected.deployment));
+        let (reason, action, what) = if sequence.iter().any(|action| matches!(action, Action::PatchTemplate { .. })) {
+            ("RestartRefused", "Restart", "pod template")
+        } else {
+            ("SurgeRefused", "Surge", "number of replicas")
+        };
         self.shared.applier.tell(&Event {
             namespace: key.namespace.to_string(),
-            regarding: Reference::deployment(&key.name, &uid.unwrap_or_default()),
+            regarding: regarding.unwrap_or_else(|| Reference::deployment(&key.name, "")),
             related: None,
             warning: true,
-            reason: "SurgeRefused",
-            action: "Surge",
-            note: format!("The number of replicas cannot be changed for a handover, tried again and again: {why}"),
+            reason,
+            action,
+            note: format!("The {what} cannot be changed for a handover, tried again and again: {why}"),
         });
     }
 
     /// One log line for each decision that changed something.
-    fn tell(&self, key: &WorkloadKey, sequence: &[Action]) {
+    fn tell(&self, key: &WorkloadKey, sequence: &[Action], now: Timestamp) {
         for action in sequence {
             match action {
-                Action::UpdateHold { hold, status } if status.phase == Phase::Released => {
+                Action::UpdateHold { hold, status }
+                    if status.phase == Phase::Released && status.released_at == Some(now) =>
+                {
+                    // What the next drain meets is found out, and told, anew.
+                    self.refusals.forget(key);
                     let outcome = status.outcome.map_or("Released", belay_decide::hold::Outcome::as_str);
                     self.shared.metrics.handover(outcome);
                     tracing::info!(workload = %key, hold = %hold.name, outcome, why = %status.message, "eviction released");
@@ -215,6 +234,9 @@ impl Loop {
                 }
                 Action::Scale { replicas, .. } => {
                     tracing::info!(workload = %key, replicas, "Deployment scaled with its autoscaler");
+                }
+                Action::DeleteReplicaSet { set } => {
+                    tracing::info!(workload = %key, set = %set.name, "empty ReplicaSet of the same release deleted");
                 }
                 Action::PatchPod { pod, .. } => tracing::debug!(workload = %key, pod = %pod.name, "pod marked"),
                 _ => {}

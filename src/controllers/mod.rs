@@ -8,6 +8,7 @@ pub mod mistakes;
 pub mod policies;
 pub mod probe;
 pub mod requests;
+pub mod standby;
 pub mod work;
 
 use std::sync::Arc;

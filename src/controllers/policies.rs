@@ -1,11 +1,12 @@
 //! The policy loop: keeps each HandoverPolicy's status true, so that `kubectl describe handoverpolicy` tells what
-//! the next drain will meet. Writes only what differs.
+//! the next drain will meet. Writes only what differs. An annotation has no status, so what is wrong with one is an Event.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use belay_decide::action::{Event, Reference};
 use belay_decide::policy_status::{self, Condition};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition as ApiCondition, Time};
 use kube::Api;
 use kube::api::Patch;
@@ -17,7 +18,7 @@ use super::Shared;
 use crate::api;
 use crate::cluster::apply::{ApplyError, as_belay};
 use crate::cluster::clock::Clock;
-use crate::cluster::index::{PolicyState, Selected, Target};
+use crate::cluster::index::{PolicyState, Target};
 use crate::cluster::watch::synced;
 
 /// Deployments change many times during one rollout; their policies are looked at once it is quiet for this long.
@@ -51,6 +52,7 @@ impl Loop {
             return;
         }
         let mut again: BTreeSet<Box<str>> = BTreeSet::new();
+        let mut told = BTreeMap::new();
         let mut retry_at = Instant::now();
         loop {
             let retry = if again.is_empty() { retry_at + FAR } else { retry_at };
@@ -77,6 +79,7 @@ impl Loop {
                 if stop.is_cancelled() {
                     return;
                 }
+                self.tell_mistakes(&namespace, &mut told);
                 if !self.namespace(&namespace).await {
                     again.insert(namespace);
                     retry_at = Instant::now() + RETRY;
@@ -85,13 +88,33 @@ impl Loop {
         }
     }
 
+    /// Tells of each annotation that protects nothing, once.
+    fn tell_mistakes(&self, namespace: &str, told: &mut BTreeMap<Box<str>, Vec<(Reference, String)>>) {
+        let (before, mistakes) = (told.remove(namespace).unwrap_or_default(), self.shared.index.mistakes(namespace));
+        for (regarding, note) in mistakes.iter().filter(|mistake| !before.contains(mistake)).cloned() {
+            self.shared.applier.tell_news(&Event {
+                namespace: namespace.to_owned(),
+                regarding,
+                related: None,
+                warning: true,
+                reason: "HandoverAnnotationIgnored",
+                action: "Protect",
+                note,
+            });
+        }
+        if !mistakes.is_empty() {
+            told.insert(namespace.into(), mistakes);
+        }
+    }
+
     /// Brings the policies of one namespace up to date; false where a write failed.
     async fn namespace(&self, namespace: &str) -> bool {
         let settings = self.shared.settings.load();
         let now = Clock::wall();
         let excluded = !settings.hold_enabled || settings.rules.excludes(namespace);
-        let updates =
-            self.shared.index.policies(namespace, &settings.default_policy, |state| desired(state, excluded, now));
+        let updates = self.shared.index.policies(namespace, &settings.default_policy, |state| {
+            desired(state, excluded, settings.rules.abandon_after, now)
+        });
         let mut whole = true;
         for update in updates.into_iter().flatten() {
             if let Err(error) = self.write(namespace, &update).await {
@@ -123,13 +146,13 @@ impl Loop {
 }
 
 /// The status that a policy should have, where it has another one.
-fn desired(state: &PolicyState<'_>, excluded: bool, now: Timestamp) -> Option<Update> {
+fn desired(state: &PolicyState<'_>, excluded: bool, abandon_after: SignedDuration, now: Timestamp) -> Option<Update> {
     let policy = state.policy;
     let invalid = match &policy.target {
         Target::Invalid(problem) => Some(problem.as_str()),
         Target::Name(_) | Target::Labels(_) => None,
     };
-    let targets: Vec<_> = state.deployments.iter().map(Selected::target).collect();
+    let targets: Vec<_> = state.deployments.iter().map(|selected| selected.target(abandon_after, now)).collect();
     let before = policy.status.clone().unwrap_or_default();
     let conditions = policy_status::conditions(&policy.view, invalid, excluded, &targets)
         .into_iter()
@@ -139,6 +162,7 @@ fn desired(state: &PolicyState<'_>, excluded: bool, now: Timestamp) -> Option<Up
         victim: hold.spec.victim_name.clone(),
         workload: hold.spec.workload.name.clone(),
         outcome: hold.status.outcome.map_or("Released", belay_decide::hold::Outcome::as_str).to_owned(),
+        message: Some(hold.status.message.clone()),
         released_at: Time(hold.status.released_at.unwrap_or(now)),
     });
     let status = api::HandoverPolicyStatus {

@@ -3,8 +3,12 @@
 //! A busy rule is asked first, from the cache and, for an idle pod, once more from the API server; then handover
 //! policies.
 
+use std::time::Duration;
+
 use belay_decide::busy::{Rule, Seen, eviction as busy_eviction};
-use belay_decide::hold::{self, Allowed, Answer as Decided, HoldReason, HoldView, Phase};
+use belay_decide::evictors::pace::Pace;
+use belay_decide::hold::drain::Drain;
+use belay_decide::hold::{self, Allowed, Answer as Decided, Held, HoldReason, HoldView, Phase};
 use busy_eviction::{Facts, Passed, Read, Step};
 use jiff::Timestamp;
 use tokio::time::Instant;
@@ -17,8 +21,18 @@ use crate::cluster::index::{BusyFacts, Governed, Index, PodKey, hold_of};
 use crate::cluster::watch::{self, RuleHealth};
 use crate::settings::Settings;
 
+/// By which entry of the webhook configuration a review came.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Entry {
+    /// `eviction.hold.belay.dev`.
+    First,
+    /// It holds as the first one does, and leaves counts and warnings to that. So it remembers no release: the first one,
+    /// asked a moment later, would not know its reason any more.
+    Standby,
+}
+
 /// Answers one eviction review.
-pub async fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
+pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) -> Answer {
     let eviction: Eviction<'_> =
         request.object.and_then(|object| serde_json::from_str(object.get()).ok()).unwrap_or_default();
     let meta = eviction.metadata.as_ref();
@@ -39,7 +53,7 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
     }
     let settings = handlers.settings.load_full();
     let live = || handlers.live.as_ref().map(|live| live.after(started.elapsed()));
-    let step = ask_rule(handlers, &settings, &asked, live().as_ref()).await;
+    let step = ask_rule(handlers, entry, &settings, &asked, live().as_ref()).await;
     let is_judged = step.as_ref().is_some_and(Step::is_judged);
     let by_rule = match left_to_policies(step) {
         // A rule may govern it, and nobody knows: fail open, and say so.
@@ -47,18 +61,18 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
         Ok(by_rule) => by_rule,
         Err(answer) => {
             let unseen = unseen::held(handlers, &settings, &asked, is_judged, &answer, live().as_ref()).await;
-            return reply(handlers, &asked, unseen.map_or(answer, Decided::Hold));
+            return reply(handlers, entry, &asked, unseen.map_or(answer, Decided::Hold));
         }
     };
-    let by_policy = ask_policy(handlers, &settings, &asked);
+    let by_policy = ask_policy(handlers, entry, &settings, &asked);
     let is_counted = by_policy.is_some() || by_rule != Allowed::NotProtected;
     let answer = match by_policy {
         None | Some(Decided::Allow(Allowed::NotProtected)) => Decided::Allow(by_rule),
         Some(answer) => answer,
     };
     match unseen::held(handlers, &settings, &asked, is_judged, &answer, live().as_ref()).await {
-        Some(held) => reply(handlers, &asked, Decided::Hold(held)),
-        None if is_counted => reply(handlers, &asked, answer),
+        Some(held) => reply(handlers, entry, &asked, Decided::Hold(held)),
+        None if is_counted => reply(handlers, entry, &asked, answer),
         None => Answer::default(),
     }
 }
@@ -76,6 +90,7 @@ pub(crate) fn left_to_policies(step: Option<Step>) -> Result<Allowed, Decided> {
 /// Asks the busy rule that governs the pod; absent where none does.
 async fn ask_rule(
     handlers: &Handlers,
+    entry: Entry,
     settings: &Settings,
     asked: &hold::Request<'_>,
     live: Option<&LiveReader>,
@@ -85,7 +100,7 @@ async fn ask_rule(
     if settings.rules.excludes(asked.namespace) || !handlers.is_governing_known() {
         return None;
     }
-    asking.of(asked, |facts| decide(handlers, settings, asked, facts)).await
+    asking.of(asked, |facts| decide(handlers, entry, settings, asked, facts)).await
 }
 
 /// What the busy rule of a pod is asked with.
@@ -143,7 +158,13 @@ pub(crate) fn facts<'a>(rule: &'a Rule, seen: Seen<'a>, holds: &[&'a HoldView], 
     Facts { rule, busy: of(HoldReason::Busy), retire: of(HoldReason::Retire), seen, read }
 }
 
-fn decide(handlers: &Handlers, settings: &Settings, asked: &hold::Request<'_>, facts: &Facts<'_>) -> Step {
+fn decide(
+    handlers: &Handlers,
+    entry: Entry,
+    settings: &Settings,
+    asked: &hold::Request<'_>,
+    facts: &Facts<'_>,
+) -> Step {
     let now = handlers.clock.now();
     let mut memory = handlers.busy_victims.lock();
     let uid = &facts.seen.pod.uid;
@@ -151,7 +172,7 @@ fn decide(handlers: &Handlers, settings: &Settings, asked: &hold::Request<'_>, f
     if let Step::Decided(decision) = &step
         && !asked.dry_run
     {
-        if let Some(new) = decision.memory {
+        if let Some(new) = decision.memory.filter(|_| entry == Entry::First || decision.release().is_none()) {
             memory.put(uid, new);
         }
         if let Some(spec) = &decision.record {
@@ -162,7 +183,7 @@ fn decide(handlers: &Handlers, settings: &Settings, asked: &hold::Request<'_>, f
 }
 
 /// Asks the policy that protects the pod's Deployment; absent where handovers are switched off.
-fn ask_policy(handlers: &Handlers, settings: &Settings, asked: &hold::Request<'_>) -> Option<Decided> {
+fn ask_policy(handlers: &Handlers, entry: Entry, settings: &Settings, asked: &hold::Request<'_>) -> Option<Decided> {
     if !settings.hold_enabled {
         return None;
     }
@@ -170,37 +191,48 @@ fn ask_policy(handlers: &Handlers, settings: &Settings, asked: &hold::Request<'_
     let now = handlers.clock.now();
     // The words of a dry run are put on at the end, the same for rules and policies.
     let wet = hold::Request { dry_run: false, ..*asked };
-    let decision = handlers.index.victim(namespace, name, &settings.default_policy, handlers.is_synced(), |facts| {
+    let answer = handlers.index.victim(namespace, name, &settings.default_policy, handlers.is_synced(), |facts| {
         let mut memory = handlers.victims.lock();
         let remembered = facts.victim.and_then(|victim| memory.get(&victim.uid));
         let decision = hold::decide(&wet, &settings.rules, facts, remembered.as_ref(), now);
-        if let (Some(victim), Some(new), false) = (facts.victim, decision.memory, asked.dry_run) {
-            memory.put(&victim.uid, new);
+        let (Some(victim), Some(workload), false) = (facts.victim, facts.workload, asked.dry_run) else {
+            return decision.answer;
+        };
+        if let Some(new) = decision.memory {
+            let was_released = remembered.is_some_and(|memory| memory.released);
+            memory.put(
+                &victim.uid,
+                hold::Memory { released: new.released && (entry == Entry::First || was_released), ..new },
+            );
         }
-        if let Some(hold) = asked_for(asked, facts).filter(|_| !asked.dry_run) {
-            handlers.recorder.asked_again(hold, now);
+        if let Some(spec) = decision.record {
+            handlers.recorder.replace(namespace, facts.hold.map(HoldView::object), spec);
+        } else if asked.uid.is_none_or(|uid| uid == &*victim.uid) && !victim.terminating {
+            // After its release as well: the drain goes on for as long as anybody asks.
+            let drain = Drain::of(
+                &victim.uid,
+                remembered.as_ref(),
+                facts.hold,
+                workload.deployment,
+                settings.rules.abandon_after,
+                now,
+            );
+            if let Some(hold) = drain.hold.filter(|hold| hold.status.phase != Phase::Completed) {
+                handlers.recorder.asked_again(hold, now);
+            }
         }
-        decision
+        decision.answer
     });
-    if let Some(spec) = decision.record.filter(|_| !asked.dry_run) {
-        handlers.recorder.record(namespace, spec);
-    }
-    Some(decision.answer)
+    Some(answer)
 }
 
-/// The recorded hold that this request shows to be waited for still: after its release as well, since a victim that is
-/// asked for again and again stands in somebody's way.
-fn asked_for<'a>(asked: &hold::Request<'_>, facts: &hold::Facts<'a>) -> Option<&'a HoldView> {
-    let (victim, hold) = (facts.victim?, facts.hold?);
-    let is_meant = asked.uid.is_none_or(|uid| uid == &*victim.uid) && !victim.terminating;
-    (is_meant && hold.is_of(HoldReason::Handover, &victim.uid) && hold.status.phase != Phase::Completed).then_some(hold)
-}
-
-fn reply(handlers: &Handlers, asked: &hold::Request<'_>, answer: Decided) -> Answer {
+fn reply(handlers: &Handlers, entry: Entry, asked: &hold::Request<'_>, answer: Decided) -> Answer {
     let (namespace, name) = (asked.namespace, asked.name);
     let is_open = !matches!(answer, Decided::Allow(Allowed::ExcludedNamespace | Allowed::NotSynced));
     let answer = if asked.dry_run && is_open { hold::dry_run(&answer) } else { answer };
     match answer {
+        Decided::Allow(_) if entry == Entry::Standby => Answer::default(),
+        Decided::Hold(held) if entry == Entry::Standby => refusal(held, Pace::after(None, Duration::ZERO), asked),
         Decided::Allow(allowed) => {
             handlers.metrics.eviction("Allow", allowed.reason());
             tracing::debug!(%namespace, pod = %name, reason = allowed.reason(), "eviction let through");
@@ -209,15 +241,16 @@ fn reply(handlers: &Handlers, asked: &hold::Request<'_>, answer: Decided) -> Ans
         Decided::Hold(held) => {
             handlers.metrics.eviction("Hold", held.reason);
             tracing::debug!(%namespace, pod = %name, reason = held.reason, "eviction held");
-            Answer {
-                refusal: Some(Refusal {
-                    message: held.message,
-                    cause: held.reason,
-                    awaited: held.awaited,
-                    retry_after_seconds: held.retry_after_seconds,
-                }),
-                ..Answer::default()
-            }
+            let (key, mut paces) = ([namespace, name, asked.evictor].join("/"), handlers.paces.lock());
+            let pace = Pace::after(paces.get(&key), handlers.clock.now().uptime);
+            paces.put(&key, pace);
+            refusal(held, pace, asked)
         }
     }
+}
+
+fn refusal(held: Held, pace: Pace, asked: &hold::Request<'_>) -> Answer {
+    let retry_after_seconds = held.retry_after_seconds.or_else(|| pace.retry_after_seconds(asked.evictor));
+    let refusal = Refusal { message: held.message, cause: held.reason, awaited: held.awaited, retry_after_seconds };
+    Answer { refusal: Some(refusal), ..Answer::default() }
 }

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use belay_decide::evictors::pace::Pace;
 use belay_decide::{busy, hold};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -28,6 +29,12 @@ impl Aged for hold::Memory {
 impl Aged for busy::eviction::Memory {
     fn first(&self) -> Duration {
         self.first.uptime
+    }
+}
+
+impl Aged for Pace {
+    fn first(&self) -> Duration {
+        self.last
     }
 }
 
@@ -101,7 +108,7 @@ mod tests {
         let mut memory = victims.lock();
         for second in 0..(CAPACITY as u64 * 2) {
             let first = Moment { wall: Timestamp::UNIX_EPOCH, uptime: Duration::from_secs(second) };
-            let one = Memory { first, limit: Duration::from_mins(10), released: false };
+            let one = Memory { first, last: first.uptime, limit: Duration::from_mins(10), released: false };
             memory.put(&format!("uid-{second}"), one);
             assert!(memory.by_uid.len() <= CAPACITY);
         }

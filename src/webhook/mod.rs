@@ -22,7 +22,7 @@ mod unseen;
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use axum::Router;
@@ -52,10 +52,16 @@ use server::{Trouble, Unserved};
 
 /// The path of creations of pods that busy rules select.
 pub const BUSY_PATH: &str = "/mutate/busy";
+/// The path of the entries that hold an eviction where the replica behind the first one has died.
+pub const STANDBY_PATH: &str = "/validate/eviction/standby";
 /// The path of bindings of pods.
 pub const BINDINGS_PATH: &str = "/mutate/bindings";
 /// The path of creations of Deployments' pods.
 pub const PODS_PATH: &str = "/mutate/pods";
+
+/// Of several refusals the API server passes on the first that comes (`k8s.io/apiserver`
+/// `pkg/admission/plugin/webhook/validating/dispatcher.go`). That is to be the first entry's, whose name people know.
+const STANDBY_DELAY: Duration = Duration::from_millis(100);
 
 /// What the endpoints work with.
 pub struct Handlers {
@@ -73,6 +79,8 @@ pub struct Handlers {
     pub busy_victims: Victims<belay_decide::busy::eviction::Memory>,
     /// What it remembers of those that its cache was behind with.
     pub unseen: Victims<memory::Unseen>,
+    /// How each evictor has been asking for each pod that is held.
+    pub paces: Victims<belay_decide::evictors::pace::Pace>,
     /// What each busy rule selects.
     pub selects: Arc<Vec<Selects>>,
     /// What deletion costs at a bind are made of; absent while they are off.
@@ -103,6 +111,7 @@ impl Handlers {
             victims: Victims::default(),
             busy_victims: Victims::default(),
             unseen: Victims::default(),
+            paces: Victims::default(),
             selects: Arc::default(),
             bind_time: None,
             live: None,
@@ -134,6 +143,7 @@ impl Handlers {
 #[derive(Clone, Copy)]
 enum Endpoint {
     Eviction,
+    Standby,
     Canary,
     Pods,
     Busy,
@@ -141,11 +151,12 @@ enum Endpoint {
 }
 
 impl Endpoint {
-    const ALL: [Self; 5] = [Self::Eviction, Self::Canary, Self::Pods, Self::Busy, Self::Bindings];
+    const ALL: [Self; 6] = [Self::Eviction, Self::Standby, Self::Canary, Self::Pods, Self::Busy, Self::Bindings];
 
     fn path(self) -> &'static str {
         match self {
             Self::Eviction => EVICTION_PATH,
+            Self::Standby => STANDBY_PATH,
             Self::Canary => CANARY_PATH,
             Self::Pods => PODS_PATH,
             Self::Busy => BUSY_PATH,
@@ -155,7 +166,8 @@ impl Endpoint {
 
     async fn answer(self, handlers: &Handlers, request: &Request<'_>) -> Answer {
         match self {
-            Self::Eviction => eviction::answer(handlers, request).await,
+            Self::Eviction => eviction::answer(handlers, request, eviction::Entry::First).await,
+            Self::Standby => eviction::answer(handlers, request, eviction::Entry::Standby).await,
             Self::Canary => canary::answer(handlers, request),
             // Its pod is read with the review. What does not read so is none that could be steered.
             Self::Pods => Answer::default(),
@@ -207,6 +219,9 @@ async fn respond(handlers: &Handlers, endpoint: Endpoint, is_json: bool, body: &
     let Some(request) = &review.request else { return refuse("the AdmissionReview has no request") };
     let answer = endpoint.answer(handlers, request).await;
     took();
+    if matches!(endpoint, Endpoint::Standby) && answer.refusal.is_some() {
+        tokio::time::sleep(STANDBY_DELAY).await;
+    }
     reply(&answer, review.api_version.as_deref(), &request.uid)
 }
 

@@ -9,13 +9,14 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use belay_decide::lifecycle;
-use belay_decide::steer::{self, Add, TEMPLATE_HASH_LABEL};
+use belay_decide::steer::{self, Add};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::Handlers;
 use super::review::{Answer, Request};
+use crate::cluster::index::workload_named_in;
 use crate::cluster::project_busy::MIRROR_ANNOTATION;
 use crate::settings::Settings;
 
@@ -69,7 +70,7 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> Answer {
         return Answer::default();
     }
     let Some(pod) = &request.object else { return Answer::default() };
-    let mut adds = steer(handlers, &settings, request, pod).unwrap_or_default();
+    let mut adds = steer(handlers, request, pod).unwrap_or_default();
     if !adds.is_empty() {
         handlers.metrics.steered();
     }
@@ -90,22 +91,19 @@ impl Pod<'_> {
         self.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(MIRROR_ANNOTATION))
     }
 
-    /// The names of its ReplicaSet and of that one's template.
-    fn replica_set(&self) -> Option<(&str, &str)> {
+    /// The qualified name of its workload.
+    fn workload(&self) -> Option<Cow<'_, str>> {
         let owners = self.metadata.owner_references.as_ref()?;
         let owner = owners.iter().find(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet")?;
-        Some((&owner.name, self.metadata.labels.as_ref()?.get(TEMPLATE_HASH_LABEL)?))
+        workload_named_in(&owner.name, |key| self.metadata.labels.as_ref()?.get(key).map(AsRef::as_ref))
     }
 }
 
-fn steer(handlers: &Handlers, settings: &Settings, request: &Request<'_, Pod<'_>>, pod: &Pod<'_>) -> Option<Vec<Add>> {
+fn steer(handlers: &Handlers, request: &Request<'_, Pod<'_>>, pod: &Pod<'_>) -> Option<Vec<Add>> {
     if pod.is_mirror() || pod.spec.node_name.is_some() {
         return None;
     }
-    let (set, hash) = pod.replica_set()?;
-    let namespace = request.namespace.as_deref()?;
-    let default = &settings.default_policy;
-    let avoid = handlers.index.new_pod(namespace, set, hash, default, |workload| steer::avoid(workload, hash))?;
+    let avoid = handlers.index.new_pod(request.namespace.as_deref()?, &pod.workload()?, steer::avoid)?;
     let affinity = match pod.spec.affinity {
         Some(raw) => Some(serde_json::from_str(raw.get()).ok()?),
         None => None,
@@ -118,9 +116,8 @@ fn responder(handlers: &Handlers, settings: &Settings, request: &Request<'_, Pod
     if !handlers.is_responding() || pod.is_mirror() {
         return None;
     }
-    let (set, hash) = pod.replica_set()?;
     let namespace = request.namespace.as_deref().filter(|namespace| !settings.rules.excludes(namespace))?;
-    if !handlers.index.protects_new_pod(namespace, set, hash, &settings.default_policy) {
+    if !handlers.index.protects_new_pod(namespace, &pod.workload()?, &settings.default_policy) {
         return None;
     }
     let read = |raw: Option<&RawValue>| raw.map(|raw| serde_json::from_str::<Value>(raw.get())).transpose().ok();

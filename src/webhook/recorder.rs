@@ -4,17 +4,19 @@
 //! from the victim's name and UID, so the replicas' writes meet and one object comes of them. What is lost (queue
 //! full, API server away) is asked for again by the drainer's next request.
 //!
-//! An eviction that is asked for again is noted in its hold's status, seldom: what was begun for a drainer that has given
-//! up ends by that.
+//! An eviction that is asked for again is noted in its hold's status, seldom, and the last request of all when its turn
+//! has come: a drain is over `abandonAfter` after that.
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use belay_decide::action::ObjectRef;
 use belay_decide::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Moment, hold_name};
+use belay_decide::policy::DefaultPolicy;
 use jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use parking_lot::Mutex;
@@ -23,6 +25,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::memory::{Aged, Victims};
 use crate::cluster::apply::{ApplyError, holds, within};
+use crate::cluster::clock::Clock;
+use crate::cluster::index::{Index, PodKey};
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 use crate::tasks::Tasks;
@@ -41,6 +45,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// minutes.
 pub const NOTE_EVERY: SignedDuration = SignedDuration::from_mins(1);
 
+/// How often requests are looked at that wait to be noted: little beside [`NOTE_EVERY`].
+const CATCH_UP_EVERY: Duration = Duration::from_secs(5);
+
 /// How many holds are written at once: a drain asks for all pods of a node at once, and each write waits mostly.
 const WRITERS: usize = 8;
 
@@ -50,6 +57,8 @@ pub struct Recorder {
     queue: mpsc::Sender<Entry>,
     waiting: Arc<Mutex<HashSet<Key>>>,
     noted: Arc<Victims<Noted>>,
+    /// The last request for each victim, until its hold says it.
+    unnoted: Arc<Mutex<HashMap<PodKey, Timestamp>>>,
     metrics: Arc<Metrics>,
 }
 
@@ -62,8 +71,8 @@ pub(super) struct Entry {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum What {
-    /// A hold.
-    Hold(Box<HoldSpec>),
+    /// A hold, and that of an earlier drain whose name it takes.
+    Hold(Box<HoldSpec>, Option<ObjectRef>),
     /// That the eviction of this hold's victim was asked for at this time.
     Asked { name: String, uid: String, at: Timestamp },
 }
@@ -74,7 +83,7 @@ type Key = (String, Option<HoldReason>);
 impl Entry {
     fn key(&self) -> Key {
         match &self.what {
-            What::Hold(spec) => (spec.victim_uid.clone(), Some(spec.reason)),
+            What::Hold(spec, _) => (spec.victim_uid.clone(), Some(spec.reason)),
             What::Asked { uid, .. } => (uid.clone(), None),
         }
     }
@@ -117,17 +126,50 @@ impl Recorder {
     /// The queue alone.
     pub(super) fn queue(metrics: Arc<Metrics>) -> (Self, mpsc::Receiver<Entry>) {
         let (queue, entries) = mpsc::channel(QUEUE);
-        (Self { queue, waiting: Arc::default(), noted: Arc::default(), metrics }, entries)
+        (Self { queue, waiting: Arc::default(), noted: Arc::default(), unnoted: Arc::default(), metrics }, entries)
     }
 
     /// Has a hold recorded; returns at once. A hold that waits to be written already is not queued again.
     pub fn record(&self, namespace: &str, spec: HoldSpec) {
-        self.put(Entry { namespace: namespace.to_owned(), what: What::Hold(Box::new(spec)) });
+        self.replace(namespace, None, spec);
+    }
+
+    /// The same, in the place of the hold of an earlier drain, where there is one.
+    pub fn replace(&self, namespace: &str, earlier: Option<ObjectRef>, spec: HoldSpec) {
+        self.put(Entry { namespace: namespace.to_owned(), what: What::Hold(Box::new(spec), earlier) });
     }
 
     /// Has it noted that the eviction of a hold's victim is asked for again; returns at once. Once in [`NOTE_EVERY`],
     /// whichever replica is asked, as far as this one sees what the others wrote.
     pub fn asked_again(&self, hold: &HoldView, now: Moment) {
+        self.unnoted.lock().insert(PodKey::new(&hold.namespace, &hold.spec.victim_name), now.wall);
+        self.note(hold, now.wall, now);
+    }
+
+    /// Has the requests noted after which no other came, until `stop`.
+    pub async fn keep_up(self, index: Index, clock: Clock, stop: CancellationToken) {
+        while stop.run_until_cancelled(tokio::time::sleep(CATCH_UP_EVERY)).await.is_some() {
+            self.catch_up(&index, clock.now());
+        }
+    }
+
+    pub(super) fn catch_up(&self, index: &Index, now: Moment) {
+        let unnoted = std::mem::take(&mut *self.unnoted.lock());
+        for (pod, at) in unnoted {
+            let waits = index.victim(&pod.namespace, &pod.name, &DefaultPolicy::default(), true, |facts| {
+                let stands = facts.victim.is_some_and(|victim| !victim.terminating);
+                let is_news = |hold: &&HoldView| {
+                    at.as_second() > hold.status.last_requested_at.unwrap_or(hold.spec.requested_at).as_second()
+                };
+                facts.hold.filter(is_news).filter(|_| stands).map(|hold| self.note(hold, at, now)).is_some()
+            });
+            if waits {
+                self.unnoted.lock().entry(pod).or_insert(at);
+            }
+        }
+    }
+
+    fn note(&self, hold: &HoldView, at: Timestamp, now: Moment) {
         // What began before anybody asked says nothing of when somebody did.
         let first = (hold.spec.trigger == HoldTrigger::Eviction).then_some(hold.spec.requested_at);
         let known = hold.status.last_requested_at.max(first);
@@ -141,7 +183,7 @@ impl Recorder {
         }
         noted.put(&hold.uid, Noted(now.uptime));
         drop(noted);
-        let what = What::Asked { name: hold.name.clone(), uid: hold.uid.clone(), at: now.wall };
+        let what = What::Asked { name: hold.name.clone(), uid: hold.uid.clone(), at };
         self.put(Entry { namespace: hold.namespace.clone(), what });
     }
 
@@ -180,7 +222,7 @@ impl Writer {
             let result = write_with_retries(&self.client, &entry).await;
             self.metrics.record(result.as_ref().map_or_else(ApplyError::label, |written| written.label()));
             match &entry.what {
-                What::Hold(spec) => tell(&entry.namespace, spec, &result),
+                What::Hold(spec, _) => tell(&entry.namespace, spec, &result),
                 What::Asked { name, .. } => tell_asked(&entry.namespace, name, &result),
             }
             self.waiting.lock().remove(&entry.key());
@@ -262,8 +304,15 @@ async fn write_with_retries(client: &Client, entry: &Entry) -> Result<Written, A
 async fn write(client: &Client, entry: &Entry) -> Result<Written, ApplyError> {
     let namespace = &entry.namespace;
     match &entry.what {
-        What::Hold(spec) => {
+        What::Hold(spec, earlier) => {
             let object = holds::name_of(namespace, &hold_name(spec.reason, &spec.victim_name, &spec.victim_uid));
+            if let Some(earlier) = earlier {
+                match within(WRITE_TIMEOUT, object.clone(), holds::delete(client, earlier)).await {
+                    // Another replica was quicker, or its drain goes on after all.
+                    Err(error) if error.is_benign() => {}
+                    deleted => deleted?,
+                }
+            }
             let created = within(WRITE_TIMEOUT, object, holds::create(client, namespace, spec)).await?;
             Ok(if created { Written::Created } else { Written::Exists })
         }

@@ -114,6 +114,7 @@ impl Webhook {
 
     /// The same with this status.
     fn hold_with(&self, status: &Value) {
+        let requested = Clock::wall() - jiff::SignedDuration::from_mins(2);
         let hold = json!({
             "status": status,
             "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
@@ -121,7 +122,7 @@ impl Webhook {
             "spec": {
                 "victim": {"name": "web-d7f965486-ppzlz", "uid": "p", "node": "node-1", "templateHash": "d7f965486"},
                 "workload": {"kind": "Deployment", "name": "web", "uid": "d"}, "reason": "Handover",
-                "requestedAt": "2026-11-29T23:25:18Z", "deadline": "2026-11-29T23:35:18Z"},
+                "requestedAt": requested, "deadline": requested + jiff::SignedDuration::from_mins(1)},
         });
         let hold: crate::api::EvictionHold = serde_json::from_value(hold).unwrap();
         IndexSink(self.handlers.index.clone()).apply(project::hold(&hold));

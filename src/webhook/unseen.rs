@@ -2,14 +2,15 @@
 
 use belay_decide::busy::OnBusy;
 use belay_decide::hold::unseen::{self, Concern};
-use belay_decide::hold::{self, Answer as Decided, Held};
-use belay_decide::steer::TEMPLATE_HASH_LABEL;
+use belay_decide::hold::{self, Allowed, Answer as Decided, Held};
+use belay_decide::view::Strategy;
 use jiff::Timestamp;
 
 use super::Handlers;
 use super::busy::governing;
 use super::live::LiveReader;
 use super::memory::Unseen;
+use crate::cluster::index::workload_named_in;
 use crate::cluster::project;
 use crate::cluster::subset::PodSubset;
 use crate::settings::Settings;
@@ -46,7 +47,9 @@ pub(super) async fn held(
     let view = project::pod(&live, false);
     let mut memory = handlers.unseen.lock();
     let first = memory.get(&view.uid).map_or(now, |Unseen(first)| first);
-    let concern = concern(handlers, settings, asked, is_judged, &live);
+    let mut concern = concern(handlers, settings, asked, is_judged, &live);
+    // The cache knows that it runs, and has judged that.
+    concern.unready &= *by_cache != Decided::Allow(Allowed::NotReady);
     let held = unseen::hold(asked, &settings.rules, &view, concern, first, now)?;
     if !asked.dry_run {
         memory.put(&view.uid, Unseen(first));
@@ -79,13 +82,14 @@ fn concern(
     let meta = &live.metadata;
     let owners = meta.owner_references.iter().flatten();
     let mut sets = owners.filter(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet");
-    let hash = meta.labels.as_ref().and_then(|labels| labels.get(TEMPLATE_HASH_LABEL));
-    let of_set = sets.next().zip(hash);
-    let policy = settings.hold_enabled
-        && of_set.is_some_and(|(set, hash)| {
-            let default = &settings.default_policy;
-            handlers.index.holds_new_pod(asked.namespace, &set.name, hash, default, asked.evictor)
-        });
+    let strategy = sets.next().filter(|_| settings.hold_enabled).and_then(|set| {
+        let workload = workload_named_in(&set.name, |key| meta.labels.as_ref()?.get(key).map(String::as_str))?;
+        handlers.index.holds_new_pod(asked.namespace, &workload, &settings.default_policy, asked.evictor)
+    });
     let rule = governing(handlers, meta).and_then(|number| handlers.index.rules().get(number));
-    Concern { rule: !is_judged && rule.is_some_and(|rule| rule.spec.on_busy == OnBusy::Hold), policy }
+    Concern {
+        rule: !is_judged && rule.is_some_and(|rule| rule.spec.on_busy == OnBusy::Hold),
+        policy: strategy.is_some(),
+        unready: strategy == Some(Strategy::Recreate),
+    }
 }

@@ -52,7 +52,8 @@ fn each_mode_mounts_what_it_needs_and_says_who_writes_what_is_trusted() {
         let objects = Objects::render(&values);
         assert_eq!(mounted(&objects, "webhook"), webhook, "{values}");
         assert_eq!(mounted(&objects, "controller"), controller, "{values}");
-        certs["dnsNames"] = json!(["belay-webhook.belay-system.svc"]);
+        let names = if certs["mode"] == "auto" { 3 } else { 1 };
+        certs["dnsNames"] = json!(crate::chart::DNS_NAMES[..names]);
         assert_eq!(objects.config()["certs"], certs, "{values}");
         let expected = if certs["caInjector"] == true { json!("belay-system/belay-webhook") } else { Value::Null };
         for kind in CONFIGURATIONS {

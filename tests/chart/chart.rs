@@ -186,3 +186,7 @@ pub(crate) fn assert_generated(path: &Path, expected: &str) {
         difference.unwrap_or_else(|| expected.lines().count().min(actual.lines().count())) + 1
     );
 }
+
+/// The names by which API servers call the webhook by default.
+pub(crate) const DNS_NAMES: [&str; 3] =
+    ["belay-webhook.belay-system.svc", "belay-webhook-a.belay-system.svc", "belay-webhook-b.belay-system.svc"];

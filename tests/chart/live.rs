@@ -286,7 +286,7 @@ fn the_runbook_lets_requests_pass_at_once_and_upgrades_go_on_from_there() {
                 "fullnameOverride": RELEASE,
                 "crds": { "enabled": false },
                 "admission": {
-                    "eviction": { "failurePolicy": policy },
+                    "eviction": { "failurePolicy": policy, "standby": "Never" },
                     "podCreation": { "failurePolicy": policy },
                 },
             })

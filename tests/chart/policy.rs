@@ -85,7 +85,7 @@ fn belay_is_never_asked_about_itself_or_kube_system_but_by_a_probe() {
             "everything" | "a service monitor" => 7,
             _ => 2,
         };
-        assert_eq!(hooks.len(), expected, "{case}");
+        assert_eq!(hooks.iter().filter(|hook| !is_standby(hook)).count(), expected, "{case}");
         for hook in hooks {
             let selector = &hook["namespaceSelector"];
             let labels = |namespace: &str| {
@@ -141,7 +141,7 @@ fn excluded_namespaces_reach_no_webhook_and_stand_in_the_configuration() {
     let values =
         json!({ "evictionHold": { "excludedNamespaces": ["istio-system"] }, "deletionCost": { "enabled": true } });
     let objects = Objects::render(&values);
-    assert_eq!(objects.webhooks_of_others().len(), 3);
+    assert_eq!(objects.webhooks_of_others().len(), 5);
     for hook in objects.webhooks_of_others() {
         let expected = json!([{
             "key": "kubernetes.io/metadata.name",
@@ -216,7 +216,9 @@ fn selectors_find_just_the_pods_of_their_component() {
             }
             for service in objects.of_kind("Service").filter(|service| service["spec"]["clusterIP"] != "None") {
                 let own = component == "webhook";
-                assert_eq!(matches(&service["spec"]["selector"], component), own, "{case}");
+                let mut selector = service["spec"]["selector"].clone();
+                selector.as_object_mut().expect("a selector").remove("belay.dev/standby");
+                assert_eq!(matches(&selector, component), own, "{case}");
             }
             for constraint in
                 deployment["spec"]["template"]["spec"]["topologySpreadConstraints"].as_array().into_iter().flatten()
@@ -283,4 +285,31 @@ fn environment_variables_are_set_once() {
             assert_eq!(names.len(), entries.len(), "{case}: {maker}: {entries:?}");
         }
     });
+}
+
+fn is_standby(hook: &Value) -> bool {
+    hook["clientConfig"]["service"]["path"] == belay::webhook::STANDBY_PATH
+}
+
+#[test]
+fn standby_entries_are_asked_as_the_first_one_is_where_they_can_hold_and_cannot_block() {
+    let with = |eviction: Value, mode| json!({ "admission": { "eviction": eviction }, "certs": { "mode": mode } });
+    let conditions = json!([{ "name": "some", "expression": "true" }]);
+    for (values, expected) in [
+        (with(json!({ "timeoutSeconds": 7, "matchConditions": conditions }), "auto"), 2),
+        (with(json!({ "standby": "Never" }), "auto"), 0),
+        (with(json!({ "standby": "Always", "failurePolicy": "Fail" }), "auto"), 0),
+        (with(json!({}), "certManager"), 0),
+        (with(json!({ "standby": "Always" }), "certManager"), 2),
+        (json!({ "webhook": { "replicas": 1 } }), 0),
+    ] {
+        let objects = Objects::render(&values);
+        let hooks = objects.get("ValidatingWebhookConfiguration", "belay")["webhooks"].as_array().expect("entries");
+        let standbys: Vec<_> = hooks.iter().filter(|hook| is_standby(hook)).cloned().collect();
+        assert_eq!((standbys.len(), objects.of_kind("Service").count()), (expected, expected + 1), "{values}");
+        for mut hook in standbys {
+            (hook["name"], hook["clientConfig"]) = (hooks[0]["name"].clone(), hooks[0]["clientConfig"].clone());
+            assert_eq!(hook, hooks[0]);
+        }
+    }
 }

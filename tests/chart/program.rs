@@ -85,7 +85,7 @@ fn the_program_reads_what_the_values_say() {
 
 #[test]
 fn the_defaults_of_chart_and_program_are_the_same() {
-    let rendered = read(&Objects::render(&json!({})));
+    let rendered = read(&Objects::render(&json!({ "admission": { "eviction": { "standby": "Never" } } })));
     let required = "certs: { secretName: belay-ca, dnsNames: [belay-webhook.belay-system.svc] }\n\
                     webhookConfigurations: { validating: belay, mutating: belay }\n\
                     leaderElection: { leaseName: belay-controller }\n";

@@ -86,10 +86,13 @@ const HOLD_READS: &[&str] = &[
     "pods, nodes, apps/deployments, apps/replicasets: get list watch",
     "belay.dev/handoverpolicies, belay.dev/evictionholds: get list watch",
     "autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects: list watch",
+    "argoproj.io/rollouts, apps/statefulsets, persistentvolumeclaims: list watch",
 ];
-const HOLD_WEBHOOK_WRITES: &[&str] = &["belay.dev/evictionholds: create", "belay.dev/evictionholds/status: patch"];
+const HOLD_WEBHOOK_WRITES: &[&str] =
+    &["belay.dev/evictionholds: create delete", "belay.dev/evictionholds/status: patch"];
 const HOLD_CONTROLLER_WRITES: &[&str] = &[
-    "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects: patch",
+    "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch",
+    "apps/replicasets: delete",
     "pods: patch",
     "belay.dev/evictionholds: create delete",
     "lifecycle.k8s.io/evictions: list watch",
@@ -153,6 +156,15 @@ fn the_eviction_hold_gives_each_component_exactly_what_it_needs() {
     assert_eq!(components(&quiet), expected);
     expected[1].extend(grant(NAMESPACE, PROBE));
     assert_eq!(components(&Objects::render(&json!({}))), expected);
+}
+
+#[test]
+fn without_scale_no_pod_and_no_autoscaler_of_a_user_may_be_patched() {
+    let [_, with] = components(&Objects::render(&json!({})));
+    let [_, without] = components(&Objects::render(&json!({ "evictionHold": { "scale": { "enabled": false } } })));
+    let of_scale = "pods, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects, argoproj.io/rollouts: patch";
+    assert_eq!(&with - &without, grant("cluster", &[of_scale]));
+    assert_eq!(&without - &with, grant(NAMESPACE, &["pods: patch"]), "for the standby entries");
 }
 
 #[test]
@@ -280,7 +292,13 @@ fn the_cleanup_may_do_no_more_than_its_task_at_that_time() {
     };
     let with_surges = || {
         let numbers = "apps/deployments, autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects: get list patch";
-        after_upgrade().into_iter().chain(grant("cluster", &[numbers])).collect::<Rights>()
+        after_upgrade()
+            .into_iter()
+            .chain(grant(
+                "cluster",
+                &[numbers, "argoproj.io/rollouts: get list patch", "belay.dev/evictionholds: list delete"],
+            ))
+            .collect::<Rights>()
     };
     let mut before_uninstallation = with_surges();
     let configuration = "admissionregistration.k8s.io/mutatingwebhookconfigurations[belay]: get delete";

@@ -31,6 +31,8 @@ const EVICTION_HOLD: &[&str] = &[
     "RoleBinding/belay-controller",
     "RoleBinding/belay-webhook",
     "Service/belay-webhook",
+    "Service/belay-webhook-a",
+    "Service/belay-webhook-b",
     "ServiceAccount/belay-controller",
     "ServiceAccount/belay-webhook",
     "ValidatingWebhookConfiguration/belay",
@@ -123,6 +125,7 @@ fn each_capability_alone_makes_what_it_needs() {
     expected.sort_unstable();
     assert_eq!(Objects::render(&matrix::busy_alone()).names(), expected, "there are no policies to edit");
     expected.retain(|name| *name != "ClusterRole/belay-view" && *name != "ValidatingWebhookConfiguration/belay");
+    expected.retain(|name| !name.starts_with("Service/belay-webhook-"));
     assert_eq!(Objects::render(&matrix::cost_alone()).names(), expected, "no eviction is held, so none is asked about");
 }
 
@@ -184,7 +187,7 @@ fn the_configuration_file_has_exactly_the_keys_that_the_program_reads() {
             },
         },
         "probe": { "enabled": true, "interval": "1m" },
-        "certs": { "mode": "auto", "secretName": "belay-ca", "dnsNames": ["belay-webhook.belay-system.svc"] },
+        "certs": { "mode": "auto", "secretName": "belay-ca", "dnsNames": chart::DNS_NAMES },
         "webhookConfigurations": { "validating": "belay", "mutating": "belay" },
         "leaderElection": {
             "leaseName": "belay-controller",
@@ -370,6 +373,9 @@ fn every_value_has_an_effect() {
                 values["certs"] = matrix::existing_secret()["certs"].clone();
                 values
             }
+            // They contradict others of everything.
+            "evictionHold.scale.enabled" => json!({}),
+            "admission.eviction.standby" => json!({ "admission": { "eviction": { "standby": "Never" } } }),
             _ => everything.clone(),
         };
         let mut changed = before.clone();

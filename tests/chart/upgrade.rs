@@ -25,7 +25,7 @@ const DUE: &[&str] = &[
 ];
 
 /// The same of environment variables: new ones, which programs of before do without.
-const DUE_VARIABLES: &[&str] = &["BELAY_VALIDATING_CONFIGURATION"];
+const DUE_VARIABLES: &[&str] = &["BELAY_VALIDATING_CONFIGURATION", "BELAY_STANDBY_PODS"];
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("chart/upgrade")

@@ -11,8 +11,8 @@ use kube::api::PostParams;
 use serde_json::{Value, json};
 
 use crate::support::{
-    SOON, condition, events, events_with, evict, evict_until_it_passes, hold_in_phase, hold_of, holds, policy,
-    protected, protected_web, restarts, test_with_belay,
+    SOON, condition, events, events_with, evict, evict_until_it_passes, hold_in_phase, holds, policy, protected,
+    protected_web, restarts, test_with_belay,
 };
 
 #[test]
@@ -197,38 +197,6 @@ fn a_policy_on_three_replicas_says_that_it_protects_nothing() {
 }
 
 #[test]
-fn a_template_that_somebody_puts_back_is_not_fought_over() {
-    test_with_belay("reverted", async |ns: &Namespace| {
-        ns.nodes(2).await?;
-        // Slow to become ready, so that the other tool is faster.
-        let (web, victim) = protected_web(ns.web("web").ready_after(Duration::from_secs(20)), "").await?;
-        let drain = ns.drain(&victim.node, &["--timeout=120s"]).await?;
-        ns.eventually("the restart is written", SOON, async || {
-            ensure!(slot(ns, "web").await? == "a");
-            Ok(())
-        })
-        .await?;
-        ns.eventually("its rollout has begun", SOON, async || {
-            ensure!(web.replica_sets().await?.len() == 2);
-            Ok(())
-        })
-        .await?;
-        web.patch(json!({"spec": {"template": {"metadata": {"annotations": {"belay.dev/restart": null}}}}})).await?;
-        let exit = drain.exit(SOON).await?;
-        ensure!(exit.success(), "{exit}");
-        ns.eventually("the hold says who won", SOON, async || {
-            let hold = hold_of(ns, &victim).await?;
-            ensure!(hold["status"]["outcome"] == "Reverted", "{}", hold["status"]);
-            Ok(())
-        })
-        .await?;
-        ensure!(slot(ns, "web").await?.is_null() && restarts(ns, "web").await? == 1, "it was fought over");
-        events_with(ns, "web", &["HandoverFailed"]).await?;
-        Ok(())
-    });
-}
-
-#[test]
 fn a_pod_that_took_its_victims_name_is_another_pod() {
     test_with_belay("same-name", async |ns: &Namespace| {
         ns.nodes(1).await?;
@@ -310,11 +278,13 @@ fn an_invalid_policy_says_so() {
 #[test]
 fn a_restart_that_no_node_takes_is_withdrawn_and_blocks_no_release() {
     test_with_belay("one-node", async |ns: &Namespace| {
-        // The only node stays open: the replacement is kept off it by us alone.
         ns.nodes(1).await?;
         let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 8").await?;
+        ns.cordon(&victim.node).await?;
         ensure!(evict(ns, &victim.name).await?.is_some(), "the victim was not held");
         evict_until_it_passes(ns, &victim).await?;
+        events_with(ns, "web", &["HandoverRolledBack"]).await?;
+        ns.uncordon(&victim.node).await?;
         ns.eventually("the restart is withdrawn and the Deployment whole again", SOON, async || {
             ensure!(slot(ns, "web").await?.is_null(), "the slot is still there");
             let pod = web.only_pod().await?;
@@ -328,6 +298,18 @@ fn a_restart_that_no_node_takes_is_withdrawn_and_blocks_no_release() {
         web.release("2").await?;
         web.available(SOON).await?;
         ensure!(restarts(ns, "web").await? == 1);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_replacement_takes_its_victims_node_where_that_is_open_and_the_only_one() {
+    test_with_belay("same-node", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        let (_, victim) = protected_web(ns.web("web"), "").await?;
+        evict_until_it_passes(ns, &victim).await?;
+        let hold = hold_in_phase(ns, &victim, "Completed").await?;
+        ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
         Ok(())
     });
 }

@@ -155,7 +155,7 @@ fn all_workloads_of_a_node_are_handed_over_at_once_each_with_one_restart() {
 }
 
 #[test]
-fn twenty_handovers_leave_two_replica_sets_of_ours() {
+fn twenty_handovers_leave_one_replica_set() {
     test_with_belay("twenty", async |ns: &Namespace| {
         ns.nodes(3).await?;
         let web = ns.web("web").grace(1).create().await?;
@@ -174,15 +174,12 @@ fn twenty_handovers_leave_two_replica_sets_of_ours() {
             web.available(SOON).await?;
         }
         ensure!(holds(ns).await?.len() == 20);
-        let sets = web.replica_sets().await?;
-        let ours = sets.iter().filter(|set| {
-            let template = set.spec.template.as_ref();
-            let meta = template.and_then(|template| template.metadata.as_ref());
-            meta.and_then(|meta| meta.annotations.as_ref()).is_some_and(|all| all.contains_key("belay.dev/restart"))
-        });
-        let ours = ours.count();
-        ensure!(ours == 2 && sets.len() == 3, "{ours} of {} ReplicaSets carry our annotation", sets.len());
-        Ok(())
+        ns.eventually("the release has one revision", SOON, async || {
+            let sets = web.replica_sets().await?.len();
+            ensure!(sets == 1, "it has {sets}");
+            Ok(())
+        })
+        .await
     });
 }
 

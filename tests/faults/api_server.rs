@@ -34,9 +34,9 @@ fn a_handover_survives_an_api_server_that_is_killed_and_comes_back_at_once() {
         ensure!(exit.success(), "{exit}");
         let hold = hold_in_phase(ns, &second, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "HandedOver", "{hold}");
-        let (count, sets) = (restarts(ns, "web").await?, scene.web.replica_sets().await?.len());
+        let (count, revision) = (restarts(ns, "web").await?, scene.revision().await?);
         ensure!(count == 2, "{count} restarts for two victims");
-        ensure!((2..=3).contains(&sets), "{sets} ReplicaSets");
+        ensure!((2..=3).contains(&revision), "revision {revision}");
         let served = scene.load.stop().await;
         ensure!(served.failed() == 0 && served.ok > 0, "{served}");
         Ok(())

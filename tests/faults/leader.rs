@@ -41,7 +41,7 @@ fn a_leader_killed_between_taking_a_hold_up_and_the_restart_restarts_once_when_i
         let body = async {
             let drain = scene.drain(ns).await?;
             let hold = hold_in_phase(ns, &scene.victim, "Active").await?;
-            ensure!(hold["status"]["reason"] == "Restarting", "{hold}");
+            ensure!(matches!(hold["status"]["reason"].as_str(), Some("Restarting" | "RestartRefused")), "{hold}");
             belay.kill(&belay.leader().await?)?;
             Ok(drain)
         };

@@ -19,6 +19,7 @@ mod leader;
 mod probe;
 mod record;
 mod stage;
+mod standby;
 #[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
 #[path = "../e2e/support.rs"]
 mod support;

@@ -188,18 +188,24 @@ impl Scene {
         Ok(())
     }
 
+    /// How many templates the Deployment has had.
+    pub(crate) async fn revision(&self) -> anyhow::Result<usize> {
+        let annotations = self.web.deployment().await?.metadata.annotations.unwrap_or_default();
+        Ok(annotations.get("deployment.kubernetes.io/revision").map_or("0", String::as_str).parse()?)
+    }
+
     /// By Belay's own records, by the Deployment's history, and by what the API server was asked.
     async fn restarted_once(&self, ns: &Namespace) -> anyhow::Result<()> {
         let recorded = restarts(ns, "web").await?;
-        let sets = self.web.replica_sets().await?.len();
+        let revision = self.revision().await?;
         let patches = ns.cluster().writes_by(CONTROLLER)?;
         let patches: Vec<_> = patches
             .iter()
             .filter(|write| write.resource == "deployments" && write.namespace == ns.name() && write.code < 300)
             .collect();
         ensure!(
-            recorded == 1 && sets == 2 && patches.len() == 1,
-            "{recorded} restarts recorded, {sets} ReplicaSets, and the controllers wrote {patches:?}"
+            recorded == 1 && revision == 2 && patches.len() == 1,
+            "{recorded} restarts recorded, revision {revision}, and the controllers wrote {patches:?}"
         );
         Ok(())
     }

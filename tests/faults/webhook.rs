@@ -1,9 +1,7 @@
 //! Webhook replicas die or are absent.
 //!
-//! An eviction that the API server sends to a replica between its death and its leaving the Service passes unheld:
-//! `failurePolicy: Ignore` is what keeps an outage of Belay from blocking a cluster. So a drain is promised to be held
-//! across the death of a replica where no try of it falls into that moment, and what is tested besides is that the
-//! moment ends when the endpoint leaves, and does not come again when the replica is back.
+//! The first entry gets no answer from a replica between its death and its leaving the Service; the standby entries are
+//! for that moment. Here it is seen to end when the endpoint leaves, and not to come again when the replica is back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,7 +57,7 @@ fn a_drain_is_held_while_the_replica_that_answered_it_is_killed_twice() {
 }
 
 #[test]
-fn evictions_pass_unheld_only_until_the_endpoint_of_a_killed_replica_has_left() {
+fn evictions_go_unanswered_only_until_the_endpoint_of_a_killed_replica_has_left() {
     /// Evictions asked for at once, so that the API server keeps connections to both replicas.
     const AT_ONCE: usize = 4;
     /// So many more once the replica is back, for which the API server has to make new connections.

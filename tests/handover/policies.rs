@@ -117,9 +117,11 @@ async fn a_busy_pod_is_told_and_its_record_is_left_alone(ns: &Namespace) -> anyh
 async fn a_restart_goes_through_and_releases_go_on(ns: &Namespace) -> anyhow::Result<()> {
     let solo = ns.web("solo").ready_after(Duration::from_secs(1));
     ns.nodes(1).await?;
-    let (solo, victim) = protected_web(solo, "").await?;
-    // One for the replacement, and one for the old template's pod: the replacement keeps off it.
-    ns.nodes(2).await?;
+    let (solo, _) = protected_web(solo, "").await?;
+    solo.release("2").await?;
+    solo.available(PATIENCE).await?;
+    let victim = solo.only_pod().await?;
+    ns.nodes(1).await?;
     let exit = ns.drain(&victim.node, &["--timeout=120s"]).await?.exit(PATIENCE).await?;
     ensure!(exit.success(), "{exit}");
     hold_in_phase(ns, &victim, "Completed").await?;

@@ -39,8 +39,8 @@ pub struct Write {
     pub message: String,
     /// Whether the request was a dry run by its URL.
     pub dry_run: bool,
-    /// Whether a validating webhook gave no answer and was passed over, by its `failurePolicy: Ignore`.
-    pub failed_open: bool,
+    /// How many validating webhooks gave no answer and were passed over, by their `failurePolicy: Ignore`.
+    pub failed_open: usize,
     /// What was to be written, a patch as it was sent; null for those resources whose bodies are not recorded (the
     /// audit policy names those that are).
     pub body: Value,
@@ -147,7 +147,7 @@ impl From<Event> for Write {
             name: object.name,
             code: event.response_status.code,
             message: event.response_status.message,
-            failed_open: event.annotations.keys().any(|key| key.starts_with(FAILED_OPEN)),
+            failed_open: event.annotations.keys().filter(|key| key.starts_with(FAILED_OPEN)).count(),
             body: event.request_object,
             dry_run: event.request_uri.contains("dryRun=All"),
         }
@@ -185,7 +185,7 @@ mod tests {
             code: 429,
             message: "no".into(),
             dry_run: true,
-            failed_open: true,
+            failed_open: 1,
             body: serde_json::json!({ "a": 1 }),
         };
         assert_eq!(read.unwrap(), [expected]);

@@ -159,7 +159,7 @@ mod tests {
             code,
             message: String::new(),
             dry_run: false,
-            failed_open: false,
+            failed_open: 0,
             body: Value::Null,
         }
     }

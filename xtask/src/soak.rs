@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::soak::{self, Soak};
+use belay_e2e::soak::{self, Entries, Soak};
 use clap::Args;
 
 #[derive(Debug, Args)]
@@ -18,6 +18,12 @@ pub(crate) struct SoakArgs {
     /// How many sets of workloads are drained at a time.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=32))]
     parallel: u8,
+    /// Run with `failurePolicy: Ignore`, kill one webhook replica at a time, and count the evictions that pass unasked.
+    #[arg(long)]
+    ignore: bool,
+    /// The same without the standby entries.
+    #[arg(long, requires = "ignore")]
+    no_standby: bool,
     /// Write the table to this file, too.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
@@ -25,7 +31,12 @@ pub(crate) struct SoakArgs {
 
 /// Runs it; Ctrl-C ends it in order, and a second one at once.
 pub(crate) fn run(args: &SoakArgs) -> anyhow::Result<()> {
-    let soak = Soak { drains: args.drains, seed: args.seed, parallel: usize::from(args.parallel) };
+    let entries = match (args.ignore, args.no_standby) {
+        (false, _) => Entries::Fail,
+        (true, true) => Entries::Ignore,
+        (true, false) => Entries::Standby,
+    };
+    let soak = Soak { entries, drains: args.drains, seed: args.seed, parallel: usize::from(args.parallel) };
     let tally = soak::run(&soak, &say, interrupted())?;
     let table = tally.to_string();
     say(&format!("\n{table}"));

@@ -33,6 +33,9 @@ const ASIDE: [&str; 4] = ["deny", "certificates", "cost", "karpenter"];
 /// when the target folder is empty, and nobody needs what they compile.
 const BELOW: [&str; 1] = ["image"];
 
+/// Stages that run only when they are named: the program that they need takes minutes to build, and no other stage needs it.
+const BY_NAME: [&str; 1] = ["rollouts"];
+
 /// The width of the column of names.
 const NAMES: usize = 52;
 
@@ -80,7 +83,10 @@ pub(crate) fn run(only: &[String]) -> anyhow::Result<()> {
         failed: AtomicBool::default(),
     };
     std::fs::create_dir_all(&run.logs).with_context(|| format!("cannot make {}", run.logs.display()))?;
-    let wanted: Vec<&Stage> = all.iter().filter(|stage| only.is_empty() || only.contains(&stage.name)).collect();
+    let wanted: Vec<&Stage> = all
+        .iter()
+        .filter(|stage| only.is_empty() && !BY_NAME.contains(&stage.name.as_str()) || only.contains(&stage.name))
+        .collect();
     let (below, others): (Vec<&Stage>, Vec<&Stage>) =
         wanted.into_iter().partition(|stage| BELOW.contains(&stage.name.as_str()));
     let (aside, others): (Vec<&Stage>, Vec<&Stage>) =
@@ -139,6 +145,9 @@ fn stages() -> anyhow::Result<Vec<Stage>> {
         if matches!(&*target, "e2e" | "handover") {
             // Its tests mostly wait for others, each in a namespace of its own: more of them than cores is no load.
             args.extend(["--", "--test-threads=4"]);
+        } else if target == "setbacks" {
+            // Six of its tests wait for `abandonAfter`, and the others pass that time.
+            args.extend(["--", "--test-threads=9"]);
         }
         let is_first = matches!(&*target, ORACLES | PAGE | "harness" | "chart");
         let mut stage = Stage { is_first, ..cargo(&target, &title, &args) };

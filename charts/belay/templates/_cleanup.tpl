@@ -6,22 +6,23 @@ have their rights.
 
 {{/*
 Which Jobs there are, as a JSON list: when each runs, and its arguments besides `cleanup`. After an upgrade, and a rollback,
-which is one that Helm runs other hooks for, what is on is left alone; while the eviction hold and busy hints are on, the
+which is one that Helm runs other hooks for, what is on is left alone; while Scale and busy hints are on, the
 controller itself takes off what nothing governs any more, so no Job is needed. The two of a release that can have
 both have names of their own: to Argo CD and Kustomize two objects of one name are one.
 */}}
 {{- define "belay.cleanup.jobs" -}}
 {{- $jobs := list -}}
 {{- $hold := .Values.evictionHold.enabled -}}
+{{- $scales := eq (include "belay.scales" .) "true" -}}
 {{- $busy := .Values.busyHints.enabled -}}
 {{- $cost := .Values.deletionCost.enabled -}}
 {{- if .Values.cleanup.enabled -}}
 {{- if include "belay.enabled" . -}}
 {{- $jobs = append $jobs (dict "component" "cleanup" "hook" "pre-delete" "args" (list "--stop-controller")) -}}
 {{- end -}}
-{{- if and .Values.cleanup.onUpgrade (not (and $hold $busy)) -}}
+{{- if and .Values.cleanup.onUpgrade (not (and $scales $busy)) -}}
 {{- $args := list -}}
-{{- range $flag, $is := dict "--keep-busy-hints" $busy "--keep-deletion-costs" $cost "--keep-handovers" $hold -}}
+{{- range $flag, $is := dict "--keep-busy-hints" $busy "--keep-deletion-costs" $cost "--keep-handovers" $scales "--keep-holds" (and $hold (not $scales)) -}}
 {{- if $is -}}
 {{- $args = append $args $flag -}}
 {{- end -}}

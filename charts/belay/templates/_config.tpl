@@ -14,6 +14,9 @@ evictionHold:
     taints: {{ toJson $hold.doom.taints }}
     conditions: {{ toJson $hold.doom.conditions }}
   scale:
+    {{- if and $hold.enabled (not (include "belay.scales" .)) }}
+    enabled: false
+    {{- end }}
     abandonAfter: {{ $hold.scale.abandonAfter }}
   defaultPolicy:
     enabled: {{ $hold.defaultPolicy.enabled }}
@@ -58,6 +61,7 @@ certs:
   {{- end }}
   dnsNames:
     - {{ include "belay.webhookDnsName" . }}
+    {{- include "belay.standbyDnsNames" . }}
 webhookConfigurations:
   validating: {{ include "belay.fullname" . | quote }}
   mutating: {{ include "belay.fullname" . | quote }}

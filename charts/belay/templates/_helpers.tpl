@@ -54,6 +54,33 @@
 {{- if or .Values.evictionHold.enabled .Values.busyHints.enabled -}}true{{- end -}}
 {{- end -}}
 
+{{/* "true" where workloads may be handed over by Scale; `--reuse-values` brings no value for that. */}}
+{{- define "belay.scales" -}}
+{{- if and .Values.evictionHold.enabled (ne (toJson .Values.evictionHold.scale.enabled) "false") -}}true{{- end -}}
+{{- end -}}
+
+{{/*
+The groups of webhook replicas that have a standby entry, as a JSON list. None with `Fail`: a group without a replica would
+refuse every eviction.
+*/}}
+{{- define "belay.standbys" -}}
+{{- $eviction := .Values.admission.eviction -}}
+{{- $when := $eviction.standby | default "Auto" -}}
+{{- $wanted := or (eq $when "Always") (and (eq $when "Auto") (eq .Values.certs.mode "auto")) -}}
+{{- if and $wanted (include "belay.holds" .) (eq $eviction.failurePolicy "Ignore") (gt (int .Values.webhook.replicas) 1) -}}
+["a", "b"]
+{{- else -}}
+[]
+{{- end -}}
+{{- end -}}
+
+{{/* The names of their Services, as further items of a list. */}}
+{{- define "belay.standbyDnsNames" -}}
+{{- range include "belay.standbys" . | fromJsonArray }}
+    - {{ include "belay.webhookName" $ }}-{{ . }}.{{ $.Release.Namespace }}.svc
+{{- end -}}
+{{- end -}}
+
 {{/* "true" where the leading controller asks whether evictions come to the webhook. */}}
 {{- define "belay.probes" -}}
 {{- if and .Values.probe.enabled (include "belay.holds" .) -}}true{{- end -}}

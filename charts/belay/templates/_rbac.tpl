@@ -22,6 +22,16 @@ is granted by that name; the `create` of an object cannot be (RBAC knows no name
 - apiGroups: [keda.sh]
   resources: [scaledobjects]
   verbs: [list, watch]
+- apiGroups: [argoproj.io]
+  resources: [rollouts]
+  verbs: [list, watch]
+# Tell why a handover cannot work: a volume that one node has at a time, a kind that is opted in in vain.
+- apiGroups: [""]
+  resources: [persistentvolumeclaims]
+  verbs: [list, watch]
+- apiGroups: [apps]
+  resources: [statefulsets]
+  verbs: [list, watch]
 {{- end -}}
 
 {{/* belay.rules.owners (dict "resources" (a map from API group to resources) "verbs" "get, list, watch") */}}
@@ -105,6 +115,10 @@ is granted by that name; the `create` of an object cannot be (RBAC knows no name
   verbs: [create]
 {{- end }}
 {{- if .Values.evictionHold.enabled }}
+# The hold of a pod's next drain takes the name of the one before.
+- apiGroups: [belay.dev]
+  resources: [evictionholds]
+  verbs: [delete]
 # Notes when the eviction was last asked for: a handover that nobody waits for ends.
 - apiGroups: [belay.dev]
   resources: [evictionholds/status]
@@ -119,6 +133,10 @@ is granted by that name; the `create` of an object cannot be (RBAC knows no name
   resourceNames: [{{ include "belay.caSecretName" . }}]
   verbs: [get, list, watch]
 {{- end -}}
+{{- end -}}
+
+{{- define "belay.patchesPods" -}}
+{{- if or (include "belay.scales" .) .Values.busyHints.enabled .Values.deletionCost.enabled -}}true{{- end -}}
 {{- end -}}
 
 {{- define "belay.rules.cluster.controller" -}}
@@ -157,20 +175,31 @@ is granted by that name; the `create` of an object cannot be (RBAC knows no name
 - apiGroups: [apps]
   resources: [deployments]
   verbs: [patch]
+# The empty one that a restart leaves of the same release, to which `kubectl rollout undo` would go.
+- apiGroups: [apps]
+  resources: [replicasets]
+  verbs: [delete]
+{{- if include "belay.scales" . }}
+- apiGroups: [argoproj.io]
+  resources: [rollouts]
+  verbs: [patch]
 - apiGroups: [autoscaling]
   resources: [horizontalpodautoscalers]
   verbs: [patch]
 - apiGroups: [keda.sh]
   resources: [scaledobjects]
   verbs: [patch]
+{{- end }}
 - apiGroups: [belay.dev]
   resources: [handoverpolicies/status]
   verbs: [patch]
 {{- end }}
+{{- if include "belay.patchesPods" . }}
 # The hints of the pods that a busy rule selects; deletion costs, of all pods or of those that are handed over.
 - apiGroups: [""]
   resources: [pods]
   verbs: [patch]
+{{- end }}
 {{- if .Values.busyHints.enabled }}
 {{- with include "belay.rules.owners" (dict "resources" (include "belay.ownerResources" (dict "root" . "deleted" true) | fromJson) "verbs" "delete") | trim }}
 # Retires an idle owner where its rule says DeleteOwner.
@@ -200,6 +229,12 @@ is granted by that name; the `create` of an object cannot be (RBAC knows no name
   resources: [replicasets]
   verbs: [get]
 {{- end }}
+{{ end -}}
+{{ if and (include "belay.standbys" . | fromJsonArray) (not (include "belay.patchesPods" .)) -}}
+# The label that parts the webhook's replicas among the standby entries.
+- apiGroups: [""]
+  resources: [pods]
+  verbs: [patch]
 {{ end -}}
 {{ if include "belay.probes" . -}}
 {{ include "belay.rules.namespace.probe" . }}
@@ -252,18 +287,32 @@ away what would write again.
 - apiGroups: [keda.sh]
   resources: [scaledobjects]
   verbs: [get, list, patch]
+- apiGroups: [argoproj.io]
+  resources: [rollouts]
+  verbs: [get, list, patch]
+{{- end -}}
+
+{{- define "belay.rules.cleanup.holds" -}}
+# Holds that nobody carries on count for nothing when Belay is back.
+- apiGroups: [belay.dev]
+  resources: [evictionholds]
+  verbs: [list, delete]
 {{- end -}}
 
 {{- define "belay.rules.cluster.post-upgrade,post-rollback" -}}
 {{ include "belay.rules.cleanup.pods" . }}
-{{- if not .Values.evictionHold.enabled }}
+{{- if not (include "belay.scales" .) }}
 {{ include "belay.rules.cleanup.surges" . }}
+{{- end }}
+{{- if not .Values.evictionHold.enabled }}
+{{ include "belay.rules.cleanup.holds" . }}
 {{- end }}
 {{- end -}}
 
 {{- define "belay.rules.cluster.pre-delete" -}}
 {{ include "belay.rules.cleanup.pods" . }}
 {{ include "belay.rules.cleanup.surges" . }}
+{{ include "belay.rules.cleanup.holds" . }}
 - apiGroups: [admissionregistration.k8s.io]
   resources: [mutatingwebhookconfigurations]
   resourceNames: [{{ include "belay.fullname" . | quote }}]

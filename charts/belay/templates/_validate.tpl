@@ -134,6 +134,9 @@ without Belay. Each message names the value and the way out. Rendered by config.
 {{- end -}}
 
 {{- if $hold.defaultPolicy.enabled -}}
+{{- if and $hold.enabled (eq $hold.defaultPolicy.handover "Scale") (not (include "belay.scales" .)) -}}
+{{- fail "evictionHold.defaultPolicy.handover is Scale while evictionHold.scale.enabled is false, so it would protect nothing: change one of them" -}}
+{{- end -}}
 {{- if not $hold.defaultPolicy.namespaces -}}
 {{- fail "evictionHold.defaultPolicy.enabled is true but evictionHold.defaultPolicy.namespaces is empty, so it covers nothing: list namespaces, or \"*\" for all that are not excluded" -}}
 {{- end -}}

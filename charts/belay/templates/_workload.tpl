@@ -190,6 +190,14 @@ spec:
             # For `belay probe` in this pod, whose rights it has.
             - name: BELAY_VALIDATING_CONFIGURATION
               value: {{ include "belay.fullname" $root | quote }}
+            {{- if include "belay.standbys" $root | fromJsonArray }}
+            {{- $terms := list }}
+            {{- range $key, $value := include "belay.selectorLabels" (dict "root" $root "component" "webhook") | fromYaml }}
+            {{- $terms = append $terms (printf "%s=%v" $key $value) }}
+            {{- end }}
+            - name: BELAY_STANDBY_PODS
+              value: {{ join "," $terms | quote }}
+            {{- end }}
             {{- end }}
             {{- if include "belay.certs.volume" . }}
             - name: BELAY_CERTS

@@ -287,6 +287,7 @@ pub(crate) fn hold(reason: HoldReason, requested_at: Timestamp) -> HoldView {
             deadline: requested_at + SignedDuration::from_hours(6),
         },
         status: HoldStatus::default(),
+        created_at: jiff::Timestamp::UNIX_EPOCH,
     }
 }
 

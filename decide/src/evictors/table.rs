@@ -102,7 +102,7 @@ pub const KURED: Evictor = Evictor {
     users: &[User::ServiceAccount("kured")],
     restarts: false,
     limit: Limit::Told("--drain-timeout, none by default"),
-    when_refused: "asks again every 5 s; after its timeout it reboots only with --force-reboot",
+    when_refused: "asks again at once (since 1.22), so it is told to wait 5 s; after its timeout it reboots only with --force-reboot",
     source: "kubereboot/kured cmd/kured/main.go; user: kured-rbac.yaml",
 };
 

@@ -2,8 +2,7 @@
 //!
 //! Only where the policy says so (`trigger: OnDoom`). A signal has to stand for a while first, since some come and go;
 //! then the pod gets a hold as if its eviction had been asked for, and everything else is as ever. A signal that is gone
-//! before anything began takes the hold away again: taken away and not released, since a released pod goes unheld for
-//! ever, and this one's node may be drained some day.
+//! before anything began takes the hold away again.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -12,9 +11,11 @@ use super::reconcile::{Input, Plan};
 use super::{Situation, Workload, situation};
 use crate::action::{Action, Event, Reference};
 use crate::doom::Doomed;
-use crate::hold::{self, HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, WorkloadRef};
+use crate::hold::{
+    self, HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef, drain::nobody_asked,
+};
 use crate::policy::{self, Mode, Protection, Trigger};
-use crate::view::PodView;
+use crate::view::{PodView, Strategy};
 
 /// The holds, none of which lasts longer than its victim's node does.
 ///
@@ -72,19 +73,29 @@ pub(super) fn ahead(input: &Input<'_>, plan: &mut Plan) -> ControlFlow<()> {
 /// The protection, where it has handovers begin by themselves and the workload can be handed over.
 fn acts<'a>(input: &Input<'a>, workload: &Workload<'_>) -> Option<&'a Protection> {
     let protection = input.protection.filter(|protection| protection.settings.trigger == Trigger::OnDoom)?;
-    policy::supported(workload.deployment, protection.settings.mode, workload.autoscaler).ok()?;
+    policy::supported(workload.deployment, &protection.settings, workload.autoscaler).ok()?;
     Some(protection)
 }
 
 /// The signals of this node, where a handover may begin by them. A restart cannot be taken back, so it never begins by a
-/// signal that may mean nothing.
+/// signal that may mean nothing; nor by a cordon alone where it stops the only copy: people cordon without a drain in mind.
 fn counts<'a>(input: &Input<'_>, workload: &Workload<'a>, mode: Mode, node: &str) -> Option<&'a Doomed> {
     let doomed = workload.dooms.get(node)?;
+    if doomed.only_cordoned && workload.deployment.strategy == Strategy::Recreate {
+        return None;
+    }
     (!doomed.soft || mode == Mode::Scale && input.rules.soft_signals).then_some(doomed)
 }
 
+/// Handovers of the workload begin by themselves, and this node says what they begin by.
+pub(super) fn would_begin_on(input: &Input<'_>, node: &str) -> bool {
+    input.workload.zip(input.protection).is_some_and(|(workload, Protection { settings, .. })| {
+        settings.trigger == Trigger::OnDoom && counts(input, workload, settings.mode, node).is_some()
+    })
+}
+
 fn begin(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, plan: &mut Plan) {
-    if input.holds.iter().any(|(hold, _)| failed(hold)) {
+    if input.holds.iter().any(|(hold, victim)| failed(hold) && !has_stayed(hold, *victim)) {
         return;
     }
     let mode = protection.settings.mode;
@@ -93,6 +104,9 @@ fn begin(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, pl
     for pod in pods {
         let Some(node) = pod.node.as_deref() else { continue };
         let Some(doomed) = counts(input, workload, mode, node) else { continue };
+        if mode == Mode::Restart && came_back(input, pod, node, doomed) {
+            continue;
+        }
         // Where time is short none of it is spent on waiting whether the signal stays.
         let wait = if doomed.notice.is_some() { None } else { Some(input.rules.signal_stability) };
         let at = wait.map_or(Ok(doomed.since), |wait| doomed.since.saturating_add(wait)).unwrap_or(doomed.since);
@@ -103,7 +117,9 @@ fn begin(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, pl
         let deadline = hold::deadline(input.now, protection.settings.readiness_deadline_seconds);
         let deadline = doomed.until().map_or(deadline, |until| until.min(deadline));
         if input.now < deadline {
-            plan.sequences.push(announce(input, workload, pod, node, doomed, deadline));
+            let earlier = input.holds.iter().filter(|(hold, _)| hold.spec.victim_uid == *pod.uid);
+            let earlier = earlier.map(|(hold, _)| Action::DeleteHold { hold: hold.object() });
+            plan.add(earlier.chain(announce(input, workload, pod, node, doomed, deadline)).collect());
         }
     }
 }
@@ -117,11 +133,28 @@ fn failed(hold: &HoldView) -> bool {
         && outcome.is_some_and(|outcome| outcome.is_failure() || outcome == Outcome::Abandoned)
 }
 
+/// The victim has outlived its drain, and its node has stayed since ([`super::reconcile::outlived`]).
+fn has_stayed(hold: &HoldView, victim: Option<&PodView>) -> bool {
+    hold.status.phase == Phase::Completed && victim.is_some()
+}
+
+/// The pod replaced another one on the same node while that was about to go: no other node takes it, and each restart
+/// would end there again.
+fn came_back(input: &Input<'_>, pod: &PodView, node: &str, doomed: &Doomed) -> bool {
+    let replaced = input.holds.iter().filter(|(hold, _)| hold.status.outcome == Some(Outcome::HandedOver));
+    replaced.map(|(hold, _)| &hold.spec).any(|spec| {
+        spec.victim_node == node
+            && spec.victim_uid != *pod.uid
+            && spec.requested_at.as_second() >= doomed.since.as_second()
+    })
+}
+
 /// The pod serves, and nothing is done for it yet.
 fn is_left(input: &Input<'_>, workload: &Workload<'_>, pod: &PodView, mode: Mode) -> bool {
     // A pod that works goes when its rule lets it go.
     let serves = pod.ready_since.is_some() && !pod.terminating && !pod.is_finished() && !pod.marked;
-    let is_known = input.holds.iter().any(|(hold, _)| hold.spec.victim_uid == *pod.uid);
+    let is_known =
+        input.holds.iter().any(|(hold, victim)| hold.spec.victim_uid == *pod.uid && !has_stayed(hold, *victim));
     serves
         && !is_known
         && !(mode == Mode::Restart && matches!(situation(workload, pod, input.now), Situation::Served { .. }))
@@ -142,7 +175,7 @@ fn announce(
         victim_node: node.to_owned(),
         victim_hash: pod.template_hash.as_deref().unwrap_or_default().to_owned(),
         reason: HoldReason::Handover,
-        workload: WorkloadRef::deployment(&deployment.name, &deployment.uid),
+        workload: WorkloadRef::of(deployment),
         evictor: String::new(),
         trigger: HoldTrigger::Doom,
         requested_at: input.now,
@@ -164,27 +197,17 @@ fn is_idle(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, victim: 
     let spec = &hold.spec;
     let is_ours = spec.workload.uid == workload.deployment.uid;
     // A protection that is gone is another matter, and a reason to release.
-    let stays = |protection: &Protection| {
-        protection.settings.trigger != Trigger::OnDoom
-            || counts(input, workload, protection.settings.mode, &spec.victim_node).is_none()
-    };
+    let stays = !would_begin_on(input, &spec.victim_node);
     let serves = victim.is_some_and(|victim| !victim.terminating);
-    let is_idle = |protection: &Protection| {
-        is_late(input, protection, hold) || !has_begun(hold, Some(workload)) && stays(protection)
-    };
+    let is_idle =
+        |protection: &Protection| is_late(input, protection, hold) || !has_begun(hold, Some(workload)) && stays;
     is_ours && serves && nobody_asked(hold) && !hold.status.phase.is_released() && input.protection.is_some_and(is_idle)
 }
 
-/// The deadline of a hold that nobody asked for: nobody waits for its release, which would only use up the protection of
-/// the pod's real eviction. By Scale it is begun anew for as long as the node is about to go; another restart would cost
-/// the workload too much.
+/// The deadline of a hold that nobody asked for: nobody waits for its release. By Scale it is begun anew, and its surge
+/// goes on, for as long as the node is about to go; another restart would cost the workload too much.
 fn is_late(input: &Input<'_>, protection: &Protection, hold: &HoldView) -> bool {
     protection.settings.mode == Mode::Scale && input.now >= hold.spec.deadline
-}
-
-/// The hold began by itself, and nobody has asked for the eviction.
-pub(super) fn nobody_asked(hold: &HoldView) -> bool {
-    hold.spec.trigger == HoldTrigger::Doom && hold.status.last_requested_at.is_none()
 }
 
 /// Something was done for this victim's handover that is not undone by forgetting its hold.
@@ -194,7 +217,7 @@ pub fn has_begun(hold: &HoldView, workload: Option<&Workload<'_>>) -> bool {
     let of_workload = workload.is_some_and(|workload| {
         let surges = [workload.deployment.surge.as_ref(), workload.autoscaler.and_then(|scaler| scaler.surge.as_ref())];
         let mut victims = surges.iter().flatten().flat_map(|surge| surge.awaited.iter().chain(&surge.released));
-        workload.deployment.record_of(uid).is_some() || victims.any(|victim| victim == uid)
+        workload.deployment.record_for(hold).is_some() || victims.any(|victim| victim == uid)
     });
     of_hold || of_workload
 }
@@ -222,7 +245,7 @@ pub(super) fn stays(workload: &Workload<'_>, hold: &HoldView) -> Vec<Action> {
 fn event(workload: &Workload<'_>, spec: &HoldSpec, reason: &'static str, action: &'static str, note: String) -> Action {
     Action::Event(Event {
         namespace: workload.deployment.namespace.clone(),
-        regarding: Reference::deployment(&workload.deployment.name, &workload.deployment.uid),
+        regarding: Reference::workload(workload.deployment),
         related: Some(Reference::pod(&spec.victim_name, &spec.victim_uid)),
         warning: false,
         reason,

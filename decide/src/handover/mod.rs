@@ -7,6 +7,8 @@ pub mod close;
 mod doomed;
 pub mod reconcile;
 pub mod record;
+mod restart;
+mod revisions;
 pub mod scale;
 pub mod situation;
 pub mod surge;

@@ -3,7 +3,7 @@
 //! The record of a victim and the template change that restarts its workload are one write with the
 //! Deployment's `resourceVersion` as precondition. So no crash, no second leader and no lost answer can separate
 //! them: where the record is, the restart was made, and where it is not, it was not. That is what makes "one
-//! restart per victim" hold.
+//! restart per victim and drain" hold.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,12 @@ pub struct HandoverRecord {
     pub from: Option<String>,
     /// The slot after.
     pub to: String,
+    /// The Deployment's revision before; absent in records of earlier releases, whose holds tell it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
+    /// Somebody took the first restart of this drain back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub second_try: bool,
     /// The template was put back after the handover failed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rolled_back: bool,
@@ -60,9 +66,8 @@ pub fn with(records: &[HandoverRecord], new: HandoverRecord) -> Vec<HandoverReco
     all.split_off(surplus)
 }
 
-/// The slot to write next. Alternating between two values makes the Deployment controller find the ReplicaSet
-/// of two restarts ago again (it matches by template), so any number of handovers leaves at most two
-/// ReplicaSets per release, and the user's revision history is not flushed.
+/// The slot to write next. With two values a release has three templates at most, however often it is handed over: its
+/// restarts cannot flush the revision history even where the ReplicaSets that they leave may not be deleted.
 pub fn next_slot(current: Option<&str>) -> &'static str {
     match current {
         Some("a") => "b",
@@ -82,6 +87,8 @@ mod tests {
             restarted_at: Timestamp::UNIX_EPOCH,
             from: None,
             to: "a".into(),
+            revision: None,
+            second_try: false,
             rolled_back: false,
         }
     }

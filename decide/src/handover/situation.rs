@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use crate::doom::Doomed;
-use crate::view::{AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, Strategy};
+use crate::hold::REFUSED;
+use crate::view::{AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, Strategy, WorkloadKind};
 
 /// A Deployment with what belongs to it.
 #[derive(Clone, Debug)]
@@ -27,6 +28,10 @@ pub struct Workload<'a> {
     pub dooms: BTreeMap<&'a str, &'a Doomed>,
     /// What governs its replicas, where that is not the Deployment itself.
     pub autoscaler: Option<&'a AutoscalerView>,
+    /// Names of the nodes of its pods that do not answer.
+    pub unreachable_nodes: BTreeSet<&'a str>,
+    /// A PersistentVolumeClaim of its pods that only one node can mount.
+    pub exclusive_claim: Option<&'a str>,
 }
 
 /// Where a workload stands with respect to one victim.
@@ -47,11 +52,22 @@ pub enum Situation<'a> {
     Steady,
 }
 
+impl Situation<'_> {
+    /// The victim is of the newest revision: no rollout replaces it.
+    pub fn is_at_rest(&self) -> bool {
+        matches!(self, Self::Steady | Self::Settling)
+    }
+}
+
 /// The pod that is to replace the victim, and what it lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replacement<'a> {
     /// No pod of the newest revision exists yet.
     NotCreated,
+    /// The API server refuses it, with these words.
+    Refused(&'a str),
+    /// It waits for the volume of this claim, which a pod on another node has.
+    AwaitsVolume(&'a PodView, &'a str),
     /// All old pods must terminate first (strategy `Recreate`).
     AfterTermination,
     /// No node fits it.
@@ -66,7 +82,7 @@ pub enum Replacement<'a> {
     OnDoomedNode(&'a PodView),
 }
 
-impl Workload<'_> {
+impl<'a> Workload<'a> {
     /// The newest ReplicaSet: the one with the Deployment's own revision, which the Deployment controller
     /// writes before it reports the generation as observed (`pkg/controller/deployment/sync.go`,
     /// `getNewReplicaSet`).
@@ -75,59 +91,88 @@ impl Workload<'_> {
     /// where replicas and template change at once, the old ReplicaSet is scaled first (`isScalingEvent`), and with
     /// Recreate the new one is made only when all old pods are gone (`rolloutRecreate`). So the template's slot must
     /// agree as well; where it happens to, [`situation`] sees that no pod is counted as updated.
-    pub fn newest(&self) -> Option<&'_ ReplicaSetView> {
+    pub fn newest(&self) -> Option<&'a ReplicaSetView> {
         let deployment = self.deployment;
         let revision = deployment.revision.filter(|_| deployment.is_observed())?;
+        // Its template may be that of a Deployment which was restarted once (`workloadRef`).
+        let is_rollout = deployment.kind == WorkloadKind::Rollout;
         self.replica_sets
             .iter()
-            .find(|set| set.revision == Some(revision) && set.slot.as_deref() == deployment.slot.as_deref())
+            .find(|set| {
+                set.revision == Some(revision) && (is_rollout || set.slot.as_deref() == deployment.slot.as_deref())
+            })
             .copied()
+    }
+
+    /// Its pods that are not going.
+    pub fn active_pods(&self) -> impl Iterator<Item = &'a PodView> {
+        self.pods.iter().copied().filter(|pod| !pod.terminating && !pod.is_finished())
+    }
+
+    /// Those of them that are of the newest revision.
+    pub fn newest_pods(&self) -> impl Iterator<Item = &'a PodView> {
+        let newest = self.newest().map(|newest| &*newest.uid);
+        self.active_pods().filter(move |pod| newest.is_some() && pod.replica_set.as_deref() == newest)
     }
 }
 
 /// Where the workload stands with respect to this victim.
 pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) -> Situation<'a> {
     let deployment = workload.deployment;
-    let Some(newest) = workload.newest() else {
-        return Situation::Unobserved;
-    };
     let min_ready = deployment.min_ready_seconds;
-    let others: Vec<&'a PodView> = workload
-        .pods
-        .iter()
-        .copied()
-        .filter(|pod| pod.replica_set.as_deref() == Some(&*newest.uid))
-        .filter(|pod| pod.uid != victim.uid && !pod.terminating && !pod.is_finished())
-        .collect();
+    let others: Vec<&'a PodView> = workload.newest_pods().filter(|pod| pod.uid != victim.uid).collect();
     let stays = |pod: &PodView| {
         pod.node
             .as_deref()
             .is_some_and(|node| !workload.doomed_nodes.contains(node) && victim.node.as_deref() != Some(node))
     };
+    // Who scales up in the middle of a rollout may get one more pod of the old revision, which stays while it is needed.
+    let is_added =
+        |pod: &&PodView| deployment.replicas > 1 && pod.replica_set == victim.replica_set && pod.uid != victim.uid;
     // Caches list pods in any order; the first by name is the same for every replica.
-    let serving = others.iter().filter(|pod| pod.is_available(min_ready, now) && stays(pod));
+    let serving = others
+        .iter()
+        .copied()
+        .chain(workload.active_pods().filter(is_added))
+        .filter(|pod| pod.is_available(min_ready, now) && stays(pod));
     if let Some(by) = serving.min_by_key(|pod| &pod.name) {
         return Situation::Served { by };
     }
+    let Some(newest) = workload.newest() else {
+        return deployment
+            .failure
+            .as_deref()
+            .map_or(Situation::Unobserved, |why| Situation::Rolling(Replacement::Refused(why)));
+    };
     if victim.replica_set.as_deref() != Some(&*newest.uid) {
         let lacking = others.iter().map(|pod| lacks(pod, stays(pod), min_ready));
-        return Situation::Rolling(nearest(deployment, lacking));
+        return Situation::Rolling(nearest(workload, lacking));
     }
     // The victim would be counted, were its ReplicaSet the newest: that one is not made yet.
     if deployment.status.updated == 0 {
         return Situation::Unobserved;
     }
-    if deployment.is_rolled_out() { Situation::Steady } else { Situation::Settling }
+    // With Recreate no older pod serves until this one is available, which it may never be.
+    let is_alone = deployment.strategy == Strategy::Recreate && deployment.status.replicas == 1;
+    if deployment.is_rolled_out() || is_alone { Situation::Steady } else { Situation::Settling }
 }
 
+/// The one of these that is nearest to serving, with what is known to be in its way.
 pub(super) fn nearest<'a>(
-    deployment: &DeploymentView,
+    workload: &Workload<'a>,
     candidates: impl Iterator<Item = Replacement<'a>>,
 ) -> Replacement<'a> {
-    candidates.min_by_key(Replacement::distance).unwrap_or(match deployment.strategy {
-        Strategy::Recreate => Replacement::AfterTermination,
-        Strategy::RollingUpdate { .. } => Replacement::NotCreated,
-    })
+    let runs_elsewhere =
+        |pod: &PodView| workload.active_pods().any(|other| other.phase == PodPhase::Running && other.node != pod.node);
+    let failure = workload.newest().and_then(|newest| newest.failure.as_deref());
+    match (candidates.min_by_key(Replacement::distance), workload.exclusive_claim) {
+        (Some(Replacement::Starting(pod)), Some(claim)) if pod.node.is_some() && runs_elsewhere(pod) => {
+            Replacement::AwaitsVolume(pod, claim)
+        }
+        (Some(nearest), _) => nearest,
+        (None, _) if workload.deployment.strategy == Strategy::Recreate => Replacement::AfterTermination,
+        (None, _) => failure.map_or(Replacement::NotCreated, Replacement::Refused),
+    }
 }
 
 /// What a pod that does not serve yet lacks.
@@ -142,6 +187,16 @@ pub(super) fn lacks(pod: &PodView, stays: bool, min_ready: i32) -> Replacement<'
 }
 
 impl<'a> Replacement<'a> {
+    /// Why it cannot start; absent where it is only slow.
+    pub fn obstacle(&self) -> Option<&'static str> {
+        match self {
+            Self::Unschedulable(_) => Some("no node takes the replacement"),
+            Self::Refused(_) => Some("the API server refuses the replacement"),
+            Self::AwaitsVolume(..) => Some("the replacement cannot have its volume"),
+            _ => None,
+        }
+    }
+
     /// Orders candidates by how near they are to serving, names breaking ties so that every replica tells the
     /// same story.
     fn distance(&self) -> (u8, Option<&'a str>) {
@@ -149,9 +204,9 @@ impl<'a> Replacement<'a> {
             Self::AvailableAt(pod, _) => (0, Some(pod)),
             Self::NotReady(pod) => (1, Some(pod)),
             Self::Starting(pod) => (2, Some(pod)),
-            Self::Unschedulable(pod) => (3, Some(pod)),
+            Self::Unschedulable(pod) | Self::AwaitsVolume(pod, _) => (3, Some(pod)),
             Self::OnDoomedNode(pod) => (4, Some(pod)),
-            Self::NotCreated | Self::AfterTermination => (5, None),
+            Self::NotCreated | Self::Refused(_) | Self::AfterTermination => (5, None),
         };
         (rank, pod.map(|pod| &*pod.name))
     }
@@ -162,6 +217,12 @@ impl<'a> Replacement<'a> {
             Self::NotCreated => "its replacement is not yet created".to_owned(),
             Self::AfterTermination => "it terminates before its replacement starts (strategy Recreate)".to_owned(),
             Self::Unschedulable(pod) => format!("no node fits replacement {} yet", pod.name),
+            Self::Refused(why) => format!("its replacement cannot be created{REFUSED}{why}"),
+            Self::AwaitsVolume(pod, claim) => format!(
+                "replacement {} waits for the ReadWriteOnce volume of PersistentVolumeClaim {claim}, which another node \
+                 has; such a workload needs strategy Recreate",
+                pod.name
+            ),
             Self::Starting(pod) => format!("replacement {} is starting", pod.name),
             Self::NotReady(pod) | Self::AvailableAt(pod, _) => {
                 let wait = if min_ready_seconds > 0 {
@@ -182,7 +243,8 @@ impl<'a> Replacement<'a> {
     /// A stable word for metrics and conditions.
     pub fn reason(&self) -> &'static str {
         match self {
-            Self::NotCreated => "ReplacementNotCreated",
+            Self::NotCreated | Self::Refused(_) => "ReplacementNotCreated",
+            Self::AwaitsVolume(..) => "ReplacementAwaitsVolume",
             Self::AfterTermination => "VictimTerminatesFirst",
             Self::Unschedulable(_) => "ReplacementUnschedulable",
             Self::Starting(_) => "ReplacementStarting",

@@ -3,12 +3,91 @@
 //! It stands on the object whose number was raised (the Deployment, its HorizontalPodAutoscaler or its ScaledObject)
 //! and comes and goes in the same writes as the raised number, with the object's `resourceVersion` as precondition. So
 //! where the record is, the number is raised, and where it is not, it was put back: exactly once, whoever leads.
+//!
+//! The workload carries a copy of the numbers in a label. `kubectl rollout undo` replaces a Deployment's annotations by
+//! those of an old ReplicaSet and leaves its labels alone (`kubectl/pkg/polymorphichelpers/rollback.go`), and a deleted
+//! autoscaler takes its record with it and leaves the replicas as they are.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// Annotation that carries the record, a JSON object.
 pub const SURGE_ANNOTATION: &str = "belay.dev/surge";
+
+/// Label of the workload that carries the copy: `OF.BASE.FLOOR.SURGE.SINCE`.
+pub const SURGE_LABEL: &str = "belay.dev/surge";
+
+/// Twice the longest deadline. An older copy without its record was left by a rollback of Belay, or comes from a manifest
+/// that was saved in mid-surge.
+const COPY_COUNTS_FOR: SignedDuration = SignedDuration::from_hours(48);
+
+/// Whose number a copy speaks of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Raised {
+    /// The workload's own. Number, record and copy are one write.
+    Replicas,
+    /// Its autoscaler's.
+    Minimum,
+}
+
+impl Raised {
+    fn word(self) -> &'static str {
+        match self {
+            Self::Replicas => "replicas",
+            Self::Minimum => "minimum",
+        }
+    }
+
+    /// The label's value.
+    pub fn label(self, record: &SurgeRecord) -> String {
+        format!("{}.{}.{}.{}.{}", self.word(), record.base, record.floor, record.surge, record.since.as_second())
+    }
+
+    /// Reads the label of the workload of this UID and revision, as a surge of its own replicas whose victims are yet to be named.
+    pub fn read(self, label: Option<&str>, workload: &str, revision: Option<u64>) -> Option<SurgeRecord> {
+        let parts: Vec<&str> = label?.split('.').collect();
+        let [of, base, floor, surge, since] = parts.as_slice() else { return None };
+        let base = base.parse().ok().filter(|_| *of == self.word())?;
+        let record = SurgeRecord {
+            workload: workload.to_owned(),
+            original: Some(base),
+            base,
+            floor: floor.parse().ok()?,
+            surge: surge.parse().ok()?,
+            awaited: Vec::new(),
+            released: Vec::new(),
+            since: Timestamp::from_second(since.parse().ok()?).ok()?,
+            revision,
+            renewed: false,
+        };
+        is_ours(&record).then_some(record)
+    }
+}
+
+/// The surge of a workload's own replicas, by its record and its copy, at this revision.
+pub fn of_workload(
+    record: Option<SurgeRecord>,
+    copy: Option<SurgeRecord>,
+    revision: Option<u64>,
+    now: Timestamp,
+) -> Option<SurgeRecord> {
+    let label = |record| Raised::Replicas.label(record);
+    match (&record, &copy) {
+        (Some(one), Some(other)) => {
+            // A release that keeps no copy has written since.
+            let is_newer = one.revision.is_none() && one.since >= other.since;
+            if is_newer || label(one) == label(other) { record } else { copy }
+        }
+        // An undo has brought it back: it is to be taken away, and has raised nothing.
+        (Some(old), None) if old.revision.is_some() && old.revision != revision => {
+            Some(SurgeRecord { surge: 0, awaited: Vec::new(), released: Vec::new(), ..old.clone() })
+        }
+        (None, Some(old)) if now.duration_since(old.since) > COPY_COUNTS_FOR => {
+            Some(SurgeRecord { surge: 0, ..old.clone() })
+        }
+        _ => record.or(copy),
+    }
+}
 
 /// One surge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +116,9 @@ pub struct SurgeRecord {
     pub released: Vec<String>,
     /// When it began.
     pub since: Timestamp,
+    /// The workload's revision then; absent in records of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
     /// Somebody changed the number in the meantime, and it was raised once more. Not again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub renewed: bool,
@@ -59,12 +141,14 @@ impl SurgeRecord {
 /// So does one with numbers that Belay never writes: obeyed, they would be refused by the API server for ever, or put
 /// "back" what never was.
 pub fn parse(annotation: Option<&str>) -> Option<SurgeRecord> {
-    let record: SurgeRecord = serde_json::from_str(annotation?).ok()?;
-    let is_ours = record.base >= 1
+    serde_json::from_str(annotation?).ok().filter(is_ours)
+}
+
+fn is_ours(record: &SurgeRecord) -> bool {
+    record.base >= 1
         && (1..=record.base).contains(&record.floor)
         && record.surge >= 0
-        && record.original.is_none_or(|original| (0..=record.base).contains(&original));
-    is_ours.then_some(record)
+        && record.original.is_none_or(|original| (0..=record.base).contains(&original))
 }
 
 /// Writes the annotation.
@@ -88,6 +172,7 @@ mod tests {
             awaited: vec!["another".into()],
             released: vec!["victim".into()],
             since: Timestamp::UNIX_EPOCH,
+            revision: Some(2),
             renewed: true,
         };
         assert_eq!(parse(Some(&render(&record))), Some(record.clone()));

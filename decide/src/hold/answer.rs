@@ -42,12 +42,7 @@ impl Answer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Allowed {
     /// Nothing will be evicted; what a real request would meet.
-    DryRun {
-        /// The hold that a real eviction would meet; absent where it would pass.
-        would_hold: Option<Box<Held>>,
-        /// Why a real eviction of an opted-in pod would pass unheld.
-        unsupported: Option<Unsupported>,
-    },
+    DryRun(Box<Answer>),
     /// The namespace is excluded: Belay's own, `kube-system`, or by configuration.
     ExcludedNamespace,
     /// The caches are not filled yet: fail open.
@@ -66,12 +61,16 @@ pub enum Allowed {
     NotReady,
     /// No Deployment of Belay's concern stands behind the pod.
     NotProtected,
+    /// The annotation of its workload does not protect it, and why.
+    OptedInInVain(String),
     /// Who asks is ignored by configuration or policy.
     IgnoredEvictor,
     /// The Deployment cannot be handed over by a restart now.
     Unsupported(Unsupported),
     /// The hold was released before.
     Released,
+    /// The same, without a replacement, and why.
+    ReleasedUnreplaced(String),
     /// The deadline has passed.
     DeadlinePassed,
     /// The hold could not be recorded; without a record it has no bound that survives restarts.
@@ -81,7 +80,7 @@ pub enum Allowed {
         /// Its name.
         replacement: String,
     },
-    /// Somebody put the template back: no replacement is coming.
+    /// Somebody put the template back twice: no replacement is coming.
     Reverted,
     /// It is governed by a busy rule, and idle.
     Idle,
@@ -91,7 +90,7 @@ impl Allowed {
     /// The reason, as a metric label.
     pub fn reason(&self) -> &'static str {
         match self {
-            Self::DryRun { .. } => "DryRun",
+            Self::DryRun(_) => "DryRun",
             Self::ExcludedNamespace => "ExcludedNamespace",
             Self::NotSynced => "NotSynced",
             Self::UnknownPod => "UnknownPod",
@@ -100,10 +99,10 @@ impl Allowed {
             Self::Finished => "Finished",
             Self::Pending => "Pending",
             Self::NotReady => "NotReady",
-            Self::NotProtected => "NotProtected",
+            Self::NotProtected | Self::OptedInInVain(_) => "NotProtected",
             Self::IgnoredEvictor => "IgnoredEvictor",
             Self::Unsupported(unsupported) => unsupported.reason(),
-            Self::Released => "Released",
+            Self::Released | Self::ReleasedUnreplaced(_) => "Released",
             Self::DeadlinePassed => "DeadlinePassed",
             Self::NotRecorded => "NotRecorded",
             Self::ReplacementAvailable { .. } => "ReplacementAvailable",
@@ -117,32 +116,38 @@ impl Allowed {
     /// A terminating or finished pod, or one of no concern, needs no word.
     pub fn warning(&self) -> Option<String> {
         match self {
-            Self::DryRun { would_hold: Some(held), .. } => {
-                Some(format!("belay: dry run: the eviction of {} would be held: {}", held.victim, held.awaited))
-            }
-            Self::DryRun { unsupported: Some(unsupported), .. } => Some(format!(
-                "belay: dry run: this eviction would pass unheld ({}): {}",
-                unsupported.reason(),
-                unsupported.advice()
-            )),
-            Self::NotSynced => Some("belay: not ready yet, eviction let through unprotected".to_owned()),
-            Self::Unsupported(unsupported) => {
-                Some(format!("belay: not protected ({}): {}", unsupported.reason(), unsupported.advice()))
-            }
-            Self::DeadlinePassed => {
-                Some("belay: released after its deadline; what it was held for has not come".to_owned())
-            }
-            Self::NotRecorded => Some(
-                "belay: the hold could not be recorded, eviction let through; see the webhook's log for the missing \
-                 right or the failing API server"
-                    .to_owned(),
-            ),
-            Self::Reverted => Some(
-                "belay: somebody put the pod template back while the replacement was coming; eviction let through"
-                    .to_owned(),
-            ),
-            _ => None,
+            Self::DryRun(real) => match &**real {
+                Answer::Hold(held) => {
+                    Some(format!("belay: dry run: the eviction of {} would be held: {}", held.victim, held.awaited))
+                }
+                Answer::Allow(allowed) => {
+                    let released = (*allowed == Self::Released).then(|| "it was released in this drain".to_owned());
+                    let why = allowed.why_unprotected().or(released)?;
+                    Some(format!("belay: dry run: this eviction would pass unheld ({}): {why}", allowed.reason()))
+                }
+            },
+            Self::Unsupported(why) => Some(format!("belay: not protected ({}): {}", why.reason(), why.advice())),
+            _ => self.why_unprotected().map(|why| format!("belay: {why}")),
         }
+    }
+
+    /// Why a pod passes that somebody meant to protect.
+    fn why_unprotected(&self) -> Option<String> {
+        let why = match self {
+            Self::Unsupported(unsupported) => return Some(unsupported.advice()),
+            Self::OptedInInVain(why) | Self::ReleasedUnreplaced(why) => why,
+            Self::NotSynced => "not ready yet, eviction let through unprotected",
+            Self::DeadlinePassed => "released after its deadline; what it was held for has not come",
+            Self::NotRecorded => {
+                "the hold could not be recorded, eviction let through; see the webhook's log for the missing right or \
+                 the failing API server"
+            }
+            Self::Reverted => {
+                "somebody put the pod template back twice while the replacement was coming; eviction let through"
+            }
+            _ => return None,
+        };
+        Some(why.to_owned())
     }
 }
 
@@ -222,6 +227,25 @@ impl Held {
         now: Timestamp,
     ) -> Self {
         Self::told(victim, awaited.reason(), awaited.describe(workload), awaited.comes_at(), deadline, now)
+    }
+
+    /// The same hold, where the restart or the surge that it waits for cannot be made: the workload has stopped being one
+    /// that can be handed over, or the API server refuses it, which `refusal` tells.
+    #[must_use]
+    pub fn hindered(
+        self,
+        victim: &PodView,
+        unsupported: Option<Unsupported>,
+        refusal: Option<&str>,
+        now: Timestamp,
+    ) -> Self {
+        let (reason, awaited) = match (self.reason, unsupported, refusal) {
+            ("AwaitingRestart" | "AwaitingSurge", Some(why), _)
+            | ("RolloutNotObserved", Some(why @ Unsupported::Paused), _) => ("HandoverBlocked", why.advice()),
+            ("AwaitingRestart" | "AwaitingSurge", None, Some(refusal)) => (self.reason, refusal.to_owned()),
+            _ => return self,
+        };
+        Self::told(victim, reason, awaited, None, self.deadline, now)
     }
 
     /// Words a hold of a pod that the cache has not seen as it is.

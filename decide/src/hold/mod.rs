@@ -6,6 +6,7 @@
 //! label, and what an operator reads at the drainer.
 
 mod answer;
+pub mod drain;
 #[cfg(test)]
 mod properties;
 #[cfg(test)]
@@ -15,17 +16,20 @@ mod view;
 
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 pub use answer::{Allowed, Answer, Held, moment};
 pub use view::{
     HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef, deadline, hold_name,
 };
 
+pub(crate) use view::REFUSED;
+
+use self::drain::Drain;
 use crate::evictors;
 use crate::handover::{Situation, Workload, scale, situation};
-use crate::policy::{self, Mode, Protection};
-use crate::view::{PodPhase, PodView};
+use crate::policy::{self, Mode, Protection, Unsupported};
+use crate::view::{PodPhase, PodView, Strategy};
 
 /// How long a replica holds a victim whose record it cannot see in the API.
 ///
@@ -60,7 +64,7 @@ pub struct Request<'a> {
 }
 
 /// What the platform configured.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Rules {
     /// Namespaces whose pods are never held: Belay's own, `kube-system`, and those of the configuration.
     pub excluded_namespaces: Vec<String>,
@@ -68,6 +72,19 @@ pub struct Rules {
     pub ignore_evictors: Vec<String>,
     /// Evictions by programs that restart or resize pods pass, but for busy pods.
     pub ignore_restarters: bool,
+    /// A request after so long without one begins a new drain.
+    pub abandon_after: SignedDuration,
+}
+
+impl Default for Rules {
+    fn default() -> Self {
+        Self {
+            excluded_namespaces: Vec::new(),
+            ignore_evictors: Vec::new(),
+            ignore_restarters: false,
+            abandon_after: drain::DEFAULT_ABANDON_AFTER,
+        }
+    }
 }
 
 impl Rules {
@@ -96,6 +113,8 @@ pub struct Facts<'a> {
     pub protection: Option<&'a Protection>,
     /// The victim's recorded hold.
     pub hold: Option<&'a HoldView>,
+    /// Why the annotation of its workload does not protect it.
+    pub mistake: Option<&'a str>,
 }
 
 /// What a replica remembers of a victim that it held. Lost with the process; everything that must outlive it is
@@ -104,9 +123,11 @@ pub struct Facts<'a> {
 pub struct Memory {
     /// When this replica was first asked.
     pub first: Moment,
+    /// Its uptime when it was last asked.
+    pub last: Duration,
     /// The longest hold that the policy allowed then.
     pub limit: Duration,
-    /// Released by this replica: stays released, even where a PodDisruptionBudget refused after us.
+    /// Released by this replica: stays released in this drain, even where a PodDisruptionBudget refused after us.
     pub released: bool,
 }
 
@@ -117,7 +138,7 @@ pub struct Decision {
     pub answer: Answer,
     /// What the replica is to remember of this victim from now on; absent where nothing changes.
     pub memory: Option<Memory>,
-    /// A hold to be recorded in the API, where none is seen there.
+    /// A hold to be recorded in the API, where none of this drain is seen there; one that is seen has to go first.
     pub record: Option<HoldSpec>,
 }
 
@@ -147,12 +168,7 @@ pub fn decide(
 
 /// What a dry run is told of the answer that the request itself would get.
 pub fn dry_run(answer: &Answer) -> Answer {
-    let unsupported = match answer {
-        Answer::Allow(Allowed::Unsupported(unsupported)) => Some(*unsupported),
-        _ => None,
-    };
-    let would_hold = answer.held().cloned().map(Box::new);
-    Answer::Allow(Allowed::DryRun { would_hold, unsupported })
+    Answer::Allow(Allowed::DryRun(Box::new(answer.clone())))
 }
 
 fn decide_wet(
@@ -165,11 +181,15 @@ fn decide_wet(
     let Some(victim) = facts.victim else {
         return Decision::allow(Allowed::UnknownPod);
     };
-    if let Some(reason) = needs_no_protection(request, victim) {
-        return Decision::allow(reason);
+    match needs_no_protection(request, victim) {
+        Some(Allowed::NotReady) if must_run_alone(facts, victim) => {}
+        Some(reason) => return Decision::allow(reason),
+        None => {}
     }
     let (Some(workload), Some(protection)) = (facts.workload, facts.protection) else {
-        return Decision::allow(Allowed::NotProtected);
+        return Decision::allow(
+            facts.mistake.map_or(Allowed::NotProtected, |why| Allowed::OptedInInVain(why.to_owned())),
+        );
     };
     let ignored = |patterns: &[String]| policy::evictor_matches(patterns, request.evictor);
     if ignored(&rules.ignore_evictors)
@@ -178,29 +198,55 @@ fn decide_wet(
     {
         return Decision::allow(Allowed::IgnoredEvictor);
     }
-    if let Err(unsupported) = policy::supported(workload.deployment, protection.settings.mode, workload.autoscaler) {
-        return Decision::allow(Allowed::Unsupported(unsupported));
-    }
-
-    let limit = Duration::from_secs(u64::from(protection.settings.readiness_deadline_seconds));
-    let memory = memory.copied().unwrap_or(Memory { first: now, limit, released: false });
     let hold = facts.hold.filter(|hold| hold.is_of(HoldReason::Handover, &victim.uid));
+    let drain = Drain::of(&victim.uid, memory, hold, workload.deployment, rules.abandon_after, now);
+    let unsupported = policy::supported(workload.deployment, &protection.settings, workload.autoscaler).err();
+    match unsupported {
+        Some(why) if why.ends_holds() || !drain.has_begun() => Decision::allow(Allowed::Unsupported(why)),
+        _ => hold_or_release(request, victim, workload, protection, unsupported, &drain, now),
+    }
+}
+
+/// The ReplicaSet of an evicted pod starts the next one at once, which `Recreate` forbids while this one runs, Ready or
+/// not. But on a node that does not answer a restart would wait for its end for ever.
+fn must_run_alone(facts: &Facts<'_>, victim: &PodView) -> bool {
+    victim.phase == PodPhase::Running
+        && facts.workload.is_some_and(|workload| {
+            workload.deployment.strategy == Strategy::Recreate
+                && victim.node.as_deref().is_some_and(|node| !workload.unreachable_nodes.contains(node))
+        })
+}
+
+/// Answers for a victim that is protected.
+fn hold_or_release(
+    request: &Request<'_>,
+    victim: &PodView,
+    workload: &Workload<'_>,
+    protection: &Protection,
+    unsupported: Option<Unsupported>,
+    drain: &Drain<'_>,
+    now: Moment,
+) -> Decision {
+    let limit = Duration::from_secs(u64::from(protection.settings.readiness_deadline_seconds));
+    let first = Memory { first: now, last: now.uptime, limit, released: false };
+    let memory = Memory { last: now.uptime, ..drain.memory.unwrap_or(first) };
+    let (hold, record) = (drain.binding_hold(), drain.record);
     let release = |reason: Allowed| Decision {
         answer: Answer::Allow(reason),
         memory: Some(Memory { released: true, ..memory }),
         record: None,
     };
-    let record = workload.deployment.record_of(&victim.uid);
-    // A rollback is written before the release that goes with it, and the release may be lost.
-    let given_up = record.is_some_and(|record| record.rolled_back);
+    if let Some(failed) = hold.filter(|hold| hold.status.outcome.is_some_and(Outcome::is_failure)) {
+        return release(Allowed::ReleasedUnreplaced(failed.why_it_passes(drain.abandon_after)));
+    }
     let scales = protection.settings.mode == Mode::Scale;
     let let_go = scales && scale::is_let_go(workload, &victim.uid);
-    if memory.released || given_up || let_go || hold.is_some_and(|hold| hold.status.phase.is_released()) {
+    if memory.released || let_go || hold.is_some_and(|hold| hold.status.phase.is_released()) {
         return release(Allowed::Released);
     }
     let doomed = victim.node.as_deref().and_then(|node| workload.dooms.get(node));
     let until = doomed.and_then(|doomed| doomed.until());
-    let bounds = Bounds::of(&memory, hold, record.map(|record| (record.requested_at, record.deadline)), until);
+    let bounds = Bounds::of(&memory, drain.hold, record.map(|record| (record.requested_at, record.deadline)), until);
     let situation = situation(workload, victim, now.wall);
     // A stand-in serves one victim of several, and only who writes that down may say which.
     if let Situation::Served { by } = situation
@@ -211,11 +257,11 @@ fn decide_wet(
     if bounds.passed(&memory, now) {
         return release(Allowed::DeadlinePassed);
     }
-    let durable = hold.is_some() || record.is_some();
+    let durable = drain.hold.is_some() || record.is_some();
     if !durable && now.uptime.saturating_sub(memory.first.uptime) >= UNRECORDED_GRACE {
         return release(Allowed::NotRecorded);
     }
-    if record.is_some() && !scales && matches!(situation, Situation::Steady | Situation::Settling) {
+    if record.is_some_and(|record| record.second_try && !record.rolled_back) && !scales && situation.is_at_rest() {
         return release(Allowed::Reverted);
     }
     let told = if scales {
@@ -224,14 +270,16 @@ fn decide_wet(
     } else {
         Held::new(workload.deployment, victim, &situation, bounds.deadline, now.wall)
     };
-    let answer = Answer::Hold(told);
+    let refusal = hold.map(|hold| &hold.status).filter(|status| status.is_refused()).map(|status| &*status.message);
+    let unsupported = unsupported.filter(|_| workload.deployment.is_observed());
+    let answer = Answer::Hold(told.hindered(victim, unsupported, refusal, now.wall));
     let spec = hold.is_none().then(|| HoldSpec {
         victim_name: victim.name.to_string(),
         victim_uid: victim.uid.to_string(),
         victim_node: victim.node.as_deref().unwrap_or_default().to_owned(),
         victim_hash: victim.template_hash.as_deref().unwrap_or_default().to_owned(),
         reason: HoldReason::Handover,
-        workload: WorkloadRef::deployment(&workload.deployment.name, &workload.deployment.uid),
+        workload: WorkloadRef::of(workload.deployment),
         evictor: request.evictor.to_owned(),
         trigger: HoldTrigger::Eviction,
         requested_at: bounds.requested_at,

@@ -6,6 +6,7 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use proptest::strategy::Strategy;
 
 use super::*;
 use crate::testing::{OLD, Scene, VICTIM, after, hold, record, runner};
@@ -87,6 +88,7 @@ impl Question {
             workload: Some(&workload),
             protection: scene.protection.as_ref(),
             hold: scene.holds.first(),
+            mistake: None,
         };
         let request = Request { namespace: "shop", name: VICTIM, uid: None, dry_run: self.dry_run, evictor: "drainer" };
         decide(&request, &Rules::default(), &facts, memory, now)
@@ -127,6 +129,7 @@ fn is_final(answer: &Answer) -> bool {
         answer,
         Answer::Allow(
             Allowed::Released
+                | Allowed::ReleasedUnreplaced(_)
                 | Allowed::DeadlinePassed
                 | Allowed::NotRecorded
                 | Allowed::ReplacementAvailable { .. }
@@ -138,7 +141,7 @@ fn is_final(answer: &Answer) -> bool {
 proptest! {
     #![proptest_config(runner(2000))]
 
-    /// One process, one victim, any caches and any wall clock: the first hold's limit bounds them all, by uptime; no
+    /// One process, one drain, any caches and any wall clock: the first hold's limit bounds them all, by uptime; no
     /// hold at or past any deadline that the cache shows, by the wall clock; none without a record beyond the grace;
     /// none after a release; and a dry run neither remembers nor records.
     #[test]
@@ -149,6 +152,10 @@ proptest! {
         let mut uptime = 1_000;
         for question in questions {
             uptime += question.elapsed;
+            let pause = drain::DEFAULT_ABANDON_AFTER;
+            if memory.is_some_and(|memory| Duration::from_secs(uptime) >= memory.last + pause.unsigned_abs()) {
+                (memory, first, released) = (None, None, false);
+            }
             let now = Moment { wall: after(question.wall), uptime: Duration::from_secs(uptime) };
             let decision = question.decide(memory.as_ref(), now);
             prop_assert_eq!(&question.decide(memory.as_ref(), now), &decision, "the same input, the same answer");
@@ -162,18 +169,20 @@ proptest! {
                 released = true;
                 prop_assert!(decision.memory.is_some_and(|memory| memory.released));
             }
-            let deadlines = [question.hold.map(|(at, _)| at), question.record.map(|(at, _)| at)];
+            let scene = question.scene();
+            let Drain { hold, record, .. } =
+                Drain::of(&scene.pods[0].uid, memory.as_ref(), scene.holds.first(), &scene.deployment, pause, now);
+            let deadlines = [hold.map(|hold| hold.spec.deadline), record.map(|record| record.deadline)];
             if let Some(held) = decision.answer.held() {
                 prop_assert!(!released, "held after a release");
                 let (begun, limit) = *first.get_or_insert((uptime, u64::from(question.limit)));
                 prop_assert!(uptime - begun < limit, "held for {} s, the limit being {limit} s", uptime - begun);
-                let recorded = question.hold.is_some() || question.record.is_some();
+                let recorded = hold.is_some() || record.is_some();
                 prop_assert!(recorded || uptime - begun < UNRECORDED_GRACE.as_secs());
-                for requested in deadlines.into_iter().flatten() {
-                    let deadline = after(requested + i64::from(question.limit));
+                for deadline in deadlines.into_iter().flatten() {
                     prop_assert!(now.wall < deadline && held.deadline <= deadline);
                 }
-                prop_assert_eq!(decision.record.is_some(), question.hold.is_none(), "recorded where none is seen");
+                prop_assert_eq!(decision.record.is_some(), hold.is_none(), "recorded where none is seen");
                 if let Some(spec) = &decision.record {
                     prop_assert_eq!(spec.deadline, held.deadline);
                     prop_assert!(spec.requested_at <= decision.memory.expect("a hold is remembered").first.wall);

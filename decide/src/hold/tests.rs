@@ -1,6 +1,7 @@
 //! The answers, as tables: a case's name is the rule it stands for.
 
 mod cases;
+mod drains;
 
 use cases::{holds, let_through, released, released_hold};
 
@@ -38,6 +39,7 @@ impl Case {
                 excluded_namespaces: vec!["kube-system".into(), "belay-system".into()],
                 ignore_evictors: vec!["vpa".into()],
                 ignore_restarters: true,
+                abandon_after: crate::hold::drain::DEFAULT_ABANDON_AFTER,
             },
             node: None,
             synced: true,
@@ -65,6 +67,7 @@ impl Case {
                     wall: case.scene.now - Duration::from_secs(seconds),
                     uptime: Duration::from_secs(1000),
                 },
+                last: Duration::from_secs(case.uptime),
                 limit: Duration::from_mins(10),
                 released: false,
             });
@@ -94,6 +97,7 @@ impl Case {
                 workload: Some(&workload),
                 protection: self.scene.protection.as_ref(),
                 hold: self.scene.holds.first(),
+                mistake: None,
             },
             self.memory.as_ref(),
             self.moment(),
@@ -115,7 +119,7 @@ fn lets_through_without_a_trace_what_needs_no_protection() {
 fn a_victim_is_held_no_longer_than_its_node_lasts() {
     let on_spot = |since, notice: Option<i64>| {
         let notice = notice.map(SignedDuration::from_secs);
-        let node = Doomed { by: "AWS".into(), since, soft: false, notice };
+        let node = Doomed { by: "AWS".into(), since, soft: false, notice, deadline: None, only_cordoned: false };
         Case::of(Scene::quiet()).with(|case| case.node = Some(node)).decide()
     };
     let deadline = |decision: Decision| decision.record.map(|hold| hold.deadline);
@@ -143,7 +147,7 @@ fn programs_that_restart_pods_pass_unless_the_platform_wants_them_held() {
 }
 
 #[test]
-fn releases_for_ever() {
+fn releases_for_the_rest_of_the_drain() {
     for (name, case, reason) in released() {
         let decision = case.decide();
         assert_eq!(decision.answer.reason(), reason, "{name}");
@@ -222,7 +226,10 @@ fn the_client_waits_inside_its_call_only_when_the_release_is_near() {
 fn a_first_hold_is_remembered_and_recorded() {
     let decision = Case::of(Scene::quiet()).with(|case| case.uptime = 77).decide();
     let first = Moment { wall: after(0), uptime: Duration::from_secs(77) };
-    assert_eq!(decision.memory, Some(Memory { first, limit: Duration::from_mins(10), released: false }));
+    assert_eq!(
+        decision.memory,
+        Some(Memory { first, limit: Duration::from_mins(10), released: false, last: Duration::from_secs(77) })
+    );
     assert_eq!(decision.record, Some(hold(VICTIM, OLD).spec));
 }
 
@@ -316,8 +323,9 @@ fn the_release_of_another_pod_of_that_name_releases_nobody_else() {
 
 #[test]
 fn a_rollback_of_our_own_is_not_called_somebody_elses() {
-    let decision = Case::of(Scene::reverted().with(|scene| scene.deployment.records[0].rolled_back = true)).decide();
-    assert_eq!(decision.answer, Answer::Allow(Allowed::Released));
+    let record = HandoverRecord { second_try: true, rolled_back: true, ..record() };
+    let decision = Case::of(Scene::reverted().with(|scene| scene.deployment.records = vec![record])).decide();
+    assert_eq!(decision.answer.reason(), "AwaitingRestart");
 }
 
 #[test]
@@ -342,8 +350,8 @@ fn a_dry_run_says_what_a_real_eviction_would_meet_and_leaves_no_trace() {
             (Answer::Allow(Allowed::ExcludedNamespace | Allowed::NotSynced), same) => {
                 assert_eq!(&dry.answer, same, "{name}");
             }
-            (Answer::Allow(Allowed::DryRun { would_hold, .. }), _) => {
-                assert_eq!(would_hold.as_deref(), wet.answer.held(), "{name}");
+            (Answer::Allow(Allowed::DryRun(real)), _) => {
+                assert_eq!(**real, wet.answer, "{name}");
             }
             other => panic!("{name}: {other:?}"),
         }
@@ -352,18 +360,19 @@ fn a_dry_run_says_what_a_real_eviction_would_meet_and_leaves_no_trace() {
 
 #[test]
 fn a_warning_says_what_a_person_should_know() {
-    let held = Case::of(Scene::quiet()).decide().answer.held().cloned();
+    let held = Case::of(Scene::quiet()).decide().answer;
+    let rehearsed = |allowed| Allowed::DryRun(Box::new(Answer::Allow(allowed)));
     let table = [
         (
-            Allowed::DryRun { would_hold: held.map(Box::new), unsupported: None },
+            Allowed::DryRun(Box::new(held)),
             Some(
                 "belay: dry run: the eviction of web-7d9f-x would be held: Deployment web is about to be restarted to \
                  replace it",
             ),
         ),
-        (Allowed::DryRun { would_hold: None, unsupported: None }, None),
+        (rehearsed(Allowed::NotProtected), None),
         (
-            Allowed::DryRun { would_hold: None, unsupported: Some(Unsupported::ZeroReplicas) },
+            rehearsed(Allowed::Unsupported(Unsupported::ZeroReplicas)),
             Some(
                 "belay: dry run: this eviction would pass unheld (ZeroReplicas): the Deployment has zero replicas; there is nothing to hand over",
             ),
@@ -378,7 +387,9 @@ fn a_warning_says_what_a_person_should_know() {
         (Allowed::DeadlinePassed, Some("belay: released after its deadline; what it was held for has not come")),
         (
             Allowed::Reverted,
-            Some("belay: somebody put the pod template back while the replacement was coming; eviction let through"),
+            Some(
+                "belay: somebody put the pod template back twice while the replacement was coming; eviction let through",
+            ),
         ),
         (Allowed::Terminating, None),
         (Allowed::NotProtected, None),

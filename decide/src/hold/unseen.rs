@@ -29,6 +29,8 @@ pub struct Concern {
     pub rule: bool,
     /// Its Deployment is protected.
     pub policy: bool,
+    /// That is so before it is Ready, too (`Recreate`).
+    pub unready: bool,
 }
 
 /// Whether this answer may be owed to a cache that is behind; `victim` is the pod as it knows it.
@@ -43,7 +45,7 @@ pub fn is_doubtful(answer: &Answer, victim: Option<&PodView>, now: Timestamp) ->
         | Allowed::NotReady => true,
         // Nothing had begun that could be lost.
         Allowed::Idle => victim.is_some_and(|victim| victim.phase == PodPhase::Pending),
-        Allowed::NotProtected => {
+        Allowed::NotProtected | Allowed::OptedInInVain(_) => {
             let since = victim.and_then(|victim| victim.ready_since);
             since.is_none_or(|since| now.duration_since(since) < SEEN_BY_ALL)
         }
@@ -64,7 +66,8 @@ pub fn hold(
     let serves = needs_no_protection(request, live);
     // One that works need not be ready for it.
     let works = matches!(serves, None | Some(Allowed::NotReady)) && concern.rule;
-    let is_protected = serves.is_none() && concern.policy && !rules.ignores_restarter(request.evictor);
+    let counts = serves.is_none() || serves == Some(Allowed::NotReady) && concern.unready;
+    let is_protected = counts && concern.policy && !rules.ignores_restarter(request.evictor);
     let is_ignored = policy::evictor_matches(&rules.ignore_evictors, request.evictor);
     if !(works || is_protected) || is_ignored || now.uptime.saturating_sub(first.uptime) >= UNSEEN_GRACE {
         return None;
@@ -116,8 +119,11 @@ mod tests {
 
     #[test]
     fn a_pod_that_got_further_than_the_cache_is_held_for_half_a_minute_where_somebody_is_concerned() {
-        let (rule, policy) = (Concern { rule: true, policy: false }, Concern { rule: false, policy: true });
-        let nobody = Concern { rule: false, policy: false };
+        let (rule, policy) = (
+            Concern { rule: true, policy: false, unready: false },
+            Concern { rule: false, policy: true, unready: false },
+        );
+        let nobody = Concern { rule: false, policy: false, unready: false };
         let unready = PodView { ready_since: None, ..serving() };
         let waiting = PodView { phase: PodPhase::Pending, ..unready.clone() };
         let unbound = PodView { node: None, ..waiting.clone() };
@@ -133,6 +139,7 @@ mod tests {
             ("governed", drainer, serving(), rule, 0, true),
             ("of nobody's concern", drainer, serving(), nobody, 0, false),
             ("governed and not ready", drainer, unready.clone(), rule, 0, true),
+            ("of Recreate and not ready", drainer, unready.clone(), Concern { unready: true, ..policy }, 0, true),
             ("protected and not ready", drainer, unready, policy, 0, false),
             ("not started", drainer, waiting, rule, 0, false),
             ("not bound", drainer, unbound, rule, 0, false),

@@ -1,11 +1,15 @@
 //! The EvictionHold object, as decisions see it, and the states it goes through.
 //!
 //! The states follow `lifecycle.k8s.io` (KEP-4563): asked, active, released, completed. A released hold is
-//! never taken back: whoever reads `Released` lets the victim go, for ever.
+//! never taken back: the victim's next drain has a hold of its own ([`super::drain`]).
 
 use jiff::{SignedDuration, Timestamp};
 
 use crate::action::ObjectRef;
+use crate::view::DeploymentView;
+
+/// In a hold's message, what stands between a write that is awaited and the words with which the API server refuses it.
+pub(crate) const REFUSED: &str = ", tried again and again: ";
 
 /// One held eviction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +22,8 @@ pub struct HoldView {
     pub uid: String,
     /// `metadata.resourceVersion`: the precondition of every write.
     pub resource_version: String,
+    /// `metadata.creationTimestamp`: after `requestedAt` where the hold was recorded once more in its drain.
+    pub created_at: Timestamp,
     /// What was recorded when the eviction was first held.
     pub spec: HoldSpec,
     /// How far it is.
@@ -98,6 +104,12 @@ pub struct WorkloadRef {
 }
 
 impl WorkloadRef {
+    /// A workload that is handed over.
+    pub fn of(workload: &DeploymentView) -> Self {
+        let group = workload.kind.api_version().split('/').next().unwrap_or_default().to_owned();
+        Self { group, kind: workload.kind.as_str().to_owned(), name: workload.name.clone(), uid: workload.uid.clone() }
+    }
+
     /// A Deployment.
     pub fn deployment(name: &str, uid: &str) -> Self {
         Self { group: "apps".to_owned(), kind: "Deployment".to_owned(), name: name.to_owned(), uid: uid.to_owned() }
@@ -120,6 +132,8 @@ pub struct HoldStatus {
     pub from_revision: Option<u64>,
     /// When the restart was seen to be written, or when the surge began (Scale).
     pub restarted_at: Option<Timestamp>,
+    /// When somebody was seen to have taken the first try back. Here, since `rollout undo` takes records away with it.
+    pub reverted_at: Option<Timestamp>,
     /// When its eviction was last asked for; absent where only `requestedAt` is known. The webhook writes it, seldom.
     pub last_requested_at: Option<Timestamp>,
     /// An earlier deadline than the one that it was recorded with, where its node goes at a time of its own. Since when the
@@ -141,7 +155,7 @@ pub enum Phase {
     Active,
     /// The victim may go. Never taken back.
     Released,
-    /// The victim is gone.
+    /// The victim is gone, or its drain is over.
     Completed,
 }
 
@@ -156,7 +170,7 @@ pub enum Outcome {
     VictimGone,
     /// The deadline passed.
     Expired,
-    /// The rollout failed before the deadline.
+    /// The rollout failed before the deadline. Read, and not written any more.
     Failed,
     /// Somebody put the template back; the replacement was taken away again.
     Reverted,
@@ -214,6 +228,15 @@ impl HoldView {
         self.spec.reason == reason && self.spec.victim_uid == victim_uid
     }
 
+    /// Why the eviction of its victim passes after a handover that failed.
+    pub fn why_it_passes(&self, abandon_after: SignedDuration) -> String {
+        format!(
+            "{} was released in this drain ({}: {}) and passes unprotected, until nobody has asked for its eviction for \
+             {abandon_after:#}",
+            self.spec.victim_name, self.status.reason, self.status.message
+        )
+    }
+
     /// The object, for a write.
     pub fn object(&self) -> ObjectRef {
         ObjectRef {
@@ -226,6 +249,25 @@ impl HoldView {
 }
 
 impl HoldStatus {
+    /// It waits for a write that the API server refuses.
+    pub fn is_refused(&self) -> bool {
+        self.phase == Phase::Active && self.message.contains(REFUSED)
+    }
+
+    /// It waits for what will not come unless somebody helps. (A node may be on its way.)
+    pub fn is_blocked(&self) -> bool {
+        self.is_refused() || matches!(&*self.reason, "ReplacementAwaitsVolume" | "HandoverBlocked")
+    }
+
+    /// Why it ends, with what it has waited for in vain.
+    pub(crate) fn in_vain(&self, why: &str) -> String {
+        match &*self.reason {
+            "RollingBack" => self.message.clone(),
+            _ if self.message.is_empty() => why.to_owned(),
+            _ => format!("{why}: {}", self.message),
+        }
+    }
+
     /// The status of the hold when its victim may go.
     #[must_use]
     pub fn released(&self, outcome: Outcome, message: String, now: Timestamp) -> Self {

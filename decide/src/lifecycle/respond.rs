@@ -115,7 +115,10 @@ pub fn respond(input: &Input<'_>) -> Plan {
             Some(spec) => {
                 let namespace = eviction.object.namespace.clone();
                 let spec = HoldSpec { trigger: HoldTrigger::EvictionRequest, ..spec.clone() };
-                plan.sequences.push(vec![Action::CreateHold { namespace, spec }]);
+                let earlier = of_pod()
+                    .find(|hold| hold.spec.reason == HoldReason::Handover && spec.reason == HoldReason::Handover);
+                let earlier = earlier.map(|hold| Action::DeleteHold { hold: hold.object() });
+                plan.sequences.push(earlier.into_iter().chain([Action::CreateHold { namespace, spec }]).collect());
                 if input.now >= unrecorded_at(eviction, of_pod()) {
                     plan.otherwise = vec![completion(eviction, NOT_RECORDED, input.now)];
                 }
@@ -181,7 +184,8 @@ fn unrecorded_at<'a>(eviction: &EvictionView, holds: impl Iterator<Item = &'a Ho
 
 /// How the last hold ended, or why there is none.
 fn last_word(released: Option<&HoldView>, reason: &Allowed) -> String {
-    if let (Allowed::Released | Allowed::Terminating, Some(hold)) = (reason, released) {
+    if let (Allowed::Released | Allowed::ReleasedUnreplaced(_) | Allowed::Terminating, Some(hold)) = (reason, released)
+    {
         let outcome = hold.status.outcome.map_or(Phase::Released.as_str(), Outcome::as_str);
         return format!("{outcome}: {}", hold.status.message);
     }
@@ -192,10 +196,17 @@ fn last_word(released: Option<&HoldView>, reason: &Allowed) -> String {
 /// An Eviction asks all the while that it stands, where drainers ask again and again: what is given up because nobody
 /// asks any more has to see that.
 fn keep_asked_for<'a>(input: &Input<'_>, holds: impl Iterator<Item = &'a HoldView>, plan: &mut Plan) {
-    if !input.begun || !input.eviction.stands() || input.eviction.evicted || input.eviction.state.is_none() {
+    if !input.eviction.stands() || input.eviction.evicted || input.eviction.state.is_none() {
         return;
     }
-    let standing = |hold: &&HoldView| hold.spec.reason == HoldReason::Handover && hold.status.phase < Phase::Completed;
+    let standing = |hold: &&HoldView| {
+        // One that was released before this turn is of an earlier drain, or is kept by those who ask the webhook.
+        let is_current =
+            hold.status.released_at.is_none_or(|at| input.eviction.reported.started.is_some_and(|turn| turn <= at));
+        // Its own hold needs no word before anything was begun, and is [`withdrawn`] for having none.
+        let needs_it = input.begun || hold.spec.trigger == HoldTrigger::Eviction;
+        hold.spec.reason == HoldReason::Handover && hold.status.phase < Phase::Completed && is_current && needs_it
+    };
     for hold in holds.filter(standing) {
         let last = hold.status.last_requested_at.unwrap_or(hold.spec.requested_at);
         let since = input.now.duration_since(last);
@@ -210,8 +221,7 @@ fn keep_asked_for<'a>(input: &Input<'_>, holds: impl Iterator<Item = &'a HoldVie
 
 /// The holds of handovers that an Eviction began and that nobody wants any more, before anything was done.
 ///
-/// They go without a trace instead of being released: released is for ever, and the pod's next eviction, which nothing
-/// speaks against yet, would meet no protection. A handover that has begun goes on to its end, as after a drain that
+/// They go without a trace. A handover that has begun goes on to its end, as after a drain that
 /// was broken off. `evictions` are those of pods of the victims' name; `begun` is [`crate::handover::has_begun`].
 pub fn withdrawn(
     evictions: &[&EvictionView],
@@ -238,7 +248,7 @@ fn told(hold: &HoldView) -> Action {
     let note = format!("The EvictionRequest of {by} for {victim} was withdrawn before its handover began");
     Action::Event(Event {
         namespace: hold.namespace.clone(),
-        regarding: Reference::deployment(&hold.spec.workload.name, &hold.spec.workload.uid),
+        regarding: Reference::workload_of(&hold.spec),
         related: Some(Reference::pod(victim, &hold.spec.victim_uid)),
         warning: false,
         reason: "EvictionWithdrawn",

@@ -372,6 +372,7 @@ fn a_handover_has_begun_with_the_first_write_for_it() {
                 renewed: false,
                 awaited: vec![awaited.to_owned()],
                 released: Vec::new(),
+                revision: None,
             });
         })
     };

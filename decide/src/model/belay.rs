@@ -97,6 +97,7 @@ impl World {
                 workload: Some(&workload),
                 protection: Some(&protection),
                 hold: seen.holds.iter().find(|hold| hold.spec.victim_uid == *target.uid),
+                mistake: None,
             },
             replica.memory.get(&*target.uid),
             now,
@@ -118,10 +119,18 @@ impl World {
             replica.memory.insert(victim.uid.to_string(), memory);
         }
         if let Some(spec) = record {
+            let earlier = seen
+                .holds
+                .iter()
+                .find(|hold| hold.spec.victim_uid == spec.victim_uid)
+                .map(crate::hold::HoldView::object);
+            // By an old view of an earlier drain's hold it is not replaced, and this record is lost.
+            let stays = self.api.hold_of(&spec.victim_uid).filter(|hold| Some(hold.object()) != earlier);
+            self.laws.durable &= stays.is_none_or(|hold| after(self.time) < hold.spec.deadline);
             if self.config.prompt_records {
-                self.api.create_hold(spec);
+                self.api.create_hold(earlier.as_ref(), spec, after(self.time));
             } else {
-                replica.queue.push(spec);
+                replica.queue.push((earlier, spec));
             }
         }
         if matches!(answer, Answer::Allow(_)) && !ask.dry_run && !ask.refused_later {
@@ -137,11 +146,11 @@ impl World {
         if queue.is_empty() {
             return;
         }
-        let spec = queue.remove(0);
+        let (earlier, spec) = queue.remove(0);
         if lost {
             self.laws.durable = false;
         } else {
-            self.api.create_hold(spec);
+            self.api.create_hold(earlier.as_ref(), spec, after(self.time));
         }
         self.see();
     }
@@ -215,7 +224,16 @@ impl World {
                     return false;
                 };
                 let gone = holds.remove(index);
-                assert!(self.api.pod(&gone.spec.victim_uid).is_none(), "a hold was deleted while its victim exists");
+                assert_eq!(gone.status.phase, Phase::Completed, "a hold was deleted that is no history");
+            }
+            Action::DeleteReplicaSet { set } => {
+                let sets = &mut self.api.sets;
+                let Some(index) = sets.iter().position(|one| is(&set, &one.view.uid, &one.seen().resource_version))
+                else {
+                    return false;
+                };
+                let gone = sets.remove(index);
+                assert!(gone.desired == 0 && sets.iter().any(|set| set.release == gone.release), "{gone:?} is needed");
             }
             Action::PatchTemplate { deployment, slot, records, .. } => {
                 let target = &mut self.api.deployment;
@@ -227,7 +245,7 @@ impl World {
                 let phase = self.api.hold_of(&victim).map(|hold| hold.status.phase);
                 // What no node takes is taken back after the release, too; nothing is restarted then.
                 let taken_back = records.iter().any(|record| record.victim == victim && record.rolled_back);
-                let last = if taken_back { Phase::Released } else { Phase::Active };
+                let last = if taken_back { Phase::Completed } else { Phase::Active };
                 assert!(phase.is_some_and(|phase| phase <= last), "the template was changed for {victim}: {phase:?}");
                 let target = &mut self.api.deployment;
                 (target.slot, target.records) = (slot, records);
@@ -239,6 +257,7 @@ impl World {
             | Action::CreateHold { .. }
             | Action::Surge { .. }
             | Action::NoteSurge { .. }
+            | Action::CopySurge { .. }
             | Action::Scale { .. }
             | Action::NoteRequest { .. }
             | Action::Respond { .. }) => panic!("no part of a restart on eviction: {other:?}"),
@@ -248,12 +267,13 @@ impl World {
     }
 }
 
-/// The release speaks of the victim itself, and is for ever.
+/// The release speaks of the victim itself, and is for its whole drain.
 pub(super) fn is_release(answer: &Answer) -> bool {
     matches!(
         answer,
         Answer::Allow(
             Allowed::Released
+                | Allowed::ReleasedUnreplaced(_)
                 | Allowed::DeadlinePassed
                 | Allowed::NotRecorded
                 | Allowed::ReplacementAvailable { .. }

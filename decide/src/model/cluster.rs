@@ -6,10 +6,10 @@ use std::rc::Rc;
 use jiff::Timestamp;
 
 use super::Config;
+use crate::action::ObjectRef;
 use crate::handover::Workload;
 use crate::handover::record::HandoverRecord;
 use crate::hold::{HoldSpec, HoldStatus, HoldView, Phase, hold_name};
-use crate::steer::Avoid;
 use crate::testing::deployment;
 use crate::view::{DeploymentView, IntOrPercent, PodPhase, PodView, ReplicaSetView, Strategy};
 
@@ -40,7 +40,7 @@ pub(super) struct Set {
 pub(super) struct Pod {
     pub(super) view: PodView,
     /// What the pod-create webhook made it avoid.
-    pub(super) avoid: Avoid,
+    pub(super) avoid: BTreeSet<String>,
     pub(super) bound_at: i64,
     /// How long it takes to be ready once bound; absent for never.
     pub(super) startup: Option<i64>,
@@ -48,12 +48,12 @@ pub(super) struct Pod {
     pub(super) gone_at: Option<i64>,
 }
 
-/// What the Deployment's condition `Progressing` says.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
-    Complete,
-    Since(i64),
-    TimedOut,
+impl Set {
+    /// As a watch shows it now.
+    pub(super) fn seen(&self) -> ReplicaSetView {
+        let resource_version = format!("{:?} {}", self.view.revision, self.desired).into();
+        ReplicaSetView { replicas: self.desired, resource_version, ..self.view.clone() }
+    }
 }
 
 /// All objects.
@@ -62,7 +62,6 @@ pub(super) struct Api {
     pub(super) deployment: DeploymentView,
     /// Which of the user's releases the Deployment's template is of.
     pub(super) release: u8,
-    pub(super) progress: Progress,
     pub(super) sets: Vec<Set>,
     pub(super) pods: Vec<Pod>,
     pub(super) cordoned: BTreeSet<&'static str>,
@@ -87,7 +86,6 @@ impl Api {
                 ..deployment("shop", "web")
             },
             release: 1,
-            progress: Progress::Since(0),
             sets: Vec::new(),
             pods: Vec::new(),
             cordoned: BTreeSet::new(),
@@ -122,7 +120,8 @@ impl Api {
     }
 
     /// A webhook replica records a hold: a create that meets its like changes nothing.
-    pub(super) fn create_hold(&mut self, spec: HoldSpec) {
+    pub(super) fn create_hold(&mut self, earlier: Option<&ObjectRef>, spec: HoldSpec, now: Timestamp) {
+        self.holds.retain(|hold| Some(&hold.object()) != earlier);
         let name = hold_name(spec.reason, &spec.victim_name, &spec.victim_uid);
         if self.holds.iter().any(|hold| hold.name == name) {
             return;
@@ -133,6 +132,7 @@ impl Api {
             name,
             uid: format!("hold-{number}"),
             resource_version: number.to_string(),
+            created_at: now,
             spec,
             status: HoldStatus::default(),
         });
@@ -160,7 +160,7 @@ impl Api {
         }
         Seen {
             deployment: shared(before.map(|seen| &seen.deployment), self.deployment.clone()),
-            sets: shared(before.map(|seen| &seen.sets), self.sets.iter().map(|set| set.view.clone()).collect()),
+            sets: shared(before.map(|seen| &seen.sets), self.sets.iter().map(Set::seen).collect()),
             pods: shared(before.map(|seen| &seen.pods), self.pods.iter().map(|pod| pod.view.clone()).collect()),
             cordoned: shared(before.map(|seen| &seen.cordoned), self.cordoned.clone()),
             holds: shared(before.map(|seen| &seen.holds), self.holds.clone()),
@@ -189,6 +189,8 @@ impl Seen {
             doomed_nodes: self.cordoned.iter().copied().chain(open.map(|hold| &*hold.spec.victim_node)).collect(),
             dooms: BTreeMap::new(),
             autoscaler: None,
+            exclusive_claim: None,
+            unreachable_nodes: BTreeSet::new(),
         };
         if reversed {
             workload.replica_sets.reverse();

@@ -46,7 +46,7 @@ fn drains() -> impl Strategy<Value = Drain> {
     let release = prop::option::weighted(0.4, (0..12_usize, any::<bool>()));
     (configs(), 0..15_u8, release, vec(bustle(), 1..25)).prop_map(|(config, startup, release, seconds)| {
         // Twice the longest way to a replacement: a release may take the place of the restart when that is all but over.
-        let config = Config { limit: 90, progress_deadline: None, prompt_records: true, ..config };
+        let config = Config { limit: 90, prompt_records: true, ..config };
         Drain { config, startup, release, seconds }
     })
 }
@@ -164,14 +164,13 @@ fn hand_over(world: &mut World, second_asked: &mut usize) {
 }
 
 #[test]
-fn twenty_handovers_leave_two_replica_sets_with_our_annotation_per_release() {
+fn twenty_handovers_leave_one_replica_set_per_release() {
     for recreate in [false, true] {
         let config = Config {
             recreate,
             min_ready: 2,
             limit: 600,
             on_failure: OnFailure::Release,
-            progress_deadline: Some(60),
             grace: 3,
             prompt_records: true,
         };
@@ -186,12 +185,8 @@ fn twenty_handovers_leave_two_replica_sets_with_our_annotation_per_release() {
                 }
             }
         }
-        for release in 1..=2 {
-            let of_release = world.api.sets.iter().filter(|set| set.release == release);
-            let ours = of_release.filter(|set| set.view.slot.is_some()).count();
-            assert_eq!(ours, 2, "release {release}, recreate {recreate}: {:?}", world.api.sets);
-        }
-        assert_eq!(world.api.sets.len(), 5, "and the one that the user made");
+        let releases: Vec<_> = world.api.sets.iter().map(|set| set.release).collect();
+        assert_eq!(releases, [1, 2], "recreate {recreate}");
         assert_eq!(world.api.deployment.records.len(), MAX_RECORDS);
         assert_eq!(world.laws.restarts.values().sum::<u32>(), 20);
     }

@@ -15,15 +15,7 @@ fn held(on_failure: OnFailure, startup: Option<i64>) -> (World, String) {
 }
 
 fn held_with(recreate: bool, on_failure: OnFailure, startup: Option<i64>) -> (World, String) {
-    let config = Config {
-        recreate,
-        min_ready: 0,
-        limit: 20,
-        on_failure,
-        progress_deadline: None,
-        grace: 5,
-        prompt_records: true,
-    };
+    let config = Config { recreate, min_ready: 0, limit: 20, on_failure, grace: 5, prompt_records: true };
     let mut world = World::new(config, startup);
     let victim = world.api.pods[0].view.uid.to_string();
     world.ask(Ask { replica: 0, pod: 0, lag: FRESH, dry_run: false, refused_later: true });

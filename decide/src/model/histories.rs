@@ -54,7 +54,10 @@ impl World {
             Step::Replicate => self.replicate(),
             Step::RunPods => self.run_pods(),
             Step::Advance(seconds) => self.advance(i64::from(seconds)),
-            Step::Night => self.advance(HISTORY.as_secs() + 1),
+            Step::Night => {
+                self.advance(HISTORY.as_secs() + 1);
+                self.laws.drains_are_over();
+            }
             Step::Begin => {
                 self.ask(Ask { replica: 0, pod: 0, lag: [0; 5], dry_run: false, refused_later: true });
                 self.flush(0, false);
@@ -120,16 +123,14 @@ impl World {
 
 pub(super) fn configs() -> impl Strategy<Value = Config> {
     let limits = prop_oneof![Just(20), Just(45), Just(90)];
-    let deadlines = prop_oneof![Just(None), Just(Some(15))];
     let failures = prop_oneof![Just(OnFailure::Release), Just(OnFailure::RollBack)];
     let settings = (any::<bool>(), prop_oneof![Just(0), Just(5)], limits, failures);
-    (settings, deadlines, 0..12_i64, any::<bool>()).prop_map(
-        |((recreate, min_ready, limit, on_failure), progress_deadline, grace, prompt_records)| Config {
+    (settings, 0..12_i64, any::<bool>()).prop_map(
+        |((recreate, min_ready, limit, on_failure), grace, prompt_records)| Config {
             recreate,
             min_ready,
             limit,
             on_failure,
-            progress_deadline,
             grace,
             prompt_records,
         },
@@ -198,7 +199,8 @@ proptest! {
 
     /// Proved of every history, with both strategies, stale caches, two leaders at once, lost writes and answers,
     /// clocks an hour off, restarts, and people doing what they like (after each step, see [`super::laws`]):
-    /// - a victim is restarted for at most once, and that restart is undone at most once; excused are only victims
+    /// - in one drain a victim is restarted for once, and once more where somebody took that back, and a restart is undone
+    ///   at most once; excused are clocks so wrong that a drain looks over, and victims
     ///   whose every trace people removed, hold and record both, or the record with the template before the Deployment
     ///   controller had seen it;
     /// - the template is changed only while the victim's hold is open;
@@ -206,13 +208,14 @@ proptest! {
     ///   deadline, by its own clock; nor for longer than the grace while it sees no record; nor after it released it, or
     ///   while it sees it released. Across processes: with right clocks, records kept and fresh caches, the first hold
     ///   sets the end for all. A clock that is behind by D adds at most D to a recorded deadline;
+    /// - no ReplicaSet is deleted that has replicas, or is the last of its release;
     /// - a dry run leaves nothing behind;
     /// - the order in which caches list objects changes no answer and no plan.
     ///
     /// And then, with drainers that go on asking and a leader or none: every victim is let go within the limit. And
     /// then, at rest: nothing is written, and no history is kept of victims that are gone.
     #[test]
-    fn whatever_happens_every_hold_ends_and_no_victim_is_restarted_for_twice(
+    fn whatever_happens_every_hold_ends_and_a_drain_costs_one_restart(
         config in configs(),
         startup in startups(),
         history in vec(steps(), 10..90),
@@ -254,7 +257,7 @@ fn histories_get_to_every_outcome_and_every_answer() {
         let missing: Vec<_> = words.iter().copied().filter(|word| !reached.contains(word)).collect();
         assert_eq!(missing, [""; 0], "reached: {reached:?}");
     };
-    missing(&["HandedOver", "NotNeeded", "VictimGone", "Expired", "Failed", "Reverted"], &outcomes);
+    missing(&["HandedOver", "NotNeeded", "VictimGone", "Expired", "Reverted"], &outcomes);
     missing(
         &[
             "DryRun",
@@ -269,7 +272,7 @@ fn histories_get_to_every_outcome_and_every_answer() {
             "DeadlinePassed",
             "NotRecorded",
             "ReplacementAvailable",
-            "Reverted",
+            "HandoverBlocked",
             "AwaitingRestart",
             "RolloutNotObserved",
             "ReleaseUnderWay",

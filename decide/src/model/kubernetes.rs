@@ -1,6 +1,6 @@
 //! Kubernetes' own controllers, as far as a handover meets them.
 //!
-//! Modelled after `pkg/controller/deployment` (`sync.go`, `rolling.go`, `recreate.go`, `progress.go`) and
+//! Modelled after `pkg/controller/deployment` (`sync.go`, `rolling.go`, `recreate.go`) and
 //! `pkg/controller/replicaset` of Kubernetes 1.37. What matters here is the order of writes: a ReplicaSet's
 //! annotations are written before the Deployment's revision, and that before the status; each of these writes makes
 //! the rest of the same pass meet a conflict, so it ends there and another pass goes on.
@@ -8,8 +8,7 @@
 use std::collections::BTreeSet;
 
 use super::World;
-use super::cluster::{Api, NODES, Pod, Progress, Set};
-use crate::policy::Mode;
+use super::cluster::{Api, NODES, Pod, Set};
 use crate::steer::{self, Replacing};
 use crate::testing::after;
 use crate::view::{Mark, PodPhase, PodView, ReplicaSetView, Strategy};
@@ -21,7 +20,7 @@ impl World {
     /// One pass of the Deployment controller.
     pub(super) fn roll_out(&mut self) {
         let before = self.api.deployment.clone();
-        pass(&mut self.api, self.time, self.config.progress_deadline);
+        pass(&mut self.api);
         if self.api.deployment != before {
             self.api.deployment_written();
         }
@@ -63,14 +62,8 @@ impl World {
         let number = self.api.next();
         let hash = set.view.template_hash.as_deref().unwrap_or_default();
         let holds: Vec<_> = self.api.holds.iter().collect();
-        let workload = Replacing {
-            mode: Mode::Restart,
-            strategy: self.api.deployment.strategy,
-            selector: &self.api.deployment.selector,
-            holds: &holds,
-            going: &self.api.cordoned,
-        };
-        let avoid = steer::avoid(&workload, hash);
+        let workload = Replacing { holds: &holds, going: &self.api.cordoned };
+        let avoid = steer::avoid(&workload);
         let view = PodView {
             marked: false,
             mark: Mark::Free,
@@ -123,17 +116,12 @@ impl World {
         self.see();
     }
 
-    /// The emptiest node that is not cordoned and not forbidden by anti-affinity, which binds both ways; one that
-    /// the pod would rather avoid comes last.
+    /// The emptiest node that is not cordoned; one that the pod would rather avoid comes last.
     fn fitting_node(&self, pod: &Pod) -> Option<&'static str> {
-        let hash = |pod: &Pod| pod.view.template_hash.as_deref().unwrap_or_default().to_owned();
-        let forbids = |one: &Pod, other: &Pod| one.avoid.revisions.contains(&hash(other));
-        let fits = |node: &&str| !self.on(node).any(|other| forbids(pod, other) || forbids(other, pod));
         NODES
             .into_iter()
             .filter(|node| !self.api.cordoned.contains(node))
-            .filter(fits)
-            .min_by_key(|node| (pod.avoid.nodes.contains(*node), self.on(node).count()))
+            .min_by_key(|node| (pod.avoid.contains(*node), self.on(node).count()))
     }
 
     fn on<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Pod> {
@@ -142,12 +130,9 @@ impl World {
 }
 
 /// `syncDeployment`.
-fn pass(api: &mut Api, time: i64, progress_deadline: Option<i64>) {
+fn pass(api: &mut Api) {
     let (newest, written) = adopt(api);
     if api.deployment.paused {
-        if api.progress != Progress::TimedOut {
-            api.progress = Progress::Since(time);
-        }
         scale(api, newest);
         return status(api, newest);
     }
@@ -162,12 +147,12 @@ fn pass(api: &mut Api, time: i64, progress_deadline: Option<i64>) {
     let newest = match api.deployment.strategy {
         Strategy::Recreate => match recreate(api, newest) {
             Ok(newest) => newest,
-            Err(Created) => return api.progress = Progress::Since(time),
+            Err(Created) => return,
         },
         Strategy::RollingUpdate { .. } => {
             let Some(newest) = newest else {
                 create_set(api);
-                return api.progress = Progress::Since(time);
+                return;
             };
             if !scale_up(api, newest) {
                 scale_down(api, newest);
@@ -175,24 +160,7 @@ fn pass(api: &mut Api, time: i64, progress_deadline: Option<i64>) {
             Some(newest)
         }
     };
-    let before = api.deployment.status;
     status(api, newest);
-    let Some(limit) = progress_deadline else { return };
-    let now = api.deployment.status;
-    let old = |status: crate::view::DeploymentStatus| status.replicas - status.updated;
-    if now.replicas == now.updated && api.progress == Progress::Complete {
-        return;
-    }
-    if now.updated == replicas && now.replicas == replicas && now.available == replicas {
-        api.progress = Progress::Complete;
-    } else if now.updated > before.updated || old(now) < old(before) || now.available > before.available {
-        api.progress = Progress::Since(time);
-    } else if let Progress::Since(since) = api.progress
-        && since + limit < time
-    {
-        api.progress = Progress::TimedOut;
-    }
-    api.deployment.status.progress_deadline_exceeded = api.progress == Progress::TimedOut;
 }
 
 /// `getNewReplicaSet` for one that exists: says whether something was written.
@@ -233,15 +201,20 @@ fn create_set(api: &mut Api) {
     };
     let slot = api.deployment.slot.clone();
     let hash = format!("r{}{}", api.release, slot.as_deref().unwrap_or("0"));
+    let number = api.next();
     api.sets.push(Set {
         view: ReplicaSetView {
             namespace: "shop".into(),
             name: format!("web-{hash}").into(),
-            uid: format!("rs-{hash}").into(),
+            uid: format!("rs{number}-{hash}").into(),
             deployment: Some(api.deployment.uid.as_str().into()),
             revision: Some(revision),
             template_hash: Some(hash.into()),
             slot: slot.map(Into::into),
+            resource_version: "".into(),
+            replicas: desired,
+            release: api.release.into(),
+            failure: None,
         },
         release: api.release,
         desired,

@@ -8,7 +8,8 @@ use super::belay::{Ask, is_release};
 use super::cluster::Seen;
 use crate::handover::Plan;
 use crate::handover::record::HandoverRecord;
-use crate::hold::{Allowed, Answer, Decision, HoldStatus, Moment, UNRECORDED_GRACE};
+use crate::hold::drain::{DEFAULT_ABANDON_AFTER, Drain};
+use crate::hold::{Allowed, Answer, Decision, HoldStatus, Moment, Outcome, UNRECORDED_GRACE};
 use crate::testing::after;
 use crate::view::PodView;
 
@@ -24,8 +25,8 @@ pub(super) struct Laws {
     pub(super) durable: bool,
     /// Restarts made for each victim, by UID.
     pub(super) restarts: BTreeMap<String, u32>,
-    /// Rollbacks of each victim's restart.
-    rollbacks: BTreeMap<String, u32>,
+    /// The changes of the template in the drains that go on: victim, whether a second try, whether taken back.
+    changes: BTreeSet<(String, bool, bool)>,
     /// Victims whose restart left no trace that anybody could read.
     untraceable: BTreeSet<String>,
     /// When each replica first held each victim, in true time.
@@ -44,7 +45,7 @@ impl Default for Laws {
             clocks: true,
             durable: true,
             restarts: BTreeMap::new(),
-            rollbacks: BTreeMap::new(),
+            changes: BTreeSet::new(),
             untraceable: BTreeSet::new(),
             first: BTreeMap::new(),
             released: BTreeSet::new(),
@@ -56,7 +57,7 @@ impl Default for Laws {
 
 /// A hold's status was written.
 pub(super) fn watch_hold(before: &HoldStatus, now: &HoldStatus) {
-    let guards = matches!(&*now.reason, "Restarting" | "RollingBack") || now.message.ends_with("is withdrawn");
+    let guards = matches!(&*now.reason, "Restarting" | "RollingBack") || now.message.contains("is withdrawn");
     assert!(before != now || guards, "a write that changes nothing, and guards nothing");
     assert!(before.phase <= now.phase, "a hold went back from {:?} to {:?}", before.phase, now.phase);
     if before.phase.is_released() {
@@ -65,20 +66,27 @@ pub(super) fn watch_hold(before: &HoldStatus, now: &HoldStatus) {
 }
 
 impl Laws {
+    /// Nobody has asked for longer than `abandonAfter`.
+    pub(super) fn drains_are_over(&mut self) {
+        self.changes.clear();
+        self.first.clear();
+        self.released.clear();
+        self.held.clear();
+    }
+
     /// The template was patched. Says for which victim.
     pub(super) fn watch_patch(&mut self, before: &[HandoverRecord], now: &[HandoverRecord]) -> String {
         let undone = |records: &[HandoverRecord], victim: &str| {
             records.iter().any(|record| record.victim == victim && record.rolled_back)
         };
         let rolled_back = now.iter().find(|one| one.rolled_back && !undone(before, &one.victim));
-        let (counts, record) = match rolled_back {
-            Some(record) => (&mut self.rollbacks, record),
-            None => (&mut self.restarts, now.last().expect("a restart is recorded in its own write")),
-        };
-        let count = counts.entry(record.victim.clone()).or_default();
-        *count += 1;
-        let excused = self.untraceable.contains(&record.victim);
-        assert!(*count <= 1 || excused, "the template was changed {count} times for {}: {now:?}", record.victim);
+        let record = rolled_back.or(now.last()).expect("a restart is recorded in its own write");
+        *self.restarts.entry(record.victim.clone()).or_default() += u32::from(!record.rolled_back);
+        let is_new = self.changes.insert((record.victim.clone(), record.second_try, record.rolled_back));
+        // A hold that ended for lack of need and is taken up again has a restart of its own.
+        self.changes.remove(&(record.victim.clone(), record.second_try, !record.rolled_back));
+        let excused = self.untraceable.contains(&record.victim) || !self.clocks;
+        assert!(is_new || excused, "the template was changed twice for {}: {now:?}", record.victim);
         record.victim.clone()
     }
 }
@@ -151,7 +159,8 @@ impl World {
 
         // By what it sees: never at or after a recorded deadline, by its own clock; never unrecorded beyond the grace.
         let hold = seen.holds.iter().find(|hold| hold.spec.victim_uid == uid);
-        let record = seen.deployment.record_of(&uid);
+        let memory = self.replicas[ask.replica].memory.get(&uid);
+        let Drain { hold, record, .. } = Drain::of(&uid, memory, hold, &seen.deployment, DEFAULT_ABANDON_AFTER, now);
         for deadline in
             [hold.map(|hold| hold.spec.deadline), record.map(|record| record.deadline)].into_iter().flatten()
         {
@@ -160,9 +169,9 @@ impl World {
         let grace = Duration::as_secs(&UNRECORDED_GRACE) as i64;
         assert!(hold.is_some() || record.is_some() || self.time - first < grace, "held without a record");
 
-        // By the API: a release that it can see is final.
-        let fresh = self.api.hold_of(&uid).filter(|_| ask.lag == [0; 5]);
-        assert!(fresh.is_none_or(|hold| !hold.status.phase.is_released()), "held although the hold is released");
+        // By the API: a release of this drain is final, unless nobody needed the hold then.
+        let outcome = hold.and_then(|hold| hold.status.outcome);
+        assert!(matches!(outcome, None | Some(Outcome::NotNeeded | Outcome::Abandoned)), "held although {outcome:?}");
 
         // By anybody: where clocks are right, records are kept and caches are fresh, the first hold sets the end.
         let begun = *self.laws.held.entry(uid.clone()).or_insert(self.time);
@@ -175,7 +184,7 @@ impl World {
         }
         let known = seen.pods.iter().find(|pod| *pod.uid == *uid);
         assert!(
-            known.is_some_and(|pod| pod.ready_since.is_some() && !pod.terminating),
+            known.is_some_and(|pod| (pod.ready_since.is_some() || self.config.recreate) && !pod.terminating),
             "held, though it serves nobody"
         );
     }

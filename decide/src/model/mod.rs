@@ -36,7 +36,6 @@ struct Config {
     /// `readinessDeadlineSeconds`.
     limit: u32,
     on_failure: OnFailure,
-    progress_deadline: Option<i64>,
     /// How long a pod terminates, in seconds.
     grace: i64,
     /// Holds are recorded at once; else they wait in the replica's queue.
@@ -102,7 +101,7 @@ impl World {
 }
 
 /// Holds that a replica has not recorded yet, oldest first.
-type Queue = Vec<HoldSpec>;
+type Queue = Vec<(Option<crate::action::ObjectRef>, HoldSpec)>;
 
 /// By UID.
 type ByUid<T> = BTreeMap<String, T>;

@@ -1,14 +1,18 @@
 //! Karpenter: `karpenter.sh/do-not-disrupt` and its own drain.
 //!
-//! Source: kubernetes-sigs/karpenter `pkg/utils/pod/scheduling.go` (`IsDisruptable`, `IsEvictable`,
+//! Source: kubernetes-sigs/karpenter `pkg/utils/pod/scheduling.go` (`IsDisruptable`, `IsEvictable`, `IsDrainable`,
 //! `IsDoNotDisruptActive`, `parseDoNotDisrupt`), `pkg/controllers/state/statenode.go` (`ValidatePodsDisruptable`),
-//! `pkg/controllers/node/termination/terminator/eviction.go`. Durations are read since 1.12; before, they say nothing.
+//! `pkg/controllers/node/termination/terminator/eviction.go`, `pkg/controllers/nodeclaim/expiration/controller.go`.
+//! Durations are read since 1.12; before, they say nothing.
 
 use belay_core::do_not_disrupt::{DO_NOT_DISRUPT, DoNotDisrupt};
 use jiff::Timestamp;
 
 use super::{Draft, Outlook, PodFacts, Stage, Verdict};
 use crate::evictors::KARPENTER;
+
+const TOLERATES: &str =
+    "it tolerates the taint karpenter.sh/disrupted, so it is neither evicted nor waited for and ends with its node";
 
 pub(super) fn outlook(pod: &PodFacts<'_>, now: Timestamp) -> Outlook {
     draft(pod, now).by(KARPENTER.name)
@@ -25,13 +29,15 @@ fn draft(pod: &PodFacts<'_>, now: Timestamp) -> Draft {
     let hint = hint(pod, now);
     if let Hint::Active(why) = hint {
         // Of static and DaemonSet pods, too: the annotation is looked at before anything else.
-        return Draft::new(Verdict::Stays, why).and(
-            "a drain that has begun waits for it, too; drift and expiry begin one all the same where the NodeClaim has \
-             a terminationGracePeriod, after which it is deleted",
-        );
+        let drain = if pod.tolerates_disruption { TOLERATES } else { "a drain that has begun waits for it, too" };
+        return Draft::new(Verdict::Stays, why).and(format!(
+            "expiry (expireAfter) begins a drain all the same, and so does drift where the NodeClaim has a \
+             terminationGracePeriod, after which it is deleted; {drain}"
+        ));
     }
     let draft = match pod.out_of_reach() {
         Some(why) => Draft::new(Verdict::Ignored, why),
+        None if pod.tolerates_disruption => Draft::new(Verdict::Goes, TOLERATES),
         None => Draft::eviction(pod, &KARPENTER),
     };
     match hint {

@@ -97,6 +97,7 @@ impl Pod {
             local_volumes: &self.local_volumes,
             started: self.started,
             held: self.held,
+            tolerates_disruption: false,
         };
         outlooks(&facts, now())
     }
@@ -189,7 +190,8 @@ fn karpenter_reads_true_and_positive_durations_from_the_pods_start_and_nothing_e
         &[
             (pod(), Goes, "nothing that is known"),
             (pod().held(), Waits, "terminationGracePeriod"),
-            (hint("true"), Stays, "\"true\"; a drain that has begun waits for it"),
+            (hint("true"), Stays, "a drain that has begun waits for it"),
+            (hint("true"), Stays, "expiry (expireAfter) begins a drain all the same"),
             (hint("true").held(), Stays, "\"true\""),
             // It started an hour ago.
             (hint("90m"), Stays, "until 2026-09-20T10:30:00Z"),

@@ -55,7 +55,11 @@ impl Report {
 
     pub(super) fn add(&mut self, objects: impl IntoIterator<Item = Cleaned>) {
         for object in objects {
-            *(if object.kind == "Pod" { &mut self.pods } else { &mut self.surges }) += 1;
+            match object.kind {
+                "Pod" => self.pods += 1,
+                "EvictionHold" => {}
+                _ => self.surges += 1,
+            }
             self.objects.push(object);
         }
     }

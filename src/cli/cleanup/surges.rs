@@ -4,27 +4,32 @@
 //! the number must be the one of the version that is written to.
 
 use anyhow::Context as _;
-use belay_decide::handover::surge::{self, SURGE_ANNOTATION, SurgeRecord};
+use belay_decide::handover::surge::{self, SURGE_ANNOTATION, SURGE_LABEL, SurgeRecord};
 use belay_decide::view::Governor;
-use kube::api::{DynamicObject, ListParams};
+use kube::api::{DynamicObject, ListParams, ObjectMeta};
 use kube::{Api, Client, ResourceExt as _};
 
 use super::report::Cleaned;
 use super::{PAGE, Pass, unreadable};
 use crate::cli::connect::told;
-use crate::cluster::apply::{ApplyError, bounded, governor_kind, number_field, object_ref, scaled_object, write_surge};
+use crate::cluster::apply::{ApplyError, bounded, governor_kind, object_ref, scaled_object, write_surge};
+use crate::cluster::clock::Clock;
 use crate::cluster::owners::{Resources, Served, look_up};
 use crate::cluster::project_autoscaler::is_of_scaled_object;
+use crate::cluster::{project, project_rollout};
 use crate::rate::TokenBucket;
 
-/// What a surge may stand on.
-const GOVERNORS: [Governor; 3] = [Governor::Deployment, Governor::HorizontalPodAutoscaler, Governor::ScaledObject];
+/// What a surge may stand on. Autoscalers first: replicas that came down before their minimum would be raised again.
+const GOVERNORS: [Governor; 4] =
+    [Governor::HorizontalPodAutoscaler, Governor::ScaledObject, Governor::Deployment, Governor::Rollout];
 
 /// Looks at everything once that a surge may stand on; without a rate it only notes what it finds.
 pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow::Result<Pass> {
     let resources = Resources::default();
-    let keda = look_up(client, &scaled_object()).await.map_err(|error| told(&error));
-    resources.set(&scaled_object(), keda.context("cannot look up KEDA's ScaledObjects")?);
+    for kind in [scaled_object(), project_rollout::kind()] {
+        let served = look_up(client, &kind).await.map_err(|error| told(&error));
+        resources.set(&kind, served.with_context(|| format!("cannot look up {kind}"))?);
+    }
     let mut pass = Pass { is_whole: true, ..Pass::default() };
     for governor in GOVERNORS {
         if let Some(kind) = governor_kind(governor, &resources) {
@@ -48,9 +53,14 @@ async fn of_kind(
             Ok(listed) => listed,
             // The list grew too old: the next pass begins a new one.
             Err(error) if error.is_benign() => return Ok(pass),
+            // Roles that were written by hand may have no right to them, and then none was handed over.
+            Err(ApplyError::Forbidden { message, .. }) if governor == Governor::Rollout => {
+                tracing::warn!(%message, "Rollouts are passed over");
+                return Ok(Pass { is_whole: true, ..pass });
+            }
             Err(error) => return Err(unreadable(error)),
         };
-        for object in listed.items.iter().filter(|object| object.annotations().contains_key(SURGE_ANNOTATION)) {
+        for object in listed.items.iter().filter(|object| has_surge(governor, &object.metadata)) {
             let namespace = object.namespace().unwrap_or_default();
             let cleaned = Cleaned::of(governor.kind(), &object_ref(&object.metadata), [SURGE_ANNOTATION]);
             pass.found += 1;
@@ -77,12 +87,25 @@ async fn of_kind(
     }
 }
 
+fn has_surge(governor: Governor, meta: &ObjectMeta) -> bool {
+    let has_copy = !governor.is_autoscaler() && meta.labels.as_ref().is_some_and(|all| all.contains_key(SURGE_LABEL));
+    has_copy || meta.annotations.as_ref().is_some_and(|all| all.contains_key(SURGE_ANNOTATION))
+}
+
 async fn put_back(api: &Api<DynamicObject>, governor: Governor, name: &str, what: String) -> Result<(), ApplyError> {
     let object = bounded(what.clone(), api.get(name)).await?;
-    let Some(annotation) = object.annotations().get(SURGE_ANNOTATION) else { return Ok(()) };
-    let number = object.data["spec"][number_field(governor)].as_i64().and_then(|number| i32::try_from(number).ok());
-    // The record of an autoscaler that KEDA makes is a copy of the ScaledObject's, and the number KEDA's.
-    let record = surge::parse(Some(annotation)).filter(|_| !is_of_scaled_object(&object.metadata));
+    if !has_surge(governor, &object.metadata) {
+        return Ok(());
+    }
+    let number = object.data["spec"][governor.field()].as_i64().and_then(|number| i32::try_from(number).ok());
+    let record = if governor.is_autoscaler() {
+        // The record of an autoscaler that KEDA makes is a copy of the ScaledObject's, and the number KEDA's.
+        surge::parse(object.annotations().get(SURGE_ANNOTATION).map(String::as_str))
+            .filter(|_| !is_of_scaled_object(&object.metadata))
+    } else {
+        let (own, of_autoscaler) = project::surges(&object.metadata, Clock::wall());
+        of_autoscaler.or(own)
+    };
     let number = put_back_to(number, record.as_ref());
     bounded(what, write_surge(api, governor, &object_ref(&object.metadata), number, None)).await.map(drop)
 }
@@ -161,15 +184,19 @@ mod tests {
         let done = pass(&api.client, Some(&TokenBucket::new(1000))).await.unwrap();
         assert_eq!((done.found, done.objects.len(), done.refused.len(), done.is_whole), (5, 5, 0, true));
         let expected = |name: &str, spec: Value| {
-            json!({"spec": spec, "metadata": {"uid": format!("uid of {name}"), "resourceVersion": "7",
-                "annotations": {SURGE_ANNOTATION: null}}})
+            let mut patch = json!({"spec": spec, "metadata": {"uid": format!("uid of {name}"), "resourceVersion": "7",
+                "annotations": {SURGE_ANNOTATION: null}}});
+            if spec.get("replicas").is_some() {
+                patch["metadata"]["labels"] = json!({SURGE_LABEL: null});
+            }
+            patch
         };
         let written = [
-            ("web deployments", expected("web", json!({"replicas": 3}))),
-            ("damaged deployments", expected("damaged", json!({"replicas": 4}))),
             ("web horizontalpodautoscalers", expected("web", json!({"minReplicas": null}))),
             ("keda-hpa-web horizontalpodautoscalers", expected("keda-hpa-web", json!({"minReplicas": 4}))),
             ("web scaledobjects", expected("web", json!({"minReplicaCount": 6}))),
+            ("web deployments", expected("web", json!({"replicas": 3}))),
+            ("damaged deployments", expected("damaged", json!({"replicas": 4}))),
         ];
         assert_eq!(patches(&api), written.map(|(name, body)| (name.to_owned(), body)));
     }

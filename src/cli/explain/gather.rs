@@ -31,7 +31,7 @@ use crate::cluster::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
 };
 use crate::cluster::watch::Sink;
-use crate::cluster::{project, project_autoscaler, project_busy, project_removers};
+use crate::cluster::{project, project_autoscaler, project_busy, project_removers, project_rollout};
 use crate::config::Config;
 use crate::settings::Settings;
 use crate::webhook::live::{LiveFacts, LiveReader};
@@ -297,6 +297,12 @@ impl Reading<'_> {
         sink.replace(deployments.iter().map(project::deployment).collect());
         let policies = self.list::<DeserializeGuard<HandoverPolicy>>("HandoverPolicies").await;
         sink.replace(policies.iter().map(fill::policy).collect());
+        sink.replace(self.list("PersistentVolumeClaims").await.iter().map(project::claim).collect());
+        sink.replace(self.list("StatefulSets").await.iter().map(project::stateful_set).collect());
+        match of_kind(self.client, &project_rollout::kind(), self.namespace).await {
+            Ok(rollouts) => sink.replace(rollouts.iter().map(project_rollout::rollout).collect()),
+            Err(problem) => self.unread.push(format!("Rollouts: {problem}")),
+        }
         self.fill_autoscalers(index).await;
         match Api::<NodeSubset>::all(self.client.clone()).list(&ListParams::default()).await {
             Ok(nodes) => {

@@ -14,6 +14,7 @@ mod workload;
 use std::path::PathBuf;
 
 use anyhow::Context as _;
+use belay_decide::view::WorkloadKind;
 use clap::{Args, ValueHint};
 
 use self::subject::{Kind, Subject};
@@ -35,6 +36,8 @@ pub(super) const HELP: &str = "Types:
   workload (deployment, deployments, deploy)
       what protects the Deployment, what the next eviction of each of its pods
       would bring about, and what goes on
+  rollout (rollouts, ro)
+      the same of a Rollout of Argo Rollouts
 
 Examples:
   belay explain pod runner-abc12 -n ci
@@ -47,7 +50,7 @@ Exit codes: 0 explained, 1 not found or not readable, 2 the command line is not 
 
 #[derive(Debug, Args)]
 pub(super) struct ExplainArgs {
-    /// What kind of object, as TYPE NAME or TYPE/NAME: pod, node or workload, by kubectl's names too.
+    /// What kind of object, as TYPE NAME or TYPE/NAME: pod, node, workload or rollout, by kubectl's names too.
     #[arg(value_name = "TYPE", value_parser = subject::parser())]
     subject: Subject,
     /// The object's name, or NAMESPACE/NAME.
@@ -87,12 +90,14 @@ pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
             let report = node::explain(&seen, name, now);
             args.output.print(&report.with_context(|| format!("there is no node {name}"))?)
         }
-        Kind::Workload => {
+        Kind::Workload | Kind::Rollout => {
+            let kind =
+                if args.subject.kind == Kind::Rollout { WorkloadKind::Rollout } else { WorkloadKind::Deployment };
             let seen = gather::workload(&client, &config, belay_namespace, namespace).await;
-            let report = workload::explain(&seen, namespace, name, Clock::wall());
+            let report = workload::explain(&seen, namespace, &kind.qualified(name), Clock::wall());
             let report = report.with_context(|| match seen.unread.first() {
-                Some(problem) => format!("cannot read the Deployment {namespace}/{name}: {problem}"),
-                None => format!("there is no Deployment {namespace}/{name}"),
+                Some(problem) => format!("cannot read the {} {namespace}/{name}: {problem}", kind.as_str()),
+                None => format!("there is no {} {namespace}/{name}", kind.as_str()),
             })?;
             args.output.print(&report)
         }

@@ -245,6 +245,9 @@ fn removers(pod: &SeenPod, held: bool, now: Timestamp) -> Vec<Outlook> {
     };
     let facts = PodFacts {
         controller_is_missing: pod.controller_is_missing,
+        tolerates_disruption: object.data["spec"]["tolerations"]
+            .as_array()
+            .is_some_and(|all| project_removers::tolerates_disruption(all)),
         local_volumes: &local,
         budgets,
         held,

@@ -12,10 +12,11 @@ pub(super) enum Kind {
     Pod,
     Node,
     Workload,
+    Rollout,
 }
 
 impl Kind {
-    const ALL: [Self; 3] = [Self::Pod, Self::Node, Self::Workload];
+    const ALL: [Self; 4] = [Self::Pod, Self::Node, Self::Workload, Self::Rollout];
 
     /// Our word first, then what kubectl knows it by.
     fn names(self) -> &'static [&'static str] {
@@ -23,6 +24,7 @@ impl Kind {
             Self::Pod => &["pod", "pods", "po"],
             Self::Node => &["node", "nodes", "no"],
             Self::Workload => &["workload", "workloads", "deployment", "deployments", "deploy"],
+            Self::Rollout => &["rollout", "rollouts", "ro"],
         }
     }
 

@@ -2,7 +2,7 @@
 
 use belay_decide::handover::Workload;
 use belay_decide::hold::{self, HoldView, Moment};
-use belay_decide::policy::{PolicyView, Protection, Source};
+use belay_decide::policy::{PolicyView, Protection, Source, mistyped};
 use belay_decide::policy_status::conditions;
 use belay_decide::view::Strategy;
 use jiff::Timestamp;
@@ -18,6 +18,7 @@ use crate::cluster::index::{Selected, WorkloadKey};
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
+    kind: &'static str,
     namespace: String,
     name: String,
     replicas: i32,
@@ -25,6 +26,9 @@ pub(crate) struct Report {
     /// Absent where nothing protects it.
     #[serde(skip_serializing_if = "Option::is_none")]
     protection: Option<ProtectionReport>,
+    /// What is wrong with its annotation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mistake: Option<String>,
     /// What a HandoverPolicy's status would say of this Deployment alone.
     conditions: Vec<ConditionReport>,
     /// What sets its replicas, where that is not itself.
@@ -76,9 +80,9 @@ struct PodReport {
 pub(super) fn explain(seen: &SeenWorkloads, namespace: &str, name: &str, now: Timestamp) -> Option<Report> {
     let key = WorkloadKey::new(namespace, name);
     let default = &seen.settings.default_policy;
-    let (mut report, places) = seen
-        .index
-        .deployment(&key, default, |selected, workload, holds| (report(seen, selected, &holds), places(workload)))?;
+    let (mut report, places) = seen.index.deployment(&key, default, |selected, workload, holds| {
+        (report(seen, selected, &holds, now), places(workload))
+    })?;
     let pods = places.into_iter().map(|Place { name, node, doomed }| {
         let eviction = eviction(seen, namespace, &name, now);
         PodReport { name, node, doomed, eviction }
@@ -87,14 +91,21 @@ pub(super) fn explain(seen: &SeenWorkloads, namespace: &str, name: &str, now: Ti
     Some(report)
 }
 
-fn report(seen: &SeenWorkloads, selected: &Selected<'_>, holds: &[&HoldView]) -> Report {
+fn report(seen: &SeenWorkloads, selected: &Selected<'_>, holds: &[&HoldView], now: Timestamp) -> Report {
     let deployment = selected.deployment;
     let excluded = !seen.settings.hold_enabled || seen.settings.rules.excludes(&deployment.namespace);
     let conditions = selected.protection.as_ref().map(|protection| {
-        conditions(&as_policy(&deployment.namespace, protection), None, excluded, &[selected.target()])
+        conditions(
+            &as_policy(&deployment.namespace, protection),
+            None,
+            excluded,
+            &[selected.target(seen.settings.rules.abandon_after, now)],
+        )
     });
     let record = selected.autoscaler.map_or(deployment.surge.as_ref(), |autoscaler| autoscaler.surge.as_ref());
     Report {
+        kind: deployment.kind.as_str(),
+        mistake: mistyped(deployment),
         namespace: deployment.namespace.clone(),
         name: deployment.name.clone(),
         replicas: deployment.replicas,
@@ -189,10 +200,16 @@ fn eviction(seen: &SeenWorkloads, namespace: &str, name: &str, now: Timestamp) -
 impl ForPeople for Report {
     fn write(&self, page: &mut Page) {
         let of = format!(": {} replicas, {}", self.replicas, self.strategy);
-        page.heading(&format!("Deployment {}/{}", self.namespace, self.name), &of);
+        page.heading(&format!("{} {}/{}", self.kind, self.namespace, self.name), &of);
         page.gap();
         match &self.protection {
-            None => page.line(0, "Not protected: nothing opts it in, or its annotation belay.dev/handover opts it out"),
+            None => {
+                let why = self
+                    .mistake
+                    .as_deref()
+                    .unwrap_or("nothing opts it in, or its annotation belay.dev/handover opts it out");
+                page.line(0, &format!("Not protected: {why}"));
+            }
             Some(ProtectionReport { by, handover, readiness_deadline_seconds: seconds }) => {
                 page.line(0, &format!("Protected by {by}: handover {handover}, {seconds} s at most"));
             }

@@ -206,6 +206,7 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
     ];
     // Without ScaledObjects it is waited for to be known that there are none.
     const SCALED: (&str, &str) = ("scaledobject.keda.sh", "scaledobjects");
+    const OBSTACLES: [&str; 2] = ["persistentvolumeclaims", "statefulsets"];
     const COSTS: &[&str] = &["poddisruptionbudgets", "nodeclaims", "nodepools"];
     const RANKED: &[&str] = &["pods", "nodes", "replicasets"];
     const BUSY: &[&str] = &["pods", "evictionholds"];
@@ -246,7 +247,7 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
             let Reading { holds, costs: of_costs } = fill(&watches, &index, &resources, &purpose);
             let names = |health: &[Health]| health.iter().map(|one| one.what.to_lowercase()).collect::<Vec<_>>();
             let hands_over = expected.len() == ALL.len();
-            let scaled = hands_over.then_some(SCALED.0);
+            let scaled = [SCALED.0, "rollout.argoproj.io"].into_iter().chain(OBSTACLES).filter(|_| hands_over);
             assert_eq!(names(&holds), needed.iter().copied().chain(scaled).collect::<Vec<_>>(), "{label}");
             assert_eq!(names(&of_costs), if cost { RANKED } else { &[] }, "{label}");
             let mut health = [holds, of_costs].concat();
@@ -257,6 +258,7 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
             assert!(tokio::time::timeout(Duration::from_secs(20), filled).await.expect("the caches are not filled"));
 
             let mut expected: Vec<_> = expected.to_vec();
+            expected.extend(OBSTACLES.into_iter().filter(|_| hands_over));
             expected.extend((hands_over && has_others).then_some(SCALED.1));
             expected.extend(cost.then_some("replicationcontrollers"));
             expected.extend((cost && !hands_over).then_some("deployments"));

@@ -4,11 +4,11 @@ use belay_decide::action::ObjectRef;
 use belay_decide::hold::{HoldSpec, HoldStatus, Outcome, Phase};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta, Time};
-use kube::api::{DeleteParams, Patch, PostParams, Preconditions};
+use kube::api::{Patch, PostParams};
 use kube::{Api, Client};
 use serde_json::json;
 
-use super::as_belay;
+use super::{as_belay, as_it_was};
 use crate::api;
 
 fn api_of(client: &Client, namespace: &str) -> Api<api::EvictionHold> {
@@ -48,15 +48,8 @@ pub(super) async fn update(client: &Client, hold: &ObjectRef, status: &HoldStatu
 }
 
 /// Deletes a hold, as far as it is as it was.
-pub(super) async fn delete(client: &Client, hold: &ObjectRef) -> kube::Result<()> {
-    let params = DeleteParams {
-        preconditions: Some(Preconditions {
-            uid: Some(hold.uid.clone()),
-            resource_version: Some(hold.resource_version.clone()),
-        }),
-        ..DeleteParams::default()
-    };
-    api_of(client, &hold.namespace).delete(&hold.name, &params).await.map(drop)
+pub async fn delete(client: &Client, hold: &ObjectRef) -> kube::Result<()> {
+    api_of(client, &hold.namespace).delete(&hold.name, &as_it_was(hold)).await.map(drop)
 }
 
 /// The status as it stands in the API. Absent fields are written as null, so that a merge patch takes them away.
@@ -93,6 +86,7 @@ pub(super) fn hold_status(status: &HoldStatus) -> serde_json::Value {
         }),
         "fromRevision": status.from_revision,
         "restartedAt": time(status.restarted_at),
+        "revertedAt": time(status.reverted_at),
         "deadline": time(status.deadline),
         "releasedAt": time(status.released_at),
         "completedAt": time(status.completed_at),

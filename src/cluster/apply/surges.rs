@@ -2,7 +2,7 @@
 
 use belay_decide::action::ObjectRef;
 use belay_decide::busy::GroupKind;
-use belay_decide::handover::surge;
+use belay_decide::handover::surge::{self, Raised, SURGE_LABEL};
 use belay_decide::view::Governor;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
@@ -13,6 +13,7 @@ use serde_json::json;
 
 use super::{FIELD_MANAGER, written_as};
 use crate::cluster::owners::{Resources, Served};
+use crate::cluster::project_rollout;
 
 /// KEDA's kind.
 pub fn scaled_object() -> GroupKind {
@@ -24,6 +25,7 @@ pub fn governor_kind(governor: Governor, resources: &Resources) -> Option<Served
     match governor {
         Governor::Deployment => Some(Served::built_in::<Deployment>()),
         Governor::HorizontalPodAutoscaler => Some(Served::built_in::<HorizontalPodAutoscaler>()),
+        Governor::Rollout => resources.of(&project_rollout::kind()),
         Governor::ScaledObject => resources.of(&scaled_object()),
     }
 }
@@ -31,15 +33,6 @@ pub fn governor_kind(governor: Governor, resources: &Resources) -> Option<Served
 /// What governs replicas, as errors name it.
 pub fn governor_name(governor: Governor, object: &ObjectRef) -> String {
     format!("{} {}/{}", governor.kind(), object.namespace, object.name)
-}
-
-/// The field of `spec` that says how many replicas there are to be, at least.
-pub fn number_field(governor: Governor) -> &'static str {
-    match governor {
-        Governor::Deployment => "replicas",
-        Governor::HorizontalPodAutoscaler => "minReplicas",
-        Governor::ScaledObject => "minReplicaCount",
-    }
 }
 
 /// Writes the number that replicas follow and the record of the surge, as far as the object is as it was; its metadata
@@ -71,18 +64,38 @@ pub(super) fn surge_patch(
     number: Option<i32>,
     record: Option<&surge::SurgeRecord>,
 ) -> serde_json::Value {
-    let mut patch = record_patch(object, record);
-    patch["spec"] = json!({ number_field(governor): number });
+    let mut patch = record_patch(governor, object, record);
+    patch["spec"] = json!({ governor.field(): number });
     patch
 }
 
-/// One merge patch: the record of the surge alone, with both preconditions.
-pub(super) fn record_patch(object: &ObjectRef, record: Option<&surge::SurgeRecord>) -> serde_json::Value {
-    json!({
-        "metadata": {
-            "uid": object.uid,
-            "resourceVersion": object.resource_version,
-            "annotations": { surge::SURGE_ANNOTATION: record.map(surge::render) },
-        },
-    })
+/// One merge patch: the record of the surge alone, and on a workload its copy.
+pub(super) fn record_patch(
+    governor: Governor,
+    object: &ObjectRef,
+    record: Option<&surge::SurgeRecord>,
+) -> serde_json::Value {
+    let mut patch = guarded(object);
+    patch["metadata"]["annotations"] = json!({ surge::SURGE_ANNOTATION: record.map(surge::render) });
+    if !governor.is_autoscaler() {
+        patch["metadata"]["labels"] = json!({ SURGE_LABEL: record.map(|record| Raised::Replicas.label(record)) });
+    }
+    patch
+}
+
+/// One merge patch: a workload's copy of its autoscaler's surge.
+pub(super) fn copy_patch(workload: &ObjectRef, record: Option<&surge::SurgeRecord>) -> serde_json::Value {
+    let mut patch = guarded(workload);
+    patch["metadata"]["labels"] = json!({ SURGE_LABEL: record.map(|record| Raised::Minimum.label(record)) });
+    patch
+}
+
+/// One merge patch: a workload's replicas come down with its autoscaler's minimum, after which the copy is not true.
+pub(super) fn replicas_patch(workload: &ObjectRef, replicas: i32) -> serde_json::Value {
+    surge_patch(Governor::Deployment, workload, Some(replicas), None)
+}
+
+/// A merge patch of nothing but both preconditions.
+fn guarded(object: &ObjectRef) -> serde_json::Value {
+    json!({ "metadata": { "uid": object.uid, "resourceVersion": object.resource_version } })
 }

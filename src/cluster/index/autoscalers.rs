@@ -75,7 +75,8 @@ impl State {
     /// Notes whether the workload has a surge, after its Deployment or an autoscaler of it changed.
     pub(super) fn note_surge(&mut self, key: &WorkloadKey) {
         let deployment = get(&self.deployments, &key.namespace, &key.name);
-        let is_surged = deployment.is_some_and(|deployment| deployment.surge.is_some())
+        let is_surged = deployment
+            .is_some_and(|deployment| deployment.surge.is_some() || deployment.autoscaler_surge.is_some())
             || self.autoscalers.governing(key).is_some_and(|autoscaler| autoscaler.surge.is_some());
         if is_surged {
             self.surged.insert(key.clone());

@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use belay_decide::view::DeploymentView;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// A Deployment by namespace and name.
+/// A workload by namespace and [qualified name](belay_decide::view::WorkloadKind::qualified).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WorkloadKey {
     /// Its namespace.
@@ -19,6 +20,11 @@ pub struct WorkloadKey {
 }
 
 impl WorkloadKey {
+    /// That of a workload.
+    pub fn of(workload: &DeploymentView) -> Self {
+        Self::new(&workload.namespace, &workload.kind.qualified(&workload.name))
+    }
+
     /// The Deployment of that name.
     pub fn new(namespace: &str, name: &str) -> Self {
         Self { namespace: namespace.into(), name: name.into() }

@@ -34,6 +34,10 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
+    pub(super) fn is_unreachable(&self, name: &str) -> bool {
+        self.telling.get(name).is_some_and(|node| node.unreachable)
+    }
+
     /// What a node shows of a drain.
     pub(super) fn drain(&self, name: Option<&str>) -> NodeDrain {
         match name.and_then(|name| self.telling.get(name)) {
@@ -140,7 +144,7 @@ impl Kind for SeenNode {
     fn put(self, state: &mut State, touched: &mut Touched) {
         let Self { view, at } = self;
         let name = view.name.clone();
-        let tells = view.unschedulable || !view.taints.is_empty() || !view.conditions.is_empty();
+        let tells = view.unschedulable || view.unreachable || !view.taints.is_empty() || !view.conditions.is_empty();
         if tells {
             state.nodes.telling.insert(name.clone(), view);
         } else {

@@ -4,10 +4,11 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use belay_decide::hold::{HoldReason, HoldView};
-use belay_decide::view::{DeploymentView, PodView, ReplicaSetView};
+use belay_decide::view::{DeploymentView, PodView, ReplicaSetView, WorkloadKind};
 
 use super::busy::living;
 use super::{Index, PodKey, Policy, State, WorkloadKey, forget, get, insert, remove};
+use crate::cluster::project_rollout::Rollout;
 use crate::cluster::watch::Sink;
 
 /// A sink that feeds the cache; one for each kind of view.
@@ -237,16 +238,11 @@ fn forget_set_of(state: &mut State, set: &ReplicaSetView, touched: &mut Touched)
 
 impl Kind for DeploymentView {
     fn clear(state: &mut State) {
-        state.deployments.clear();
-        state.deployment_names.clear();
-        let surged: Vec<_> = state.surged.drain().collect();
-        for key in surged {
-            state.note_surge(&key);
-        }
+        forget_workloads(state, WorkloadKind::Deployment);
     }
 
     fn put(self, state: &mut State, touched: &mut Touched) {
-        let key = WorkloadKey::new(&self.namespace, &self.name);
+        let key = WorkloadKey::of(&self);
         let uid: Box<str> = self.uid.as_str().into();
         touched.policies.push(key.namespace.clone());
         touched.workloads.push(key.clone());
@@ -259,10 +255,10 @@ impl Kind for DeploymentView {
     }
 
     fn take(self, state: &mut State, touched: &mut Touched) {
-        if let Some(gone) = remove(&mut state.deployments, &self.namespace, &self.name) {
+        if let Some(gone) = remove(&mut state.deployments, &self.namespace, &self.kind.qualified(&self.name)) {
             state.deployment_names.remove(gone.uid.as_str());
         }
-        let key = WorkloadKey::new(&self.namespace, &self.name);
+        let key = WorkloadKey::of(&self);
         state.note_surge(&key);
         touched.policies.push(key.namespace.clone());
         touched.workloads.push(key);
@@ -271,6 +267,40 @@ impl Kind for DeploymentView {
     fn known(state: &State, touched: &mut Touched) {
         touched.all_with_holds(state, None);
         touched.policies.extend(state.policies.keys().cloned());
+    }
+}
+
+fn forget_workloads(state: &mut State, kind: WorkloadKind) {
+    state.deployments.retain(|_, workloads| {
+        workloads.retain(|_, workload| workload.kind != kind);
+        !workloads.is_empty()
+    });
+    state.deployment_names.retain(|_, key| get(&state.deployments, &key.namespace, &key.name).is_some());
+    for key in std::mem::take(&mut state.surged) {
+        state.note_surge(&key);
+    }
+}
+
+impl Kind for Rollout {
+    fn clear(state: &mut State) {
+        forget_workloads(state, WorkloadKind::Rollout);
+    }
+
+    fn put(self, state: &mut State, touched: &mut Touched) {
+        self.0.put(state, touched);
+    }
+
+    fn take(self, state: &mut State, touched: &mut Touched) {
+        self.0.take(state, touched);
+    }
+
+    /// Only those: where the kind is not served, an empty set comes every half minute.
+    fn known(state: &State, touched: &mut Touched) {
+        let all = state.deployments.values().flatten();
+        for (_, rollout) in all.filter(|(_, workload)| workload.kind == WorkloadKind::Rollout) {
+            touched.policies.push(rollout.namespace.as_str().into());
+            touched.workloads.push(WorkloadKey::of(rollout));
+        }
     }
 }
 
@@ -336,7 +366,7 @@ impl Kind for HoldView {
 }
 
 fn workload_of(hold: &HoldView) -> WorkloadKey {
-    WorkloadKey::new(&hold.namespace, &hold.spec.workload.name)
+    WorkloadKey::new(&hold.namespace, &WorkloadKind::of(&hold.spec.workload.kind).qualified(&hold.spec.workload.name))
 }
 
 pub(super) fn victim_of(hold: &HoldView) -> PodKey {

@@ -20,6 +20,7 @@ use crate::cluster::watch::Sink;
 use crate::testing;
 
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a few of them, in a test")]
 enum Object {
     Pod(PodView),
     ReplicaSet(ReplicaSetView),
@@ -71,6 +72,10 @@ fn replica_set(name: &str, generation: u8, deployment: Option<(&str, u8)>) -> Re
         revision: None,
         template_hash: None,
         slot: None,
+        resource_version: "1".into(),
+        replicas: 1,
+        release: 0,
+        failure: None,
     }
 }
 

@@ -1,14 +1,15 @@
 //! The questions that are asked of the cache, each answered under the read lock.
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 
 use belay_decide::handover::Workload;
-use belay_decide::hold::{Facts, HoldReason, HoldView, Phase, hold_name};
-use belay_decide::policy::{Mode, Trigger, evictor_matches, supported};
+use belay_decide::hold::{Facts, HoldReason, HoldView, Phase, drain, hold_name};
+use belay_decide::policy::{Trigger, evictor_matches, supported};
 use belay_decide::policy_status;
-use belay_decide::steer::Replacing;
-use belay_decide::view::{AutoscalerView, PodView};
-use jiff::Timestamp;
+use belay_decide::steer::{ROLLOUT_HASH_LABEL, Replacing, TEMPLATE_HASH_LABEL};
+use belay_decide::view::{AutoscalerView, PodView, Strategy, WorkloadKind};
+use jiff::{SignedDuration, Timestamp};
 use kube::core::{Selector, SelectorExt};
 
 use super::{
@@ -19,7 +20,7 @@ use super::{
 /// What a HandoverPolicy selects.
 #[derive(Clone, Debug)]
 pub enum Target {
-    /// The Deployment of this name.
+    /// The workload of this qualified name.
     Name(String),
     /// Deployments with these labels.
     Labels(Selector),
@@ -46,8 +47,10 @@ impl Target {
 
     fn selects(&self, deployment: &DeploymentView) -> bool {
         match self {
-            Self::Name(name) => *name == deployment.name,
-            Self::Labels(selector) => selector.matches(&deployment.labels),
+            Self::Name(name) => *name == deployment.kind.qualified(&deployment.name),
+            Self::Labels(selector) => {
+                deployment.kind == WorkloadKind::Deployment && selector.matches(&deployment.labels)
+            }
             Self::Invalid(_) => false,
         }
     }
@@ -62,12 +65,18 @@ pub struct Selected<'a> {
     pub protection: Option<Protection>,
     /// What governs its replicas, where that is not itself.
     pub autoscaler: Option<&'a AutoscalerView>,
+    exclusive_claim: Option<&'a str>,
+    /// The holds of its pods that are not going.
+    standing: Vec<&'a HoldView>,
 }
 
 impl Selected<'_> {
     /// As a policy's status is made from it.
-    pub fn target(&self) -> policy_status::Target<'_> {
+    pub fn target(&self, abandon_after: SignedDuration, now: Timestamp) -> policy_status::Target<'_> {
         policy_status::Target {
+            abandon_after,
+            exclusive_claim: self.exclusive_claim,
+            draining: self.standing.iter().copied().filter(|hold| now < drain::ends_at(hold, abandon_after)).collect(),
             deployment: self.deployment,
             protection: self.protection.as_ref(),
             autoscaler: self.autoscaler,
@@ -86,9 +95,13 @@ pub struct PolicyState<'a> {
     pub last: Option<&'a HoldView>,
 }
 
-/// A ReplicaSet's name is its Deployment's and the template hash.
-fn deployment_named_in<'a>(replica_set: &'a str, template_hash: &str) -> Option<&'a str> {
-    replica_set.strip_suffix(template_hash)?.strip_suffix('-')
+/// The qualified name of the workload that a new pod is of, by the name of its ReplicaSet and its labels: the ReplicaSet
+/// may be too new to be known, but its name is the workload's and the template hash.
+pub fn workload_named_in<'a>(replica_set: &'a str, label: impl Fn(&str) -> Option<&'a str>) -> Option<Cow<'a, str>> {
+    let kinds = [(WorkloadKind::Deployment, TEMPLATE_HASH_LABEL), (WorkloadKind::Rollout, ROLLOUT_HASH_LABEL)];
+    kinds
+        .into_iter()
+        .find_map(|(kind, key)| Some(kind.qualified(replica_set.strip_suffix(label(key)?)?.strip_suffix('-')?)))
 }
 
 impl State {
@@ -104,14 +117,15 @@ impl State {
         protection(deployment, &policies, default)
     }
 
-    /// The Deployment of a new pod, by the name of its ReplicaSet, which itself may be too new to be known.
-    fn deployment_of_new(&self, namespace: &str, replica_set: &str, template_hash: &str) -> Option<&DeploymentView> {
-        get(&self.deployments, namespace, deployment_named_in(replica_set, template_hash)?)
-    }
-
     fn selected<'a>(&'a self, deployment: &'a DeploymentView, default: &DefaultPolicy) -> Selected<'a> {
-        let key = WorkloadKey::new(&deployment.namespace, &deployment.name);
+        let key = WorkloadKey::of(deployment);
+        let stands = |hold: &&HoldView| {
+            self.pod_of_uid(&hold.namespace, &hold.spec.victim_name, &hold.spec.victim_uid)
+                .is_some_and(|pod| !pod.terminating)
+        };
         Selected {
+            exclusive_claim: self.exclusive_claim(deployment),
+            standing: self.holds_of(&key).filter(stands).collect(),
             deployment,
             protection: self.protection(deployment, default),
             autoscaler: self.autoscalers.governing(&key),
@@ -147,7 +161,7 @@ impl State {
             .filter_map(|name| get(&self.pods, namespace, name))
             .map(|pod| &**pod)
             .collect();
-        let key = WorkloadKey::new(namespace, &deployment.name);
+        let key = WorkloadKey::of(deployment);
         // A node whose victim was let go takes pods again, unless more than an eviction speaks against it.
         let victims = self
             .holds_of(&key)
@@ -158,7 +172,10 @@ impl State {
         let dooms = self.dooms(&pods);
         let going = dooms.iter().filter(|(_, doomed)| !doomed.soft).map(|(node, _)| *node);
         let doomed_nodes: BTreeSet<&str> = going.chain(victims).collect();
-        Workload { deployment, replica_sets, pods, doomed_nodes, dooms, autoscaler }
+        let nodes = pods.iter().filter_map(|pod| pod.node.as_deref());
+        let unreachable_nodes = nodes.filter(|node| self.nodes.is_unreachable(node)).collect();
+        let exclusive_claim = self.exclusive_claim(deployment);
+        Workload { deployment, replica_sets, pods, doomed_nodes, dooms, autoscaler, unreachable_nodes, exclusive_claim }
     }
 
     /// A handover may begin by itself: it does for this Deployment, and one of its pods is on a node that is about to go,
@@ -201,7 +218,15 @@ impl Index {
         let workload = deployment.filter(|_| protection.is_some()).map(|deployment| state.workload(deployment));
         let hold = get(&state.holds, namespace, &hold_name(HoldReason::Handover, &victim.name, &victim.uid))
             .filter(|hold| hold.spec.victim_uid == *victim.uid);
-        ask(&Facts { synced, victim: Some(victim), workload: workload.as_ref(), protection: protection.as_ref(), hold })
+        let mistake = if protection.is_none() { state.mistake_about(victim) } else { None };
+        ask(&Facts {
+            mistake: mistake.as_deref(),
+            synced,
+            victim: Some(victim),
+            workload: workload.as_ref(),
+            protection: protection.as_ref(),
+            hold,
+        })
     }
 
     /// Asks about a workload that is being handed over, or may be soon by itself; `None` where it has neither holds nor a
@@ -243,61 +268,35 @@ impl Index {
         Some(ask(&state.selected(deployment, default), &state.workload(deployment), holds))
     }
 
-    /// Asks about the holds of the workload that a new pod belongs to, by the ReplicaSet's name: the ReplicaSet
-    /// itself may be too new to be known here, but its name is the Deployment's and the template hash.
-    pub fn new_pod<R>(
-        &self,
-        namespace: &str,
-        replica_set: &str,
-        template_hash: &str,
-        default: &DefaultPolicy,
-        ask: impl FnOnce(&Replacing<'_>) -> R,
-    ) -> Option<R> {
-        let name = deployment_named_in(replica_set, template_hash)?;
+    /// Asks about the holds of the workload that a new pod is of ([`workload_named_in`]); `None` where no handover runs.
+    pub fn new_pod<R>(&self, namespace: &str, workload: &str, ask: impl FnOnce(&Replacing<'_>) -> R) -> Option<R> {
         let state = self.state.read();
-        let holds: Vec<_> = state.holds_of(&WorkloadKey::new(namespace, name)).collect();
-        if holds.is_empty() {
-            return None;
-        }
-        let deployment = get(&state.deployments, namespace, name)?;
-        let mode = state.protection(deployment, default).map(|protection| protection.settings.mode).unwrap_or_default();
-        let (strategy, selector) = (deployment.strategy, &deployment.selector);
-        // Asked for every new pod of a workload with a hold, of which a restart makes many: only a stand-in needs them.
-        let going = if mode == Mode::Scale { state.going() } else { BTreeSet::new() };
-        Some(ask(&Replacing { mode, strategy, selector, holds: &holds, going: &going }))
+        let holds: Vec<_> = state.holds_of(&WorkloadKey::new(namespace, workload)).collect();
+        let runs = holds.iter().any(|hold| hold.status.phase != Phase::Completed);
+        runs.then(|| ask(&Replacing { holds: &holds, going: &state.going() }))
     }
 
-    /// Whether a new pod belongs to a protected Deployment, by the ReplicaSet's name as in [`Index::new_pod`]. One that is
-    /// not known yet is not known to be protected.
-    pub fn protects_new_pod(
-        &self,
-        namespace: &str,
-        replica_set: &str,
-        template_hash: &str,
-        default: &DefaultPolicy,
-    ) -> bool {
+    /// Whether the workload of a new pod is protected. One that is not known yet is not known to be.
+    pub fn protects_new_pod(&self, namespace: &str, workload: &str, default: &DefaultPolicy) -> bool {
         let state = self.state.read();
-        let deployment = state.deployment_of_new(namespace, replica_set, template_hash);
-        deployment.is_some_and(|deployment| state.protection(deployment, default).is_some())
+        get(&state.deployments, namespace, workload)
+            .is_some_and(|deployment| state.protection(deployment, default).is_some())
     }
 
-    /// Whether a new pod belongs to a Deployment whose pods are held against this evictor, by the ReplicaSet's name as in
-    /// [`Index::new_pod`].
+    /// The strategy of the workload of a new pod, where its pods are held against this evictor.
     pub fn holds_new_pod(
         &self,
         namespace: &str,
-        replica_set: &str,
-        template_hash: &str,
+        workload: &str,
         default: &DefaultPolicy,
         evictor: &str,
-    ) -> bool {
+    ) -> Option<Strategy> {
         let state = self.state.read();
-        let Some(deployment) = state.deployment_of_new(namespace, replica_set, template_hash) else { return false };
+        let deployment = get(&state.deployments, namespace, workload)?;
         let selected = state.selected(deployment, default);
-        selected.protection.is_some_and(|Protection { settings, .. }| {
-            !evictor_matches(&settings.ignore_evictors, evictor)
-                && supported(deployment, settings.mode, selected.autoscaler).is_ok()
-        })
+        let settings = selected.protection?.settings;
+        supported(deployment, &settings, selected.autoscaler).ok()?;
+        (!evictor_matches(&settings.ignore_evictors, evictor)).then_some(deployment.strategy)
     }
 
     /// Asks about each policy of a namespace, in the order of their names.
@@ -323,7 +322,7 @@ impl Index {
             deployments.sort_by(|one, other| one.deployment.name.cmp(&other.deployment.name));
             let last = deployments
                 .iter()
-                .flat_map(|selected| state.holds_of(&WorkloadKey::new(namespace, &selected.deployment.name)))
+                .flat_map(|selected| state.holds_of(&WorkloadKey::of(selected.deployment)))
                 .filter(|hold| hold.status.released_at.is_some())
                 .max_by_key(|hold| (hold.status.released_at, &hold.name));
             answers.push(ask(&PolicyState { policy, deployments, last }));
@@ -339,10 +338,13 @@ impl Index {
         });
     }
 
-    /// Has every policy looked at.
+    /// Has every policy and every annotation looked at.
     pub fn touch_policies(&self) {
         let Some(dirty) = &self.dirty else { return };
-        let namespaces: Vec<_> = self.state.read().policies.keys().cloned().collect();
+        let namespaces: BTreeSet<_> = {
+            let state = self.state.read();
+            state.policies.keys().chain(state.deployments.keys()).chain(state.stateful_sets.keys()).cloned().collect()
+        };
         for namespace in namespaces {
             dirty.policies(&namespace);
         }

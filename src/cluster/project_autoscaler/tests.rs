@@ -72,7 +72,7 @@ fn a_scaled_object_is_read_with_kedas_defaults() {
     assert_eq!((full.minimum, full.maximum, full.surge), (Some(2), 5, Some(testing::surge(Some(2)))));
     for other in [
         json!({"kind": "StatefulSet", "name": "web"}),
-        json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Rollout", "name": "web"}),
+        json!({"apiVersion": "rollouts.kruise.io/v1beta1", "kind": "Rollout", "name": "web"}),
         json!({}),
         json!(null),
     ] {

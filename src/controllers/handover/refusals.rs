@@ -1,18 +1,18 @@
-//! Numbers of replicas that the API server does not let be changed: a right is missing, or another webhook refuses it.
+//! Restarts and surges that the API server refuses: a right is missing, or a policy or another webhook is against them.
 //!
-//! Nobody but the log would know, while the holds say that a replica is about to be added. So the reason is remembered for
+//! Nobody but the log would know, while the holds say that one is about to be made. So the reason is remembered for
 //! as long as it lasts, and goes into their messages and into one Event. A new leader finds out by its first try.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 
 use belay_decide::action::Action;
+use belay_decide::view::Governor;
 use parking_lot::Mutex;
 
 use crate::cluster::apply::{ApplyError, governor_name};
 use crate::cluster::index::WorkloadKey;
-
-/// Longest reason that is told, in characters: whoever writes a webhook's refusal may write a page.
-const LONGEST: usize = 500;
+use crate::cluster::project::quote;
 
 /// Why changes were refused, by the workload they were for.
 #[derive(Default)]
@@ -31,22 +31,32 @@ impl Refusals {
 
     /// These actions were performed.
     pub(super) fn succeeded(&self, key: &WorkloadKey, sequence: &[Action]) {
-        if sequence.iter().any(|action| matches!(action, Action::Surge { .. })) {
+        if sequence.iter().any(|action| changed_by(action).is_some()) {
             self.forget(key);
         }
     }
 
-    /// One of these actions failed. Says why, where it was the change of a number, and its refusal is news.
+    /// One of these actions failed. Says why, where it was such a change, and its refusal is news.
     pub(super) fn failed(&self, key: &WorkloadKey, sequence: &[Action], error: &ApplyError) -> Option<String> {
-        let (ApplyError::Forbidden { object: refused, .. } | ApplyError::Refused { object: refused, .. }) = error
-        else {
-            return None;
+        let refused = match error {
+            ApplyError::Forbidden { object, .. } | ApplyError::Refused { object, .. } => object,
+            // A webhook that fails closed, or denies with such a code.
+            ApplyError::Unreachable { object, message } if message.contains("webhook") => object,
+            _ => return None,
         };
-        let is_change = |action: &Action| matches!(action, Action::Surge { governor, object, .. } if governor_name(*governor, object) == *refused);
-        if !sequence.iter().any(is_change) {
-            return None;
-        }
-        let why: String = error.to_string().chars().take(LONGEST).collect();
-        self.0.lock().insert(key.clone(), why.clone()).is_none().then_some(why)
+        sequence.iter().filter_map(changed_by).find(|object| object == refused)?;
+        // The first words stay: others may differ with each try, and each difference would be a write and another try.
+        let mut all = self.0.lock();
+        let Entry::Vacant(entry) = all.entry(key.clone()) else { return None };
+        Some(entry.insert(quote(&error.to_string())).clone())
+    }
+}
+
+/// Whose number or template an action changes, as errors name it.
+fn changed_by(action: &Action) -> Option<String> {
+    match action {
+        Action::Surge { governor, object, .. } => Some(governor_name(*governor, object)),
+        Action::PatchTemplate { deployment, .. } => Some(governor_name(Governor::Deployment, deployment)),
+        _ => None,
     }
 }

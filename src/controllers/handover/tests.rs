@@ -125,7 +125,8 @@ async fn what_was_put_back_is_awaited_before_the_workload_is_looked_at_again() {
     let asked = stage.api.asked();
     assert_eq!(asked.len(), 1);
     let expected = json!({"spec": {"replicas": 3},
-        "metadata": {"uid": "d", "resourceVersion": "1", "annotations": {SURGE_ANNOTATION: null}}});
+        "metadata": {"uid": "d", "resourceVersion": "1", "annotations": {SURGE_ANNOTATION: null},
+            "labels": {"belay.dev/surge": null}}});
     assert_eq!(asked[0].body, expected);
     assert_eq!(asked[0].query["fieldManager"], "flux");
     let wake = stage.work.look(&key()).await.expect("it is looked at again");

@@ -42,6 +42,7 @@ fn hold(trigger: HoldTrigger, last_requested: Option<u64>) -> HoldView {
         resource_version: "1".into(),
         spec,
         status,
+        created_at: jiff::Timestamp::UNIX_EPOCH,
     }
 }
 
@@ -96,7 +97,7 @@ fn what_waits_to_be_written_is_not_queued_again_and_a_full_queue_is_counted() {
     recorder.record("shop", HoldSpec { reason: HoldReason::Busy, ..spec.clone() });
     let reasons: Vec<_> = std::iter::from_fn(|| entries.try_recv().ok())
         .map(|entry| match entry.what {
-            What::Hold(spec) => spec.reason,
+            What::Hold(spec, _) => spec.reason,
             What::Asked { .. } => panic!("{entry:?}"),
         })
         .collect();

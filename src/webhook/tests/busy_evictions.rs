@@ -202,7 +202,7 @@ impl Webhook {
     fn recorded(&mut self) -> Vec<(&'static str, String)> {
         let mut all = Vec::new();
         while let Ok(entry) = self.records.try_recv() {
-            let What::Hold(spec) = entry.what else { panic!("{entry:?}") };
+            let What::Hold(spec, _) = entry.what else { panic!("{entry:?}") };
             assert_eq!((entry.namespace.as_str(), spec.victim_name.as_str()), ("default", NAME));
             assert_eq!((spec.victim_uid.as_str(), spec.victim_node.as_str()), ("p", "node-1"));
             assert_eq!(spec.evictor, "drainer");

@@ -22,7 +22,7 @@ async fn a_recorded_eviction_is_held_and_its_hold_recorded_once() {
         assert!(message.starts_with("belay: holding web-d7f965486-ppzlz: "), "{message}");
     }
     let entry = webhook.records.try_recv().unwrap();
-    let What::Hold(spec) = entry.what else { panic!("{entry:?}") };
+    let What::Hold(spec, _) = entry.what else { panic!("{entry:?}") };
     assert_eq!(
         (entry.namespace.as_str(), spec.victim_uid.as_str(), spec.evictor.as_str()),
         ("default", "p", "drainer")
@@ -57,7 +57,7 @@ async fn an_eviction_that_is_asked_for_again_is_noted_in_its_hold_also_after_the
     let dry_run = DRY_RUN.replace("rec-6dbcd878fd-98q5c", "web-d7f965486-ppzlz");
     let just_now = Clock::start().now().wall;
     let table = [
-        ("a hold that was recorded long ago", EVICTION, json!({}), true),
+        ("a hold that was recorded minutes ago", EVICTION, json!({}), true),
         ("one that is released, by whose victim somebody still waits", EVICTION, json!({"phase": "Released"}), true),
         ("one whose victim is gone", EVICTION, json!({"phase": "Completed"}), false),
         ("one that another replica noted just now", EVICTION, json!({"lastRequestedAt": just_now}), false),
@@ -77,6 +77,31 @@ async fn an_eviction_that_is_asked_for_again_is_noted_in_its_hold_also_after_the
     other["request"]["object"]["deleteOptions"]["preconditions"] = json!({"uid": "of another pod of that name"});
     webhook.review(EVICTION_PATH, other.to_string()).await;
     assert!(!is_noted(&mut webhook), "another pod was meant");
+}
+
+#[tokio::test]
+async fn the_last_request_of_a_drain_is_noted_when_its_turn_has_come() {
+    let mut webhook = protecting();
+    let now = webhook.handlers.clock.now();
+    webhook.hold_with(&json!({"lastRequestedAt": now.wall - jiff::SignedDuration::from_secs(2)}));
+    webhook.review(EVICTION_PATH, EVICTION).await;
+    for (seconds, noted) in [(5, false), (60, true)] {
+        let uptime = std::time::Duration::from_secs(seconds);
+        let later = belay_decide::hold::Moment { wall: now.wall + uptime, uptime };
+        webhook.handlers.recorder.catch_up(&webhook.handlers.index, later);
+        assert_eq!(is_noted(&mut webhook), noted, "after {seconds} s");
+    }
+}
+
+#[tokio::test]
+async fn a_standby_entry_holds_and_leaves_the_reason_of_a_release_to_the_first() {
+    let webhook = protecting();
+    assert_eq!(webhook.review(STANDBY_PATH, EVICTION).await["allowed"], false);
+    webhook.hold();
+    let standby = webhook.review(STANDBY_PATH, EVICTION).await;
+    assert!(standby["allowed"] == true && standby["warnings"].is_null(), "{standby}");
+    let first = webhook.review(EVICTION_PATH, EVICTION).await;
+    assert!(first["warnings"].to_string().contains("after its deadline"), "{first}");
 }
 
 /// The recorded creation, of another revision of `web`, with this affinity.
@@ -99,13 +124,8 @@ async fn a_recorded_creation_is_kept_off_its_victims_node_while_a_handover_runs(
     webhook.hold();
     let response = webhook.review(PODS_PATH, review.to_string()).await;
     let pod = patched(&review, &response);
-    let terms = &pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
-    let expected = json!([{
-        "labelSelector": {"matchLabels": {"app": "web"},
-            "matchExpressions": [{"key": "pod-template-hash", "operator": "In", "values": ["d7f965486"]}]},
-        "topologyKey": "kubernetes.io/hostname",
-    }]);
-    assert_eq!(*terms, expected);
+    let terms = &pod["spec"]["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"];
+    assert_eq!(terms[0]["preference"]["matchExpressions"][0]["values"], json!(["node-1"]));
 
     let mut mirror = review.clone();
     mirror["request"]["object"]["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "x"});

@@ -76,7 +76,7 @@ async fn a_pod_of_a_protected_deployment_names_belay_as_a_responder() {
     webhook.hold();
     let steered = webhook.created(PODS_PATH, &review).await;
     assert_eq!(steered["spec"]["evictionResponders"], json!([entry()]));
-    assert!(steered["spec"]["affinity"]["podAntiAffinity"].is_object(), "both: {steered}");
+    assert!(steered["spec"]["affinity"]["nodeAffinity"].is_object(), "both: {steered}");
 }
 
 #[tokio::test]

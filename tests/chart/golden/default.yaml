@@ -129,6 +129,8 @@ data:
       secretName: belay-ca
       dnsNames:
         - belay-webhook.belay-system.svc
+        - belay-webhook-a.belay-system.svc
+        - belay-webhook-b.belay-system.svc
     webhookConfigurations:
       validating: "belay"
       mutating: "belay"
@@ -178,6 +180,16 @@ rules:
   - apiGroups: [keda.sh]
     resources: [scaledobjects]
     verbs: [list, watch]
+  - apiGroups: [argoproj.io]
+    resources: [rollouts]
+    verbs: [list, watch]
+  # Tell why a handover cannot work: a volume that one node has at a time, a kind that is opted in in vain.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [list, watch]
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    verbs: [list, watch]
   # Deleted when their history's time is over; made for evictions that are not asked of the webhook.
   - apiGroups: [belay.dev]
     resources: [evictionholds]
@@ -199,6 +211,13 @@ rules:
   # The handover: one annotation of the pod template, or the number of replicas, or what governs that; and the record of it.
   - apiGroups: [apps]
     resources: [deployments]
+    verbs: [patch]
+  # The empty one that a restart leaves of the same release, to which `kubectl rollout undo` would go.
+  - apiGroups: [apps]
+    resources: [replicasets]
+    verbs: [delete]
+  - apiGroups: [argoproj.io]
+    resources: [rollouts]
     verbs: [patch]
   - apiGroups: [autoscaling]
     resources: [horizontalpodautoscalers]
@@ -295,10 +314,24 @@ rules:
   - apiGroups: [keda.sh]
     resources: [scaledobjects]
     verbs: [list, watch]
+  - apiGroups: [argoproj.io]
+    resources: [rollouts]
+    verbs: [list, watch]
+  # Tell why a handover cannot work: a volume that one node has at a time, a kind that is opted in in vain.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [list, watch]
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    verbs: [list, watch]
   # The durable record of a hold, made by whichever replica was asked.
   - apiGroups: [belay.dev]
     resources: [evictionholds]
     verbs: [create]
+  # The hold of a pod's next drain takes the name of the one before.
+  - apiGroups: [belay.dev]
+    resources: [evictionholds]
+    verbs: [delete]
   # Notes when the eviction was last asked for: a handover that nobody waits for ends.
   - apiGroups: [belay.dev]
     resources: [evictionholds/status]
@@ -485,6 +518,64 @@ spec:
       appProtocol: https
 
 ---
+# Source: belay/templates/webhook/service.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  name: belay-webhook-a
+  namespace: "belay-system"
+  labels:
+    app.kubernetes.io/name: "belay"
+    app.kubernetes.io/instance: "belay"
+    app.kubernetes.io/component: webhook
+    app.kubernetes.io/part-of: belay
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: belay-0.1.0
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: "belay"
+    app.kubernetes.io/instance: "belay"
+    app.kubernetes.io/component: webhook
+    belay.dev/standby: a
+  ports:
+    - name: https
+      port: 443
+      targetPort: https
+      protocol: TCP
+      appProtocol: https
+
+---
+# Source: belay/templates/webhook/service.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  name: belay-webhook-b
+  namespace: "belay-system"
+  labels:
+    app.kubernetes.io/name: "belay"
+    app.kubernetes.io/instance: "belay"
+    app.kubernetes.io/component: webhook
+    app.kubernetes.io/part-of: belay
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: belay-0.1.0
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: "belay"
+    app.kubernetes.io/instance: "belay"
+    app.kubernetes.io/component: webhook
+    belay.dev/standby: b
+  ports:
+    - name: https
+      port: 443
+      targetPort: https
+      protocol: TCP
+      appProtocol: https
+
+---
 # Source: belay/templates/controller/deployment.yaml
 apiVersion: apps/v1
 kind: Deployment
@@ -516,7 +607,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 79e14d2a3a774f11ca27e9353b868ce7d5fe3eda2b4d72b6bf97650d37f13d39
+        checksum/config: 8a625e48dd23a32a0fc709cc43f5a5ab7a8d47ea022bbcfda82a2dd5ad295adc
         kubectl.kubernetes.io/default-container: controller
       labels:
         app.kubernetes.io/component: controller
@@ -585,6 +676,8 @@ spec:
             # For `belay probe` in this pod, whose rights it has.
             - name: BELAY_VALIDATING_CONFIGURATION
               value: "belay"
+            - name: BELAY_STANDBY_PODS
+              value: "app.kubernetes.io/component=webhook,app.kubernetes.io/instance=belay,app.kubernetes.io/name=belay"
             - name: BELAY_ADMIN_LISTEN
               value: "0.0.0.0:8080"
             - name: BELAY_LOG
@@ -669,7 +762,7 @@ spec:
   template:
     metadata:
       annotations:
-        checksum/config: 79e14d2a3a774f11ca27e9353b868ce7d5fe3eda2b4d72b6bf97650d37f13d39
+        checksum/config: 8a625e48dd23a32a0fc709cc43f5a5ab7a8d47ea022bbcfda82a2dd5ad295adc
         kubectl.kubernetes.io/default-container: webhook
       labels:
         app.kubernetes.io/component: webhook
@@ -919,6 +1012,60 @@ webhooks:
         expression: has(request.dryRun) && request.dryRun
       - name: of-a-probe
         expression: has(object.metadata.annotations) && "belay.dev/probe" in object.metadata.annotations
+  # The first entry once more, by half of the replicas: it holds where that one meets a replica that has just died.
+  - name: a.eviction.hold.belay.dev
+    admissionReviewVersions: [v1]
+    clientConfig:
+      service:
+        name: belay-webhook-a
+        namespace: "belay-system"
+        path: /validate/eviction/standby
+        port: 443
+    rules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods/eviction]
+        operations: [CREATE]
+        scope: Namespaced
+    matchPolicy: Equivalent
+    sideEffects: NoneOnDryRun
+    failurePolicy: Ignore
+    timeoutSeconds: 3
+    namespaceSelector:
+      
+      matchExpressions:
+        - key: kubernetes.io/metadata.name
+          operator: NotIn
+          values:
+            - belay-system
+            - kube-system
+  # The first entry once more, by half of the replicas: it holds where that one meets a replica that has just died.
+  - name: b.eviction.hold.belay.dev
+    admissionReviewVersions: [v1]
+    clientConfig:
+      service:
+        name: belay-webhook-b
+        namespace: "belay-system"
+        path: /validate/eviction/standby
+        port: 443
+    rules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods/eviction]
+        operations: [CREATE]
+        scope: Namespaced
+    matchPolicy: Equivalent
+    sideEffects: NoneOnDryRun
+    failurePolicy: Ignore
+    timeoutSeconds: 3
+    namespaceSelector:
+      
+      matchExpressions:
+        - key: kubernetes.io/metadata.name
+          operator: NotIn
+          values:
+            - belay-system
+            - kube-system
 ---
 # Source: belay/templates/cleanup/serviceaccount.yaml
 apiVersion: v1
@@ -1015,6 +1162,13 @@ rules:
   - apiGroups: [keda.sh]
     resources: [scaledobjects]
     verbs: [get, list, patch]
+  - apiGroups: [argoproj.io]
+    resources: [rollouts]
+    verbs: [get, list, patch]
+  # Holds that nobody carries on count for nothing when Belay is back.
+  - apiGroups: [belay.dev]
+    resources: [evictionholds]
+    verbs: [list, delete]
   - apiGroups: [admissionregistration.k8s.io]
     resources: [mutatingwebhookconfigurations]
     resourceNames: ["belay"]

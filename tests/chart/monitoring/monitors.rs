@@ -39,7 +39,7 @@ fn without_a_monitor_there_is_no_service_for_it() {
     for values in [json!({}), json!({ "podMonitor": { "enabled": true } })] {
         let objects = Objects::render(&values);
         let names: Vec<&Value> = objects.of_kind("Service").map(|service| &service["metadata"]["name"]).collect();
-        assert_eq!(names, ["belay-webhook"]);
+        assert_eq!(names, ["belay-webhook", "belay-webhook-a", "belay-webhook-b"]);
     }
 }
 

@@ -11,7 +11,7 @@ use super::workshop::{GO_MISSING, last_words, version_of};
 use super::{folder, which};
 
 /// A project whose definitions are taken.
-struct Project {
+pub(super) struct Project {
     /// The folder of the Go module of ours that names it.
     folder: &'static str,
     module: &'static str,
@@ -23,6 +23,18 @@ const KEDA: Project = Project {
     folder: "keda",
     module: "github.com/kedacore/keda/v2",
     files: &["config/crd/bases/keda.sh_scaledobjects.yaml"],
+};
+
+pub(super) const ROLLOUTS: Project = Project {
+    folder: "argo-rollouts",
+    module: super::ARGO_ROLLOUTS,
+    files: &[
+        "manifests/crds/analysis-run-crd.yaml",
+        "manifests/crds/analysis-template-crd.yaml",
+        "manifests/crds/cluster-analysis-template-crd.yaml",
+        "manifests/crds/experiment-crd.yaml",
+        "manifests/crds/rollout-crd.yaml",
+    ],
 };
 
 const CERT_MANAGER: Project = Project {
@@ -76,7 +88,7 @@ pub fn prometheus_operator() -> anyhow::Result<String> {
 }
 
 impl Project {
-    fn definitions(&self) -> anyhow::Result<String> {
+    pub(super) fn definitions(&self) -> anyhow::Result<String> {
         let own = folder(self.folder);
         let go_mod = own.join("go.mod");
         let text = std::fs::read_to_string(&go_mod).with_context(|| format!("cannot read {}", go_mod.display()))?;

@@ -37,6 +37,7 @@ struct Source {
 const KUBERNETES: &str = "k8s.io/kubernetes";
 const KARPENTER: &str = "sigs.k8s.io/karpenter";
 const DESCHEDULER: &str = "sigs.k8s.io/descheduler";
+const ARGO_ROLLOUTS: &str = "github.com/argoproj/argo-rollouts";
 const PROMETHEUS: &str = "github.com/prometheus/prometheus";
 const KUBERNETES_API: &str = "k8s.io/api";
 
@@ -121,6 +122,18 @@ static THE_DESCHEDULER: Own = Own {
     files: &[GO_MOD, "go.sum"],
 };
 
+/// See [`argo_rollouts`].
+static ROLLOUTS_CONTROLLER: Own = Own {
+    source: Source {
+        program: "rollouts-controller",
+        package: "github.com/argoproj/argo-rollouts/cmd/rollouts-controller",
+        module: ARGO_ROLLOUTS,
+    },
+    folder: "argo-rollouts",
+    go_mod: GO_MOD,
+    files: &[GO_MOD, "go.sum"],
+};
+
 /// See [`promql`].
 static PROMQL: Own = Own {
     source: Source { program: "promql", package: ".", module: PROMETHEUS },
@@ -182,6 +195,14 @@ pub fn consolidation() -> anyhow::Result<PathBuf> {
 /// As [`removal_order`].
 pub fn descheduler() -> anyhow::Result<PathBuf> {
     THE_DESCHEDULER.ensure()
+}
+
+/// The path of Argo Rollouts' controller, built where it is missing, and its definitions. Blocks, as [`Programs::ensure`] does.
+///
+/// # Errors
+/// As [`removal_order`].
+pub fn argo_rollouts() -> anyhow::Result<(PathBuf, String)> {
+    Ok((ROLLOUTS_CONTROLLER.ensure()?, definitions::ROLLOUTS.definitions()?))
 }
 
 /// The path of the program that answers for Prometheus' parsers and its engine, built where it is missing. Blocks, as

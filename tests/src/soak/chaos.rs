@@ -85,7 +85,7 @@ impl Chaos {
             }
             Kind::Replica => {
                 let replicas = self.belay.webhook_pods().await?;
-                self.belay.kill(replicas.first().context("no webhook replica")?)
+                self.belay.kill(replicas.iter().min_by_key(|replica| replica.restarts()).context("no webhook replica")?)
             }
             Kind::Replicas => self.kill_all(&self.belay.webhook_pods().await?),
             Kind::Everything => {

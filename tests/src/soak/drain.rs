@@ -78,16 +78,17 @@ pub(super) struct Drained {
     pub(super) early: Vec<Early>,
 }
 
-/// Drains a node.
+/// Drains a node of the pods that a selector matches.
 ///
 /// # Errors
 /// When it has not succeeded after eight minutes, with what kubectl said the last time.
-pub(super) async fn drain(ns: &Namespace, node: &str, tell: &dyn Fn(&str)) -> anyhow::Result<Drained> {
+pub(super) async fn drain(ns: &Namespace, node: &str, pods: &str, tell: &dyn Fn(&str)) -> anyhow::Result<Drained> {
     let began = Instant::now();
     let mut early = Vec::new();
     loop {
         // The busy pods of a soak belong to nobody.
-        let exit = ns.drain(node, &[TIMEOUT, "--force"]).await?.exit(TRY_WITHIN).await?;
+        let exit =
+            ns.drain(node, &[TIMEOUT, "--force", &format!("--pod-selector={pods}")]).await?.exit(TRY_WITHIN).await?;
         if exit.success() {
             return Ok(Drained { took: began.elapsed(), early });
         }

@@ -3,7 +3,7 @@
 //!
 //! Pure, so that it is known to find what it looks for.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use jiff::{SignedDuration, Timestamp};
@@ -30,13 +30,14 @@ pub(super) enum Law {
     JobLost,
     Leftover,
     HoldOpen,
+    Untold,
     Unended,
     FailedOpen,
     WriteAtRest,
 }
 
 impl Law {
-    pub(super) const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::LostRequest,
         Self::DoubleRestart,
         Self::PastDeadline,
@@ -44,6 +45,7 @@ impl Law {
         Self::JobLost,
         Self::Leftover,
         Self::HoldOpen,
+        Self::Untold,
         Self::Unended,
         Self::FailedOpen,
         Self::WriteAtRest,
@@ -60,6 +62,7 @@ impl fmt::Display for Law {
             Self::JobLost => "busy pods evicted before their job's end",
             Self::Leftover => "surges, replicas, costs and records left behind",
             Self::HoldOpen => "holds left open",
+            Self::Untold => "holds that did not say what was in their way",
             Self::Unended => "drains, workloads or parts of Belay that did not come to their end",
             Self::FailedOpen => "evictions passed unasked",
             Self::WriteAtRest => "API writes at rest",
@@ -118,21 +121,26 @@ impl Hold {
     }
 }
 
-/// How often each Deployment was restarted for each victim, by its UID: the successful changes of a pod template in which
-/// the newest record is that victim's.
-fn restarts(writes: &[Write]) -> BTreeMap<(&str, String), usize> {
-    let mut counts = BTreeMap::new();
-    for write in writes.iter().filter(|write| write.resource == "deployments" && succeeded(write)) {
-        let slot = &write.body["spec"]["template"]["metadata"]["annotations"]["belay.dev/restart"];
-        if !write.user.starts_with(USERS) || slot.is_null() {
-            continue;
-        }
-        // A template that is put back after a failed rollout is no restart.
-        if let Some(record) = records(&write.body).pop().filter(|record| record["rolledBack"] != true) {
-            *counts.entry((write.name.as_str(), victim_of(&record))).or_insert(0) += 1;
+/// A change of a pod template, by its record. Belay may make each once.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Change {
+    victim: String,
+    /// When its drain began.
+    drain: String,
+    second_try: bool,
+    put_back: bool,
+}
+
+impl Change {
+    fn of(record: &Value) -> Self {
+        let text = |field: &str| record[field].as_str().unwrap_or_default().to_owned();
+        Self {
+            victim: text("victim"),
+            drain: text("requestedAt"),
+            second_try: record["secondTry"] == true,
+            put_back: record["rolledBack"] == true,
         }
     }
-    counts
 }
 
 /// The records of restarts on a Deployment, or in a patch of one, oldest first.
@@ -141,36 +149,38 @@ fn records(deployment: &Value) -> Vec<Value> {
     text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
-fn victim_of(record: &Value) -> String {
-    record["victim"].as_str().unwrap_or_default().to_owned()
-}
-
-/// Victims for whom there was more than one restart, by what the API server wrote down and by the Deployments, as they are
+/// Victims for whom there was more than one restart in a drain, but for one after an undo: by
+/// what the API server wrote down and by the Deployments, as they are
 /// in the end: a write that was under way when the API server was killed is done, and not in its log.
 pub(super) fn double_restarts(writes: &[Write], deployments: &[Value]) -> Vec<Finding> {
-    let counts = restarts(writes);
-    let twice = counts.iter().filter(|(_, count)| **count > 1);
-    let mut findings: Vec<Finding> = twice
-        .map(|((deployment, victim), count)| {
-            let what = format!("Deployment {deployment} was restarted {count} times for one victim");
-            Finding::of(Law::DoubleRestart, victim, what)
-        })
-        .collect();
-    for deployment in deployments {
-        let name = deployment["metadata"]["name"].as_str().unwrap_or_default();
-        let kept = records(deployment);
-        let in_log = counts.keys().filter(|(of, _)| *of == name).map(|(_, victim)| victim.clone());
-        let victims: BTreeSet<String> = kept.iter().map(victim_of).chain(in_log).collect();
-        let put_back = kept.iter().filter(|record| record["rolledBack"] == true).count();
-        // Each change of a template to another one is a revision, and nobody else changes it in a soak.
-        let revision = deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"].as_str();
-        let changes = revision.and_then(|text| text.parse::<usize>().ok()).unwrap_or(1).saturating_sub(1);
-        if changes > victims.len() + put_back && findings.is_empty() {
-            let what = format!("the template changed {changes} times, for {} victims: {victims:?}", victims.len());
-            findings.push(Finding::of(Law::DoubleRestart, name, what));
+    deployments.iter().filter_map(|deployment| double_restart(writes, deployment)).collect()
+}
+
+fn double_restart(writes: &[Write], deployment: &Value) -> Option<Finding> {
+    let name = deployment["metadata"]["name"].as_str().unwrap_or_default();
+    let of_it = writes.iter().filter(|write| write.resource == "deployments" && write.name == name && succeeded(write));
+    let (ours, others): (Vec<_>, Vec<_>) = of_it.partition(|write| write.user.starts_with(USERS));
+    // Nothing else in a soak is a JSON Patch.
+    let undos = others.iter().filter(|write| write.body.is_array()).count();
+    let mut changes = BTreeSet::new();
+    for change in ours.iter().filter_map(|write| records(&write.body).last().map(Change::of)) {
+        if !changes.insert(change.clone()) {
+            return Some(Finding::of(
+                Law::DoubleRestart,
+                &change.victim,
+                format!("Deployment {name}: twice {change:?}"),
+            ));
         }
     }
-    findings
+    for kept in records(deployment).iter().map(Change::of) {
+        changes.extend([Change { put_back: false, ..kept.clone() }, kept]);
+    }
+    // Each change of a template to another one is a revision.
+    let revision = deployment["metadata"]["annotations"]["deployment.kubernetes.io/revision"].as_str();
+    let made = revision.and_then(|text| text.parse::<usize>().ok()).unwrap_or(1).saturating_sub(1);
+    let second_tries = changes.iter().filter(|change| change.second_try && !change.put_back).count();
+    let what = || format!("the template changed {made} times, by {undos} undos and {changes:?}");
+    (made > changes.len() + undos || second_tries > undos).then(|| Finding::of(Law::DoubleRestart, name, what()))
 }
 
 /// Evictions that were refused after their deadline, and holds that were open after it.
@@ -263,10 +273,9 @@ pub(super) fn evictions(writes: &[Write]) -> Evictions {
     count
 }
 
-/// Evictions that the API server let pass although it got no answer. Under `Fail`, which a soak sets, there can be none: one
-/// would say that the setting was not in force, and the other counts not worth what they seem.
-pub(super) fn failed_open(writes: &[Write]) -> Vec<Finding> {
-    let open = writes.iter().filter(|write| is_eviction(write) && write.failed_open);
+/// Evictions that the API server let pass although none of its so many entries answered.
+pub(super) fn failed_open(writes: &[Write], entries: usize) -> Vec<Finding> {
+    let open = writes.iter().filter(|write| is_eviction(write) && write.failed_open >= entries);
     open.map(|write| Finding::of(Law::FailedOpen, &write.name, format!("at {}, by {}", write.at, write.user))).collect()
 }
 

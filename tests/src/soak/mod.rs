@@ -6,7 +6,7 @@
 //! deadline; requests go to the first two all the while. What happens follows from a seed ([`plan`]); what came of it is
 //! read from the API server's audit log and from watches ([`judge`]), not from what Belay says of itself.
 //!
-//! The eviction webhook runs with `failurePolicy: Fail`. With the chart's `Ignore` an eviction that meets a killed
+//! Unless [`Entries`] says otherwise the webhook runs with `failurePolicy: Fail`. With the chart's `Ignore` an eviction that meets a killed
 //! replica passes, as it must, and what it costs would have to be told from Belay's own faults. With `Fail` it is
 //! refused by an error and the drain begins again, so every pod that goes was let go by Belay, nothing has to be
 //! excused, and all counts must be 0. The one loss that is told apart is Kubernetes' own, by evidence: a pod was asked
@@ -18,6 +18,7 @@ mod judge;
 mod plan;
 mod rest;
 mod scene;
+mod setback;
 mod tally;
 
 use std::cell::{Cell, RefCell};
@@ -52,7 +53,31 @@ pub struct Soak {
     pub seed: u64,
     /// How many namespaces at a time.
     pub parallel: usize,
+    /// How the API server asks.
+    pub entries: Entries,
 }
+
+/// How the API server asks about evictions. Under `Ignore` the only fault is the death of one webhook replica, and
+/// evictions are asked for all the while to count those that pass unasked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Entries {
+    /// By one entry with `failurePolicy: Fail`.
+    Fail,
+    /// By one with `Ignore`.
+    Ignore,
+    /// By that and the two standby entries, as the chart has it.
+    Standby,
+}
+
+impl Entries {
+    fn count(self) -> usize {
+        if self == Self::Standby { 3 } else { 1 }
+    }
+}
+
+/// The pod that there is not, whose eviction is asked for under `Ignore`, and how often.
+const PROBE: &str = "soak-probe";
+const PROBE_EVERY: Duration = Duration::from_millis(50);
 
 /// Runs it. `tell` gets each line for a person; once `stop` is there, what is under way is ended and no more is begun.
 /// Blocks.
@@ -70,7 +95,12 @@ pub fn run(soak: &Soak, tell: &dyn Fn(&str), stop: impl Future<Output = ()>) -> 
 }
 
 /// Leads pass on sooner than by default, in the same proportions, so that more of them do.
-fn values() -> Value {
+fn values(entries: Entries) -> Value {
+    let eviction = match entries {
+        Entries::Fail => json!({ "failurePolicy": "Fail" }),
+        Entries::Ignore => json!({ "standby": "Never" }),
+        Entries::Standby => json!({}),
+    };
     let election = json!({ "leaseDuration": "6s", "renewDeadline": "4s", "retryPeriod": "1s" });
     let doing = scene::DOING;
     let works = format!("has(pod.metadata.labels.{doing}) && pod.metadata.labels.{doing} == 'work'");
@@ -84,7 +114,8 @@ fn values() -> Value {
         // The history of a victim shows why each of its evictions was answered as it was.
         "logLevel": "info,belay::webhook=debug",
         "controller": { "leaderElection": election },
-        "admission": { "eviction": { "failurePolicy": "Fail" } },
+        "admission": { "eviction": eviction },
+        "evictionHold": { "scale": { "abandonAfter": format!("{}s", setback::ABANDON_AFTER.as_secs()) } },
         "busyHints": { "enabled": true, "rules": [worker] },
     })
 }
@@ -105,7 +136,7 @@ struct Run<'a> {
 
 impl<'a> Run<'a> {
     async fn begin(cluster: &'a Cluster, soak: &'a Soak, tell: &'a dyn Fn(&str)) -> anyhow::Result<Self> {
-        let belay = cluster.install_belay(values()).await?;
+        let belay = cluster.install_belay(values(soak.entries)).await?;
         belay.whole(WHOLE_WITHIN).await?;
         let tally = Tally { seed: soak.seed, planned: soak.drains, parallel: soak.parallel, ..Tally::default() };
         Ok(Self {
@@ -145,6 +176,13 @@ impl<'a> Run<'a> {
             ended = done => ended.map(drop)?,
             () = stop => {}
             () = self.tell_progress() => {}
+            () = self.probe(), if self.soak.entries != Entries::Fail => {}
+        }
+        if self.soak.entries != Entries::Fail {
+            let mut probes = self.cluster.writes_by("")?;
+            probes.retain(|write| write.name == PROBE);
+            self.tally.borrow_mut().probes =
+                Some((probes.len(), judge::failed_open(&probes, self.soak.entries.count()).len()));
         }
         (self.tell)("all drains are done; Belay is watched at rest");
         for finding in rest::writes(self.cluster).await? {
@@ -155,6 +193,17 @@ impl<'a> Run<'a> {
         tally.memory = before.into_iter().zip(after).map(|((name, start), (_, end))| (name, start, end)).collect();
         tally.took = self.began.elapsed();
         Ok(tally)
+    }
+
+    async fn probe(&self) {
+        let pods: kube::Api<k8s_openapi::api::core::v1::Pod> = kube::Api::namespaced(self.cluster.client(), "default");
+        let mut ticks = tokio::time::interval(PROBE_EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        loop {
+            ticks.tick().await;
+            // What came of it is in the audit log.
+            let _ = pods.evict(PROBE, &kube::api::EvictParams::default()).await;
+        }
     }
 
     /// Sets one scene after the other.
@@ -176,10 +225,13 @@ impl<'a> Run<'a> {
             if self.stopped.get() {
                 break;
             }
-            match scene.drain(turn, drain, self.tell).await {
+            match scene.drain(turn, drain, &self.chaos, self.tell).await {
                 Ok(drained) => {
                     let mut tally = self.tally.borrow_mut();
                     tally.drained_one(drain.target, drained.took);
+                    if let Some(setback) = drain.setback {
+                        *tally.setbacks.entry(setback.word()).or_default() += 1;
+                    }
                     drained.early.iter().for_each(|early| *tally.tries.entry(early.word()).or_default() += 1);
                 }
                 Err(error) => {
@@ -191,7 +243,7 @@ impl<'a> Run<'a> {
             }
         }
         let _quiet = self.chaos.quiet.read().await;
-        let judged = scene.judged(&self.chaos).await?;
+        let judged = scene.judged(&self.chaos, self.soak.entries.count()).await?;
         for finding in &judged.findings {
             self.found(finding);
             (self.tell)(&scene.history(&finding.about).await);
@@ -214,7 +266,8 @@ impl<'a> Run<'a> {
 
     /// One fault after the other, until there are no more drains. One that is under way is mended first.
     async fn faults(&self) {
-        for fault in plan::Faults::of_seed(self.soak.seed) {
+        let counts = |fault: &plan::Fault| self.soak.entries == Entries::Fail || fault.kind == plan::Kind::Replica;
+        for fault in plan::Faults::of_seed(self.soak.seed).filter(counts) {
             if self.stopped.get() {
                 break;
             }

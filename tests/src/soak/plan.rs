@@ -63,6 +63,34 @@ pub(super) struct Drain {
     pub(super) pick: usize,
     /// How long a busy pod works on.
     pub(super) job: Duration,
+    pub(super) setback: Option<Setback>,
+}
+
+/// What goes wrong in a drain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Setback {
+    /// There is no room, the drainer gives up, and comes back at once.
+    GivenUp,
+    /// The same, and it comes back after `abandonAfter`.
+    Abandoned,
+    Undo,
+    Pause,
+    Quota,
+    Refused,
+}
+
+impl Setback {
+    /// What a table counts it as.
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Self::GivenUp => "given up, and begun again at once",
+            Self::Abandoned => "given up, and begun again after `abandonAfter`",
+            Self::Undo => "`rollout undo` in mid-handover",
+            Self::Pause => "`rollout pause` in mid-handover",
+            Self::Quota => "a quota that allows no replacement",
+            Self::Refused => "a restart that the API server refuses",
+        }
+    }
 }
 
 /// Whom a drain is for. Whoever else is on the node goes too.
@@ -72,10 +100,11 @@ pub(super) enum Target {
     Set,
     Busy,
     Late,
+    Blocked,
 }
 
 impl Target {
-    pub(super) const ALL: [Self; 4] = [Self::Single, Self::Set, Self::Busy, Self::Late];
+    pub(super) const ALL: [Self; 5] = [Self::Single, Self::Set, Self::Busy, Self::Late, Self::Blocked];
 }
 
 impl fmt::Display for Target {
@@ -85,6 +114,7 @@ impl fmt::Display for Target {
             Self::Set => "for one of two or three",
             Self::Busy => "for a busy pod",
             Self::Late => "for one whose replacement comes too late",
+            Self::Blocked => "for one that can have no replacement",
         })
     }
 }
@@ -153,7 +183,7 @@ fn scene(number: usize, chance: &mut Chance) -> Scene {
     let replicas = 2 + chance.below(2);
     let set = pods(replicas, chance);
     let late = chance.one_in(4);
-    let drains = (0..DRAINS_A_SCENE).map(|turn| drain(turn, late, chance)).collect();
+    let drains = (0..DRAINS_A_SCENE).map(|turn| drain(number, turn, late, chance)).collect();
     Scene { number, single, set, late, drains }
 }
 
@@ -161,7 +191,7 @@ fn pods(replicas: usize, chance: &mut Chance) -> Pods {
     Pods { replicas, ready_after: Duration::from_millis(chance.of(&READY)), pre_stop: chance.of(&PRE_STOP) }
 }
 
-fn drain(turn: usize, late: bool, chance: &mut Chance) -> Drain {
+fn drain(scene: usize, turn: usize, late: bool, chance: &mut Chance) -> Drain {
     let target = match chance.below(10) {
         0..4 => Target::Single,
         4..8 => Target::Set,
@@ -169,7 +199,17 @@ fn drain(turn: usize, late: bool, chance: &mut Chance) -> Drain {
     };
     // Once in a scene, and early, so that what it leaves behind is met by the drains after it.
     let target = if late && turn == 1 { Target::Late } else { target };
-    Drain { target, pick: chance.below(6), job: Duration::from_secs(chance.of(&JOBS)) }
+    let (target, setback) = match (target, chance.below(20)) {
+        // It takes minutes, which a short soak does not have.
+        (Target::Single | Target::Set, _) if turn == 0 && scene % 20 == 5 => (target, Some(Setback::Abandoned)),
+        (Target::Single | Target::Set, 0..2) => (target, Some(Setback::GivenUp)),
+        (Target::Single, 2..5) => (target, Some(Setback::Undo)),
+        (Target::Single | Target::Set, 5..7) => (target, Some(Setback::Pause)),
+        (Target::Single, 7) => (Target::Blocked, Some(Setback::Quota)),
+        (Target::Set, 7) => (Target::Blocked, Some(Setback::Refused)),
+        _ => (target, None),
+    };
+    Drain { target, setback, pick: chance.below(6), job: Duration::from_secs(chance.of(&JOBS)) }
 }
 
 /// The faults, without end.
@@ -234,6 +274,9 @@ mod tests {
         let scenes = scenes(1, 200);
         let targets: BTreeSet<_> = scenes.iter().flat_map(|scene| &scene.drains).map(|drain| drain.target).collect();
         assert_eq!(targets, Target::ALL.into());
+        let setbacks: BTreeSet<_> =
+            scenes.iter().flat_map(|scene| &scene.drains).filter_map(|drain| drain.setback).collect();
+        assert_eq!(setbacks.len(), 6, "{setbacks:?}");
         let late = |scene: &&Scene| scene.drains.iter().any(|drain| drain.target == Target::Late);
         assert!(scenes.iter().filter(late).all(|scene| scene.late), "a target that is not there");
         let faults: BTreeSet<_> = Faults::of_seed(1).take(200).map(|fault| fault.kind.word()).collect();

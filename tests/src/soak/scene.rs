@@ -12,6 +12,7 @@ use super::chaos::Chaos;
 use super::drain::{Drained, drain};
 use super::judge::{self, Finding, Hold, Law};
 use super::plan::{self, Pods, Target};
+use super::setback::Played;
 use crate::availability::Availability;
 use crate::clock;
 use crate::load::{Load, Served};
@@ -40,6 +41,10 @@ pub(super) const DOING: &str = "doing";
 const SINGLE: &str = "single";
 const SET: &str = "set";
 const LATE: &str = "late";
+const BLOCKED: &str = "blocked";
+
+/// Seconds that the blocked one is held: between two faults a leader gets to say why.
+const BLOCKED_DEADLINE: u32 = 60;
 
 /// Seconds that the replacement of the late one has, and how long it takes.
 const LATE_DEADLINE: u32 = 9;
@@ -60,7 +65,10 @@ pub(super) struct Scene {
     pub(super) ns: Namespace,
     plan: plan::Scene,
     watched: Vec<Watched>,
-    late: Option<Workload>,
+    /// Those that may be cut off at their deadline.
+    unwatched: Vec<Workload>,
+    nodes: Vec<String>,
+    findings: Vec<Finding>,
     /// Where the audit log ended when it began.
     offset: u64,
     /// Names of busy pods.
@@ -83,19 +91,22 @@ impl Scene {
     pub(super) async fn set(cluster: &Cluster, plan: plan::Scene) -> anyhow::Result<Self> {
         let offset = std::fs::metadata(cluster.control_plane().audit_log()).map_or(0, |log| log.len());
         let ns = cluster.namespace(&format!("soak-{}", plan.number)).await?;
-        ns.nodes(NODES).await?;
+        let nodes = ns.nodes(NODES).await?;
         let mut watched = Vec::new();
         for (name, pods, mode) in [(SINGLE, &plan.single, "Restart"), (SET, &plan.set, "Scale")] {
             let web = protected(described(&ns, name, pods), &format!("handover: {mode}")).await?;
             watched.push((web, pods.replicas));
         }
-        let late = if plan.late {
+        let mut unwatched = Vec::new();
+        if plan.late {
             let pods = Pods { replicas: 1, ready_after: LATE_READY, pre_stop: plan.single.pre_stop };
             let spec = format!("readinessDeadlineSeconds: {LATE_DEADLINE}");
-            Some(protected(described(&ns, LATE, &pods), &spec).await?)
-        } else {
-            None
-        };
+            unwatched.push(protected(described(&ns, LATE, &pods), &spec).await?);
+        }
+        if plan.drains.iter().any(|drain| drain.target == Target::Blocked) {
+            let spec = format!("readinessDeadlineSeconds: {BLOCKED_DEADLINE}");
+            unwatched.push(protected(described(&ns, BLOCKED, &plan.single), &spec).await?);
+        }
         let mut counted = Vec::new();
         for (web, replicas) in watched {
             let availability = Availability::watch(&ns, web.name()).await?;
@@ -103,7 +114,7 @@ impl Scene {
             let load = ns.load(web.name(), RATE).await?;
             counted.push(Watched { web, replicas, load, since, availability });
         }
-        Ok(Self { ns, plan, watched: counted, late, offset, jobs: Vec::new() })
+        Ok(Self { ns, plan, watched: counted, unwatched, nodes, findings: Vec::new(), offset, jobs: Vec::new() })
     }
 
     /// The drains that it is for.
@@ -116,11 +127,19 @@ impl Scene {
         &mut self,
         turn: usize,
         plan: &plan::Drain,
+        chaos: &Chaos,
         tell: &dyn Fn(&str),
     ) -> anyhow::Result<Drained> {
         let victim = self.victim(turn, plan).await?;
+        let (ns, nodes, web) = (&self.ns, &self.nodes, self.web(plan.target)?);
+        let setback = plan.setback.map(|setback| Played { setback, ns, nodes, web, victim: &victim });
+        if let Some(setback) = &setback {
+            setback.before(chaos).await?;
+        }
+        // A quota is the whole namespace's, and the others are to lose nothing.
+        let pods = if plan.target == Target::Blocked { format!("app={BLOCKED}") } else { String::new() };
         let drained = async {
-            let outcome = drain(&self.ns, &victim.node, tell).await;
+            let outcome = drain(&self.ns, &victim.node, &pods, tell).await;
             let uncordoned =
                 self.answered("the node is uncordoned", async || self.ns.uncordon(&victim.node).await).await;
             outcome.and_then(|drained| uncordoned.map(|()| drained))
@@ -135,6 +154,10 @@ impl Scene {
         };
         let (drained, worked) = tokio::join!(drained, works);
         let drained = drained.and_then(|drained| worked.map(|()| drained))?;
+        if let Some(setback) = setback {
+            let untold = setback.after().await?;
+            self.findings.extend(untold);
+        }
         self.at_rest(&victim).await?;
         Ok(drained)
     }
@@ -161,9 +184,10 @@ impl Scene {
         let name = match target {
             Target::Single | Target::Busy => SINGLE,
             Target::Set => SET,
-            Target::Late => return self.late.as_ref().context("this scene has none that is late"),
+            Target::Late => LATE,
+            Target::Blocked => BLOCKED,
         };
-        self.watched.iter().map(|one| &one.web).find(|web| web.name() == name).context("no such workload")
+        self.webs().map(|(web, _)| web).find(|web| web.name() == name).context("no such workload")
     }
 
     async fn worker(&self, name: &str) -> anyhow::Result<PodInfo> {
@@ -214,13 +238,13 @@ impl Scene {
     }
 
     fn webs(&self) -> impl Iterator<Item = (&Workload, usize)> {
-        let late = self.late.iter().map(|web| (web, 1));
-        self.watched.iter().map(|one| (&one.web, one.replicas)).chain(late)
+        let unwatched = self.unwatched.iter().map(|web| (web, 1));
+        self.watched.iter().map(|one| (&one.web, one.replicas)).chain(unwatched)
     }
 
     /// Ends the counting and judges. Needs the API server.
-    pub(super) async fn judged(&mut self, chaos: &Chaos) -> anyhow::Result<Judged> {
-        let mut judged = Judged::default();
+    pub(super) async fn judged(&mut self, chaos: &Chaos, entries: usize) -> anyhow::Result<Judged> {
+        let mut judged = Judged { findings: std::mem::take(&mut self.findings), ..Judged::default() };
         let ended = self.ns.eventually("every hold has ended", REST_WITHIN, async || {
             let holds = self.holds().await?;
             let open: Vec<&str> =
@@ -246,7 +270,7 @@ impl Scene {
         judged.findings.extend(judge::double_restarts(&writes, &self.ns.list("deployments").await?));
         judged.findings.extend(judge::past_deadline(&writes, &holds, &faults, clock::now()));
         judged.findings.extend(judge::lost_jobs(&writes, &self.jobs));
-        judged.findings.extend(judge::failed_open(&writes));
+        judged.findings.extend(judge::failed_open(&writes, entries));
         judged.evictions = judge::evictions(&writes);
 
         for one in self.watched.drain(..) {
@@ -287,6 +311,7 @@ impl Scene {
         for (web, replicas) in self.webs() {
             let deployment = web.deployment().await?;
             let surge = deployment.metadata.annotations.unwrap_or_default().remove("belay.dev/surge");
+            let surge = surge.or(deployment.metadata.labels.unwrap_or_default().remove("belay.dev/surge"));
             if surge.is_some() || deployment.spec.replicas != i32::try_from(replicas).ok() {
                 let what = format!("{:?} replicas for {replicas}, surge {surge:?}", deployment.spec.replicas);
                 findings.push(Finding::of(Law::Leftover, web.name(), what));

@@ -21,6 +21,9 @@ pub struct Tally {
     pub(super) interrupted: bool,
     pub(super) scenes: usize,
     pub(super) drains: BTreeMap<Target, usize>,
+    pub(super) setbacks: BTreeMap<&'static str, usize>,
+    /// Evictions that were asked for only to see whether anybody answers, and how many of them nobody did.
+    pub(super) probes: Option<(usize, usize)>,
     /// Drains that had to be started again, by why.
     pub(super) tries: BTreeMap<&'static str, usize>,
     /// Of the drains, the longest, from its first try to its success.
@@ -92,6 +95,12 @@ impl Tally {
         row("drains", format!("{} of {}{interrupted}", self.drained(), self.planned));
         for target in Target::ALL {
             row(&format!("… {target}"), self.drains.get(&target).copied().unwrap_or_default().to_string());
+        }
+        for (setback, count) in &self.setbacks {
+            row(&format!("with a setback: {setback}"), count.to_string());
+        }
+        if let Some((asked, unanswered)) = self.probes {
+            row("probing evictions that no entry answered", format!("{unanswered} of {asked}"));
         }
         row("sets of workloads", format!("{}, {} at a time, seed {}", self.scenes, self.parallel, self.seed));
         row(

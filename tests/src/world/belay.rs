@@ -53,7 +53,8 @@ pub struct Belay {
 }
 
 impl Belay {
-    pub(crate) fn of(cluster: &Cluster) -> Self {
+    /// The one that is installed in this cluster.
+    pub fn of(cluster: &Cluster) -> Self {
         Self { cluster: cluster.clone() }
     }
 

@@ -30,7 +30,8 @@ impl Cluster {
         if installed.contains(yaml) {
             return Ok(());
         }
-        self.kubectl(["apply", "-f", "-"]).stdin(yaml).ok().await?;
+        // Some are too long for the annotation in which kubectl would keep them.
+        self.kubectl(["apply", "--server-side", "-f", "-"]).stdin(yaml).ok().await?;
         let wait = ["wait", "--for=condition=Established", ESTABLISHED_WITHIN, "-f", "-"];
         self.kubectl(wait).stdin(yaml).ok().await?;
         installed.insert(yaml.to_owned());

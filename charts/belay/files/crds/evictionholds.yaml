@@ -253,6 +253,13 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              revertedAt:
+                description: >-
+                  When somebody was seen to have taken the first try back; the second time ends
+                  the hold.
+                format: date-time
+                nullable: true
+                type: string
             type: object
         required:
         - spec

@@ -141,17 +141,18 @@ spec:
                 minimum: 1.0
                 type: integer
               targetRef:
-                description: The Deployment by name.
+                description: The workload by name.
                 nullable: true
                 properties:
                   kind:
                     default: Deployment
-                    description: Deployment.
+                    description: "Deployment, or Rollout (Argo Rollouts, with handover: Scale)."
                     enum:
                     - Deployment
+                    - Rollout
                     type: string
                   name:
-                    description: Name of the Deployment.
+                    description: Its name.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -229,6 +230,10 @@ spec:
                 description: The last handover and how it ended.
                 nullable: true
                 properties:
+                  message:
+                    description: Why, in a sentence.
+                    nullable: true
+                    type: string
                   outcome:
                     description: How it ended.
                     type: string

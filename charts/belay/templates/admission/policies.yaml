@@ -33,6 +33,10 @@ spec:
         apiVersions: [v1alpha1]
         resources: [scaledobjects]
         operations: [UPDATE]
+      - apiGroups: [argoproj.io]
+        apiVersions: [v1alpha1]
+        resources: [rollouts]
+        operations: [UPDATE]
   matchConditions:
     - name: by-somebody-else
       expression: {{ printf "!(request.userInfo.username in %s)" (toJson $free) | quote }}
@@ -112,6 +116,10 @@ spec:
         apiVersions: [v1alpha1]
         resources: [scaledobjects]
         operations: [UPDATE]
+      - apiGroups: [argoproj.io]
+        apiVersions: [v1alpha1]
+        resources: [rollouts]
+        operations: [UPDATE]
   matchConditions:
     - name: by-belay
       expression: {{ printf "request.userInfo.username in %s" (toJson $own) | quote }}
@@ -127,11 +135,15 @@ spec:
     - name: free
       expression: >-
         {"pods": [], "deployments": ["replicas", "template"], "horizontalpodautoscalers": ["minReplicas"],
-        "scaledobjects": ["minReplicaCount"]}[variables.kind]
+        "scaledobjects": ["minReplicaCount"], "rollouts": ["replicas"]}[variables.kind]
     - name: before
       expression: variables.was.metadata.?annotations.orValue({})
     - name: after
       expression: variables.now.metadata.?annotations.orValue({})
+    - name: labelsBefore
+      expression: variables.was.metadata.?labels.orValue({})
+    - name: labelsAfter
+      expression: variables.now.metadata.?labels.orValue({})
     - name: templateBefore
       expression: variables.was.spec.template.?metadata.?annotations.orValue({})
     - name: templateAfter
@@ -153,10 +165,11 @@ spec:
       reason: Forbidden
     - expression: >-
         variables.kind == "pods" || (
-        variables.now.metadata.?labels == variables.was.metadata.?labels
+        variables.labelsAfter.all(key, key == "belay.dev/surge" || variables.labelsAfter[?key] == variables.labelsBefore[?key])
+        && variables.labelsBefore.all(key, key == "belay.dev/surge" || key in variables.labelsAfter)
         && variables.after.all(key, key.startsWith("belay.dev/") || variables.after[?key] == variables.before[?key])
         && variables.before.all(key, key.startsWith("belay.dev/") || key in variables.after))
-      message: "Belay may write annotations of its own on workloads and autoscalers, no others and no labels"
+      message: "Belay may write annotations of its own on workloads and autoscalers, no others and no labels but belay.dev/surge"
       reason: Forbidden
     - expression: >-
         variables.now.metadata.?ownerReferences == variables.was.metadata.?ownerReferences
@@ -172,5 +185,38 @@ metadata:
     {{- include "belay.labels" (dict "root" .) | nindent 4 }}
 spec:
   policyName: {{ $fullname }}-limits
+  validationActions: [Deny]
+---
+# The same of the right to delete ReplicaSets.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $fullname }}-deletions
+  labels:
+    {{- include "belay.labels" (dict "root" .) | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [apps]
+        apiVersions: [v1]
+        resources: [replicasets]
+        operations: [DELETE]
+  matchConditions:
+    - name: by-belay
+      expression: {{ printf "request.userInfo.username in %s" (toJson $own) | quote }}
+  validations:
+    - expression: oldObject.spec.replicas == 0
+      message: "Belay may delete only ReplicaSets without replicas"
+      reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $fullname }}-deletions
+  labels:
+    {{- include "belay.labels" (dict "root" .) | nindent 4 }}
+spec:
+  policyName: {{ $fullname }}-deletions
   validationActions: [Deny]
 {{- end }}

@@ -70,4 +70,31 @@ webhooks:
         expression: has(request.dryRun) && request.dryRun
       - name: of-a-probe
         expression: has(object.metadata.annotations) && "belay.dev/probe" in object.metadata.annotations
+  {{- range include "belay.standbys" . | fromJsonArray }}
+  # The first entry once more, by half of the replicas: it holds where that one meets a replica that has just died.
+  - name: {{ . }}.eviction.hold.belay.dev
+    admissionReviewVersions: [v1]
+    clientConfig:
+      service:
+        name: {{ include "belay.webhookName" $ }}-{{ . }}
+        namespace: {{ $.Release.Namespace | quote }}
+        path: /validate/eviction/standby
+        port: 443
+    rules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods/eviction]
+        operations: [CREATE]
+        scope: Namespaced
+    matchPolicy: Equivalent
+    sideEffects: NoneOnDryRun
+    failurePolicy: Ignore
+    timeoutSeconds: {{ int $.Values.admission.eviction.timeoutSeconds }}
+    namespaceSelector:
+      {{- include "belay.namespaceSelector" (dict "root" $) | nindent 6 }}
+    {{- with $.Values.admission.eviction.matchConditions }}
+    matchConditions:
+      {{- toYaml . | nindent 6 }}
+    {{- end }}
+  {{- end }}
 {{- end }}

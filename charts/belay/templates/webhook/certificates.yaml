@@ -60,6 +60,7 @@ spec:
   secretName: {{ include "belay.certs.secretName" . }}
   dnsNames:
     - {{ include "belay.webhookDnsName" . }}
+    {{- include "belay.standbyDnsNames" . }}
   duration: {{ .Values.certs.certManager.duration }}
   usages:
     - digital signature

@@ -1,19 +1,25 @@
 {{- if include "belay.enabled" . }}
+{{- range $group := prepend (include "belay.standbys" . | fromJsonArray) "" }}
+---
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "belay.webhookName" . }}
-  namespace: {{ .Release.Namespace | quote }}
+  name: {{ include "belay.webhookName" $ }}{{ with $group }}-{{ . }}{{ end }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels:
-    {{- include "belay.labels" (dict "root" . "component" "webhook") | nindent 4 }}
+    {{- include "belay.labels" (dict "root" $ "component" "webhook") | nindent 4 }}
 spec:
   type: ClusterIP
   selector:
-    {{- include "belay.selectorLabels" (dict "root" . "component" "webhook") | nindent 4 }}
+    {{- include "belay.selectorLabels" (dict "root" $ "component" "webhook") | nindent 4 }}
+    {{- with $group }}
+    belay.dev/standby: {{ . }}
+    {{- end }}
   ports:
     - name: https
       port: 443
       targetPort: https
       protocol: TCP
       appProtocol: https
+{{- end }}
 {{- end }}

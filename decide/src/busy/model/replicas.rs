@@ -88,6 +88,7 @@ impl World {
             resource_version: self.counter.to_string(),
             spec,
             status: HoldStatus::default(),
+            created_at: jiff::Timestamp::UNIX_EPOCH,
         });
     }
 

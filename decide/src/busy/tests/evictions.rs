@@ -67,8 +67,12 @@ impl Case {
             read: self.read,
         };
         let request = Request { namespace: "ci", name: "w", uid: self.uid, dry_run: false, evictor: self.evictor };
-        let rules =
-            Rules { excluded_namespaces: Vec::new(), ignore_evictors: vec!["vpa*".into()], ignore_restarters: true };
+        let rules = Rules {
+            excluded_namespaces: Vec::new(),
+            ignore_evictors: vec!["vpa*".into()],
+            ignore_restarters: true,
+            abandon_after: crate::hold::drain::DEFAULT_ABANDON_AFTER,
+        };
         let step = decide(&request, &rules, &facts, self.memory.as_ref(), self.now());
         assert_eq!(decide(&request, &rules, &facts, self.memory.as_ref(), self.now()), step, "the same twice");
         step

@@ -95,7 +95,7 @@ impl<'a> Capacity<'a> {
     }
 }
 
-fn stays(workload: &Workload<'_>, node: Option<&str>) -> bool {
+pub(super) fn stays(workload: &Workload<'_>, node: Option<&str>) -> bool {
     node.is_some_and(|node| !workload.doomed_nodes.contains(node))
 }
 
@@ -156,7 +156,7 @@ pub fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) ->
     let min_ready = workload.deployment.min_ready_seconds;
     let lacking = coming.map(|pod| situation::lacks(pod, stays(workload, pod.node.as_deref()), min_ready));
     Awaited::StandIn {
-        replacement: situation::nearest(workload.deployment, lacking),
+        replacement: situation::nearest(workload, lacking),
         serving: capacity.beside(&victim.uid, record.since),
         floor: record.floor,
     }
@@ -177,7 +177,7 @@ pub(super) fn at_rest<'a>(workload: &Workload<'a>, victim: &PodView, now: Timest
             return Err(Awaited::Rollout);
         }
         let lacking = coming.iter().map(|pod| situation::lacks(pod, stays(workload, pod.node.as_deref()), min_ready));
-        return Err(Awaited::Rolling(situation::nearest(deployment, lacking)));
+        return Err(Awaited::Rolling(situation::nearest(workload, lacking)));
     }
     // The victim would be counted, were its ReplicaSet the newest: that one is not made yet.
     if deployment.status.updated == 0 {
@@ -210,15 +210,15 @@ impl Awaited<'_> {
     /// What is awaited, in words that follow "held:".
     pub fn describe(&self, workload: &Workload<'_>) -> String {
         let deployment = workload.deployment;
-        let name = &deployment.name;
+        let name = deployment.title();
         match self {
-            Self::Unobserved => format!("the newest spec of Deployment {name} is not yet rolled out"),
+            Self::Unobserved => format!("the newest spec of {name} is not yet rolled out"),
             Self::Rolling(replacement) => replacement.describe(deployment.min_ready_seconds),
-            Self::Rollout => format!("a rollout of Deployment {name} is under way and must complete first"),
-            Self::Surge => format!("a replica is about to be added to Deployment {name} to stand in for it"),
+            Self::Rollout => format!("a rollout of {name} is under way and must complete first"),
+            Self::Surge => format!("a replica is about to be added to {name} to stand in for it"),
             Self::StandIn { replacement, serving, floor } => {
                 format!(
-                    "{serving} of {floor} pods that have to be available beside it are: {}",
+                    "{}; other pods available: {serving}, needed: {floor}",
                     replacement.describe(deployment.min_ready_seconds)
                 )
             }

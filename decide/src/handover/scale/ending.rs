@@ -5,9 +5,10 @@ use super::marks;
 use crate::action::{Action, Event, Reference};
 use crate::handover::Workload;
 use crate::handover::reconcile::{Input, Plan};
+use crate::handover::surge::{Raised, SurgeRecord};
 use crate::hold::{HoldStatus, HoldView};
 use crate::policy::Mode;
-use crate::view::{Governor, PodView};
+use crate::view::PodView;
 
 /// The writes that put back what was raised.
 pub(super) fn put_back(workload: &Workload<'_>, lever: &Lever<'_>, why: &str) -> Vec<Action> {
@@ -23,9 +24,10 @@ pub(super) fn put_back(workload: &Workload<'_>, lever: &Lever<'_>, why: &str) ->
     }
     // An autoscaler takes minutes to come down by itself.
     let deployment = workload.deployment;
-    let is_ours = lever.governor != Governor::Deployment && !was_changed && record.workload == deployment.uid;
+    let is_ours = lever.governor.is_autoscaler() && !was_changed && record.workload == deployment.uid;
     if is_ours && record.surge > 0 && deployment.replicas == record.raised() {
         steps.push(Action::Scale {
+            kind: deployment.kind,
             deployment: super::object_of(deployment),
             replicas: record.base,
             field_manager: None,
@@ -45,7 +47,7 @@ pub(super) fn event(
     let deployment = workload.deployment;
     Action::Event(Event {
         namespace: deployment.namespace.clone(),
-        regarding: Reference::deployment(&deployment.name, &deployment.uid),
+        regarding: Reference::workload(deployment),
         related: None,
         warning,
         reason,
@@ -56,7 +58,7 @@ pub(super) fn event(
 
 /// The write by which an open hold forgets the surge that it knows of, where it goes on without that.
 pub(super) fn forgetting(workload: &Workload<'_>, hold: &HoldView) -> Option<Action> {
-    let restarted = workload.deployment.record_of(&hold.spec.victim_uid).is_some();
+    let restarted = workload.deployment.record_for(hold).is_some();
     let knows = !hold.status.phase.is_released() && hold.status.restarted_at.is_some() && !restarted;
     let status = HoldStatus { restarted_at: None, ..hold.status.clone() };
     knows.then(|| Action::UpdateHold { hold: hold.object(), status })
@@ -85,4 +87,25 @@ pub(in crate::handover) fn withdraw(
     }
     plan.add(steps);
     first
+}
+
+/// Keeps the copy true that a workload carries of its autoscaler's surge. It follows the record and never goes before it,
+/// so a number that the API server refuses costs no write here.
+pub(in crate::handover) fn keep_copy(workload: &Workload<'_>, plan: &mut Plan) {
+    let (deployment, lever) = (workload.deployment, Lever::of(workload));
+    let is_written = plan
+        .sequences
+        .iter()
+        .flatten()
+        .any(|action| matches!(action, Action::Surge { .. } | Action::Scale { .. } | Action::PatchTemplate { .. }));
+    // While the replicas lag behind a minimum that came down, they are still what the copy says.
+    if !lever.governor.is_autoscaler() || deployment.surge.is_some() || is_written || lever.lag(deployment) > 0 {
+        return;
+    }
+    let record = lever.record.filter(|record| record.surge > 0);
+    let label = |record: &SurgeRecord| Raised::Minimum.label(record);
+    if record.map(label) != deployment.autoscaler_surge.as_ref().map(label) {
+        let workload = super::object_of(deployment);
+        plan.add(vec![Action::CopySurge { kind: deployment.kind, workload, record: record.cloned() }]);
+    }
 }

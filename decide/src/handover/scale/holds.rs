@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::capacity::{Awaited, Capacity, awaited};
+use super::capacity::{Capacity, awaited, stays};
 use super::lever::Lever;
 use crate::action::Action;
-use crate::handover::reconcile::{Input, Plan, complete, completed, held_event, release};
+use crate::handover::reconcile::{
+    Input, Plan, abandon, complete, completed, is_abandoned, note_awaited, outlived, release,
+};
 use crate::handover::surge::SurgeRecord;
 use crate::handover::{ClosePod, Workload};
-use crate::hold::{Held, HoldStatus, HoldTrigger, HoldView, Outcome, Phase};
+use crate::hold::{Held, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, REFUSED, drain};
 use crate::policy::{Trigger, Unsupported};
 use crate::view::PodView;
 
@@ -51,8 +53,7 @@ impl Victims<'_> {
 
 /// When the eviction of a victim was last asked for, or might have been: who is let go is given as much time as who asks.
 fn asked_at(hold: &HoldView) -> Timestamp {
-    let status = &hold.status;
-    [status.last_requested_at, status.released_at].into_iter().flatten().fold(hold.spec.requested_at, Timestamp::max)
+    hold.status.released_at.into_iter().fold(drain::last_request(hold), Timestamp::max)
 }
 
 /// Ends the holds that are to end whatever comes of the surge, and says which victims are left.
@@ -84,13 +85,14 @@ pub(super) fn sort<'a>(
     // Where the hold of one was deleted, nothing else tells when it was asked for.
     let is_kept = !victims.let_go.is_empty() || !victims.unseen.is_empty();
     victims.last_asked = record.filter(|_| is_kept).map(|record| record.since);
+    let mut spent = 0;
     for (hold, victim) in holds.iter().copied() {
         let standing = victim.filter(|victim| !victim.terminating);
         let of_this = deployment.uid == hold.spec.workload.uid;
         let is_let_go = victims.let_go.contains(hold.spec.victim_uid.as_str());
         let sequence = match (hold.status.phase, standing) {
             (Phase::Completed, _) => completed(input, hold, victim, plan),
-            (Phase::Released, _) => released(workload, hold, victim, plan, now),
+            (Phase::Released, _) => released(input, workload, hold, victim, plan),
             _ if !of_this => release(hold, Outcome::VictimGone, "its Deployment is gone".to_owned(), now),
             (_, None) => went(workload, hold, record, now),
             (_, Some(victim)) if is_let_go && lever.lag(deployment) > 0 && now < hold.spec.deadline => {
@@ -99,14 +101,19 @@ pub(super) fn sort<'a>(
                 Vec::new()
             }
             (_, Some(_)) if is_let_go => handed_over(hold, now),
-            (_, Some(_)) if unsupported.is_some() => {
+            (_, Some(_)) if unsupported.is_some_and(Unsupported::ends_holds) => {
                 let why = unsupported.map(Unsupported::advice).unwrap_or_default();
                 release(hold, Outcome::NotNeeded, why, now)
             }
             (_, Some(_)) if now >= hold.spec.deadline => {
                 let why = format!("no stand-in was available by {}", hold.spec.deadline.strftime("%H:%M:%SZ"));
-                release(hold, Outcome::Expired, why, now)
+                release(hold, Outcome::Expired, hold.status.in_vain(&why), now)
             }
+            (_, Some(_)) if record.is_none() && unsupported.is_some() && spare(input, workload, hold) > spent => {
+                spent += 1;
+                handed_over(hold, now)
+            }
+            (_, Some(_)) if record.is_none() && is_abandoned(input, hold, plan) => abandon(hold, now),
             (_, Some(victim)) => {
                 victims.open.push(Open { hold, victim });
                 Vec::new()
@@ -128,6 +135,17 @@ pub(super) fn sort<'a>(
         plan.add(sequence);
     }
     victims
+}
+
+/// Where somebody else has added what no surge could: how many pods came during this hold, on nodes that stay, that no
+/// other victim was let go for. None until all replicas are available.
+fn spare(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> usize {
+    if workload.deployment.replicas == 1 || !is_whole(workload, input.now) {
+        return 0;
+    }
+    let since = Some(hold.spec.requested_at);
+    let came = workload.active_pods().filter(|pod| pod.ready_since >= since && stays(workload, pod.node.as_deref()));
+    came.count().saturating_sub(input.holds.iter().filter(|(other, _)| other.status.released_at >= since).count())
 }
 
 /// The pod is there, and not going.
@@ -169,7 +187,7 @@ fn went(workload: &Workload<'_>, hold: &HoldView, record: Option<&SurgeRecord>, 
         (Outcome::HandedOver, "enough others are available without it")
     } else if now >= hold.spec.deadline {
         (Outcome::Expired, "it went at its deadline, before a stand-in was available")
-    } else if rolled {
+    } else if rolled && workload.newest_pods().any(|pod| pod.ready_since.is_some()) {
         (Outcome::HandedOver, "the rollout of its Deployment replaces it")
     } else {
         (Outcome::VictimGone, "the victim was removed by somebody else")
@@ -185,15 +203,16 @@ fn is_whole(workload: &Workload<'_>, now: Timestamp) -> bool {
 
 /// A released hold is completed when its victim is gone and the workload is whole again.
 fn released(
+    input: &Input<'_>,
     workload: &Workload<'_>,
     hold: &HoldView,
     victim: Option<&PodView>,
     plan: &mut Plan,
-    now: Timestamp,
 ) -> Vec<Action> {
-    if victim.is_some() {
-        return Vec::new();
+    if let Some(victim) = victim {
+        return outlived(input, hold, victim, plan);
     }
+    let now = input.now;
     let steps = complete(hold, is_whole(workload, now), plan, now);
     if steps.is_empty() {
         wake_when_available(workload, plan, now);
@@ -211,32 +230,34 @@ pub(super) fn wake_when_available(workload: &Workload<'_>, plan: &mut Plan, now:
 }
 
 /// What an open hold says while it waits.
-pub(super) fn waiting(input: &Input<'_>, workload: &Workload<'_>, open: &Open<'_>) -> HoldStatus {
+pub(super) fn waiting(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    open: &Open<'_>,
+    unsupported: Option<Unsupported>,
+) -> HoldStatus {
     let Open { hold, victim } = open;
     let awaited = awaited(workload, victim, input.now);
     let told = Held::beside(workload, victim, &awaited, hold.spec.deadline, input.now);
-    let message = match (awaited, input.refused) {
-        (Awaited::Surge, Some(why)) => {
-            format!("no replica can be added to stand in for it, tried again and again: {why}")
-        }
-        _ => told.awaited,
-    };
-    HoldStatus { phase: Phase::Active, reason: told.reason.to_owned(), message, ..hold.status.clone() }
+    let refusal = input.refused.map(|why| format!("no replica can be added to stand in for it{REFUSED}{why}"));
+    let told = told.hindered(victim, unsupported, refusal.as_deref(), input.now);
+    HoldStatus { phase: Phase::Active, reason: told.reason.to_owned(), message: told.awaited, ..hold.status.clone() }
 }
 
 /// Nothing to do but to wait; what is awaited is written down when it changes.
-pub(super) fn wait(input: &Input<'_>, workload: &Workload<'_>, open: &Open<'_>, plan: &mut Plan) {
+pub(super) fn wait(
+    input: &Input<'_>,
+    workload: &Workload<'_>,
+    open: &Open<'_>,
+    unsupported: Option<Unsupported>,
+    plan: &mut Plan,
+) {
     plan.wake(open.hold.spec.deadline);
     let Open { hold, .. } = open;
     // A hold that knows of a surge which is not there any more counts as interrupted. So it is told only of one that
     // knows of it: that one does not end before it by mistake.
     let surge = Lever::of(workload).record.filter(|record| record.awaited.contains(&hold.spec.victim_uid));
     let restarted_at = hold.status.restarted_at.or(surge.map(|record| record.since));
-    let status = HoldStatus { restarted_at, ..waiting(input, workload, open) };
-    if status == hold.status {
-        return;
-    }
-    let mut steps = vec![Action::UpdateHold { hold: hold.object(), status }];
-    steps.extend(held_event(workload.deployment, hold));
-    plan.add(steps);
+    let status = HoldStatus { restarted_at, ..waiting(input, workload, open, unsupported) };
+    plan.add(note_awaited(workload.deployment, hold, status));
 }

@@ -3,7 +3,7 @@
 
 use super::lever::Lever;
 use crate::action::{Action, Event, Reference};
-use crate::view::{AutoscalerView, Governor};
+use crate::view::AutoscalerView;
 
 /// The writes that put back what was raised on an autoscaler that governs no Deployment.
 pub fn leftover(autoscaler: &AutoscalerView) -> Vec<Action> {
@@ -19,10 +19,7 @@ pub fn leftover(autoscaler: &AutoscalerView) -> Vec<Action> {
 }
 
 fn told(autoscaler: &AutoscalerView, note: String) -> Action {
-    let api_version = match autoscaler.governor {
-        Governor::ScaledObject => "keda.sh/v1alpha1",
-        Governor::Deployment | Governor::HorizontalPodAutoscaler => "autoscaling/v2",
-    };
+    let api_version = autoscaler.governor.api_version();
     let (kind, object) = (autoscaler.governor.kind(), &autoscaler.object);
     Action::Event(Event {
         namespace: object.namespace.clone(),
@@ -41,6 +38,7 @@ mod tests {
     use crate::action::ObjectRef;
     use crate::handover::surge::SurgeRecord;
     use crate::testing::START;
+    use crate::view::Governor;
 
     fn raised(minimum: Option<i32>, surge: Option<i32>) -> AutoscalerView {
         AutoscalerView {
@@ -65,6 +63,7 @@ mod tests {
                 released: Vec::new(),
                 since: START,
                 renewed: false,
+                revision: None,
             }),
         }
     }

@@ -28,13 +28,16 @@ pub(in crate::handover) fn object_of(deployment: &DeploymentView) -> ObjectRef {
 }
 
 impl<'a> Lever<'a> {
-    fn of_deployment(deployment: &'a DeploymentView) -> Self {
+    fn of_deployment(workload: &Workload<'a>) -> Self {
+        let deployment = workload.deployment;
+        // What a deleted autoscaler has raised is the Deployment's own to put back.
+        let inherited = deployment.autoscaler_surge.as_ref().filter(|_| workload.autoscaler.is_none());
         Self {
-            governor: Governor::Deployment,
+            governor: deployment.kind.governor(),
             object: object_of(deployment),
             number: Some(deployment.replicas),
             maximum: i32::MAX,
-            record: deployment.surge.as_ref(),
+            record: inherited.or(deployment.surge.as_ref()),
         }
     }
 
@@ -50,14 +53,14 @@ impl<'a> Lever<'a> {
 
     /// What governs the workload's replicas. A record that speaks of another Deployment is not its surge.
     pub(super) fn of(workload: &Workload<'a>) -> Self {
-        let lever = workload.autoscaler.map_or_else(|| Self::of_deployment(workload.deployment), Self::of_autoscaler);
+        let lever = workload.autoscaler.map_or_else(|| Self::of_deployment(workload), Self::of_autoscaler);
         let record = lever.record.filter(|record| record.workload == workload.deployment.uid);
         Self { record, ..lever }
     }
 
     /// Every object of the workload with a record on it.
     pub(super) fn with_records(workload: &Workload<'a>) -> Vec<Self> {
-        let all = [Some(Self::of_deployment(workload.deployment)), workload.autoscaler.map(Self::of_autoscaler)];
+        let all = [Some(Self::of_deployment(workload)), workload.autoscaler.map(Self::of_autoscaler)];
         all.into_iter().flatten().filter(|lever| lever.record.is_some()).collect()
     }
 
@@ -83,7 +86,7 @@ impl<'a> Lever<'a> {
     /// comes down, the autoscaler takes minutes to follow. Where they are more than the victims that are to go with them,
     /// the load asks for them, and they stay.
     pub(super) fn lag(&self, deployment: &DeploymentView) -> i32 {
-        let record = self.record.filter(|_| self.governor != Governor::Deployment);
+        let record = self.record.filter(|_| self.governor.is_autoscaler());
         let surplus = |record: &SurgeRecord| deployment.replicas.saturating_sub(record.raised()).max(0);
         let is_ours =
             |record: &&SurgeRecord| usize::try_from(surplus(record)).is_ok_and(|all| all <= record.released.len());
@@ -108,11 +111,7 @@ impl<'a> Lever<'a> {
 
     /// What the number is called.
     pub(super) fn field(&self) -> &'static str {
-        match self.governor {
-            Governor::Deployment => "replicas",
-            Governor::HorizontalPodAutoscaler => "minReplicas",
-            Governor::ScaledObject => "minReplicaCount",
-        }
+        self.governor.field()
     }
 
     /// The object, for people.

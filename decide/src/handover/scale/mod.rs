@@ -27,7 +27,7 @@ mod step;
 mod tests;
 
 pub use capacity::{Awaited, awaited, is_let_go};
-pub(super) use ending::withdraw;
+pub(super) use ending::{keep_copy, withdraw};
 pub use leftover::leftover;
 pub(super) use lever::object_of;
 pub(super) use step::reconcile;

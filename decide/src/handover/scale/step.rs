@@ -11,12 +11,12 @@ use super::lever::Lever;
 use super::{marks, object_of};
 use crate::action::Action;
 use crate::handover::doomed;
-use crate::handover::reconcile::{Input, Plan, held_event, release};
+use crate::handover::reconcile::{Input, Plan, abandon, held_event, release};
 use crate::handover::surge::SurgeRecord;
 use crate::handover::{ClosePod, Workload};
-use crate::hold::{HoldView, Outcome};
-use crate::policy::{self, Settings};
-use crate::view::{Governor, Mark, PodView};
+use crate::hold::{HoldStatus, HoldView, Outcome, drain::nobody_asked};
+use crate::policy::{self, Settings, Unsupported};
+use crate::view::{Mark, PodView};
 
 /// What a step is decided on.
 struct Step<'a> {
@@ -28,6 +28,8 @@ struct Step<'a> {
     capacity: Capacity<'a>,
     /// `surgeReplicas`.
     most: i32,
+    /// Why no surge can begin.
+    unsupported: Option<Unsupported>,
     now: Timestamp,
 }
 
@@ -40,15 +42,20 @@ pub(in crate::handover) fn reconcile<'a>(
     plan: &mut Plan,
 ) {
     let now = input.now;
-    let unsupported = policy::supported(workload.deployment, settings.mode, workload.autoscaler).err();
+    let unsupported = policy::supported(workload.deployment, settings, workload.autoscaler).err();
     let victims = holds::sort(input, workload, unsupported, holds, plan);
     let capacity = Capacity::seen(workload, victims.let_go.clone(), now);
     let lever = Lever::of(workload);
-    let step = Step { input, workload, lever, victims, capacity, most: settings.surge_replicas.max(1), now };
+    let step =
+        Step { input, workload, lever, victims, capacity, most: settings.surge_replicas.max(1), unsupported, now };
     let surge = match step.lever.record {
         _ if !Lever::astray(workload).is_empty() => step.gather(),
         None => step.without_surge(plan),
-        Some(_) if unsupported.is_some() => step.end("the Deployment cannot be handed over by Scale now"),
+        Some(_) if unsupported.is_some_and(|why| why.ends_holds() || why == Unsupported::Recreate) => {
+            let forgetting = step.victims.open.iter().filter_map(|open| forgetting(workload, open.hold));
+            plan.add(forgetting.chain(step.end("the workload cannot be handed over by Scale now")).collect());
+            return;
+        }
         Some(record) if step.lever.was_changed() => step.answer_change(record),
         Some(record) => step.go_on(record, plan),
     };
@@ -61,7 +68,7 @@ pub(in crate::handover) fn reconcile<'a>(
         .collect();
     let waiting = step.victims.open.iter().filter(|open| !written.contains(open.hold.uid.as_str()));
     for open in waiting {
-        holds::wait(input, workload, open, plan);
+        holds::wait(input, workload, open, unsupported, plan);
     }
     if !step.victims.open.is_empty() {
         holds::wake_when_available(workload, plan, now);
@@ -82,15 +89,23 @@ impl Step<'_> {
     /// Nothing is raised.
     fn without_surge(&self, plan: &mut Plan) -> Vec<Action> {
         marks::keep(self.workload, self.input.close, &marks::Wanted::default(), plan, self.now);
-        let restarted = |hold: &HoldView| self.workload.deployment.record_of(&hold.spec.victim_uid).is_some();
+        let restarted = |hold: &HoldView| self.workload.deployment.record_for(hold).is_some();
         let interrupted = |open: &&Open<'_>| open.hold.status.restarted_at.is_some() && !restarted(open.hold);
         let interrupted: Vec<&Open<'_>> = self.victims.open.iter().filter(interrupted).collect();
         if interrupted.is_empty() {
             return self.begin();
         }
         // The write changes nothing, and fails where this is only an old view of the object.
-        let why = "somebody took the record of the surge away; not fighting over it";
-        self.give_up(self.lever.write(self.lever.number, None), interrupted, Outcome::Reverted, why)
+        let guard = self.lever.write(self.lever.number, None);
+        let answer = |Open { hold, .. }: &Open<'_>| {
+            if hold.status.reverted_at.is_some() {
+                let why = "somebody took the surge away twice; not fighting over it";
+                return release(hold, Outcome::Reverted, why.to_owned(), self.now);
+            }
+            let status = HoldStatus { restarted_at: None, reverted_at: Some(self.now), ..hold.status.clone() };
+            vec![Action::UpdateHold { hold: hold.object(), status }]
+        };
+        std::iter::once(guard).chain(interrupted.into_iter().flat_map(answer)).collect()
     }
 
     /// Raises the number, where a victim waits for it and everything is at rest.
@@ -99,7 +114,7 @@ impl Step<'_> {
         let rested: Vec<&Open<'_>> = rested.collect();
         let base = self.lever.base(self.workload.deployment.replicas);
         let surge = self.wanted(rested.len(), base);
-        let (Some(first), true) = (rested.first(), surge > 0) else { return Vec::new() };
+        let (Some(first), true) = (rested.first(), surge > 0 && self.unsupported.is_none()) else { return Vec::new() };
         let record = SurgeRecord {
             workload: self.workload.deployment.uid.clone(),
             original: self.lever.number,
@@ -109,6 +124,7 @@ impl Step<'_> {
             awaited: self.awaited(None),
             released: Vec::new(),
             since: self.now,
+            revision: self.workload.deployment.revision,
             renewed: false,
         };
         // Written even where it says so already: the precondition on the hold's version keeps a controller that sees an
@@ -130,7 +146,7 @@ impl Step<'_> {
 
     /// The hold as it is to be told, which is written first to see whether it is still so.
     fn told(&self, open: &Open<'_>) -> Action {
-        Action::UpdateHold { hold: open.hold.object(), status: holds::waiting(self.input, self.workload, open) }
+        Action::UpdateHold { hold: open.hold.object(), status: holds::waiting(self.input, self.workload, open, None) }
     }
 
     /// How many replicas are to be added for so many victims.
@@ -144,11 +160,10 @@ impl Step<'_> {
         let open = &self.victims.open;
         if let Some(at) = self.victims.abandoned_at(self.input) {
             if self.now >= at {
-                let why = "nobody asked for its eviction any more before its stand-in was available";
                 let mut steps = self.end("nobody asks for its victims' evictions any more");
                 steps.extend(open.iter().flat_map(|open| match open.hold {
-                    hold if doomed::nobody_asked(hold) => doomed::stays(self.workload, hold),
-                    hold => release(hold, Outcome::Abandoned, why.to_owned(), self.now),
+                    hold if nobody_asked(hold) => doomed::stays(self.workload, hold),
+                    hold => abandon(hold, self.now),
                 }));
                 return steps;
             }
@@ -202,7 +217,12 @@ impl Step<'_> {
             let deployment = self.workload.deployment;
             let less = removable(self.lever.lag(deployment));
             let replicas = deployment.replicas - less;
-            let scale = Action::Scale { deployment: object_of(deployment), replicas, field_manager: None };
+            let scale = Action::Scale {
+                kind: deployment.kind,
+                deployment: object_of(deployment),
+                replicas,
+                field_manager: None,
+            };
             // Where nothing tells that they would go with a replica, their evictors take them.
             let mut steps = if less > 0 { vec![scale] } else { Vec::new() };
             steps.extend(self.victims.due.iter().flat_map(|due| holds::handed_over(due.hold, self.now)));
@@ -215,7 +235,7 @@ impl Step<'_> {
     /// that is under way would take either.
     fn marks(&self, record: &SurgeRecord) -> marks::Wanted<'_> {
         // Of those that nobody evicts one goes at a time: a scale-down would take any of several.
-        let unasked = |open: &&Open<'_>| doomed::nobody_asked(open.hold);
+        let unasked = |open: &&Open<'_>| nobody_asked(open.hold);
         let next = self.victims.open.iter().filter(unasked).find(|open| open.victim.mark != Mark::Taken);
         let next = next.map(|open| &*open.victim.uid);
         let open = self.victims.open.iter().filter(|open| !unasked(open) || next == Some(&*open.victim.uid));
@@ -233,7 +253,7 @@ impl Step<'_> {
 
     /// The replicas are what was raised: with an autoscaler the load may ask for more, and they do not come down then.
     fn follows(&self, record: &SurgeRecord) -> bool {
-        self.lever.governor == Governor::Deployment || self.workload.deployment.replicas == record.raised()
+        !self.lever.governor.is_autoscaler() || self.workload.deployment.replicas == record.raised()
     }
 
     /// A scale-down is under way: who raised the number now would take it back.
@@ -269,7 +289,7 @@ impl Step<'_> {
         let removable = |most| {
             if self.follows(record) { marks::removable(self.workload, close, &going, most, self.now) } else { 0 }
         };
-        if doomed::nobody_asked(next.hold) {
+        if nobody_asked(next.hold) {
             return Some(removable(1)).filter(|less| *less > 0 && self.victims.let_go.is_empty());
         }
         Some(removable(spare))
@@ -279,7 +299,7 @@ impl Step<'_> {
     fn let_go(&self, record: &SurgeRecord, next: &Open<'_>, less: i32) -> Vec<Action> {
         let mut steps = vec![self.lowered(record, less, Some(&next.victim.uid))];
         // With an autoscaler the replicas have yet to follow, and the hold stays open until they do.
-        if less == 0 || self.lever.governor == Governor::Deployment {
+        if less == 0 || !self.lever.governor.is_autoscaler() {
             steps.extend(holds::handed_over(next.hold, self.now));
         }
         steps
@@ -304,10 +324,15 @@ impl Step<'_> {
         }
         let replicas = self.workload.deployment.replicas;
         // The replicas of an autoscaler that was set back still have the stand-ins among them.
-        let is_raised = self.lever.governor != Governor::Deployment && replicas == record.raised();
+        let is_raised = self.lever.governor.is_autoscaler() && replicas == record.raised();
         let base = self.lever.base(if is_raised { record.base } else { replicas });
         let surge = self.wanted(open.len(), base);
-        if record.renewed || surge <= 0 {
+        if surge <= 0 && !record.renewed {
+            // No room is left above it. The holds go on, and wait for the pods that it asks for.
+            let forgetting = open.iter().filter_map(|open| forgetting(self.workload, open.hold));
+            return forgetting.chain(self.end("somebody else set it")).collect();
+        }
+        if record.renewed {
             let why = "somebody else set the number of replicas again and again; not fighting over it";
             return self.give_up(
                 self.lever.write(self.lever.number, None),

@@ -25,8 +25,14 @@ use jiff::Timestamp;
 const SET: &str = "7d9f";
 
 /// What is known of a node that was cordoned an hour ago.
-static CORDONED: LazyLock<Doomed> =
-    LazyLock::new(|| Doomed { by: "cordoned".into(), since: after(-3600), soft: false, notice: None });
+static CORDONED: LazyLock<Doomed> = LazyLock::new(|| Doomed {
+    by: "cordoned".into(),
+    since: after(-3600),
+    soft: false,
+    notice: None,
+    deadline: None,
+    only_cordoned: false,
+});
 
 /// One moment of a drain of `web`, of which pods `a`, `b` and `c` of three replicas run on nodes of their names.
 #[derive(Clone)]
@@ -242,6 +248,7 @@ pub(super) fn record() -> SurgeRecord {
         released: Vec::new(),
         since: after(2),
         renewed: false,
+        revision: Some(1),
     }
 }
 

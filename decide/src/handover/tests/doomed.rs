@@ -21,7 +21,7 @@ struct Case {
 }
 
 fn doomed(since: Timestamp) -> Doomed {
-    Doomed { by: "cordoned".into(), since, soft: false, notice: None }
+    Doomed { by: "cordoned".into(), since, soft: false, notice: None, deadline: None, only_cordoned: false }
 }
 
 /// The victim serves on a node that has been cordoned for a minute, and its policy has handovers begin by that.
@@ -126,13 +126,13 @@ fn a_handover_begins_by_itself_for_a_serving_pod_whose_node_is_about_to_go() {
 }
 
 #[test]
-fn one_hold_is_made_for_a_victim_whatever_became_of_it() {
+fn one_hold_is_made_for_a_victim_until_its_node_has_stayed_in_between() {
     for phase in [Phase::Pending, Phase::Active, Phase::Released, Phase::Completed] {
         let mut case = cordoned();
         let mut hold = begun();
         hold.status.phase = phase;
         case.scene.holds.push(hold);
-        assert_eq!(case.deadlines(), [], "{phase:?}");
+        assert_eq!(case.deadlines().len(), usize::from(phase == Phase::Completed), "{phase:?}");
     }
 }
 
@@ -235,12 +235,19 @@ fn after_one_that_came_to_nothing_no_other_begins_by_itself() {
         let mut former = begun();
         former.name = "former".into();
         former.spec.victim_uid = "former-uid".into();
+        former.spec.victim_node = "node-0".into();
         former.status.phase = Phase::Completed;
         former.status.outcome = Some(outcome);
         case.scene.holds.push(former.clone());
         assert_eq!(!case.deadlines().is_empty(), begins, "{outcome:?}");
         case.scene.holds[0].spec.trigger = HoldTrigger::Eviction;
         assert_eq!(case.deadlines().len(), 1, "{outcome:?} of an eviction says nothing of the node");
+        case.scene.holds[0].spec.victim_node = "node-1".into();
+        assert_eq!(
+            case.deadlines().is_empty(),
+            outcome == Outcome::HandedOver,
+            "its replacement came back to the node"
+        );
     }
 }
 
@@ -269,7 +276,7 @@ proptest! {
             let soft = if last == Some(Some(false)) && soft == Some(false) { None } else { soft };
             last = Some(soft);
             let now = case.scene.now;
-            let judged = soft.map(|soft| Judged { by: "a signal".into(), soft, notice: None });
+            let judged = soft.map(|soft| Judged { by: "a signal".into(), soft, notice: None, deadline: None, only_cordoned: false,});
             case.node = judged.map(|judged| Doomed::seen(case.node.as_ref(), judged, now));
             prop_assert_eq!(case.deadlines(), []);
             // Looked at whenever it likes, last of all just before the next word.
@@ -292,7 +299,7 @@ proptest! {
         let mut restarts = 0;
         for (soft, seconds) in pattern {
             let now = case.scene.now;
-            let judged = soft.map(|soft| Judged { by: "a signal".into(), soft, notice: None });
+            let judged = soft.map(|soft| Judged { by: "a signal".into(), soft, notice: None, deadline: None, only_cordoned: false,});
             case.node = judged.map(|judged| Doomed::seen(case.node.as_ref(), judged, now));
             case.scene.now = now + SignedDuration::from_secs(seconds);
             for _ in 0..2 {

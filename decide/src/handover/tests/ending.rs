@@ -17,7 +17,6 @@ const HANDED_OVER: &[&str] = &["web-7d9f-x-web7d9fx: Released HandedOver", "even
 const VICTIM_GONE: &[&str] = &["web-7d9f-x-web7d9fx: Released VictimGone", "event: EvictionReleased"];
 const NOT_NEEDED: &[&str] = &["web-7d9f-x-web7d9fx: Released NotNeeded", "event: EvictionReleased"];
 const EXPIRED: &[&str] = &["web-7d9f-x-web7d9fx: Released Expired", "warning: HandoverFailed"];
-const FAILED: &[&str] = &["web-7d9f-x-web7d9fx: Released Failed", "warning: HandoverFailed"];
 const REVERTED: &[&str] = &["web-7d9f-x-web7d9fx: Released Reverted", "warning: HandoverFailed"];
 
 const UNDONE: &str = "template: slot none, records web-7d9f-x-uid undone";
@@ -54,14 +53,6 @@ fn a_victim_is_released_when_it_has_a_successor() {
         ),
         ("the victim is gone after the rollout", Scene::handed_over(), HANDED_OVER),
         (
-            "a user's release replaced the victim before its ReplicaSet is in the cache",
-            Scene::asked().with(|scene| {
-                scene.deployment.revision = Some(2);
-                scene.pods.clear();
-            }),
-            HANDED_OVER,
-        ),
-        (
             "a user's release replaced the victim, and it is gone",
             Scene::handed_over().with(|scene| {
                 scene.deployment.records.clear();
@@ -77,7 +68,6 @@ fn a_victim_is_released_when_it_has_a_successor() {
 #[test]
 fn a_hold_ends_when_there_is_nothing_to_wait_for() {
     let bent = |bend: fn(&mut Scene)| Scene::asked().with(bend);
-    let lossy = Strategy::RollingUpdate { max_surge: IntOrPercent::Int(0), max_unavailable: IntOrPercent::Int(1) };
     ends(vec![
         ("somebody deleted the victim", bent(|scene| scene.victim().terminating = true), VICTIM_GONE),
         ("the victim is gone", bent(|scene| scene.pods.clear()), VICTIM_GONE),
@@ -87,20 +77,43 @@ fn a_hold_ends_when_there_is_nothing_to_wait_for() {
             VICTIM_GONE,
         ),
         ("protection was switched off", bent(|scene| scene.protection = None), NOT_NEEDED),
-        ("the Deployment was paused", bent(|scene| scene.deployment.paused = true), NOT_NEEDED),
-        ("the Deployment was scaled to several", bent(|scene| scene.deployment.replicas = 2), NOT_NEEDED),
         ("the Deployment was scaled to zero", bent(|scene| scene.deployment.replicas = 0), NOT_NEEDED),
-        ("the strategy became lossy", Scene::asked().with(|scene| scene.deployment.strategy = lossy), NOT_NEEDED),
         (
-            "paused in the middle of the rollout",
-            Scene::starting().with(|scene| scene.deployment.paused = true),
-            NOT_NEEDED,
+            "somebody deleted it before its replacement was available",
+            Scene::starting().with(|scene| scene.victim().terminating = true),
+            VICTIM_GONE,
         ),
     ]);
-    let advice = Scene::asked().with(|scene| scene.deployment.paused = true).plan();
-    let Action::UpdateHold { status, .. } = &advice.sequences[0][0] else { panic!("{advice:?}") };
-    assert!(status.message.contains("kubectl rollout resume"), "{}", status.message);
-    assert_eq!((status.outcome, status.released_at), (Some(Outcome::NotNeeded), Some(after(0))));
+}
+
+#[test]
+fn a_hold_goes_on_where_no_new_one_would_begin() {
+    let bends: [fn(&mut Scene); 2] = [
+        |scene| scene.deployment.paused = true,
+        |scene| {
+            scene.deployment.strategy =
+                Strategy::RollingUpdate { max_surge: IntOrPercent::Int(0), max_unavailable: IntOrPercent::Int(1) }
+        },
+    ];
+    let blocked = &["web-7d9f-x-web7d9fx: Active HandoverBlocked", "event: EvictionHeld", "warning: HandoverBlocked"];
+    for bend in bends {
+        ends(vec![
+            ("nothing can be restarted", Scene::asked().with(bend), blocked),
+            (
+                "the replacement starts",
+                Scene::starting().with(bend),
+                &["web-7d9f-x-web7d9fx: Active ReplacementStarting"],
+            ),
+            ("it is available", Scene::ready_for(0).with(bend), HANDED_OVER),
+            ("it never is", at(600, Scene::starting().with(bend)), EXPIRED),
+        ]);
+    }
+    let two = Scene::starting().with(|scene| scene.deployment.replicas = 2);
+    ends(vec![(
+        "a second pod of the old revision serves",
+        two.with(|scene| scene.pods.push(pod("z", OLD, "node-3"))),
+        HANDED_OVER,
+    )]);
 }
 
 #[test]
@@ -122,10 +135,23 @@ fn a_hold_ends_when_its_deployment_is_gone() {
 
 #[test]
 fn a_template_that_was_put_back_is_not_fought_over() {
-    let settling = Scene::reverted().with(|scene| scene.deployment.status.replicas = 2);
+    let second = Scene::reverted().with(|scene| scene.deployment.records[0].second_try = true);
+    let undone = Scene::reverted().with(|scene| scene.deployment.records.clear());
+    let again = &[
+        "web-7d9f-x-web7d9fx: Active Restarting",
+        "template: slot a, records web-7d9f-x-uid",
+        "warning: RestartRenewed",
+    ];
     ends(vec![
-        ("the rollout back is over", Scene::reverted(), REVERTED),
-        ("the rollout back is under way", settling, REVERTED),
+        ("once", Scene::reverted(), again),
+        ("once, and the record with it", undone.clone(), again),
+        ("twice, by the hold", undone.with(|scene| scene.holds[0].status.reverted_at = Some(after(0))), REVERTED),
+        ("twice, by the record", second.clone(), REVERTED),
+        (
+            "twice, and the rollout back is under way",
+            second.with(|scene| scene.deployment.status.replicas = 2),
+            REVERTED,
+        ),
         (
             "a release is observed, and its ReplicaSet not made yet: with Recreate the old pods go first",
             recreate(Scene::reverted().with(|scene| scene.deployment.status.updated = 0)),
@@ -141,7 +167,6 @@ fn a_template_that_was_put_back_is_not_fought_over() {
 
 #[test]
 fn a_hold_expires_at_its_deadline_and_not_before() {
-    let stalled = |scene: Scene| scene.with(|scene| scene.deployment.status.progress_deadline_exceeded = true);
     ends(vec![
         ("nothing was done, the leader was dead", at(600, Scene::asked()), EXPIRED),
         ("the replacement does not come", at(600, Scene::starting()), EXPIRED),
@@ -152,22 +177,11 @@ fn a_hold_expires_at_its_deadline_and_not_before() {
             at(600, Scene::asked().with(|scene| scene.victim().uid = "another-uid".into())),
             EXPIRED,
         ),
-        ("our rollout exceeded its progress deadline", stalled(Scene::starting()), FAILED),
     ]);
     for seconds in [0, 599] {
         let words = in_words(&at(seconds, Scene::starting()).plan()).concat();
         assert_eq!(words, ["web-7d9f-x-web7d9fx: Active ReplacementStarting"], "after {seconds} s");
     }
-    // A user's own release that hangs is not ours to judge; the deadline is what ends the hold.
-    let theirs = stalled(Scene::starting()).with(|scene| {
-        scene.deployment.records.clear();
-        scene.holds = vec![hold(VICTIM, OLD)];
-    });
-    let expected = ["web-7d9f-x-web7d9fx: Active ReplacementStarting", "event: EvictionHeld"];
-    assert_eq!(in_words(&theirs.plan()).concat(), expected);
-    let unobserved = stalled(Scene::starting()).with(|scene| scene.deployment.generation = 3);
-    let expected = ["web-7d9f-x-web7d9fx: Active RolloutNotObserved"];
-    assert_eq!(in_words(&unobserved.plan()).concat(), expected, "the condition speaks of an older spec");
 }
 
 #[test]
@@ -178,10 +192,8 @@ fn a_failed_handover_is_rolled_back_once_before_the_release() {
         "warning: HandoverRolledBack",
     ];
     let marked = |scene: Scene| roll_back(scene).with(|scene| scene.deployment.records[0].rolled_back = true);
-    let exceeded = Scene::starting().with(|scene| scene.deployment.status.progress_deadline_exceeded = true);
     ends(vec![
         ("the deadline passed", roll_back(at(600, Scene::starting())), undone),
-        ("the progress deadline was exceeded", roll_back(exceeded), undone),
         ("Release leaves the template alone", at(600, Scene::starting()), EXPIRED),
         ("no restart was made: there is nothing to put back", roll_back(at(600, Scene::asked())), EXPIRED),
         (
@@ -208,12 +220,6 @@ fn a_failed_handover_is_rolled_back_once_before_the_release() {
             EXPIRED,
         ),
         ("it was put back: the release follows", marked(at(600, Scene::reverted())), EXPIRED),
-        ("it was put back before the deadline: the release follows", marked(Scene::reverted()), FAILED),
-        (
-            "it was put back, and the rollout back is not observed yet",
-            marked(Scene::starting().with(|scene| (scene.deployment.slot, scene.deployment.generation) = (None, 3))),
-            FAILED,
-        ),
         (
             "RollBack was chosen after the release: too late",
             roll_back(Scene::starting()).with(|scene| scene.holds[0].status.phase = Phase::Released),
@@ -266,7 +272,7 @@ fn a_released_hold_is_completed_when_its_victim_is_gone_and_the_workload_whole()
 }
 
 #[test]
-fn history_is_kept_for_its_time_and_never_deleted_while_the_victim_exists() {
+fn history_is_kept_for_its_time_and_no_longer() {
     let completed = |scene: Scene| {
         scene.with(|scene| {
             scene.holds[0].status.phase = Phase::Completed;
@@ -277,12 +283,7 @@ fn history_is_kept_for_its_time_and_never_deleted_while_the_victim_exists() {
     ends(vec![
         ("an hour is not over", at(3609, completed(Scene::handed_over())), &[]),
         ("an hour is over", at(3610, completed(Scene::handed_over())), &["web-7d9f-x-web7d9fx: delete"]),
-        ("the victim still exists, which is kept released by it", at(long, completed(Scene::ready_for(0))), &[]),
-        (
-            "the victim still exists and terminates for ever",
-            at(long, completed(Scene::ready_for(0))).with(|scene| scene.victim().terminating = true),
-            &[],
-        ),
+        ("the victim has stayed", at(long, completed(Scene::ready_for(0))), &["web-7d9f-x-web7d9fx: delete"]),
         (
             "a pod of that name is not the victim",
             at(long, completed(Scene::quiet().with(|scene| scene.holds = vec![hold(VICTIM, OLD)])))
@@ -291,7 +292,6 @@ fn history_is_kept_for_its_time_and_never_deleted_while_the_victim_exists() {
         ),
     ]);
     assert_eq!(completed(Scene::handed_over()).plan().wake_at, Some(after(3610)));
-    assert_eq!(completed(Scene::ready_for(0)).plan().wake_at, None, "its victim's end will wake it");
 }
 
 #[test]

@@ -97,7 +97,7 @@ fn a_restart_carries_what_makes_it_safe() {
         field_manager: Some("flux-client-side-apply".into()),
     };
     assert_eq!(patch, &expected);
-    assert_eq!(plan.wake_at, Some(after(600)), "the deadline");
+    assert_eq!(plan.wake_at, Some(after(361)), "the end of its drain");
 }
 
 #[test]
@@ -240,8 +240,12 @@ fn a_lingering_victim_and_its_drained_successor_each_get_their_restart() {
 }
 
 #[test]
-fn a_restart_is_never_made_twice() {
-    let at_rest = |bend: fn(&mut Scene)| Scene::reverted().with(bend);
+fn a_restart_is_never_made_a_third_time() {
+    let second = Scene::reverted().with(|scene| {
+        scene.deployment.records[0].second_try = true;
+        scene.holds[0].status.reverted_at = Some(after(0));
+    });
+    let at_rest = |bend: fn(&mut Scene)| second.clone().with(bend);
     let table = [
         ("the record is on the Deployment", at_rest(|_| ())),
         (

@@ -62,6 +62,7 @@ pub(super) fn let_through() -> Vec<(&'static str, Case, &'static str)> {
 
 /// Every case that releases the victim for ever.
 pub(super) fn released() -> Vec<(&'static str, Case, &'static str)> {
+    let twice = || Scene::reverted().with(|scene| scene.deployment.records[0].second_try = true);
     let late = |scene: Scene| Case::of(scene).asked_ago(600);
     vec![
         (
@@ -93,7 +94,9 @@ pub(super) fn released() -> Vec<(&'static str, Case, &'static str)> {
         ("the recorded deadline has come", late(Scene::starting().with(|s| s.now = after(600))), "DeadlinePassed"),
         (
             "a replica that starts after the recorded deadline does not hold again",
-            Case::of(Scene::starting().with(|scene| scene.now = after(600))),
+            Case::of(Scene::starting().with(|scene| {
+                (scene.now, scene.holds[0].status.last_requested_at) = (after(600), Some(after(540)));
+            })),
             "DeadlinePassed",
         ),
         (
@@ -101,7 +104,8 @@ pub(super) fn released() -> Vec<(&'static str, Case, &'static str)> {
             Case::of(Scene::starting().with(|scene| {
                 scene.now = after(600);
                 scene.holds.clear();
-            })),
+            }))
+            .asked_ago(300),
             "DeadlinePassed",
         ),
         (
@@ -123,10 +127,10 @@ pub(super) fn released() -> Vec<(&'static str, Case, &'static str)> {
             "DeadlinePassed",
         ),
         ("a hold that nobody could record ends after the grace", Case::of(Scene::quiet()).asked_ago(30), "NotRecorded"),
-        ("the template was put back, and the rollout back is over", Case::of(Scene::reverted()), "Reverted"),
+        ("the template was put back twice, and the rollout back is over", Case::of(twice()), "Reverted"),
         (
-            "the template was put back, and the rollout back is under way",
-            Case::of(Scene::reverted().with(|scene| scene.deployment.status.replicas = 2)),
+            "the template was put back twice, and the rollout back is under way",
+            Case::of(twice().with(|scene| scene.deployment.status.replicas = 2)),
             "Reverted",
         ),
     ]

@@ -197,6 +197,7 @@ fn hold(name: &str, reason: HoldReason, victim: &str, workload: &str) -> HoldVie
             deadline: at(600),
         },
         status: HoldStatus::default(),
+        created_at: jiff::Timestamp::UNIX_EPOCH,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use belay_decide::doom::Signals;
 use belay_decide::hold::{HoldReason, HoldTrigger, WorkloadRef};
-use belay_decide::policy::{DefaultPolicy, Mode, Settings, Trigger};
+use belay_decide::policy::{DefaultPolicy, Settings, Trigger};
 use jiff::{SignedDuration, Timestamp};
 
 use super::*;
@@ -124,21 +124,12 @@ fn other_signals_are_judged_at_once_by_what_is_known_of_nodes() {
 }
 
 #[test]
-fn nodes_that_are_going_are_named_for_a_stand_in_alone() {
+fn nodes_that_are_going_are_named_for_a_replacement() {
     let (index, _) = two();
     let mut sink = IndexSink(index.clone());
     sink.apply(tainted("b", "karpenter.sh/disrupted", 0));
     let mut asked = requests::hold("x", 0, HoldReason::Handover, HoldTrigger::Eviction);
     asked.spec.workload = WorkloadRef::deployment("x", "u");
     sink.apply(asked);
-    let going = |mode| {
-        let settings = Settings { mode, ..Settings::default() };
-        let default = DefaultPolicy { settings, ..on_doom() };
-        let ask = |workload: &belay_decide::steer::Replacing<'_>| {
-            workload.going.iter().map(|&node| node.to_owned()).collect()
-        };
-        index.new_pod::<Vec<String>>("n", "x-7", "7", &default, ask)
-    };
-    assert_eq!(going(Mode::Scale), Some(vec!["b".to_owned()]));
-    assert_eq!(going(Mode::Restart), Some(Vec::new()));
+    assert_eq!(index.new_pod("n", "x", |workload| workload.going.iter().eq(&["b"])), Some(true));
 }

@@ -44,6 +44,7 @@ pub(super) fn hold(victim: &str, generation: u8, reason: HoldReason, trigger: Ho
             deadline: Timestamp::UNIX_EPOCH,
         },
         status: HoldStatus::default(),
+        created_at: jiff::Timestamp::UNIX_EPOCH,
     }
 }
 

@@ -23,7 +23,7 @@ fn write(second: i64, user: &str, verb: &str, resource: &str, name: &str) -> Wri
         code: 200,
         message: String::new(),
         dry_run: false,
-        failed_open: false,
+        failed_open: 0,
         body: Value::Null,
     }
 }
@@ -152,10 +152,30 @@ fn a_lost_request_is_of_endpoints_only_where_the_control_plane_died_before_it_to
 
 #[test]
 fn evictions_are_counted_by_their_answers_and_those_that_nobody_was_asked_about_are_found() {
-    let open = Write { failed_open: true, ..eviction(4, "web-1", 201, "") };
+    let open = Write { failed_open: 1, ..eviction(4, "web-1", 201, "") };
     let unanswered = eviction(3, "web-1", 500, "Internal error occurred: failed calling webhook \"eviction.hold\"");
     let writes =
         [eviction(1, "web-1", 429, "belay: holding web-1"), unanswered, open, write(5, "x", "patch", "pods", "y")];
     assert_eq!(evictions(&writes), Evictions { asked: 3, held: 1, unanswered: 1, passed: 1 });
-    assert_eq!(laws(&failed_open(&writes)), [(Law::FailedOpen, "web-1")]);
+    assert_eq!(laws(&failed_open(&writes, 1)), [(Law::FailedOpen, "web-1")]);
+    assert_eq!(failed_open(&writes, 3), [], "a standby entry has answered");
+}
+
+#[test]
+fn one_more_restart_is_for_another_drain_or_after_an_undo() {
+    let again = |record: Value| {
+        let mut write = restart(3, &[]);
+        write.body["metadata"]["annotations"]["belay.dev/handovers"] = json!([record]).to_string().into();
+        write
+    };
+    let undo = Write { body: json!([{"op": "replace"}]), ..write(2, "admin", "patch", "deployments", "web") };
+    let second = again(json!({"victim": "v1", "secondTry": true}));
+    for (name, more, revision, broken) in [
+        ("another drain", vec![restart(2, &["!v1"]), again(json!({"victim": "v1", "requestedAt": "later"}))], "4", 0),
+        ("after an undo", vec![undo, second.clone()], "4", 0),
+        ("a second try without an undo", vec![second], "3", 1),
+    ] {
+        let writes = [vec![restart(1, &["v1"])], more].concat();
+        assert_eq!(double_restarts(&writes, &[deployment(revision, &[])]).len(), broken, "{name}");
+    }
 }

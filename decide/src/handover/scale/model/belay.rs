@@ -76,7 +76,14 @@ pub(super) struct Seen {
 
 /// What is known of a cordoned node: enough to begin by at once.
 fn cordoned_long_ago() -> Doomed {
-    Doomed { by: "cordoned".into(), since: after(-3600), soft: false, notice: None }
+    Doomed {
+        by: "cordoned".into(),
+        since: after(-3600),
+        soft: false,
+        notice: None,
+        deadline: None,
+        only_cordoned: false,
+    }
 }
 
 impl Seen {
@@ -96,6 +103,8 @@ impl Seen {
             doomed_nodes: doomed_nodes.collect(),
             dooms: self.dooms.iter().map(|(node, doomed)| (*node, doomed)).collect(),
             autoscaler: self.autoscaler.as_ref(),
+            exclusive_claim: None,
+            unreachable_nodes: BTreeSet::new(),
         })
     }
 }
@@ -138,6 +147,7 @@ impl World {
                     workload: Some(workload),
                     protection: protection.as_ref(),
                     hold: seen.holds.iter().find(|hold| hold.spec.victim_uid == *target.uid),
+                    mistake: None,
                 };
                 let (name, uid) = (&*target.name, Some(&*target.uid));
                 let request = Request { namespace: "shop", name, uid, dry_run: false, evictor: "drainer" };
@@ -153,6 +163,8 @@ impl World {
             asked.memory.insert(target.uid.to_string(), memory);
         }
         if let Some(spec) = decision.record {
+            let is_earlier = |hold: &HoldView| hold.spec.victim_uid == spec.victim_uid && seen.holds.contains(hold);
+            self.cluster.holds.retain(|hold| !is_earlier(hold));
             self.create_hold(spec);
         }
         self.watch_answer(at, &decision.answer, lag);
@@ -182,6 +194,7 @@ impl World {
             resource_version: number.to_string(),
             spec,
             status: HoldStatus::default(),
+            created_at: jiff::Timestamp::UNIX_EPOCH,
         });
     }
 
@@ -254,8 +267,8 @@ impl World {
                 let Some(at) = self.cluster.holds.iter().position(|one| one.object() == hold) else { return false };
                 let gone = self.cluster.holds.remove(at);
                 let is_forgotten = gone.spec.trigger == HoldTrigger::Doom && gone.status.last_requested_at.is_none();
-                let is_history = self.cluster.find(&gone.spec.victim_uid).is_none();
-                assert!(is_history || is_forgotten, "deleted while its victim exists");
+                let is_history = gone.status.phase == crate::hold::Phase::Completed;
+                assert!(is_history || is_forgotten, "deleted in the middle of its drain");
             }
             Action::CreateHold { spec, .. } => self.create_hold(spec),
             Action::Surge { governor, object, number, record, .. } => {
@@ -287,6 +300,14 @@ impl World {
                 }
                 assert!(replicas < target.replicas && self.cluster.autoscaler.is_some(), "only down, by an autoscaler");
                 self.scale_to(Some(replicas));
+            }
+            Action::CopySurge { workload, record, .. } => {
+                let version = self.cluster.next().to_string();
+                let target = &mut self.cluster.deployment;
+                if super::super::object_of(target) != workload {
+                    return false;
+                }
+                (target.autoscaler_surge, target.resource_version) = (record, version);
             }
             Action::PatchPod { pod, changes } => {
                 let Some(at) = self.cluster.find(&pod.uid) else { return false };

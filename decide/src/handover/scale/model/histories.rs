@@ -147,7 +147,7 @@ impl World {
         loop {
             let held = |at: &usize| {
                 let view = &self.cluster.pods[*at].view;
-                !view.terminating && self.laws.held.contains_key(&*view.uid)
+                !view.terminating && self.laws.held.contains(&*view.uid)
             };
             let victims: Vec<usize> = (0..self.cluster.pods.len()).filter(held).collect();
             if victims.is_empty() {

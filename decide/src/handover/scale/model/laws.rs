@@ -23,8 +23,12 @@ pub(super) struct Laws {
     raised: bool,
     /// How often it was raised, put back, raised anew.
     pub(super) counts: [u32; 3],
-    /// When each victim was first held.
-    pub(super) held: BTreeMap<String, i64>,
+    /// The pods that were ever held.
+    pub(super) held: BTreeSet<String>,
+    /// When each was first held in its last drain.
+    drain_began: BTreeMap<String, i64>,
+    /// When each pod was last asked for.
+    last_asked: BTreeMap<String, i64>,
     /// Pods that a scale-back of ours may take, where that is certain: until one of them goes otherwise.
     takes: Option<BTreeSet<String>>,
     /// Every reason that was answered or written.
@@ -126,8 +130,13 @@ impl World {
         // To a cache that is behind, a pod that has just got ready serves nobody yet.
         let serves_nobody = matches!(answer, Answer::Allow(Allowed::UnknownPod | Allowed::Pending | Allowed::NotReady));
         self.laws.foul |= serves_nobody && victim.ready_since.is_some();
+        let last = self.laws.last_asked.insert(victim.uid.to_string(), self.time);
+        if last.is_some_and(|last| self.time - last >= crate::hold::drain::DEFAULT_ABANDON_AFTER.as_secs()) {
+            self.laws.drain_began.remove(&*victim.uid);
+        }
         let Answer::Hold(held) = answer else { return };
-        let asked = *self.laws.held.entry(victim.uid.to_string()).or_insert(self.time);
+        self.laws.held.insert(victim.uid.to_string());
+        let asked = *self.laws.drain_began.entry(victim.uid.to_string()).or_insert(self.time);
         if lag == [0; 3] {
             assert!(self.now() < self.limit(asked), "held beyond the limit");
             assert!(held.deadline <= self.limit(asked));
@@ -135,7 +144,7 @@ impl World {
     }
 
     /// An eviction passes. Of a victim that was released before this surge began, it takes a pod without a stand-in: what
-    /// is released is so for ever.
+    /// is released is so for its whole drain.
     pub(super) fn watch_passing(&mut self, uid: &str) {
         let hold = self.cluster.holds.iter().find(|hold| hold.spec.victim_uid == uid);
         let Some(released_at) = hold.and_then(|hold| hold.status.released_at) else { return };

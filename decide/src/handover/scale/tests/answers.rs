@@ -13,6 +13,7 @@ pub(super) fn answer(stage: &Stage) -> Answer {
         workload: Some(&workload),
         protection: stage.protection.as_ref(),
         hold: stage.holds.iter().find(|hold| hold.spec.victim_name == "a"),
+        mistake: None,
     };
     let request = Request { namespace: "shop", name: "a", uid: None, dry_run: false, evictor: "drainer" };
     let now = Moment { wall: stage.now, uptime: Duration::ZERO };
@@ -62,8 +63,7 @@ fn an_answer_says_how_many_serve_beside_the_victim() {
     let held = held.held().expect("it is held");
     assert_eq!(
         held.awaited,
-        "2 of 3 pods that have to be available beside it are: replacement d is not yet available (0/1, \
-         minReadySeconds 2)"
+        "replacement d is not yet available (0/1, minReadySeconds 2); other pods available: 2, needed: 3"
     );
     assert_eq!(held.retry_after_seconds, Some(1), "it comes within three seconds");
 }

@@ -107,8 +107,14 @@ fn a_number_that_somebody_else_set_is_raised_once_more_and_then_left_to_them() {
             ],
         ),
         (
-            "the record was taken away",
+            "the record was taken away, and its copy: the hold forgets it, for another one",
             waiting(&["a"]).with(|stage| stage.deployment.surge = None),
+            &[&["a: patch"], &["Deployment: no record", "a-auid: Active ReplacementNotReady"]],
+        ),
+        (
+            "a second time",
+            waiting(&["a"])
+                .with(|stage| (stage.deployment.surge, stage.holds[0].status.reverted_at) = (None, Some(stage.now))),
             &[&["a: patch"], &["Deployment: no record", "a-auid: Released Reverted", "warning: HandoverFailed"]],
         ),
     ]);
@@ -132,7 +138,7 @@ fn a_surge_without_protection_is_put_back_at_once() {
         (
             "the strategy is Recreate now",
             waiting(&["a"]).with(|stage| stage.deployment.strategy = crate::view::Strategy::Recreate),
-            &[released, back],
+            &[&["a-auid: Active ReplacementNotReady", "Deployment: 3, no record", "event: SurgeEnded"]],
         ),
         (
             "the handover is by restart now: the hold forgets the surge first",

@@ -62,11 +62,12 @@ fn the_minimum_is_raised_over_the_replicas_that_there_are() {
 }
 
 #[test]
-fn without_room_nothing_is_held() {
-    let released: Expected<'_> = &[&["a-auid: Released NotNeeded", "event: EvictionReleased"]];
+fn without_room_a_hold_that_has_begun_says_so() {
+    let blocked: Expected<'_> =
+        &[&["a-auid: Active HandoverBlocked", "event: EvictionHeld", "warning: HandoverBlocked"]];
     check(vec![
-        ("at the maximum", governed(autoscaler(Some(1), 3)), released),
-        ("paused", governed(AutoscalerView { paused: true, ..autoscaler(Some(1), 9) }), released),
+        ("at the maximum", governed(autoscaler(Some(1), 3)), blocked),
+        ("paused", governed(AutoscalerView { paused: true, ..autoscaler(Some(1), 9) }), blocked),
     ]);
 }
 
@@ -158,4 +159,14 @@ fn a_surge_on_what_does_not_govern_any_more_is_put_back_first() {
     let word = |stage: Stage| stage.words().concat().into_iter().find(|word| word.contains("record"));
     assert_eq!(word(came).as_deref(), Some("Deployment: 3, no record"), "an autoscaler came");
     assert_eq!(word(pointed).as_deref(), Some("HorizontalPodAutoscaler: 1, no record"), "it scaled another Deployment");
+}
+
+#[test]
+fn a_pod_that_fills_the_maximum_stands_in_for_one_victim() {
+    let stage = Stage::surged(&["a", "b"], 1).standing_in("d", 3).with(|stage| {
+        (stage.deployment.surge, stage.autoscaler) = (None, Some(autoscaler(Some(4), 4)));
+        stage.holds.iter_mut().for_each(|hold| hold.status.restarted_at = None);
+    });
+    let words = crate::testing::in_words(&stage.plan()).concat();
+    assert_eq!(words.iter().filter(|word| word.ends_with("HandedOver")).count(), 1, "{words:?}");
 }

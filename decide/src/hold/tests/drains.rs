@@ -1,0 +1,54 @@
+//! Which requests are of one drain.
+
+use super::*;
+
+/// A hold of a minute ended so, with its restart withdrawn; and the pod is asked for at this second.
+fn after_it(outcome: Outcome, second: i64) -> Case {
+    Case::of(Scene::reverted().with(|scene| {
+        let hold = &mut scene.holds[0];
+        hold.spec.deadline = after(60);
+        hold.status = hold.status.released(outcome, "why".into(), after(30));
+        scene.deployment.records[0] = HandoverRecord { deadline: after(60), rolled_back: true, ..record() };
+        scene.now = after(second);
+    }))
+}
+
+#[test]
+fn a_request_after_abandon_after_has_a_deadline_of_its_own() {
+    let expired = |second| after_it(Outcome::Expired, second);
+    let noted = |case: Case| case.with(|case| case.scene.holds[0].status.last_requested_at = Some(after(100)));
+    let by = |trigger, case: Case| case.with(|case| case.scene.holds[0].spec.trigger = trigger);
+    let released_long_ago = expired(900).asked_ago(900).with(|case| {
+        case.memory = case.memory.map(|memory| Memory { last: memory.first.uptime, released: true, ..memory });
+    });
+    for (name, case, deadline) in [
+        ("within the time", expired(360), None),
+        ("after it", expired(361), Some(961)),
+        ("another replica was asked in between", noted(expired(459)), None),
+        ("and none since", noted(expired(461)), Some(1061)),
+        ("this replica was asked all the while, and no note got through", expired(900).asked_ago(900), None),
+        ("this replica released it in the drain before", released_long_ago, Some(1500)),
+        (
+            "the hold is not kept any more, the record is",
+            expired(5000).with(|case| case.scene.holds.clear()),
+            Some(5600),
+        ),
+        ("it had begun by itself, and this is the first request", by(HoldTrigger::Doom, expired(70)), Some(670)),
+        ("it had begun by itself, and was asked for", noted(by(HoldTrigger::Doom, expired(110))), None),
+        ("an EvictionRequest stood until the release", by(HoldTrigger::EvictionRequest, expired(389)), None),
+        ("opted out and in again: what is left of the drain's time", after_it(Outcome::NotNeeded, 40), Some(60)),
+        ("nothing is left of it", after_it(Outcome::NotNeeded, 60), None),
+    ] {
+        let decision = case.decide();
+        assert_eq!(decision.answer.held().map(|held| held.deadline), deadline.map(after), "{name}");
+        assert_eq!(decision.record.map(|spec| spec.deadline), deadline.map(after), "{name}");
+    }
+}
+
+#[test]
+fn a_pause_keeps_a_new_drain_from_being_held_and_not_one_that_has_begun() {
+    let paused = |case: Case| case.with(|case| case.scene.deployment.paused = true).decide().answer.reason();
+    assert_eq!(paused(Case::of(Scene::starting())), "ReplacementStarting");
+    assert_eq!(paused(Case::of(Scene::asked())), "HandoverBlocked");
+    assert_eq!(paused(after_it(Outcome::Expired, 361)), "Paused");
+}

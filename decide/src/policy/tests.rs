@@ -1,0 +1,147 @@
+use super::*;
+use crate::action::ObjectRef;
+use crate::handover::surge::{self, SurgeRecord};
+use crate::testing::{START, deployment};
+use crate::view::{Governor, IntOrPercent};
+
+type Case<'a> = (&'a str, Option<&'a str>, &'a [&'a PolicyView], &'a DefaultPolicy, Option<Source>);
+
+fn by(mode: Mode) -> Settings {
+    Settings { mode, ..Settings::default() }
+}
+
+fn policy(name: &str, created: i64, by_name: bool) -> PolicyView {
+    PolicyView { namespace: "shop".into(), name: name.into(), created, by_name, settings: Settings::default() }
+}
+
+#[test]
+fn the_most_particular_source_decides() {
+    let covering = DefaultPolicy { enabled: true, namespaces: vec!["shop".into()], settings: Settings::default() };
+    let elsewhere = DefaultPolicy { namespaces: vec!["bank".into()], ..covering.clone() };
+    let everywhere = DefaultPolicy { namespaces: vec!["*".into()], ..covering.clone() };
+    let off = DefaultPolicy { enabled: false, ..covering.clone() };
+    let one = policy("one", 1, true);
+    let table: &[Case<'_>] = &[
+        ("nothing said", None, &[], &off, None),
+        ("a policy", None, &[&one], &off, Some(Source::Policy("one".into()))),
+        ("a policy before the default", None, &[&one], &covering, Some(Source::Policy("one".into()))),
+        ("Off beats a policy", Some("Off"), &[&one], &covering, None),
+        ("Off beats the default", Some("off"), &[], &covering, None),
+        ("the annotation alone opts in", Some("Restart"), &[], &off, Some(Source::Annotation)),
+        ("an unknown value opts nothing in", Some("yes"), &[], &off, None),
+        ("an unknown value opts nothing out", Some("yes"), &[&one], &off, Some(Source::Policy("one".into()))),
+        ("the default in its namespace", None, &[], &covering, Some(Source::Default)),
+        ("the default elsewhere", None, &[], &elsewhere, None),
+        ("the default everywhere", None, &[], &everywhere, Some(Source::Default)),
+    ];
+    for (name, annotation, policies, default, expected) in table {
+        let mut target = deployment("shop", "web");
+        target.handover = annotation.map(str::to_owned);
+        let source = protection(&target, policies, default).map(|protection| protection.source);
+        assert_eq!(source, *expected, "{name}");
+    }
+}
+
+#[test]
+fn among_several_policies_a_named_target_then_the_oldest_then_the_name_governs() {
+    let (selector, young, old, twin) =
+        (policy("a", 1, false), policy("b", 9, true), policy("z", 5, true), policy("y", 5, true));
+    assert_eq!(governing(&[&selector, &young, &old, &twin]).map(|policy| policy.name.as_str()), Some("y"));
+    assert_eq!(governing(&[&selector, &young]).map(|policy| policy.name.as_str()), Some("b"));
+    assert_eq!(governing(&[]), None);
+}
+
+#[test]
+fn a_restart_needs_one_running_replica_and_a_strategy_that_surges() {
+    let surging = Strategy::RollingUpdate { max_surge: IntOrPercent::Int(1), max_unavailable: IntOrPercent::Int(0) };
+    let lossy = Strategy::RollingUpdate { max_surge: IntOrPercent::Int(0), max_unavailable: IntOrPercent::Int(1) };
+    let table = [
+        ("one replica that surges", 1, false, surging, Ok(())),
+        ("one replica, Recreate", 1, false, Strategy::Recreate, Ok(())),
+        ("paused", 1, true, surging, Err(Unsupported::Paused)),
+        ("zero", 0, false, surging, Err(Unsupported::ZeroReplicas)),
+        ("three", 3, false, surging, Err(Unsupported::MoreThanOneReplica(3))),
+        ("lossy", 1, false, lossy, Err(Unsupported::LossyStrategy)),
+    ];
+    for (name, replicas, paused, strategy, expected) in table {
+        let target = DeploymentView { replicas, paused, strategy, ..deployment("shop", "web") };
+        assert_eq!(supported(&target, &by(Mode::Restart), None), expected, "{name}");
+    }
+}
+
+#[test]
+fn a_surge_needs_room_below_the_autoscalers_maximum_but_for_what_it_has_taken_itself() {
+    let autoscaler = |surge: Option<SurgeRecord>, paused| AutoscalerView {
+        governor: Governor::HorizontalPodAutoscaler,
+        object: ObjectRef {
+            namespace: "shop".into(),
+            name: "web".into(),
+            uid: "h".into(),
+            resource_version: "1".into(),
+        },
+        target: "web".into(),
+        minimum: Some(3),
+        maximum: 4,
+        paused,
+        surge,
+    };
+    let target = |replicas| DeploymentView { replicas, ..deployment("shop", "web") };
+    let of = |workload: &str, surge: i32| {
+        let text = format!(
+            r#"{{"workload": "{workload}", "original": 3, "base": 3, "floor": 3, "surge": {surge}, "since": "{START}"}}"#
+        );
+        surge::parse(Some(&text))
+    };
+    let ours = target(4).uid;
+    let full = Err(Unsupported::AutoscalerAtMaximum(4));
+    let table = [
+        ("room", 3, autoscaler(None, false), Ok(())),
+        ("no room", 4, autoscaler(None, false), full),
+        ("paused", 3, autoscaler(None, true), Err(Unsupported::AutoscalerPaused)),
+        ("its own surge", 4, autoscaler(of(&ours, 1), false), Ok(())),
+        ("its own surge, the minimum already back", 4, autoscaler(of(&ours, 0), false), Ok(())),
+        ("a surge of its predecessor", 4, autoscaler(of("other", 1), false), full),
+    ];
+    for (name, replicas, autoscaler, expected) in table {
+        assert_eq!(supported(&target(replicas), &by(Mode::Scale), Some(&autoscaler)), expected, "{name}");
+    }
+}
+
+#[test]
+fn replicas_of_a_surge_are_not_held_against_a_restart() {
+    let strategy = Strategy::RollingUpdate { max_surge: IntOrPercent::Int(1), max_unavailable: IntOrPercent::Int(0) };
+    let surge = |base, surge| SurgeRecord {
+        workload: "web-uid".into(),
+        original: Some(base),
+        base,
+        floor: 1,
+        surge,
+        awaited: Vec::new(),
+        released: Vec::new(),
+        since: START,
+        renewed: false,
+        revision: None,
+    };
+    let others = SurgeRecord { workload: "other".into(), ..surge(1, 1) };
+    let table = [
+        ("raised from one", 2, Some(surge(1, 1)), Ok(())),
+        ("raised from two", 3, Some(surge(2, 1)), Err(Unsupported::MoreThanOneReplica(2))),
+        ("changed by somebody", 3, Some(surge(1, 1)), Err(Unsupported::MoreThanOneReplica(3))),
+        ("put back already", 2, Some(surge(1, 0)), Err(Unsupported::MoreThanOneReplica(2))),
+        ("another workload's", 2, Some(others), Err(Unsupported::MoreThanOneReplica(2))),
+        ("none", 2, None, Err(Unsupported::MoreThanOneReplica(2))),
+    ];
+    for (name, replicas, surge, expected) in table {
+        let target = DeploymentView { surge, replicas, strategy, ..deployment("shop", "web") };
+        assert_eq!(supported(&target, &by(Mode::Restart), None), expected, "{name}");
+    }
+}
+
+#[test]
+fn evictors_match_exactly_or_by_prefix() {
+    let patterns = ["system:serviceaccount:kube-system:vpa-updater".to_owned(), "argo-*".to_owned()];
+    assert!(evictor_matches(&patterns, "system:serviceaccount:kube-system:vpa-updater"));
+    assert!(evictor_matches(&patterns, "argo-rollouts"));
+    assert!(!evictor_matches(&patterns, "system:serviceaccount:kube-system:vpa"));
+    assert!(!evictor_matches(&[], "anybody"));
+}

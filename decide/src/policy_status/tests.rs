@@ -1,0 +1,227 @@
+use super::*;
+use crate::action::ObjectRef;
+use crate::handover::surge::SurgeRecord;
+use crate::testing::{deployment, protection};
+use crate::view::{Governor, IntOrPercent};
+
+type Case<'a> = (&'a str, Option<&'a str>, Vec<Target<'a>>, [(Option<bool>, &'a str); 3]);
+
+fn target<'a>(deployment: &'a DeploymentView, protection: Option<&'a Protection>) -> Target<'a> {
+    Target {
+        deployment,
+        protection,
+        autoscaler: None,
+        exclusive_claim: None,
+        draining: Vec::new(),
+        abandon_after: SignedDuration::from_mins(6),
+    }
+}
+
+fn autoscaler(maximum: i32) -> AutoscalerView {
+    AutoscalerView {
+        governor: Governor::HorizontalPodAutoscaler,
+        object: ObjectRef {
+            namespace: "shop".into(),
+            name: "web-hpa".into(),
+            uid: "h".into(),
+            resource_version: "1".into(),
+        },
+        target: "web".into(),
+        minimum: Some(2),
+        maximum,
+        paused: false,
+        surge: None,
+    }
+}
+
+fn policy() -> PolicyView {
+    PolicyView {
+        namespace: "shop".into(),
+        name: "web".into(),
+        created: 1,
+        by_name: true,
+        settings: Settings::default(),
+    }
+}
+
+#[test]
+fn the_status_tells_what_the_next_drain_will_meet() {
+    let ours = protection();
+    let others = Protection { source: Source::Policy("older".into()), ..protection() };
+    let base = || deployment("shop", "web");
+    let three = DeploymentView { replicas: 3, ..base() };
+    let paused = DeploymentView { paused: true, ..base() };
+    let recreate = DeploymentView { strategy: Strategy::Recreate, ..base() };
+    let lossy = DeploymentView {
+        strategy: Strategy::RollingUpdate { max_surge: IntOrPercent::Int(0), max_unavailable: IntOrPercent::Int(1) },
+        ..base()
+    };
+    let plain = base();
+    let table: Vec<Case<'_>> = vec![
+        (
+            "a surging single replica",
+            None,
+            vec![target(&plain, Some(&ours))],
+            [(Some(true), "Supported"), (Some(true), "SurgingStrategy"), (Some(true), "Protected")],
+        ),
+        (
+            "Recreate is protected, with a gap",
+            None,
+            vec![target(&recreate, Some(&ours))],
+            [(Some(true), "Supported"), (Some(false), "Recreate"), (Some(true), "Protected")],
+        ),
+        (
+            "a lossy strategy",
+            None,
+            vec![target(&lossy, Some(&ours))],
+            [(Some(true), "Supported"), (Some(false), "LossyStrategy"), (Some(false), "LossyStrategy")],
+        ),
+        (
+            "three replicas",
+            None,
+            vec![target(&three, Some(&ours))],
+            [(Some(false), "MoreThanOneReplica"), (Some(true), "SurgingStrategy"), (Some(false), "MoreThanOneReplica")],
+        ),
+        (
+            "one of two is paused",
+            None,
+            vec![target(&plain, Some(&ours)), target(&paused, Some(&ours))],
+            [(Some(false), "Paused"), (Some(true), "SurgingStrategy"), (Some(false), "Paused")],
+        ),
+        (
+            "opted out",
+            None,
+            vec![target(&plain, None)],
+            [(Some(true), "Supported"), (Some(true), "SurgingStrategy"), (Some(false), "OptedOut")],
+        ),
+        (
+            "an older policy governs",
+            None,
+            vec![target(&plain, Some(&others))],
+            [(Some(true), "Supported"), (Some(true), "SurgingStrategy"), (Some(false), "GovernedByAnotherPolicy")],
+        ),
+        (
+            "nothing found",
+            None,
+            vec![],
+            [(Some(false), "TargetNotFound"), (None, "TargetNotFound"), (Some(false), "TargetNotFound")],
+        ),
+        (
+            "an invalid policy",
+            Some("spec.selector is not a valid label selector"),
+            vec![],
+            [(Some(false), "InvalidPolicy"), (None, "InvalidPolicy"), (Some(false), "InvalidPolicy")],
+        ),
+    ];
+    for (name, invalid, targets, expected) in table {
+        let found = conditions(&policy(), invalid, false, &targets);
+        let seen: Vec<_> = found.iter().map(|condition| (condition.status, condition.reason)).collect();
+        assert_eq!(seen, expected, "{name}");
+        assert!(found.iter().all(|condition| !condition.message.is_empty()), "{name}");
+    }
+}
+
+#[test]
+fn the_status_of_a_policy_that_scales_says_by_what_and_how_far() {
+    let settings = Settings { mode: Mode::Scale, trigger: Trigger::OnDoom, ..Settings::default() };
+    let policy = PolicyView { settings: settings.clone(), ..policy() };
+    let ours = Protection { settings, ..protection() };
+    let three = DeploymentView { replicas: 3, ..deployment("shop", "web") };
+    let raised = DeploymentView {
+        replicas: 4,
+        surge: Some(SurgeRecord {
+            workload: "web-uid".into(),
+            original: Some(3),
+            base: 3,
+            floor: 3,
+            surge: 1,
+            awaited: Vec::new(),
+            released: Vec::new(),
+            since: crate::testing::START,
+            renewed: false,
+            revision: None,
+        }),
+        ..three.clone()
+    };
+    let recreate = DeploymentView { strategy: Strategy::Recreate, ..three.clone() };
+    let all = Strategy::RollingUpdate { max_surge: IntOrPercent::Int(1), max_unavailable: IntOrPercent::Percent(100) };
+    let lossy = DeploymentView { strategy: all, ..three.clone() };
+    let (room, full) = (autoscaler(9), autoscaler(3));
+    let of = |deployment, autoscaler| Target {
+        deployment,
+        protection: Some(&ours),
+        autoscaler,
+        exclusive_claim: None,
+        draining: Vec::new(),
+        abandon_after: SignedDuration::from_mins(6),
+    };
+    let table = [
+        (of(&three, None), "TargetSupported", "Supported", "web can be handed over"),
+        (of(&three, None), "Protected", "Protected", "web (3 replicas, 4 meanwhile)"),
+        (of(&three, None), "Protected", "Protected", "begins by itself"),
+        (of(&raised, None), "Protected", "Protected", "web (3 replicas, 4 meanwhile)"),
+        (
+            of(&three, Some(&room)),
+            "Protected",
+            "Protected",
+            "web (1 more meanwhile, by the minimum of HorizontalPodAutoscaler web-hpa, 9 at most)",
+        ),
+        (of(&three, Some(&full)), "Protected", "AutoscalerAtMaximum", "maximum of 3"),
+        (of(&recreate, None), "Protected", "Recreate", "handover: Restart"),
+        (of(&recreate, None), "ZeroDowntimeUpdateStrategy", "Recreate", "two copies never run at once"),
+        (of(&lossy, None), "ZeroDowntimeUpdateStrategy", "LossyStrategy", "web (3 of 3); handovers are not"),
+        (of(&lossy, None), "Protected", "Protected", "3 replicas"),
+    ];
+    for (target, kind, reason, words) in table {
+        let found = conditions(&policy, None, false, &[target]);
+        let condition = found.iter().find(|condition| condition.kind == kind).expect(kind);
+        assert_eq!(condition.reason, reason, "{kind}: {}", condition.message);
+        assert!(condition.message.contains(words), "{kind}, {reason}: {}", condition.message);
+    }
+}
+
+#[test]
+fn the_status_stays_as_it_is_while_an_autoscaler_works() {
+    let settings = Settings { mode: Mode::Scale, ..Settings::default() };
+    let policy = PolicyView { settings: settings.clone(), ..policy() };
+    let ours = Protection { settings, ..protection() };
+    let autoscaler = autoscaler(20);
+    let said = |replicas| {
+        let web = DeploymentView { replicas, ..deployment("shop", "web") };
+        conditions(
+            &policy,
+            None,
+            false,
+            &[Target {
+                deployment: &web,
+                protection: Some(&ours),
+                autoscaler: Some(&autoscaler),
+                exclusive_claim: None,
+                draining: Vec::new(),
+                abandon_after: SignedDuration::from_mins(6),
+            }],
+        )
+    };
+    let first = said(1);
+    for replicas in 2..20 {
+        assert_eq!(said(replicas), first, "at {replicas} replicas");
+    }
+}
+
+#[test]
+fn a_policy_in_an_excluded_namespace_protects_nothing() {
+    let (web, ours) = (deployment("kube-system", "web"), protection());
+    let [_, _, protected] = conditions(&policy(), None, true, &[target(&web, Some(&ours))]);
+    assert_eq!((protected.status, protected.reason), (Some(false), "NamespaceExcluded"));
+    let [_, _, protected] = conditions(&policy(), None, true, &[]);
+    assert_eq!(protected.reason, "NamespaceExcluded", "it comes before a target that is not found");
+}
+
+#[test]
+fn many_targets_are_counted_rather_than_listed() {
+    let many: Vec<_> = (0..9).map(|number| deployment("shop", &format!("web-{number}"))).collect();
+    let ours = protection();
+    let targets: Vec<_> = many.iter().map(|web| target(web, Some(&ours))).collect();
+    let message = &conditions(&policy(), None, false, &targets)[2].message;
+    assert!(message.contains("web-0, web-1, web-2, web-3, web-4 and 4 more"), "{message}");
+}

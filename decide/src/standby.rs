@@ -1,0 +1,93 @@
+//! Which webhook replica stands behind which of the two standby entries.
+//!
+//! Under `failurePolicy: Ignore` an eviction passes that meets a replica which has just died. So the API server asks two
+//! more entries, either of which can hold, each by a Service of its own. The pods of a Deployment are all alike; a label
+//! parts them, so that no death takes both.
+
+use std::collections::BTreeMap;
+
+use crate::action::{Action, ObjectRef};
+use crate::ownership::Key;
+
+/// The label by which the two Services select.
+pub const STANDBY_LABEL: &str = "belay.dev/standby";
+
+const GROUPS: [&str; 2] = ["a", "b"];
+
+/// A webhook replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replica {
+    /// Its pod.
+    pub pod: ObjectRef,
+    /// Label `pod-template-hash`.
+    pub revision: String,
+    /// Its [`STANDBY_LABEL`].
+    pub group: Option<String>,
+    /// It has not ended, and was not asked to.
+    pub active: bool,
+}
+
+/// The labels that leave no replica outside a group, and no group empty while the other has two. Each revision is parted
+/// by itself, so that a rollout ends without a replica changing its group.
+pub fn assign<'a>(replicas: impl Iterator<Item = &'a Replica>) -> Vec<Action> {
+    let mut revisions: BTreeMap<&str, Vec<&Replica>> = BTreeMap::new();
+    for replica in replicas.filter(|replica| replica.active) {
+        revisions.entry(&replica.revision).or_default().push(replica);
+    }
+    revisions.into_values().flat_map(part).collect()
+}
+
+fn part(mut replicas: Vec<&Replica>) -> Vec<Action> {
+    replicas.sort_by_key(|replica| &replica.pod.name);
+    let is_in = |replica: &Replica, group| replica.group.as_deref() == Some(group);
+    let mut sizes = GROUPS.map(|group| (replicas.iter().filter(|replica| is_in(replica, group)).count(), group));
+    let are_together = replicas.len() > 1 && sizes.iter().any(|(size, _)| *size == replicas.len());
+    if are_together {
+        replicas.truncate(1);
+    } else {
+        replicas.retain(|replica| !GROUPS.into_iter().any(|group| is_in(replica, group)));
+    }
+    let join = |replica: &Replica| {
+        let (size, group) = sizes.iter_mut().min()?;
+        *size += 1;
+        let changes = BTreeMap::from([(Key::label(STANDBY_LABEL), Some((*group).to_owned()))]);
+        Some(Action::PatchPod { pod: replica.pod.clone(), changes })
+    };
+    replicas.into_iter().filter_map(join).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is a replica: its revision, its group or `-`, and `!` where it is going.
+    fn assigned(replicas: &str) -> String {
+        let replica = |(number, word): (usize, &str)| Replica {
+            pod: ObjectRef { name: number.to_string(), ..crate::testing::hold("", "").object() },
+            revision: word[..1].to_owned(),
+            group: Some(word[1..2].to_owned()).filter(|group| group != "-"),
+            active: !word.ends_with('!'),
+        };
+        let replicas: Vec<_> = replicas.split(' ').enumerate().map(replica).collect();
+        let word = |action| {
+            let Action::PatchPod { pod, changes } = action else { panic!("{action:?}") };
+            format!("{}{}", pod.name, changes[&Key::label(STANDBY_LABEL)].as_ref().unwrap())
+        };
+        assign(replicas.iter().rev()).into_iter().map(word).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn both_groups_have_a_replica_wherever_there_are_two() {
+        for (name, replicas, expected) in [
+            ("new ones", "x- x- x-", "0a 1b 2a"),
+            ("at rest", "xa xb xb xb", ""),
+            ("alone", "xb", ""),
+            ("one is replaced", "xa xb! x-", "2b"),
+            ("scaled down to one group", "xa xa", "0b"),
+            ("a rollout", "xb ya y-", "2b"),
+            ("a label of somebody's", "xa xq", "1b"),
+        ] {
+            assert_eq!(assigned(replicas), expected, "{name}");
+        }
+    }
+}

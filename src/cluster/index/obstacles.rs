@@ -1,0 +1,112 @@
+//! What is known only to tell people why a handover will not work: volumes that one node has at a time, and annotations
+//! that protect nothing.
+
+use belay_decide::action::{ObjectRef, Reference};
+use belay_decide::policy;
+use belay_decide::view::{DeploymentView, PodView};
+
+use super::sinks::{Kind, Touched};
+use super::{Index, State, get, insert, remove};
+
+/// A PersistentVolumeClaim.
+#[derive(Clone, Debug)]
+pub struct Claim {
+    /// Its namespace.
+    pub namespace: Box<str>,
+    /// Its name.
+    pub name: Box<str>,
+    /// Only one node can mount it.
+    pub is_exclusive: bool,
+}
+
+/// A StatefulSet.
+#[derive(Clone, Debug)]
+pub struct StatefulSet {
+    /// Which one.
+    pub object: ObjectRef,
+    /// What to tell who has opted it in; absent where nobody has.
+    pub mistake: Option<String>,
+}
+
+impl State {
+    pub(super) fn exclusive_claim<'a>(&self, deployment: &'a DeploymentView) -> Option<&'a str> {
+        let mut claims = deployment.claims.iter().map(String::as_str);
+        claims.find(|claim| get(&self.exclusive_claims, &deployment.namespace, claim).is_some())
+    }
+
+    /// Why the annotation of a pod's workload does not protect it. A StatefulSet's pods have its name and a number.
+    pub(super) fn mistake_about(&self, pod: &PodView) -> Option<String> {
+        if pod.replica_set.is_some() {
+            return policy::mistyped(self.deployment_of(pod)?);
+        }
+        let (set, _) = pod.name.rsplit_once('-').filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok())?;
+        get(&self.stateful_sets, &pod.namespace, set)?.mistake.clone()
+    }
+}
+
+impl Index {
+    /// The workloads of a namespace whose annotation protects nothing, and why.
+    pub fn mistakes(&self, namespace: &str) -> Vec<(Reference, String)> {
+        let state = self.state.read();
+        let deployments = state.deployments.get(namespace).into_iter().flatten();
+        let mistyped =
+            deployments.filter_map(|(_, one)| policy::mistyped(one).map(|why| (Reference::workload(one), why)));
+        let sets = state.stateful_sets.get(namespace).into_iter().flatten().filter_map(|(name, set)| {
+            Some((
+                Reference { kind: "StatefulSet", ..Reference::deployment(name, &set.object.uid) },
+                set.mistake.clone()?,
+            ))
+        });
+        mistyped.chain(sets).collect()
+    }
+}
+
+impl Kind for Claim {
+    fn clear(state: &mut State) {
+        state.exclusive_claims.clear();
+    }
+
+    fn put(self, state: &mut State, touched: &mut Touched) {
+        if !self.is_exclusive {
+            self.take(state, touched);
+        } else if insert(&mut state.exclusive_claims, &self.namespace, &self.name, ()).is_none() {
+            touched.policies.push(self.namespace);
+        }
+    }
+
+    fn take(self, state: &mut State, touched: &mut Touched) {
+        if remove(&mut state.exclusive_claims, &self.namespace, &self.name).is_some() {
+            touched.policies.push(self.namespace);
+        }
+    }
+
+    fn known(state: &State, touched: &mut Touched) {
+        touched.policies.extend(state.exclusive_claims.keys().cloned());
+        touched.all_with_holds(state, None);
+    }
+}
+
+impl Kind for StatefulSet {
+    fn clear(state: &mut State) {
+        state.stateful_sets.clear();
+    }
+
+    fn put(self, state: &mut State, touched: &mut Touched) {
+        if self.mistake.is_none() {
+            return self.take(state, touched);
+        }
+        let ObjectRef { namespace, name, .. } = self.object.clone();
+        insert(&mut state.stateful_sets, &namespace, &name, self);
+        touched.policies.push(namespace.into());
+    }
+
+    fn take(self, state: &mut State, touched: &mut Touched) {
+        if remove(&mut state.stateful_sets, &self.object.namespace, &self.object.name).is_some() {
+            touched.policies.push(self.object.namespace.into());
+        }
+    }
+
+    fn known(state: &State, touched: &mut Touched) {
+        touched.policies.extend(state.stateful_sets.keys().cloned());
+    }
+}

@@ -1,0 +1,95 @@
+use serde_json::{Value, json};
+
+use super::*;
+use crate::cluster::project_rollout::rollout;
+use crate::testing;
+
+fn read<T: serde::de::DeserializeOwned>(value: Value) -> T {
+    serde_json::from_value(value).unwrap()
+}
+
+#[test]
+fn only_a_restart_leaves_the_release_of_a_replica_set_as_it_is() {
+    let release = |metadata: Value, image: &str| {
+        let template = json!({"metadata": metadata, "spec": {"containers": [{"image": image}]}});
+        replica_set(&read(json!({"metadata": {}, "spec": {"template": template}}))).release
+    };
+    let first = release(json!({"labels": {"pod-template-hash": "1"}}), "good");
+    let restarted = json!({"labels": {"pod-template-hash": "2"}, "annotations": {"belay.dev/restart": "a"}});
+    assert_eq!(release(restarted.clone(), "good"), first);
+    assert_ne!(release(restarted, "bad"), first);
+    assert_ne!(release(json!({"annotations": {"checksum/config": "7"}}), "good"), first);
+    assert_ne!(release(json!({"labels": {"version": "7"}}), "good"), first);
+}
+
+#[test]
+fn a_surge_is_read_from_its_copy_where_an_undo_has_taken_or_changed_the_record() {
+    let at = |second, revision| SurgeRecord {
+        since: Timestamp::from_second(second).unwrap(),
+        revision,
+        ..testing::surge(Some(3))
+    };
+    let copy = Raised::Replicas.label(&at(50, None));
+    for (name, record, label, expected) in [
+        ("both", Some(at(50, Some(4))), &*copy, Some((50, 1))),
+        ("the record is gone", None, &copy, Some((50, 1))),
+        ("an earlier one is back in mid-surge", Some(at(9, Some(1))), &copy, Some((50, 1))),
+        ("an earlier one is back at rest", Some(at(9, Some(1))), "", Some((9, 0))),
+        ("the copy was stripped", Some(at(50, Some(5))), "", Some((50, 1))),
+        ("of a release without copies", Some(at(9, None)), "", Some((9, 1))),
+        ("of such a release, after a rollback", Some(at(70, None)), &copy, Some((70, 1))),
+        ("a copy of the autoscaler's", None, "minimum.3.3.1.50", None),
+        ("a copy that has stood alone for days", None, "replicas.3.3.1.9", Some((9, 0))),
+        ("a damaged copy", None, "replicas.0.3.1.50", None),
+    ] {
+        let record = record.as_ref().map(surge::render).unwrap_or_default();
+        let annotations = json!({surge::SURGE_ANNOTATION: record, REVISION_ANNOTATION: "5"});
+        let (own, _) = surges(
+            &read(json!({"annotations": annotations, "labels": {SURGE_LABEL: label}})),
+            Timestamp::from_second(172_840).unwrap(),
+        );
+        assert_eq!(own.map(|own| (own.since.as_second(), own.surge)), expected, "{name}");
+    }
+}
+
+#[test]
+fn karpenters_taint_is_tolerated_as_kubernetes_has_it() {
+    for (toleration, expected) in [
+        (json!({"operator": "Exists"}), true),
+        (json!({"operator": "Exists", "effect": "NoSchedule"}), true),
+        (json!({"key": "karpenter.sh/disrupted"}), true),
+        (json!({"key": "karpenter.sh/disrupted", "value": "true"}), false),
+        (json!({"operator": "Exists", "effect": "NoExecute"}), false),
+        (json!({"key": "gpu", "operator": "Exists"}), false),
+    ] {
+        assert_eq!(tolerates_disruption(std::slice::from_ref(&toleration)), expected, "{toleration}");
+    }
+}
+
+#[test]
+fn a_claim_is_exclusive_unless_it_or_its_volume_can_be_shared() {
+    for (asked, bound, expected) in [
+        ("ReadWriteOnce", "ReadWriteOnce", true),
+        ("ReadWriteOncePod", "ReadWriteOncePod", true),
+        ("ReadWriteOnce", "ReadWriteMany", false),
+        ("ReadOnlyMany", "ReadOnlyMany", false),
+    ] {
+        let object = json!({"metadata": {}, "spec": {"accessModes": [asked]}, "status": {"accessModes": [bound]}});
+        assert_eq!(claim(&read(object)).is_exclusive, expected, "{asked}, {bound}");
+    }
+}
+
+#[test]
+fn a_rollout_is_read_as_a_deployment_that_is_paused_between_two_revisions() {
+    for (stable, paused) in [("new", false), ("old", true)] {
+        let annotations = json!({ROLLOUT_REVISION_ANNOTATION: "2", REVISION_ANNOTATION: "9"});
+        let view = rollout(&read(json!({
+            "metadata": {"name": "web", "generation": 7, "annotations": annotations},
+            "spec": {"replicas": 8, "workloadRef": {"name": "web"}, "strategy": {"blueGreen": {}}},
+            "status": {"observedGeneration": "7", "stableRS": stable, "currentPodHash": "new"},
+        })))
+        .0;
+        assert_eq!((view.paused, view.is_observed(), view.revision, view.replicas), (paused, true, Some(2), 8));
+        assert_eq!((&*view.query, view.strategy.max_missing(8)), (ROLLOUT_HASH_LABEL, Some(0)));
+    }
+}

@@ -1,0 +1,84 @@
+//! The standby loop: parts the webhook's replicas among the Services of the two standby entries.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use belay_decide::standby::{self, Replica, STANDBY_LABEL};
+use kube::runtime::watcher;
+use kube::{Api, ResourceExt as _};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::Shared;
+use crate::cluster::apply::object_ref;
+use crate::cluster::project;
+use crate::cluster::subset::PodSubset;
+use crate::cluster::watch::{Sink, Watches};
+
+/// Pause after a failed write: a missing right does not come back sooner, and a changed pod wakes the loop by itself.
+const RETRY: Duration = Duration::from_secs(15);
+
+/// The replicas by name.
+struct Replicas(watch::Sender<BTreeMap<String, Replica>>);
+
+impl Sink<Replica> for Replicas {
+    fn replace(&mut self, replicas: Vec<Replica>) {
+        self.0.send_replace(replicas.into_iter().map(|replica| (replica.pod.name.clone(), replica)).collect());
+    }
+
+    fn apply(&mut self, replica: Replica) {
+        self.0.send_modify(|all| drop(all.insert(replica.pod.name.clone(), replica)));
+    }
+
+    fn delete(&mut self, replica: Replica) {
+        self.0.send_modify(|all| drop(all.remove(&replica.pod.name)));
+    }
+}
+
+fn replica(pod: &PodSubset) -> Replica {
+    let view = project::pod(pod, false);
+    Replica {
+        pod: object_ref(&pod.metadata),
+        revision: view.template_hash.as_deref().unwrap_or_default().to_owned(),
+        group: pod.labels().get(STANDBY_LABEL).cloned(),
+        active: !view.terminating && !view.is_finished(),
+    }
+}
+
+/// What the loop works with.
+pub struct Loop {
+    shared: Shared,
+    replicas: watch::Receiver<BTreeMap<String, Replica>>,
+}
+
+impl Loop {
+    /// Begins to watch the pods of this namespace that the selector matches.
+    pub fn new(shared: Shared, watches: &Watches, namespace: &str, selector: &str) -> Self {
+        let (sender, replicas) = watch::channel(BTreeMap::new());
+        let (api, config) =
+            (Api::namespaced(shared.client.clone(), namespace), watcher::Config::default().labels(selector));
+        watches.start("webhook pods", api, config, |pod| Some(replica(pod)), Replicas(sender));
+        Self { shared, replicas }
+    }
+
+    /// Runs until `stop`.
+    pub async fn run(mut self, stop: CancellationToken) {
+        let mut leadership = self.shared.leadership.changes();
+        loop {
+            let actions = standby::assign(self.replicas.borrow_and_update().values());
+            let is_due = self.shared.leadership.is_leader() && !actions.is_empty();
+            if is_due
+                && let (_, Err(error)) = self.shared.applier.perform(&actions).await
+                && !error.is_benign()
+            {
+                tracing::warn!(%error, "webhook replica not given to a standby entry, trying again");
+            }
+            tokio::select! {
+                Ok(()) = self.replicas.changed() => {}
+                Ok(()) = leadership.changed() => {}
+                () = tokio::time::sleep(RETRY), if is_due => {}
+                () = stop.cancelled() => return,
+            }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! What holds a pod where the replica that is asked does not answer: a standby entry, or a budget beside `OnDoom`.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::world::{Belay, Namespace, Paused};
+use futures::future::try_join_all;
+
+use crate::stage::{PATIENCE, SYSTEM, Scene, fault, finally, scale};
+use crate::support::{SOON, evict};
+
+#[test]
+fn an_eviction_is_held_whichever_replica_does_not_answer_while_it_is_still_an_endpoint() {
+    fault("standby", async |ns: &Namespace, belay: &Belay| {
+        let scene = Scene::set(ns, Duration::from_secs(1), "").await?;
+        ns.quota(1).await?;
+        let mut refusals = Vec::new();
+        for replica in belay.webhook_pods().await? {
+            belay.whole(PATIENCE).await?;
+            ns.eventually("both standby entries have a replica", SOON, async || {
+                let services = "kubernetes.io/service-name in (belay-webhook-a,belay-webhook-b)";
+                let ready = "jsonpath={.items[*].endpoints[*].conditions.ready}";
+                let ready = ns
+                    .cluster()
+                    .kubectl(["get", "endpointslices", "-n", SYSTEM, "-l", services, "-o", ready])
+                    .ok()
+                    .await?;
+                ensure!(ready.trim() == "true true", "{ready}");
+                Ok(())
+            })
+            .await?;
+            let _silent = Paused::stop(&replica)?;
+            for answer in try_join_all((0..8).map(|_| evict(ns, &scene.victim.name))).await? {
+                refusals.push(answer.context("an eviction passed")?);
+            }
+        }
+        ensure!(refusals.iter().any(|refusal| refusal.contains(".eviction.hold")), "none met it: {refusals:#?}");
+        ns.thaw().await?;
+        scene.handed_over(ns).await
+    });
+}
+
+#[test]
+fn a_budget_holds_a_single_pod_while_no_webhook_answers_and_its_handover_begins_by_itself() {
+    fault("budget", async |ns: &Namespace, belay: &Belay| {
+        let scene = Scene::set(ns, Duration::from_secs(1), "trigger: OnDoom").await?;
+        ns.kubectl(["create", "poddisruptionbudget", "web", "--selector=app=web", "--min-available=1"]).ok().await?;
+        let body = async {
+            scale(ns, belay, "webhook", 0).await?;
+            let exit = scene.drain(ns).await?.exit(PATIENCE).await?;
+            ensure!(exit.success() && exit.text().contains("disruption budget"), "{exit}");
+            scene.handed_over(ns).await
+        };
+        finally(Box::pin(body), scale(ns, belay, "webhook", 2)).await
+    });
+}

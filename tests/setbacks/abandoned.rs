@@ -1,0 +1,151 @@
+//! A drain that is given up is over after `abandonAfter`, and the next one is held anew.
+
+use anyhow::ensure;
+use belay_e2e::node_agent::SIMULATED;
+use belay_e2e::world::{Namespace, PodInfo};
+use serde_json::json;
+
+use crate::stage::{
+    A_WHILE, ABANDONED_WITHIN, at_rest, ends_as, handed_over_with_room, held_with, rehearsal_says, setback,
+    status_says, without_room,
+};
+use crate::support::{SOON, condition, hold_in_phase, hold_of, policy, protected, protected_web};
+
+/// Waits, by a watch, until the one hold is history.
+async fn drain_is_over(ns: &Namespace) -> anyhow::Result<()> {
+    let args = ["wait", "evictionholds", "--all", "--for=jsonpath={.status.phase}=Completed", "--timeout=-1s"];
+    let exit = ns.kubectl(args).start().await?.exit(ABANDONED_WITHIN).await?;
+    ensure!(exit.success(), "{exit}");
+    Ok(())
+}
+
+/// The next request is held, by a hold of its own, and one request is enough for its handover.
+async fn held_anew(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
+    held_with(ns, victim, "belay: holding").await?;
+    hold_in_phase(ns, victim, "Active").await?;
+    handed_over_with_room(ns, victim).await
+}
+
+fn expired_and_drained_again(name: &str, spec: &str) {
+    setback(name, async |ns: &Namespace| {
+        let (web, victim) = without_room(ns.web("web"), &format!("readinessDeadlineSeconds: 10\n{spec}")).await?;
+        held_with(ns, &victim, "belay: holding").await?;
+        ends_as(ns, &victim, "Expired").await?;
+        condition(ns, "web", "Protected", "False", "Released").await?;
+        rehearsal_says(ns, &victim, "was released in this drain (Expired").await?;
+        ns.apply(&policy("web", spec)).await?;
+        drain_is_over(ns).await?;
+        protected(ns, "web").await?;
+        held_anew(ns, &victim).await?;
+        at_rest(ns, &web, 1).await
+    });
+}
+
+#[test]
+fn a_pod_whose_restart_expired_is_held_in_its_next_drain() {
+    expired_and_drained_again("again-restart", "");
+}
+
+#[test]
+fn a_pod_whose_restart_was_rolled_back_is_held_in_its_next_drain() {
+    expired_and_drained_again("again-roll-back", "onFailure: RollBack");
+}
+
+#[test]
+fn a_pod_whose_surge_expired_is_held_in_its_next_drain() {
+    expired_and_drained_again("again-scale", "handover: Scale");
+}
+
+#[test]
+fn a_restart_without_a_node_is_withdrawn_when_nobody_asks_any_more() {
+    setback("given-up", async |ns: &Namespace| {
+        let (web, victim) = without_room(ns.web("web"), "").await?;
+        held_with(ns, &victim, "no node fits").await?;
+        drain_is_over(ns).await?;
+        ensure!(ends_as(ns, &victim, "Abandoned").await?.contains("withdrawn"));
+        at_rest(ns, &web, 1).await?;
+        held_anew(ns, &victim).await
+    });
+}
+
+/// A node takes the replacement and never starts it, as a kubelet does that waits for a volume or an image.
+async fn node_that_starts_nothing(ns: &Namespace) -> anyhow::Result<()> {
+    let node = format!("{}-idle", ns.name());
+    ns.apply(
+        &json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": node, "labels": {SIMULATED: "false"}},
+        "spec": {"unschedulable": true}})
+        .to_string(),
+    )
+    .await?;
+    let pending = ns.pods("app=web").await?.into_iter().filter(|pod| pod.node.is_empty());
+    for pod in pending {
+        let binding =
+            json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod.name}, "target": {"name": node}});
+        ns.kubectl(["create", "-f", "-"]).stdin(&binding.to_string()).ok().await?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_restart_that_waits_for_the_old_pods_volume_says_so_and_is_withdrawn() {
+    setback("volume", async |ns: &Namespace| {
+        let name = ns.name();
+        ns.apply(&format!(
+            "apiVersion: v1\nkind: PersistentVolume\nmetadata: {{name: {name}}}\nspec: {{accessModes: [ReadWriteOnce], \
+             capacity: {{storage: 1Gi}}, hostPath: {{path: /data}}}}\n---\napiVersion: v1\nkind: PersistentVolumeClaim\n\
+             metadata: {{name: data}}\nspec: {{accessModes: [ReadWriteOnce], volumeName: {name}, resources: {{requests: \
+             {{storage: 1Gi}}}}}}"
+        ))
+        .await?;
+        let web = ns.web("web").edit(|deployment| {
+            let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
+            deployment.spec.template.spec.get_or_insert_default().volumes = serde_json::from_value(volumes).ok();
+        });
+        let (web, victim) = without_room(web, "").await?;
+        condition(ns, "web", "ZeroDowntimeUpdateStrategy", "False", "ReadWriteOnceVolume").await?;
+        held_with(ns, &victim, "no node fits").await?;
+        node_that_starts_nothing(ns).await?;
+        held_with(ns, &victim, "ReadWriteOnce volume of PersistentVolumeClaim data").await?;
+        status_says(ns, "is held now").await?;
+        drain_is_over(ns).await?;
+        at_rest(ns, &web, 1).await?;
+        ensure!(web.only_pod().await?.uid == victim.uid);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_replacement_that_is_only_slow_is_left_to_come() {
+    setback("slow", async |ns: &Namespace| {
+        let (web, victim) = without_room(ns.web("web"), "readinessDeadlineSeconds: 120").await?;
+        held_with(ns, &victim, "no node fits").await?;
+        node_that_starts_nothing(ns).await?;
+        drain_is_over(ns).await?;
+        let message = ends_as(ns, &victim, "Expired").await?;
+        ensure!(!message.contains("withdrawn") && web.complete().await.is_err(), "{message}");
+        Ok(())
+    });
+}
+
+#[test]
+fn what_began_by_itself_and_failed_begins_again_when_the_node_has_stayed_in_between() {
+    setback("again-doom", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        let (web, victim) = protected_web(ns.web("web"), "trigger: OnDoom\nreadinessDeadlineSeconds: 8").await?;
+        ns.cordon(&victim.node).await?;
+        ends_as(ns, &victim, "Expired").await?;
+        web.available(SOON).await?;
+        ns.apply(&policy("web", "trigger: OnDoom")).await?;
+        ns.throughout("nothing begins", A_WHILE, async || {
+            ensure!(hold_of(ns, &victim).await?["status"]["phase"] == "Released");
+            Ok(())
+        })
+        .await?;
+        rehearsal_says(ns, &victim, "about to be restarted").await?;
+        ns.uncordon(&victim.node).await?;
+        hold_in_phase(ns, &victim, "Completed").await?;
+        ns.cordon(&victim.node).await?;
+        hold_in_phase(ns, &victim, "Active").await?;
+        handed_over_with_room(ns, &victim).await
+    });
+}

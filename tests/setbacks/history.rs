@@ -1,0 +1,111 @@
+//! `kubectl rollout undo` after a drain, and in the middle of a surge.
+
+use anyhow::ensure;
+use belay_e2e::world::{Namespace, Workload};
+use kube::ResourceExt as _;
+
+use crate::stage::{
+    A_WHILE, at_rest, ends_as, handed_over_with_room, held_with, released, rollout, setback, stays_held,
+};
+use crate::support::{SOON, protected_web};
+use crate::surge;
+
+/// Of the releases `first`, `good` and `bad` each has one revision, and an undo brings the good one.
+async fn undo_brings_the_good_release(ns: &Namespace, web: &Workload) -> anyhow::Result<()> {
+    web.available(SOON).await?;
+    ns.eventually("each release has one revision", SOON, async || {
+        let sets = web.replica_sets().await?.len();
+        ensure!(sets == 3, "there are {sets}");
+        Ok(())
+    })
+    .await?;
+    rollout(ns, "undo").await?;
+    web.available(SOON).await?;
+    let version = web.only_pod().await?.pod.annotations().get("example.com/version").cloned();
+    ensure!(version.as_deref() == Some("good"), "{version:?} runs");
+    Ok(())
+}
+
+#[test]
+fn an_undo_after_a_drain_goes_to_the_release_before() {
+    for (name, recreate) in [("undo-rolling", false), ("undo-recreate", true)] {
+        setback(name, async |ns: &Namespace| {
+            ns.nodes(2).await?;
+            let (web, _) = protected_web(if recreate { ns.web("web").recreate() } else { ns.web("web") }, "").await?;
+            released(&web, "good").await?;
+            let victim = released(&web, "bad").await?;
+            let exit = ns.drain(&victim.node, &[]).await?.exit(SOON).await?;
+            ensure!(exit.success() && exit.text().contains("belay: holding"), "{exit}");
+            undo_brings_the_good_release(ns, &web).await
+        });
+    }
+}
+
+#[test]
+fn an_undo_after_a_withdrawn_restart_goes_to_the_release_before() {
+    setback("undo-withdrawn", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        let (web, _) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 8").await?;
+        released(&web, "good").await?;
+        let victim = released(&web, "bad").await?;
+        ns.cordon(&victim.node).await?;
+        held_with(ns, &victim, "belay: holding").await?;
+        ends_as(ns, &victim, "Expired").await?;
+        web.available(SOON).await?;
+        ns.uncordon(&victim.node).await?;
+        undo_brings_the_good_release(ns, &web).await
+    });
+}
+
+#[test]
+fn the_template_of_the_victim_comes_back_to_the_node_of_its_replacement() {
+    setback("way-back", async |ns: &Namespace| {
+        ns.nodes(2).await?;
+        let (web, victim) = protected_web(ns.web("web"), "").await?;
+        ensure!(ns.drain(&victim.node, &[]).await?.exit(SOON).await?.success());
+        let annotations = serde_json::json!({"belay.dev/restart": null});
+        web.patch(serde_json::json!({"spec": {"template": {"metadata": {"annotations": annotations}}}})).await?;
+        at_rest(ns, &web, 1).await
+    });
+}
+
+#[test]
+fn an_undo_neither_leaves_a_surge_standing_nor_brings_an_old_one_back() {
+    setback("undo-surge", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        let (web, _) = protected_web(ns.web("web"), "handover: Scale").await?;
+        let victim = released(&web, "bad").await?;
+        ns.cordon(&victim.node).await?;
+        held_with(ns, &victim, "no node fits").await?;
+        rollout(ns, "undo").await?;
+        stays_held(ns, &victim).await?;
+        ns.nodes(1).await?;
+        at_rest(ns, &web, 1).await?;
+
+        // The ReplicaSets of both releases may still say "raised from one to two".
+        web.scale(2).await?;
+        for _ in 0..2 {
+            rollout(ns, "undo").await?;
+            ns.throughout("the number is the user's", A_WHILE, async || at_rest(ns, &web, 2).await).await?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn what_a_deleted_autoscaler_had_raised_is_put_back() {
+    setback("autoscaler-deleted", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        let (web, victim) = protected_web(ns.web("web"), "handover: Scale").await?;
+        ns.kubectl(["autoscale", "deployment/web", "--min=1", "--max=4"]).ok().await?;
+        crate::stage::status_says(ns, "HorizontalPodAutoscaler").await?;
+        ns.cordon(&victim.node).await?;
+        held_with(ns, &victim, "no node fits").await?;
+        surge::begun(ns, "horizontalpodautoscaler", "web").await?;
+        stays_held(ns, &victim).await?;
+        ns.kubectl(["delete", "horizontalpodautoscaler/web"]).ok().await?;
+        stays_held(ns, &victim).await?;
+        handed_over_with_room(ns, &victim).await?;
+        at_rest(ns, &web, 1).await
+    });
+}

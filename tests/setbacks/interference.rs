@@ -1,0 +1,78 @@
+//! A hold that has begun goes on until another pod is available, whatever happens to the Deployment meanwhile.
+
+use anyhow::ensure;
+use belay_e2e::world::{Namespace, PodInfo, Workload};
+
+use crate::stage::{ends_as, handed_over_with_room, held_with, rollout, setback, stays_held, without_room};
+use crate::support::{events_with, evict_until_it_passes, hold_in_phase};
+
+/// Does something while the replacement waits for a node; the pod stays held, and is handed over when there is one.
+fn goes_on_after(name: &str, deed: impl AsyncFnOnce(&Namespace, &Workload, &PodInfo) -> anyhow::Result<()>) {
+    setback(name, async |ns: &Namespace| {
+        let (web, victim) = without_room(ns.web("web"), "").await?;
+        held_with(ns, &victim, "no node fits").await?;
+        deed(ns, &web, &victim).await?;
+        stays_held(ns, &victim).await?;
+        handed_over_with_room(ns, &victim).await
+    });
+}
+
+#[test]
+fn a_hold_outlasts_the_progress_deadline() {
+    goes_on_after("progress", async |ns, web, _| {
+        web.patch(serde_json::json!({"spec": {"progressDeadlineSeconds": 1}})).await?;
+        ns.kubectl(["wait", "deployment/web", "--for=condition=Progressing=False", "--timeout=60s"])
+            .ok()
+            .await
+            .map(drop)
+    });
+}
+
+#[test]
+fn a_hold_outlasts_a_pause() {
+    goes_on_after("pause", async |ns, _, _| rollout(ns, "pause").await.map(drop));
+}
+
+#[test]
+fn a_hold_outlasts_a_second_replica_that_has_yet_to_start() {
+    goes_on_after("scaled-up", async |_, web, _| web.scale(2).await.map(drop));
+}
+
+#[test]
+fn a_hold_outlasts_one_undo() {
+    goes_on_after("undone", async |ns, _, _| {
+        rollout(ns, "undo").await?;
+        events_with(ns, "web", &["RestartRenewed"]).await.map(drop)
+    });
+}
+
+#[test]
+fn a_pod_that_is_opted_out_and_in_again_is_held_again() {
+    goes_on_after("off-and-on", async |ns, web, victim| {
+        ns.kubectl(["annotate", "deployment/web", "belay.dev/handover=Off"]).ok().await?;
+        ends_as(ns, victim, "NotNeeded").await?;
+        web.available(crate::support::SOON).await?;
+        ns.kubectl(["annotate", "deployment/web", "belay.dev/handover-"]).ok().await?;
+        crate::support::protected(ns, "web").await?;
+        held_with(ns, victim, "no node fits").await?;
+        hold_in_phase(ns, victim, "Active").await.map(drop)
+    });
+}
+
+#[test]
+fn the_second_undo_has_the_last_word() {
+    setback("undone-twice", async |ns: &Namespace| {
+        let (web, victim) = without_room(ns.web("web"), "").await?;
+        for told in ["HandoverStarted", "RestartRenewed"] {
+            held_with(ns, &victim, "belay: holding").await?;
+            events_with(ns, "web", &[told]).await?;
+            held_with(ns, &victim, "no node fits").await?;
+            rollout(ns, "undo").await?;
+        }
+        ends_as(ns, &victim, "Reverted").await?;
+        events_with(ns, "web", &["HandoverFailed"]).await?;
+        let annotations = web.deployment().await?.spec.template.metadata.and_then(|meta| meta.annotations);
+        ensure!(!annotations.unwrap_or_default().contains_key("belay.dev/restart"), "it was fought over");
+        evict_until_it_passes(ns, &victim).await
+    });
+}

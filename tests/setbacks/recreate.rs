@@ -1,0 +1,63 @@
+//! Workloads of which two copies must never run.
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::world::{Namespace, PodInfo, Workload};
+
+use crate::stage::{A_WHILE, ends_as, explained, held_with, setback};
+use crate::support::{SOON, evict, holds, policy, protected, protected_web};
+
+async fn running_and_not_ready(ns: &Namespace) -> anyhow::Result<(Workload, PodInfo)> {
+    ns.nodes(2).await?;
+    let web = ns.web("web").recreate().never_ready().pre_stop(3).create().await?;
+    ns.apply(&policy("web", "")).await?;
+    protected(ns, "web").await?;
+    let runs = |pod: &PodInfo| pod.pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"));
+    let pod = ns.eventually("its pod runs", SOON, async || web.pods().await?.into_iter().find(runs).context("none"));
+    let pod = pod.await?;
+    Ok((web, pod))
+}
+
+#[test]
+fn a_pod_that_is_not_ready_ends_before_the_next_one_starts() {
+    setback("unready", async |ns: &Namespace| {
+        let (web, victim) = running_and_not_ready(ns).await?;
+        held_with(ns, &victim, "strategy Recreate").await?;
+        let pods = ns.eventually("the next one is there", SOON, async || {
+            let pods = web.pods().await?;
+            ensure!(pods.iter().any(|pod| pod.uid != victim.uid));
+            Ok(pods)
+        });
+        let phase = pods.await?.into_iter().find(|pod| pod.uid == victim.uid).and_then(|pod| pod.pod.status?.phase);
+        ensure!(phase.as_deref() != Some("Running"), "two copies run");
+        ends_as(ns, &victim, "HandedOver").await.map(drop)
+    });
+}
+
+#[test]
+fn a_pod_on_a_node_that_does_not_answer_passes() {
+    setback("unreachable", async |ns: &Namespace| {
+        let (_, victim) = running_and_not_ready(ns).await?;
+        ensure!(explained(ns, &victim).await?["eviction"]["held"] == true);
+        // An effect that the node lifecycle controller leaves alone on a node that it hears from.
+        ns.kubectl(["taint", "node", &victim.node, "node.kubernetes.io/unreachable:PreferNoSchedule"]).ok().await?;
+        ensure!(explained(ns, &victim).await?["eviction"]["reason"] == "NotReady");
+        ensure!(evict(ns, &victim.name).await?.is_none());
+        Ok(())
+    });
+}
+
+#[test]
+fn a_cordon_alone_restarts_nothing_and_a_removers_taint_does() {
+    setback("cordoned", async |ns: &Namespace| {
+        ns.nodes(2).await?;
+        let (_, victim) = protected_web(ns.web("web").recreate(), "trigger: OnDoom").await?;
+        ns.cordon(&victim.node).await?;
+        ns.throughout("nothing begins", A_WHILE, async || {
+            ensure!(holds(ns).await?.is_empty(), "a handover has");
+            Ok(())
+        })
+        .await?;
+        ns.kubectl(["taint", "node", &victim.node, "ToBeDeletedByClusterAutoscaler:NoSchedule"]).ok().await?;
+        ends_as(ns, &victim, "HandedOver").await.map(drop)
+    });
+}

@@ -1,0 +1,72 @@
+//! AKS, kured and Karpenter, as their sources have them.
+
+use anyhow::{Context as _, bail, ensure};
+use belay_e2e::world::{Namespace, PodInfo};
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::{Pod, Toleration};
+use kube::api::EvictParams;
+use serde_json::json;
+
+use crate::stage::{explained, held_with, setback, status_says, without_room};
+use crate::support::{SOON, hold_in_phase};
+
+async fn preemption(ns: &Namespace, node: &str, message: &str) -> anyhow::Result<()> {
+    let status =
+        json!({"status": {"conditions": [{"type": "PreemptionScheduled", "status": "True", "message": message}]}});
+    ns.kubectl(["patch", "node", node, "--subresource=status", "-p", &status.to_string()]).ok().await.map(drop)
+}
+
+#[test]
+fn an_advisory_of_aks_shortens_no_hold_and_a_preemption_does_by_its_own_time() {
+    setback("aks", async |ns: &Namespace| {
+        let (_, victim) = without_room(ns.web("web"), "").await?;
+        preemption(ns, &victim.node, "SpotRebalanceRecommendation Advisory: . For more information").await?;
+        held_with(ns, &victim, "no node fits").await?;
+        let hold = hold_in_phase(ns, &victim, "Active").await?;
+        let time = |field: &str| serde_json::from_value::<Timestamp>(hold["spec"][field].clone());
+        ensure!(time("deadline")?.duration_since(time("requestedAt")?).as_secs() == 600, "{hold}");
+
+        let ends = time("requestedAt")? + SignedDuration::from_mins(5);
+        let message = ends.strftime("Preempt Scheduled: %a, %d %b %Y %H:%M:%S GMT. For more information");
+        preemption(ns, &victim.node, &message.to_string()).await?;
+        held_with(ns, &victim, &(ends - SignedDuration::from_secs(10)).strftime("released by %H:%M:%SZ").to_string())
+            .await
+    });
+}
+
+async fn retry_after(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<u32> {
+    match ns.api::<Pod>().evict(&victim.name, &EvictParams::default()).await {
+        Err(kube::Error::Api(status)) => Ok(status.details.context("no details")?.retry_after_seconds),
+        other => bail!("{other:?}"),
+    }
+}
+
+#[test]
+fn who_asks_without_a_pause_is_told_to_make_one() {
+    setback("hasty", async |ns: &Namespace| {
+        let (_, victim) = without_room(ns.web("web"), "").await?;
+        ensure!(retry_after(ns, &victim).await? == 0);
+        ns.eventually("it is told to wait", SOON, async || {
+            ensure!(retry_after(ns, &victim).await? == 5);
+            Ok(())
+        })
+        .await
+    });
+}
+
+#[test]
+fn a_pod_that_karpenter_would_not_evict_is_told_of() {
+    setback("tolerant", async |ns: &Namespace| {
+        let web = ns.web("web").edit(|deployment| {
+            let all = Toleration { operator: Some("Exists".into()), ..Toleration::default() };
+            deployment.spec.template.spec.get_or_insert_default().tolerations.get_or_insert_default().push(all);
+        });
+        let (_, pod) = without_room(web, "").await?;
+        status_says(ns, "Karpenter neither evicts them nor waits for them").await?;
+        let explained = explained(ns, &pod).await?;
+        let mut removers = explained["removers"].as_array().into_iter().flatten();
+        let karpenter = removers.find(|one| one["remover"] == "Karpenter").context("no Karpenter")?;
+        ensure!(karpenter["verdict"] == "Goes" && karpenter.to_string().contains("tolerates"), "{karpenter}");
+        Ok(())
+    });
+}

@@ -1,0 +1,40 @@
+//! The eviction hold, and Scale alone, are switched off in the middle of a surge.
+
+use anyhow::ensure;
+use belay_e2e::world::{Namespace, USERS, test_alone};
+use serde_json::json;
+
+use crate::stage::{at_rest, handed_over_with_room, held_with, rehearsal_says, without_room};
+use crate::support::{SOON, condition, hold_in_phase, holds, policy, protected};
+
+#[test]
+fn a_hold_that_a_switch_has_ended_counts_for_nothing_and_restart_needs_no_right_of_scales() {
+    test_alone("switches", async |ns: &Namespace| {
+        let belay = ns.cluster().install_belay(json!({})).await?;
+        let (web, victim) = without_room(ns.web("web"), "handover: Scale").await?;
+        held_with(ns, &victim, "no node fits").await?;
+        belay.upgrade(json!({"evictionHold": {"enabled": false}})).await?;
+        at_rest(ns, &web, 1).await?;
+        ensure!(holds(ns).await?.is_empty(), "its hold is left");
+        belay.upgrade(json!({"evictionHold": {"enabled": true}})).await?;
+        rehearsal_says(ns, &victim, "about to be added").await?;
+        held_with(ns, &victim, "no node fits").await?;
+
+        belay.upgrade(json!({"evictionHold": {"scale": {"enabled": false}}})).await?;
+        condition(ns, "web", "Protected", "False", "ScaleDisabled").await?;
+        at_rest(ns, &web, 1).await?;
+        let marks = ns.pod_info(&victim.name).await?.pod.metadata.annotations.unwrap_or_default();
+        ensure!(!marks.contains_key("belay.dev/managed"), "{marks:?}");
+        for resource in ["pods", "horizontalpodautoscalers"] {
+            let user = format!("--as={USERS}belay-controller");
+            let answer = ns.kubectl(["auth", "can-i", "patch", resource, &user]).output().await?;
+            ensure!(answer.stdout().trim() == "no", "{resource}: {answer}");
+        }
+        ns.apply(&policy("web", "handover: Restart")).await?;
+        protected(ns, "web").await?;
+        held_with(ns, &victim, "no node fits").await?;
+        hold_in_phase(ns, &victim, "Active").await?;
+        handed_over_with_room(ns, &victim).await?;
+        web.available(SOON).await.map(drop)
+    });
+}

@@ -1,0 +1,93 @@
+//! What fails is told where people look: at the drainer, in an Event, in the policy's status.
+
+use anyhow::ensure;
+use belay_e2e::world::{FROZEN, Namespace, PodInfo};
+use serde_json::json;
+
+use crate::stage::{at_rest, ends_as, held_with, rehearsal_says, setback, status_says, without_room};
+use crate::support::{SOON, events_with, evict_until_it_passes, protected_web};
+
+async fn told_everywhere(ns: &Namespace, victim: &PodInfo, event: &str, words: &str) -> anyhow::Result<()> {
+    held_with(ns, victim, words).await?;
+    let events = events_with(ns, "web", &[event]).await?;
+    ensure!(events.iter().any(|told| told.starts_with(event) && told.contains(words)), "{events:#?}");
+    status_says(ns, words).await
+}
+
+#[test]
+fn a_refused_restart_or_surge_is_told_with_the_refusals_words_and_made_when_it_is_allowed() {
+    for (name, mode, event) in [("frozen", "Restart", "RestartRefused"), ("frozen-scale", "Scale", "SurgeRefused")] {
+        setback(name, async |ns: &Namespace| {
+            ns.nodes(2).await?;
+            let (web, victim) = protected_web(ns.web("web"), &format!("handover: {mode}")).await?;
+            ns.freeze("web").await?;
+            told_everywhere(ns, &victim, event, FROZEN).await?;
+            ns.thaw().await?;
+            ends_as(ns, &victim, "HandedOver").await?;
+            at_rest(ns, &web, 1).await
+        });
+    }
+}
+
+#[test]
+fn a_quota_is_named_and_leaves_no_stuck_rollout() {
+    setback("quota", async |ns: &Namespace| {
+        ns.nodes(2).await?;
+        let (web, victim) = protected_web(ns.web("web"), "readinessDeadlineSeconds: 30").await?;
+        ns.quota(1).await?;
+        told_everywhere(ns, &victim, "HandoverBlocked", "exceeded quota: pods").await?;
+        evict_until_it_passes(ns, &victim).await?;
+        ensure!(ends_as(ns, &victim, "Expired").await?.contains("exceeded quota"));
+        at_rest(ns, &web, 1).await
+    });
+}
+
+#[test]
+fn a_pod_that_somebody_deletes_in_mid_hold_is_no_success() {
+    setback("deleted", async |ns: &Namespace| {
+        let (_, victim) = without_room(ns.web("web"), "").await?;
+        held_with(ns, &victim, "no node fits").await?;
+        ns.kubectl(["delete", "pod", &victim.name, "--wait=false"]).ok().await?;
+        ends_as(ns, &victim, "VictimGone").await?;
+        status_says(ns, "removed by somebody else").await
+    });
+}
+
+#[test]
+fn an_annotation_that_protects_nothing_is_told_of() {
+    setback("mistyped", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        let web = ns.web("web").annotation("belay.dev/handover", "true").create().await?;
+        let pod = web.available(SOON).await?.spec.template.spec;
+        rehearsal_says(ns, &web.only_pod().await?, "write Restart, Scale or Off").await?;
+        events_with(ns, "web", &["HandoverAnnotationIgnored"]).await?;
+
+        let labels = json!({"app": "db"});
+        let spec =
+            json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
+        let metadata = json!({"name": "db", "annotations": {"belay.dev/handover": "Restart"}});
+        ns.apply(
+            &json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec}).to_string(),
+        )
+        .await?;
+        rehearsal_says(ns, &ns.ready("db-0", SOON).await?, "a StatefulSet is not handed over").await?;
+        events_with(ns, "db", &["HandoverAnnotationIgnored"]).await.map(drop)
+    });
+}
+
+#[test]
+fn a_quota_of_replica_sets_is_named_and_leaves_no_workload_without_its_pod() {
+    for (name, recreate) in [("sets-rolling", false), ("sets-recreate", true)] {
+        setback(name, async |ns: &Namespace| {
+            ns.nodes(2).await?;
+            let web = if recreate { ns.web("web").recreate() } else { ns.web("web") };
+            let (web, victim) = protected_web(web, "readinessDeadlineSeconds: 10").await?;
+            ns.kubectl(["create", "quota", "sets", "--hard=count/replicasets.apps=1"]).ok().await?;
+            ns.kubectl(["wait", "quota/sets", "--for=jsonpath={.status.used.*}=1", "--timeout=60s"]).ok().await?;
+            held_with(ns, &victim, "belay: holding").await?;
+            events_with(ns, "web", &["HandoverRolledBack"]).await?;
+            status_says(ns, "quota: sets").await?;
+            at_rest(ns, &web, 1).await
+        });
+    }
+}

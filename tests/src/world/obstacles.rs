@@ -1,0 +1,61 @@
+//! What keeps a replacement from coming.
+
+use std::time::Duration;
+
+use anyhow::ensure;
+use serde_json::json;
+
+use super::Namespace;
+
+/// The words with which changes are refused after [`Namespace::freeze`].
+pub const FROZEN: &str = "changes are frozen";
+
+/// The API server takes up a new quota or policy within seconds.
+const IN_FORCE_WITHIN: Duration = Duration::from_mins(2);
+
+impl Namespace {
+    /// Makes the ResourceQuota `pods`, and waits until it counts.
+    ///
+    /// # Errors
+    /// When it does not come into force.
+    pub async fn quota(&self, pods: usize) -> anyhow::Result<()> {
+        self.kubectl(["create", "quota", "pods", &format!("--hard=pods={pods}")]).ok().await?;
+        self.refused(&["run", "probe", "--image=probe"], "exceeded quota").await
+    }
+
+    /// Has an admission policy refuse all changes of a Deployment, until [`Namespace::thaw`].
+    ///
+    /// # Errors
+    /// When it does not come into force.
+    pub async fn freeze(&self, deployment: &str) -> anyhow::Result<()> {
+        let object = |kind: &str, spec| json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": {"name": self.name()}, "spec": spec});
+        let rule = json!({"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["UPDATE"],
+            "resources": ["deployments"], "resourceNames": [deployment]});
+        let here = json!({"matchLabels": {"kubernetes.io/metadata.name": self.name()}});
+        let policy = json!({"matchConstraints": {"resourceRules": [rule], "namespaceSelector": here},
+            "validations": [{"expression": "false", "message": FROZEN}]});
+        self.apply(&object("ValidatingAdmissionPolicy", policy).to_string()).await?;
+        let binding = json!({"policyName": self.name(), "validationActions": ["Deny"]});
+        self.apply(&object("ValidatingAdmissionPolicyBinding", binding).to_string()).await?;
+        self.refused(&["annotate", "deployment", deployment, "probe=1"], FROZEN).await
+    }
+
+    /// Takes the quota and the admission policy away.
+    ///
+    /// # Errors
+    /// When kubectl fails.
+    pub async fn thaw(&self) -> anyhow::Result<()> {
+        let [policy, binding] =
+            ["policy", "policybinding"].map(|kind| format!("validatingadmission{kind}/{}", self.name()));
+        self.kubectl(["delete", "--ignore-not-found", "quota/pods", &binding, &policy]).ok().await.map(drop)
+    }
+
+    async fn refused(&self, args: &[&str], words: &str) -> anyhow::Result<()> {
+        self.eventually(&format!("the API server says {words:?}"), IN_FORCE_WITHIN, async || {
+            let exit = self.kubectl(args.iter().chain(&["--dry-run=server"])).output().await?;
+            ensure!(exit.text().contains(words), "{exit}");
+            Ok(())
+        })
+        .await
+    }
+}
