@@ -27,6 +27,7 @@ pub(crate) fn measure(table: &mut Table) {
     table.note("writes until all ranked nodes' pods carry their values", written.to_string());
     let idle = Times::of(TIMES, |_| (), |()| costs.look(now()));
     table.note("a look with nothing changed, median", format!("{:.4} ms", idle.percentile(50)));
+    table.note("writes at rest, after these looks", settle(&costs).to_string());
 
     let ranked = costs.read(|cluster| cluster.ranking().order().map(str::to_owned).collect::<Vec<_>>());
     let mut writes = Vec::new();

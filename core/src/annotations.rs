@@ -9,6 +9,10 @@ pub const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-do
 /// On a pod, for a ReplicaSet's scale-down. Karpenter reads it too.
 pub const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
+/// Cluster Autoscaler overlooks pods of a lower priority, whatever they say (`--expendable-pods-priority-cutoff`,
+/// `core/utils/expendable.go`).
+pub const EXPENDABLE_BELOW: i32 = -10;
+
 /// What [`SAFE_TO_EVICT`] says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SafeToEvict {

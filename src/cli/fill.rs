@@ -92,7 +92,7 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
         };
         reading.add(watches.start("pods", Api::all(client()), config(), project, both()), holds, costs);
     }
-    // Busy rules see drains by them, and go on without.
+    // Busy rules see drains by them, and without take each pod for drained.
     if holds || costs {
         let of_nodes = Arc::clone(&alike);
         let project = move |node: &NodeSubset| {

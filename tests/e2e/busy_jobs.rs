@@ -1,13 +1,17 @@
 //! What stands on a worker when its job ends, the next one begins, or its rule lets go of it.
 
+use std::cell::Cell;
+
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Namespace, PodInfo};
+use jiff::Timestamp;
 use serde_json::json;
 
 use crate::busy_support::{
-    COST, DOING, IDLE, NOTHING, RULE, SAFE, SINCE, WORKING, does, held_as, mark, patch_metadata, told, worker,
+    COST, DOING, IDLE, KARPENTER, NOTHING, RULE, SAFE, SINCE, WORKING, does, ensure_told, held_as, mark,
+    patch_metadata, told, worker,
 };
-use crate::support::{SOON, hold_in_phase, test_with_belay};
+use crate::support::{SOON, events, events_with, hold_in_phase, test_with_belay};
 
 /// Ends the job of a pod of the rule `queue` and begins the next; the pod as it is told then.
 async fn next_job(ns: &Namespace, pod: &str) -> anyhow::Result<PodInfo> {
@@ -36,6 +40,41 @@ fn each_job_has_max_busy_for_itself_until_somebody_drains() {
         held_as(ns, "worker", "PodBusy").await?;
         hold_in_phase(ns, &pod, "Active").await?;
         ensure!(mark(&next_job(ns, "worker").await?, SINCE) == next, "the drain's end was put off");
+        Ok(())
+    });
+}
+
+#[test]
+fn short_jobs_outlast_max_busy_until_an_autoscaler_takes_the_node() {
+    test_with_belay("short-jobs", async |ns: &Namespace| {
+        ns.nodes(1).await?;
+        let since = |pod: &PodInfo| anyhow::Ok(mark(pod, SINCE).context("it is not busy")?.parse::<Timestamp>()?);
+        worker(ns, "worker", "soon-too-long", "working").await?;
+        let first = since(&told(ns, "worker", WORKING, &[]).await?)?;
+        let works = Cell::new(true);
+        // Each turn of a wait ends a job or begins one.
+        let turn = async || {
+            does(ns, "worker", if works.replace(!works.get()) { "nothing" } else { "working" }).await?;
+            ns.pod_info("worker").await
+        };
+        let pod = ns.eventually("a job begins after the first one's maxBusy", SOON, async || {
+            let pod = turn().await?;
+            ensure!(since(&pod)?.duration_since(first).as_secs() > 20, "it is busy since {}", since(&pod)?);
+            Ok(pod)
+        });
+        let pod = pod.await?;
+        ensure_told(&pod, WORKING, &[])?;
+        let so_far = events(ns, "worker").await?;
+        ensure!(!so_far.iter().any(|event| event.starts_with("BusyTooLong")), "{so_far:#?}");
+
+        ns.kubectl(["taint", "node", &pod.node, "karpenter.sh/disrupted:NoSchedule"]).ok().await?;
+        ns.eventually("its jobs have added up", SOON, async || {
+            ensure!(mark(&turn().await?, KARPENTER).is_none(), "it keeps Karpenter waiting");
+            Ok(())
+        })
+        .await?;
+        let said = events_with(ns, "worker", &["BusyTooLong"]).await?;
+        ensure!(said.iter().any(|event| event.contains("during a drain jobs count as one")), "{said:#?}");
         Ok(())
     });
 }

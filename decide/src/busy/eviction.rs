@@ -9,7 +9,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::patience::impatience;
-use super::reconcile::since;
+use super::reconcile::{FORGOTTEN_AFTER, since};
 use super::rule::{OnBusy, OnIdle, Rule, State};
 use super::state::{Because, Found, Seen, Verdict, judge, later};
 use crate::hold::{
@@ -55,13 +55,15 @@ pub enum Read<'a> {
 /// What a replica remembers of a busy pod that it held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memory {
-    /// When this replica was first asked during this job.
+    /// When this replica was first asked during this job, or during one before it in the same drain.
     pub first: Moment,
+    /// Its uptime when it was last asked.
+    pub last: Duration,
     /// Since when the pod was known to be busy then: another time is another job.
     pub job: Option<Timestamp>,
     /// Why it was held: each reason has a hold of its own.
     pub reason: HoldReason,
-    /// Released by this replica: stays so during this job.
+    /// Released by this replica: stays so during this job, and for as long as the drain goes on.
     pub released: bool,
 }
 
@@ -196,7 +198,8 @@ impl Context<'_> {
         let now = self.now;
         let limit = Duration::try_from(self.facts.rule.spec.max_busy).unwrap_or(Duration::MAX);
         let job = since(&self.facts.seen).filter(|_| reason == HoldReason::Busy);
-        let memory = self.remembered(reason, job).unwrap_or(Memory { first: now, job, reason, released: false });
+        let first = Memory { first: now, last: now.uptime, job, reason, released: false };
+        let memory = Memory { last: now.uptime, job, ..self.remembered(reason, job).unwrap_or(first) };
         let release = |reason| {
             Step::decided(Decision {
                 answer: Answer::Allow(reason),
@@ -217,7 +220,7 @@ impl Context<'_> {
         if now.wall >= until || held_for >= limit {
             return release(Allowed::DeadlinePassed);
         }
-        // Busy-since stands on the pod: it bounds the hold as durably as a record would.
+        // Busy-since stands on the pod: it bounds the hold of this job as durably as a record would.
         if recorded.is_none() && of_job.is_none() && held_for >= UNRECORDED_GRACE {
             return release(Allowed::NotRecorded);
         }
@@ -225,13 +228,16 @@ impl Context<'_> {
         Step::decided(Decision { answer: Answer::Hold(self.held(reason, until)), memory: Some(memory), record })
     }
 
-    /// What is remembered of this job, or of this wait for the owner.
+    /// What is remembered of this job or drain, or of this wait for the owner.
     fn remembered(&self, reason: HoldReason, job: Option<Timestamp>) -> Option<Memory> {
         let memory = self.memory.filter(|memory| memory.reason == reason)?;
+        let goes_on = self.now.uptime.saturating_sub(memory.last) < FORGOTTEN_AFTER.unsigned_abs();
         match (memory.job, job) {
+            // Without a hold in the API the controller sees no drain, and tells of each job by itself.
+            (Some(_), Some(_)) if goes_on => Some(*memory),
             // The controller has told since when, of the job that we were asked about first. One that began later is
             // another: that drain was given up, or its pod was starting for long.
-            (None, Some(since)) if since <= later(memory.first.wall, TOLD_WITHIN) => Some(Memory { job, ..*memory }),
+            (None, Some(since)) if since <= later(memory.first.wall, TOLD_WITHIN) => Some(*memory),
             (then, now) if then == now => Some(*memory),
             _ => None,
         }

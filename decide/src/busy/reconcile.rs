@@ -16,6 +16,11 @@ use crate::ownership::{self, Holder, Key, MANAGED_ANNOTATION, Record, Removals};
 
 mod holds;
 
+/// A pod that has been idle for this long and is still there is not being evicted any more: any drainer would have
+/// asked again meanwhile (kubectl after 5 s, Cluster Autoscaler after 10 s, the slowest known ones after 30 s), and met
+/// it idle. Its next job gets a hold, and a deadline, of its own.
+pub(super) const FORGOTTEN_AFTER: SignedDuration = SignedDuration::from_secs(60);
+
 /// Everything that the step reads.
 #[derive(Clone, Debug)]
 pub struct Input<'a> {
@@ -40,10 +45,12 @@ pub struct Input<'a> {
 pub enum NodeDrain {
     /// Nothing.
     None,
-    /// A cordon, which may or may not be a drain's.
+    /// A cordon or another hard signal, which may or may not be a drain's.
     Cordoned,
     /// An autoscaler's taint. Karpenter then waits for the hints, and asks for no eviction.
     Removing,
+    /// Nodes cannot be read. A drain that nobody sees has to end too.
+    Unknown,
 }
 
 /// What the controller remembers of a pod between looks.
@@ -130,7 +137,7 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
 
 /// Somebody waits for the pod to go. Where its rule holds nothing, a budget on the label may, and a cordon is all that shows.
 fn is_drained(input: &Input<'_>, rule: &Rule, pod: &BusyPod) -> bool {
-    input.node == NodeDrain::Removing
+    matches!(input.node, NodeDrain::Removing | NodeDrain::Unknown)
         || (input.node == NodeDrain::Cordoned && rule.spec.on_busy == OnBusy::Allow)
         || input.holds.iter().any(|hold| *hold.spec.victim_uid == *pod.uid)
 }

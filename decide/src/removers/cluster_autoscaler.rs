@@ -4,7 +4,7 @@
 //! (`Default`) with the rules beside it, `utils/drain/drain.go`, `utils/pod/pod.go`. Left out, since one pod does not
 //! tell: whether it fits elsewhere. Its own answers for 590 pods are a test (`src/cli/explain/tests/autoscaler.rs`).
 
-use belay_core::annotations::{SAFE_TO_EVICT, SafeToEvict};
+use belay_core::annotations::{EXPENDABLE_BELOW, SAFE_TO_EVICT, SafeToEvict};
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Budgets, Draft, LocalVolumeKind, Outlook, PodFacts, Stage, Verdict};
@@ -19,9 +19,6 @@ const DAEMON_SET_POD: &str = "cluster-autoscaler.kubernetes.io/daemonset-pod";
 /// Kinds whose pods are made again, by `--skip-nodes-with-custom-controller-pods`, which is on by default
 /// (`rules/replicated/rule.go`, `replicatedKind`).
 const REPLICATED: [&str; 4] = ["ReplicationController", "Job", "ReplicaSet", "StatefulSet"];
-
-/// Pods of a lower priority are never shown to the rules (`--expendable-pods-priority-cutoff`, `core/utils/expendable.go`).
-const EXPENDABLE_BELOW: i32 = -10;
 
 /// A pod that is being deleted counts for so long after it is overdue (`PodLongTerminatingExtraThreshold`).
 const LONG_TERMINATING: SignedDuration = SignedDuration::from_secs(30);

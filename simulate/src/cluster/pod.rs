@@ -1,7 +1,7 @@
 //! A pod in numbers.
 
 use belay_core::PodPhase;
-use belay_core::annotations::{DELETION_COST, SAFE_TO_EVICT, SafeToEvict};
+use belay_core::annotations::{DELETION_COST, EXPENDABLE_BELOW, SAFE_TO_EVICT, SafeToEvict};
 use jiff::Timestamp;
 
 use crate::names::{Name, Names};
@@ -131,7 +131,7 @@ impl Entry {
             not_safe_to_evict: meta
                 .annotation(SAFE_TO_EVICT)
                 .and_then(SafeToEvict::read)
-                .filter(|hint| *hint != SafeToEvict::True),
+                .filter(|hint| *hint != SafeToEvict::True && spec.priority >= EXPENDABLE_BELOW),
             shape,
             created: meta.creation_timestamp,
             started: status.start_time,

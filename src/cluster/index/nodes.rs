@@ -31,6 +31,8 @@ pub(super) struct Nodes {
     signals: Signals,
     /// Nodes that say anything, by name.
     telling: HashMap<Arc<str>, NodeView>,
+    /// All nodes were listed once.
+    is_listed: bool,
 }
 
 impl Nodes {
@@ -42,8 +44,9 @@ impl Nodes {
     pub(super) fn drain(&self, name: Option<&str>) -> NodeDrain {
         match name.and_then(|name| self.telling.get(name)) {
             Some(node) if node.taints.iter().any(|taint| REMOVING.contains(&&**taint)) => NodeDrain::Removing,
-            Some(node) if node.unschedulable => NodeDrain::Cordoned,
-            _ => NodeDrain::None,
+            Some(node) if judge(node, &self.signals).is_some_and(|judged| !judged.soft) => NodeDrain::Cordoned,
+            _ if self.is_listed => NodeDrain::None,
+            _ => NodeDrain::Unknown,
         }
     }
 
@@ -165,6 +168,7 @@ impl Kind for SeenNode {
     /// One by one, so that it stays known since when a node is about to go.
     fn replace(all: Vec<Self>, state: &mut State, touched: &mut Touched) {
         Self::known(state, touched);
+        state.nodes.is_listed = true;
         let names: HashSet<_> = all.iter().map(|one| one.view.name.clone()).collect();
         let gone: Vec<_> = state.nodes.telling.keys().filter(|name| !names.contains(*name)).cloned().collect();
         for name in gone {

@@ -54,8 +54,8 @@ impl<'a> Check<'a> {
         if let Some([asked, one, other]) = arguments(expression, op::CONDITIONAL) {
             let outside = self.found.len();
             self.condition(asked);
-            self.condition(one);
-            let is_sound = self.is_sound_alternative(other);
+            let is_this_version = self.is_sound_alternative(one) && self.found.len() == outside;
+            let is_sound = self.is_sound_alternative(other) || is_this_version;
             return self.excuse(outside, is_sound);
         }
         let found = self.type_of(expression);

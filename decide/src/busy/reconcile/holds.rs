@@ -6,17 +6,12 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Input, Memory, NodeDrain, Plan, event};
+use super::{FORGOTTEN_AFTER, Input, Memory, NodeDrain, Plan, event};
 use crate::action::{Action, ObjectRef};
 use crate::busy::patience::impatience;
 use crate::busy::rule::{GroupKind, OnBusy, OnIdle, Rule, State};
 use crate::busy::state::{Found, Seen, Verdict, later};
 use crate::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
-
-/// A pod that has been idle for this long and is still there is not being evicted any more: any drainer would have
-/// asked again meanwhile (kubectl after 5 s, Cluster Autoscaler after 10 s, the slowest known ones after 30 s), and met
-/// it idle. Its next job gets a hold, and a deadline, of its own.
-const FORGOTTEN_AFTER: SignedDuration = SignedDuration::from_secs(60);
 
 /// A pod that is there and that no rule governs may only be known to one watch before the other. One that stays so was
 /// taken from its rule: its labels were changed, or the rules were.

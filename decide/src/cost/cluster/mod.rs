@@ -169,7 +169,10 @@ impl Cluster {
         let facts = self.told.get(name).map(|told| {
             let names = self.claims_of.get(name).into_iter().flatten();
             let claims: Vec<&Claim> = names.filter_map(|claim| self.claims.get(claim)).collect();
-            let is_still = told.pool.as_ref().is_some_and(|pool| self.pools.get(pool) == Some(&true));
+            // Who names such a pool, and not by a pattern, has something else that removes its nodes.
+            let is_named = |pool: &str| self.options.pools.iter().flatten().any(|entry| **entry == *pool);
+            let is_still =
+                told.pool.as_ref().is_some_and(|pool| self.pools.get(pool) == Some(&true) && !is_named(pool));
             // A new node has the label before its NodeClaim names it.
             let is_karpenters = !claims.is_empty() || told.topology.contains_key(node_pool::KARPENTER);
             let is_fixed = self.has_karpenter && !is_karpenters && self.options.pools.is_none();

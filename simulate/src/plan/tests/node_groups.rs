@@ -58,3 +58,12 @@ fn a_pending_pod_that_the_winners_replacement_takes_asks_for_no_other_node() {
     let further = plan.further.iter().flat_map(|one| &one.replacement).map(|one| &one.instance_types[0]);
     assert_eq!(further.collect::<Vec<_>>(), ["m3"]);
 }
+
+#[test]
+fn a_pod_that_is_not_safe_to_evict_keeps_its_node_unless_cluster_autoscaler_overlooks_it() {
+    for (priority, stays) in [(-10, true), (-11, false)] {
+        let annotations = json!({"cluster-autoscaler.kubernetes.io/safe-to-evict": "false"});
+        let pod = json!({"metadata": {"annotations": annotations}, "spec": {"priority": priority}});
+        assert_eq!(group(&json!({}), &pod).plan(&PlanOptions::default()).command.is_none(), stays, "{priority}");
+    }
+}

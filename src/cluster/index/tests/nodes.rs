@@ -1,5 +1,6 @@
 //! Nodes that are about to go, and whom that concerns.
 
+use belay_decide::busy::reconcile::NodeDrain;
 use belay_decide::doom::Signals;
 use belay_decide::hold::{HoldReason, HoldTrigger, WorkloadRef};
 use belay_decide::policy::{DefaultPolicy, Settings, Trigger};
@@ -132,4 +133,21 @@ fn nodes_that_are_going_are_named_for_a_replacement() {
     asked.spec.workload = WorkloadRef::deployment("x", "u");
     sink.apply(asked);
     assert_eq!(index.new_pod("n", "x", |workload| workload.going.iter().eq(&["b"])), Some(true));
+}
+
+#[test]
+fn busy_rules_see_a_drain_by_its_cordon_or_taint_and_suspect_one_while_nodes_cannot_be_read() {
+    let (index, _) = two();
+    let shown = || index.state.read().nodes.drain(Some("a"));
+    assert_eq!(shown(), NodeDrain::Unknown);
+    for (node, expected) in [
+        (staying("a"), NodeDrain::None),
+        (node("a", true), NodeDrain::Cordoned),
+        (tainted("a", "medik8s.io/drain", 0), NodeDrain::Cordoned),
+        (tainted("a", "DeletionCandidateOfClusterAutoscaler", 0), NodeDrain::None),
+        (tainted("a", "karpenter.sh/disrupted", 0), NodeDrain::Removing),
+    ] {
+        IndexSink(index.clone()).replace(vec![node.clone()]);
+        assert_eq!(shown(), expected, "{node:?}");
+    }
 }

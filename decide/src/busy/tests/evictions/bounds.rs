@@ -1,5 +1,7 @@
 //! For how long a pod is held: by its record, by what stands on it, and by the memory of one replica.
 
+use std::time::Duration;
+
 use super::*;
 
 #[test]
@@ -26,6 +28,7 @@ fn the_earliest_word_bounds_a_hold() {
             case.uptime = 1_000_000;
             case.memory = first.map(|ago| Memory {
                 first: moment(-hours(ago), 1_000_000 - hours(ago) as u64),
+                last: Duration::from_secs(999_995),
                 job,
                 reason: HoldReason::Busy,
                 released: false,
@@ -69,11 +72,28 @@ fn a_release_is_for_this_job_and_not_for_the_next() {
     let mut case = case.after(1).with(|case| case.scene.now -= SignedDuration::from_hours(3));
     assert_eq!(case.ask(true), "allow Released");
 
-    // The controller has told of the next job.
+    // The controller has told of the next job, and nobody has asked for a minute.
     let next = Scene::busy_for(30);
-    let mut case = Case { scene: next, ..case };
+    let mut case = Case { scene: next, ..case.after(60) };
     assert_eq!(case.ask(true), "hold PodBusy");
     assert_eq!(case.memory.map(|memory| memory.released), Some(false));
+}
+
+#[test]
+fn a_drain_that_nobody_can_record_ends_though_each_job_has_a_beginning_of_its_own() {
+    let mut case = Case::of(Scene::busy_for(0).with(|scene| scene.rule.max_busy = SignedDuration::from_secs(300)));
+    let mut answers = Vec::new();
+    for _ in 0..14 {
+        answers.push(case.ask(false));
+        for (seconds, state) in [(27, "Idle"), (3, "Busy")] {
+            case = case.after(seconds).with(|case| {
+                case.scene.say(state);
+                case.scene.settle();
+            });
+        }
+        assert_eq!(case.scene.mark(&Key::annotation(BUSY_SINCE)), Some(&*case.scene.now.to_string()));
+    }
+    assert_eq!(answers, [&["hold PodBusy"; 10][..], &["allow DeadlinePassed"], &["allow Released"; 3]].concat());
 }
 
 #[test]

@@ -29,6 +29,7 @@ fn short_jobs_do_not_add_up_to_max_busy() {
 fn they_do_where_the_node_shows_a_drain_that_makes_no_hold() {
     let table = [
         (NodeDrain::Removing, OnBusy::Hold, 92),
+        (NodeDrain::Unknown, OnBusy::Hold, 92),
         (NodeDrain::Cordoned, OnBusy::Allow, 92),
         (NodeDrain::Cordoned, OnBusy::Hold, 600),
     ];

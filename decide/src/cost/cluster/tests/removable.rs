@@ -30,7 +30,16 @@ fn beside_karpenter_a_node_group_is_ranked_only_where_it_is_named() {
 }
 
 #[test]
-fn it_is_ranked_when_it_drains_or_karpenter_has_gone() {
+fn a_pool_that_karpenter_never_consolidates_is_ranked_only_by_its_very_name() {
+    for (pools, expected) in [(&[][..], ""), (&["gen*"], ""), (&["general"], "own")] {
+        let mut api = mixed(pools);
+        api.pools.insert("general".into(), true);
+        assert_eq!(order(&api, &mut api.cluster()), expected, "{pools:?}");
+    }
+}
+
+#[test]
+fn a_node_group_is_ranked_when_it_drains_or_karpenter_has_gone() {
     let bends: [fn(&mut Api); 2] = [|api| api.node("fixed").node.unschedulable = true, |api| api.pools.clear()];
     for bend in bends {
         let mut api = mixed(&[]);
