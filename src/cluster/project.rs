@@ -94,7 +94,8 @@ pub fn surges(meta: &ObjectMeta, now: Timestamp) -> (Option<SurgeRecord>, Option
     let label: Option<String> = label(meta, SURGE_LABEL);
     let copy = |of: Raised| of.read(label.as_deref(), meta.uid.as_deref().unwrap_or_default(), revision(meta));
     let record = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
-    (surge::of_workload(record, copy(Raised::Replicas), revision(meta), now), copy(Raised::Minimum))
+    let of_autoscaler = copy(Raised::Minimum).map(|copy| surge::alone(copy, now));
+    (surge::of_workload(record, copy(Raised::Replicas), revision(meta), now), of_autoscaler)
 }
 
 /// UID of the controlling owner, if it is of this kind.

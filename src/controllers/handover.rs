@@ -5,6 +5,7 @@
 #[cfg(test)]
 mod tests;
 
+mod copies;
 mod refusals;
 
 use std::collections::BTreeSet;
@@ -20,6 +21,7 @@ use kube::Api;
 use kube::api::ListParams;
 use tokio_util::sync::CancellationToken;
 
+use self::copies::Copies;
 use self::refusals::Refusals;
 use super::Shared;
 use super::work::{self, RETRY, Work, Written};
@@ -40,6 +42,8 @@ pub struct Loop {
     left_out: LeftOut,
     /// Workloads whose restart or surge the API server refuses.
     refusals: Refusals,
+    /// Copies of autoscalers' surges that were written.
+    copies: Copies,
 }
 
 /// Where the pods of a workload are found in the API.
@@ -71,7 +75,7 @@ struct Decided {
 impl Loop {
     /// A loop that has looked at nothing yet.
     pub fn new(shared: Shared, left_out: LeftOut) -> Self {
-        Self { shared, written: Written::default(), left_out, refusals: Refusals::default() }
+        Self { shared, written: Written::default(), left_out, refusals: Refusals::default(), copies: Copies::default() }
     }
 
     /// Runs until `stop`, then ends what it is at.
@@ -90,6 +94,7 @@ impl Loop {
             // It is not being handed over any more.
             self.written.forget(key);
             self.refusals.forget(key);
+            self.copies.forget(key);
             return None;
         };
         let mut plan = first.plan;
@@ -161,12 +166,13 @@ impl Loop {
     /// Performs a plan; when to look again at what failed.
     async fn perform(&self, key: &WorkloadKey, plan: &Plan, now: Timestamp) -> Option<Timestamp> {
         let mut wake: Option<Timestamp> = None;
-        for sequence in &plan.sequences {
+        for sequence in plan.sequences.iter().filter(|sequence| !self.copies.is_given_up(key, sequence)) {
             let (superseded, result) = self.shared.applier.perform(sequence).await;
             self.written.add(key, superseded);
             match result {
                 Ok(()) => {
                     self.refusals.succeeded(key, sequence);
+                    self.copies.succeeded(key, sequence);
                     self.tell(key, sequence, now);
                 }
                 Err(error) => {

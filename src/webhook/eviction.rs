@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::Handlers;
 use super::live::{LiveReader, PATIENCE};
+use super::memory::Locked;
 use super::review::{Answer, Eviction, Refusal, Request};
 use super::unseen;
 use crate::cluster::index::{BusyFacts, Governed, Index, PodKey, hold_of};
@@ -60,6 +61,9 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
         Ok(Allowed::NotProtected) if !handlers.is_governing_known() => Allowed::NotSynced,
         Ok(by_rule) => by_rule,
         Err(answer) => {
+            handlers.index.victim(namespace, name, &settings.default_policy, true, |facts| {
+                note_request(handlers, &settings, &asked, facts, &mut handlers.victims.lock(), handlers.clock.now());
+            });
             let unseen = unseen::held(handlers, &settings, &asked, is_judged, &answer, live().as_ref()).await;
             return reply(handlers, entry, &asked, unseen.map_or(answer, Decided::Hold));
         }
@@ -195,9 +199,11 @@ fn ask_policy(handlers: &Handlers, entry: Entry, settings: &Settings, asked: &ho
         let mut memory = handlers.victims.lock();
         let remembered = facts.victim.and_then(|victim| memory.get(&victim.uid));
         let decision = hold::decide(&wet, &settings.rules, facts, remembered.as_ref(), now);
-        let (Some(victim), Some(workload), false) = (facts.victim, facts.workload, asked.dry_run) else {
-            return decision.answer;
-        };
+        let Some(victim) = facts.victim.filter(|_| !asked.dry_run) else { return decision.answer };
+        match decision.record {
+            Some(spec) => handlers.recorder.replace(namespace, facts.hold.map(HoldView::object), spec),
+            None => note_request(handlers, settings, asked, facts, &mut memory, now),
+        }
         if let Some(new) = decision.memory {
             let was_released = remembered.is_some_and(|memory| memory.released);
             memory.put(
@@ -205,25 +211,33 @@ fn ask_policy(handlers: &Handlers, entry: Entry, settings: &Settings, asked: &ho
                 hold::Memory { released: new.released && (entry == Entry::First || was_released), ..new },
             );
         }
-        if let Some(spec) = decision.record {
-            handlers.recorder.replace(namespace, facts.hold.map(HoldView::object), spec);
-        } else if asked.uid.is_none_or(|uid| uid == &*victim.uid) && !victim.terminating {
-            // After its release as well: the drain goes on for as long as anybody asks.
-            let drain = Drain::of(
-                &victim.uid,
-                remembered.as_ref(),
-                facts.hold,
-                workload.deployment,
-                settings.rules.abandon_after,
-                now,
-            );
-            if let Some(hold) = drain.hold.filter(|hold| hold.status.phase != Phase::Completed) {
-                handlers.recorder.asked_again(hold, now);
-            }
-        }
         decision.answer
     });
     Some(answer)
+}
+
+/// Counts a request for the drain that its pod's handover is in, where there is one. That goes on for as long as anybody
+/// asks: after its release as well, and while a busy rule answers.
+fn note_request(
+    handlers: &Handlers,
+    settings: &Settings,
+    asked: &hold::Request<'_>,
+    facts: &hold::Facts<'_>,
+    memory: &mut Locked<'_, hold::Memory>,
+    now: hold::Moment,
+) {
+    let (Some(victim), Some(workload)) = (facts.victim, facts.workload) else { return };
+    if asked.dry_run || victim.terminating || asked.uid.is_some_and(|uid| uid != &*victim.uid) {
+        return;
+    }
+    let (remembered, abandon_after) = (memory.get(&victim.uid), settings.rules.abandon_after);
+    let drain = Drain::of(&victim.uid, remembered.as_ref(), facts.hold, workload.deployment, abandon_after, now);
+    if let Some(known) = drain.memory {
+        memory.put(&victim.uid, hold::Memory { last: now.uptime, ..known });
+    }
+    if let Some(hold) = drain.hold.filter(|hold| hold.status.phase != Phase::Completed) {
+        handlers.recorder.asked_again(hold, now);
+    }
 }
 
 fn reply(handlers: &Handlers, entry: Entry, asked: &hold::Request<'_>, answer: Decided) -> Answer {

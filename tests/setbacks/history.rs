@@ -58,6 +58,26 @@ fn an_undo_after_a_withdrawn_restart_goes_to_the_release_before() {
 }
 
 #[test]
+fn a_budget_finds_the_owner_of_the_old_pod_for_as_long_as_that_takes_to_end() {
+    setback("ending", async |ns: &Namespace| {
+        ns.nodes(2).await?;
+        let (web, victim) = protected_web(ns.web("web").grace(600).pre_stop(600), "").await?;
+        ns.kubectl(["create", "poddisruptionbudget", "web", "--selector=app=web", "--max-unavailable=1"]).ok().await?;
+        held_with(ns, &victim, "belay: holding").await?;
+        ends_as(ns, &victim, "HandedOver").await?;
+        let has_sets = async |count: usize| {
+            let sets = web.replica_sets().await?.len();
+            ensure!(sets == count, "there are {sets}");
+            Ok(())
+        };
+        ns.throughout("its ReplicaSet stays", A_WHILE, async || has_sets(2).await).await?;
+        ns.kubectl(["wait", "pdb/web", "--for=condition=DisruptionAllowed", "--timeout=60s"]).ok().await?;
+        ns.kubectl(["delete", "pod", &victim.name, "--grace-period=0", "--force"]).ok().await?;
+        ns.eventually("its ReplicaSet has gone with it", SOON, async || has_sets(1).await).await
+    });
+}
+
+#[test]
 fn the_template_of_the_victim_comes_back_to_the_node_of_its_replacement() {
     setback("way-back", async |ns: &Namespace| {
         ns.nodes(2).await?;

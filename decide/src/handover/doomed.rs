@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
-use super::reconcile::{Input, Plan};
+use super::reconcile::{Input, NODE_STAYED, Plan};
 use super::{Situation, Workload, situation};
 use crate::action::{Action, Event, Reference};
 use crate::doom::Doomed;
@@ -104,7 +104,8 @@ fn begin(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, pl
     for pod in pods {
         let Some(node) = pod.node.as_deref() else { continue };
         let Some(doomed) = counts(input, workload, mode, node) else { continue };
-        if mode == Mode::Restart && came_back(input, pod, node, doomed) {
+        let is_of_node = |hold: &HoldView| hold.spec.victim_node == node && hold.spec.victim_uid != *pod.uid;
+        if input.holds.iter().any(|(hold, _)| is_of_node(hold) && came_back(input, hold)) {
             continue;
         }
         // Where time is short none of it is spent on waiting whether the signal stays.
@@ -138,15 +139,17 @@ fn has_stayed(hold: &HoldView, victim: Option<&PodView>) -> bool {
     hold.status.phase == Phase::Completed && victim.is_some()
 }
 
-/// The pod replaced another one on the same node while that was about to go: no other node takes it, and each restart
-/// would end there again.
-fn came_back(input: &Input<'_>, pod: &PodView, node: &str, doomed: &Doomed) -> bool {
-    let replaced = input.holds.iter().filter(|(hold, _)| hold.status.outcome == Some(Outcome::HandedOver));
-    replaced.map(|(hold, _)| &hold.spec).any(|spec| {
-        spec.victim_node == node
-            && spec.victim_uid != *pod.uid
-            && spec.requested_at.as_second() >= doomed.since.as_second()
-    })
+/// The restart's pod came to its victim's node, which has not been seen to stay since: no other node takes it, and each
+/// restart that began by itself would end there again. The hold is what remembers that, so it is kept meanwhile.
+pub(super) fn came_back(input: &Input<'_>, hold: &HoldView) -> bool {
+    let is_back =
+        |pod: &PodView| pod.node.as_deref() == Some(&hold.spec.victim_node) && *pod.uid != hold.spec.victim_uid;
+    hold.status.outcome == Some(Outcome::HandedOver)
+        && !hold.status.message.contains(NODE_STAYED)
+        && input
+            .protection
+            .is_some_and(|one| (one.settings.mode, one.settings.trigger) == (Mode::Restart, Trigger::OnDoom))
+        && input.workload.is_some_and(|workload| workload.active_pods().any(is_back))
 }
 
 /// The pod serves, and nothing is done for it yet.

@@ -18,6 +18,9 @@ use crate::view::{DeploymentView, PodView};
 /// victim is gone, and what is left to do is the Deployment's own business.
 const RELEASED_WITHOUT_SUCCESSOR: SignedDuration = SignedDuration::from_mins(10);
 
+/// In the message of a hold that has ended, from when a handover may begin by itself again.
+pub(super) const NODE_STAYED: &str = "its node has stayed";
+
 /// Everything that the step reads.
 #[derive(Clone, Debug)]
 pub struct Input<'a> {
@@ -195,7 +198,6 @@ pub(super) fn release(hold: &HoldView, outcome: Outcome, message: String, now: T
 /// A released hold whose victim stays is completed when its drain is over. But while a handover would begin by itself it
 /// stays released, and so keeps that from being tried again before the node has stayed in between.
 pub(super) fn outlived(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan) -> Vec<Action> {
-    const NODE_STAYED: &str = "its node has stayed";
     if victim.terminating {
         return Vec::new();
     }

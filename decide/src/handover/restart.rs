@@ -3,12 +3,13 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::reconcile::{
-    Input, Plan, abandon, complete, completed, event, held_event, is_abandoned, note_awaited, outlived, release,
+    Input, NODE_STAYED, Plan, abandon, complete, completed, event, held_event, is_abandoned, note_awaited, outlived,
+    release, with_remark,
 };
 use super::record::{self, HandoverRecord};
 use super::scale::object_of;
 use super::situation::Replacement;
-use super::{Situation, Workload, revisions, situation};
+use super::{Situation, Workload, doomed, revisions, situation};
 use crate::action::Action;
 use crate::hold::{Held, HoldStatus, HoldView, Outcome, Phase, REFUSED};
 use crate::policy::{self, OnFailure, Protection, Settings};
@@ -211,7 +212,12 @@ fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &st
 
 /// A released hold is completed when its victim is gone and the workload is whole again, or when its drain is over.
 fn ended(input: &Input<'_>, hold: &HoldView, victim: Option<&PodView>, plan: &mut Plan) -> Vec<Action> {
+    let came_back = doomed::came_back(input, hold);
     match (hold.status.phase, victim) {
+        _ if came_back && !doomed::would_begin_on(input, &hold.spec.victim_node) => {
+            vec![Action::UpdateHold { hold: hold.object(), status: with_remark(&hold.status, NODE_STAYED) }]
+        }
+        (Phase::Completed, _) if came_back => Vec::new(),
         (Phase::Completed, _) => completed(input, hold, victim, plan),
         (_, Some(victim)) => outlived(input, hold, victim, plan),
         (_, None) => {

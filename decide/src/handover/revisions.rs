@@ -91,8 +91,9 @@ pub(super) fn prune(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan)
     if is_handing_over || deployment.kind != WorkloadKind::Deployment || workload.newest().is_none() {
         return;
     }
-    // With Recreate the Deployment controller waits for a terminating pod only while it knows its ReplicaSet.
-    let counts = |pod: &PodView| !pod.is_finished() && (!pod.terminating || deployment.strategy == Strategy::Recreate);
+    // A terminating pod needs its ReplicaSet: Recreate waits for it by that, and a PodDisruptionBudget with
+    // `maxUnavailable` allows nothing while one of its pods has no owner (`pkg/controller/disruption`, `getExpectedScale`).
+    let counts = |pod: &PodView| !pod.is_finished();
     let is_empty = |set: &ReplicaSetView| {
         set.replicas == 0 && !workload.pods.iter().any(|pod| pod.replica_set.as_ref() == Some(&set.uid) && counts(pod))
     };

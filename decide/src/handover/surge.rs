@@ -82,11 +82,13 @@ pub fn of_workload(
         (Some(old), None) if old.revision.is_some() && old.revision != revision => {
             Some(SurgeRecord { surge: 0, awaited: Vec::new(), released: Vec::new(), ..old.clone() })
         }
-        (None, Some(old)) if now.duration_since(old.since) > COPY_COUNTS_FOR => {
-            Some(SurgeRecord { surge: 0, ..old.clone() })
-        }
-        _ => record.or(copy),
+        _ => record.or(copy.map(|copy| alone(copy, now))),
     }
+}
+
+/// What a copy says without its record: one that is too old is to be taken away, and has raised nothing.
+pub fn alone(copy: SurgeRecord, now: Timestamp) -> SurgeRecord {
+    if now.duration_since(copy.since) > COPY_COUNTS_FOR { SurgeRecord { surge: 0, ..copy } } else { copy }
 }
 
 /// One surge.

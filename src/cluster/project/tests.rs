@@ -53,6 +53,15 @@ fn a_surge_is_read_from_its_copy_where_an_undo_has_taken_or_changed_the_record()
 }
 
 #[test]
+fn a_copy_of_an_autoscalers_surge_that_has_stood_for_days_has_raised_nothing() {
+    for (label, surge) in [("minimum.3.3.1.50", 1), ("minimum.3.3.1.9", 0)] {
+        let now = Timestamp::from_second(172_840).unwrap();
+        let (_, copy) = surges(&read(json!({"labels": {SURGE_LABEL: label}})), now);
+        assert_eq!(copy.map(|copy| copy.surge), Some(surge), "{label}");
+    }
+}
+
+#[test]
 fn karpenters_taint_is_tolerated_as_kubernetes_has_it() {
     for (toleration, expected) in [
         (json!({"operator": "Exists"}), true),

@@ -251,6 +251,23 @@ fn after_one_that_came_to_nothing_no_other_begins_by_itself() {
     }
 }
 
+#[test]
+fn a_pod_that_came_back_to_its_node_is_left_there_until_that_has_stayed_however_long_and_whoever_leads() {
+    let mut former = begun();
+    former.spec.victim_uid = "former-uid".into();
+    (former.status.phase, former.status.outcome) = (Phase::Completed, Some(Outcome::HandedOver));
+    former.status.completed_at = Some(after(10));
+    // A day later, by a controller that has seen the signal for a minute.
+    let mut case = cordoned().with(|case| (case.scene.now, case.scene.holds) = (after(86_400), vec![former]));
+    case.node = Some(doomed(after(86_340)));
+    assert_eq!(in_words(&case.plan()), [[""; 0]; 0]);
+
+    let stayed = case.clone().with(|case| case.node = None).plan();
+    let [Action::UpdateHold { status, .. }] = &stayed.sequences.concat()[..] else { panic!("{stayed:?}") };
+    case.scene.holds[0].status = status.clone();
+    assert_eq!(case.deadlines().len(), 1);
+}
+
 /// What the node says for some seconds: nothing, a soft signal or a hard one.
 fn said() -> impl proptest::strategy::Strategy<Value = (Option<bool>, i64)> {
     (proptest::option::of(any::<bool>()), 1..30_i64)

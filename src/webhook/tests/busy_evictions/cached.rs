@@ -125,6 +125,18 @@ async fn what_a_rule_has_nothing_against_may_still_be_handed_over() {
 }
 
 #[tokio::test]
+async fn a_request_that_a_rule_answers_keeps_the_drain_of_the_pods_handover_going() {
+    let mut webhook = ruled(None).await;
+    webhook.knows_pod(PLAIN, pod("p", &of_runner(), &json!({"work": ""})));
+    webhook.fill();
+    webhook.knows_hold(HoldReason::Busy, "Active");
+    webhook.hold();
+    assert_eq!(webhook.evict(EVICTION).await.0, "Hold PodBusy");
+    let noted = webhook.records.try_recv().map(|entry| entry.what);
+    assert!(matches!(&noted, Ok(What::Asked { name, .. }) if *name == format!("{NAME}-p")), "{noted:?}");
+}
+
+#[tokio::test]
 async fn a_pod_that_its_rule_released_goes_where_no_policy_protects_it() {
     let mut webhook = ruled(None).await;
     webhook.knows_pod(PLAIN, pod("p", &of_runner(), &json!({"work": ""})));
