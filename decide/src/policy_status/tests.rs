@@ -168,7 +168,7 @@ fn the_status_of_a_policy_that_scales_says_by_what_and_how_far() {
         ),
         (of(&three, Some(&full)), "Protected", "AutoscalerAtMaximum", "maximum of 3"),
         (of(&recreate, None), "Protected", "Recreate", "handover: Restart"),
-        (of(&recreate, None), "ZeroDowntimeUpdateStrategy", "Recreate", "two copies never run at once"),
+        (of(&recreate, None), "ZeroDowntimeUpdateStrategy", "Recreate", "no two copies run while an eviction is held"),
         (of(&lossy, None), "ZeroDowntimeUpdateStrategy", "LossyStrategy", "web (3 of 3); handovers are not"),
         (of(&lossy, None), "Protected", "Protected", "3 replicas"),
     ];

@@ -307,7 +307,8 @@ impl Api {
                 facts.leaving |= claim.leaving;
                 facts.drifted |= claim.drifted;
             }
-            if facts.keep.is_none() && facts.pool.as_ref().is_some_and(|pool| self.pools.get(pool) == Some(&true)) {
+            let unnamed = facts.pool.as_ref().filter(|pool| !self.options.pools.iter().any(|all| all.contains(*pool)));
+            if facts.keep.is_none() && unnamed.is_some_and(|pool| self.pools.get(pool) == Some(&true)) {
                 facts.keep = Some(Keep::ConsolidationOff);
             }
             facts.stood_down = down.contains(&Scope::Node(name.clone()));
