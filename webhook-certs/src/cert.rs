@@ -72,6 +72,9 @@ pub struct Certificate {
     pub subject: String,
     /// Whether its basic constraints say that it is an authority.
     pub is_ca: bool,
+    /// Whether Go takes it for the end of a chain (`crypto/x509`, `CheckSignatureFrom`): it is an authority or of version 1,
+    /// and its key usages are absent or include signing certificates.
+    pub(crate) is_anchor: bool,
     /// Whether a server may use it: its extended key usages are absent, any, or those of a server among others.
     pub(crate) is_servers: bool,
     /// The bits of the subject's public key, to match a private key against.
@@ -105,10 +108,13 @@ impl Certificate {
         };
         let subject = parsed.subject().to_string();
         let is_ca = parsed.is_ca();
+        let signs =
+            parsed.key_usage().map_err(|error| error.to_string())?.is_none_or(|usage| usage.value.key_cert_sign());
+        let is_anchor = signs && (is_ca || parsed.version() == x509_parser::x509::X509Version::V1);
         let usages = parsed.extended_key_usage().map_err(|error| error.to_string())?;
         let is_servers = usages.is_none_or(|usages| usages.value.any || usages.value.server_auth);
         let public_key = parsed.public_key().subject_public_key.data.to_vec();
-        Ok(Self { der, validity, subject, is_ca, is_servers, public_key })
+        Ok(Self { der, validity, subject, is_ca, is_anchor, is_servers, public_key })
     }
 
     /// Every certificate in a PEM text, in order. Text between the blocks and blocks of other

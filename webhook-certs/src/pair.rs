@@ -84,6 +84,24 @@ pub enum PairError {
          also where it is a public one"
     )]
     NoAuthorities,
+    /// API servers refuse what such an authority has signed.
+    #[error(
+        "the authority {subject:?} in ca.crt has key usages without keyCertSign, so API servers refuse what it signs; \
+         make it anew (openssl: -addext keyUsage=critical,keyCertSign)"
+    )]
+    MayNotSign {
+        /// The authority's subject.
+        subject: String,
+    },
+    /// Go would take it, the library that checks it here does not.
+    #[error(
+        "the certificate {subject:?} in tls.crt says that it is an authority itself (CA:TRUE); issue it as a leaf \
+         (openssl: -addext basicConstraints=critical,CA:FALSE)"
+    )]
+    LeafIsAuthority {
+        /// The certificate's subject.
+        subject: String,
+    },
     /// It does not lead to the authority beside it.
     #[error("tls.crt does not lead to an authority in ca.crt ({0}); put the authority that signed it there")]
     Untrusted(VerifyError),
@@ -124,7 +142,7 @@ impl Pair {
             return Err(PairError::NoAuthorities);
         }
         if let Some(name) = names.first() {
-            verify(&chain, &files.authorities, name, now).map_err(PairError::Untrusted)?;
+            verify(&chain, &files.authorities, name, now).map_err(|error| untrusted(error, &chain, files))?;
         }
         let certified = CertifiedKey::from_der(chain, key, provider()).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => PairError::KeyMismatch { subject: subject.clone() },
@@ -151,6 +169,20 @@ impl Pair {
     /// What the TLS server uses.
     pub fn certified(&self) -> Arc<CertifiedKey> {
         Arc::clone(&self.certified)
+    }
+}
+
+/// Why a chain is not trusted, by the mistakes that OpenSSL's defaults make where it is one of them.
+fn untrusted(error: VerifyError, chain: &[CertificateDer<'static>], files: &Files) -> PairError {
+    let authorities = Certificate::readable_from_pem(&files.authorities);
+    let may_not_sign = authorities.iter().find(|authority| authority.is_ca && !authority.is_anchor);
+    let leaf = chain.first().and_then(|leaf| Certificate::from_der(leaf.clone()).ok());
+    match (may_not_sign, leaf.filter(|leaf| leaf.is_ca && !authorities.contains(leaf))) {
+        (_, Some(leaf)) if matches!(&error, VerifyError::Refused { reason } if reason.contains("CaUsedAsEndEntity")) => {
+            PairError::LeafIsAuthority { subject: leaf.subject }
+        }
+        (Some(authority), _) => PairError::MayNotSign { subject: authority.subject.clone() },
+        _ => PairError::Untrusted(error),
     }
 }
 

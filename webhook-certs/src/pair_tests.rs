@@ -67,6 +67,31 @@ fn parse(files: &Files, now: Timestamp) -> Result<Pair, PairError> {
 }
 
 #[test]
+fn what_openssls_defaults_get_wrong_is_named_with_the_option_that_mends_it() {
+    use rcgen::KeyUsagePurpose::{DigitalSignature, KeyCertSign};
+    for (usages, leaf_is, expected) in [
+        (vec![], IsCa::NoCa, None),
+        (vec![DigitalSignature, KeyCertSign], IsCa::NoCa, None),
+        (vec![DigitalSignature], IsCa::NoCa, Some("keyUsage=critical,keyCertSign")),
+        (vec![], IsCa::Ca(BasicConstraints::Unconstrained), Some("basicConstraints=critical,CA:FALSE")),
+    ] {
+        let (ca_key, key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+        let mut ca = CertificateParams::default();
+        (ca.is_ca, ca.key_usages) = (IsCa::Ca(BasicConstraints::Unconstrained), usages);
+        let mut leaf = CertificateParams::new(vec![NAME.to_owned()]).unwrap();
+        leaf.is_ca = leaf_is;
+        let files = Files {
+            authorities: ca.self_signed(&ca_key).unwrap().pem().into_bytes(),
+            certificate: leaf.signed_by(&key, &rcgen::Issuer::new(ca, ca_key)).unwrap().pem().into_bytes(),
+            key: key.serialize_pem().into_bytes(),
+        };
+        let error = parse(&files, day_one()).err().map(|error| error.to_string());
+        assert_eq!(error.is_some(), expected.is_some(), "{error:?}");
+        assert!(error.unwrap_or_default().contains(expected.unwrap_or_default()), "{expected:?}");
+    }
+}
+
+#[test]
 fn a_good_pair_is_served_as_it_is() {
     let files = files(&authority(), NAME);
     let pair = parse(&files, day_one() + DAY).unwrap();

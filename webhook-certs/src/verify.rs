@@ -3,7 +3,7 @@
 //!
 //! The caller of a webhook is Go's `crypto/tls`. Where it and rustls differ, this follows Go: the
 //! bundle is read as `x509.CertPool.AppendCertsFromPEM` reads it (what cannot be read is skipped),
-//! an authority outside its own validity, or one that is no authority, anchors nothing (Go's
+//! an authority outside its own validity, or one that may not sign certificates, anchors nothing (Go's
 //! `Certificate.isValid` checks roots too; webpki does not), and a leaf that stands in the bundle
 //! itself needs no authority and may be one (Go's `Certificate.Verify`: `opts.Roots.contains(c)`;
 //! webpki knows no such leaf). That is how self-signed certificates are trusted.
@@ -64,7 +64,7 @@ pub fn verify(chain: &[CertificateDer<'_>], ca_bundle: &[u8], name: &str, now: T
     roots.add_parsable_certificates(
         certificates
             .iter()
-            .filter(|certificate| certificate.is_ca && certificate.validity.contains(now))
+            .filter(|certificate| certificate.is_anchor && certificate.validity.contains(now))
             .map(|certificate| certificate.der().clone()),
     );
     let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider()))
@@ -154,6 +154,15 @@ mod tests {
         ] {
             verify(leaf.chain(), bundle.as_bytes(), NAME, day_one()).expect(&bundle);
         }
+    }
+
+    /// A leaf and its authority, which `openssl x509 -req -signkey` of OpenSSL 3.0 has made.
+    #[test]
+    fn an_authority_of_version_1_is_one() {
+        let certificates = Certificate::all_from_pem(include_bytes!("../tests/version-1.pem")).unwrap();
+        let [leaf, authority] = certificates.as_slice() else { panic!("{certificates:?}") };
+        assert!(!authority.is_ca);
+        verify(&[leaf.der().clone()], authority.to_pem().as_bytes(), NAME, leaf.validity.not_before).unwrap();
     }
 
     #[test]
