@@ -8,6 +8,7 @@
 //! are taken, from `tests/keda`, `tests/cert-manager` and `tests/prometheus-operator`.
 
 mod definitions;
+mod ready_made;
 mod workshop;
 
 use std::path::{Path, PathBuf};
@@ -262,10 +263,13 @@ impl Programs {
     /// # Errors
     /// When Go is missing, a build fails (with the compiler's last words) or the cache cannot be written.
     pub fn ensure() -> anyhow::Result<Self> {
-        let workshop = Workshop::new(folder("control-plane"), GO_MOD, cache_folder()?.join("programs"), which("go"))?;
         let assets = std::env::var_os(ASSETS).map(PathBuf::from);
-        workshop.ensure(assets.as_deref())
+        control_plane()?.ensure(assets.as_deref())
     }
+}
+
+fn control_plane() -> anyhow::Result<Workshop> {
+    Workshop::new(folder("control-plane"), GO_MOD, cache_folder()?.join("programs"), which("go"))
 }
 
 /// `$BELAY_CACHE`, `$XDG_CACHE_HOME/belay` or `~/.cache/belay`.

@@ -58,6 +58,11 @@ impl Workshop {
         version_of(&self.go_mod, module)
     }
 
+    /// Nothing has to be built, with the programs of this folder.
+    pub(super) fn has_all(&self, assets: Option<&Path>) -> bool {
+        self.wanted(assets).is_ok_and(|wanted| wanted.iter().all(|program| program.path.is_file()))
+    }
+
     pub(super) fn ensure(&self, assets: Option<&Path>) -> anyhow::Result<Programs> {
         let wanted = self.wanted(assets)?;
         self.build_missing(&wanted)?;

@@ -78,7 +78,14 @@ impl Cluster {
     /// # Errors
     /// When programs are missing and cannot be built, or do not start.
     pub fn start(options: Options) -> anyhow::Result<Self> {
-        let programs = Programs::ensure()?;
+        Self::start_with(Programs::ensure()?, options)
+    }
+
+    /// The same, of these programs.
+    ///
+    /// # Errors
+    /// When they do not start.
+    pub fn start_with(programs: Programs, options: Options) -> anyhow::Result<Self> {
         let (tell, started) = std::sync::mpsc::channel();
         let (end, ended) = oneshot::channel();
         let thread = std::thread::Builder::new()

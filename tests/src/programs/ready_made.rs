@@ -1,0 +1,250 @@
+//! A control plane for somebody who wants to see Belay soon: of any version that it runs on, from where it exists ready-made.
+//!
+//! In this order: programs that are there, conda-forge's packages, their makers' releases, the source. Tests go on
+//! building the version that they are written for.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use anyhow::{Context as _, ensure};
+
+use super::workshop::{Workshop, last_words};
+use super::{ASSETS, KUBERNETES, Programs, SOURCES, cache_folder, control_plane, which};
+use crate::process;
+
+/// Those of conda-forge that hold the programs; Belay needs Kubernetes 1.33 and Helm 3.14.
+const PACKAGES: [&str; 4] = ["kubernetes-server>=1.33", "kubernetes-client>=1.33", "etcd", "kubernetes-helm>=3.14"];
+
+/// Where the makers publish.
+struct Makers<'a> {
+    kubernetes: &'a str,
+    etcd: &'a str,
+    helm: &'a str,
+}
+
+const MAKERS: Makers<'static> = Makers {
+    kubernetes: "https://dl.k8s.io/release",
+    etcd: "https://github.com/etcd-io/etcd/releases/download",
+    helm: "https://get.helm.sh",
+};
+
+/// A file of a release.
+struct Download {
+    program: &'static str,
+    url: String,
+    /// Of the file that has its SHA-256: alone, or before its name.
+    sums: String,
+    /// Where the program is in it, if it is an archive.
+    member: Option<String>,
+}
+
+impl Programs {
+    /// Finds the programs of any control plane, or gets them by the quickest way that works. Blocks; says on standard error
+    /// which way it goes, and why not another.
+    ///
+    /// # Errors
+    /// As [`Programs::ensure`], where no other way has worked.
+    pub fn ready_made() -> anyhow::Result<Self> {
+        let (workshop, cache) = (control_plane()?, cache_folder()?);
+        let assets = std::env::var_os(ASSETS).map(PathBuf::from);
+        let (conda, releases) = (cache.join("conda"), cache.join("releases").join(workshop.version_of(KUBERNETES)?));
+        let folders = [assets, Some(conda.join("bin")), Some(releases.clone())];
+        if let Some(whole) = folders.iter().find(|folder| workshop.has_all(folder.as_deref())) {
+            return workshop.ensure(whole.as_deref());
+        }
+        if let Some(micromamba) = which("micromamba") {
+            eprintln!("installing a control plane from conda-forge (once)");
+            match install(&micromamba, &conda) {
+                Ok(()) => return workshop.ensure(Some(&conda.join("bin"))),
+                Err(error) => eprintln!("{error:#}"),
+            }
+        }
+        eprintln!("downloading the releases of Kubernetes, etcd and Helm (once)");
+        match downloads(&workshop, &MAKERS).and_then(|all| all.iter().try_for_each(|one| one.fetch(&releases))) {
+            Ok(()) => workshop.ensure(Some(&releases)),
+            Err(error) => {
+                eprintln!("{error:#}");
+                Self::ensure()
+            }
+        }
+    }
+}
+
+fn run(program: &Path, args: &[&str]) -> anyhow::Result<String> {
+    let output =
+        process::guarded(program).args(args).stdin(Stdio::null()).output().map_err(process::explain_spawn_error)?;
+    ensure!(output.status.success(), "{} failed: {}", program.display(), last_words(&output.stderr));
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+fn tool(name: &str, args: &[&str]) -> anyhow::Result<String> {
+    run(&which(name).with_context(|| format!("{name} is missing"))?, args)
+}
+
+fn text(path: &Path) -> anyhow::Result<&str> {
+    path.to_str().with_context(|| format!("{} is not UTF-8", path.display()))
+}
+
+fn install(micromamba: &Path, prefix: &Path) -> anyhow::Result<()> {
+    // What an installation that was cut short has left is no environment to micromamba.
+    if prefix.exists() {
+        std::fs::remove_dir_all(prefix).with_context(|| format!("cannot remove {}", prefix.display()))?;
+    }
+    let create =
+        ["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge", "--prefix", text(prefix)?];
+    run(micromamba, &[&create[..], &PACKAGES].concat()).map(drop)
+}
+
+/// The releases of the versions that tests build.
+fn downloads(workshop: &Workshop, makers: &Makers<'_>) -> anyhow::Result<Vec<Download>> {
+    let arch = match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    };
+    let download = |source: &super::Source| {
+        let (program, version) = (source.program, workshop.version_of(source.module)?);
+        let name = format!("{program}-{version}-linux-{arch}");
+        Ok(match program {
+            "etcd" => {
+                let release = format!("{}/{version}", makers.etcd);
+                let (url, sums) = (format!("{release}/{name}.tar.gz"), format!("{release}/SHA256SUMS"));
+                Download { program, url, sums, member: Some(format!("{name}/etcd")) }
+            }
+            "helm" => {
+                let url = format!("{}/{name}.tar.gz", makers.helm);
+                Download { program, sums: format!("{url}.sha256sum"), url, member: Some(format!("linux-{arch}/helm")) }
+            }
+            _ => {
+                let url = format!("{}/{version}/bin/linux/{arch}/{program}", makers.kubernetes);
+                Download { program, sums: format!("{url}.sha256"), url, member: None }
+            }
+        })
+    };
+    SOURCES.iter().map(download).collect()
+}
+
+impl Download {
+    /// Puts the program into the folder, whole and checked or not at all.
+    fn fetch(&self, folder: &Path) -> anyhow::Result<()> {
+        let path = folder.join(self.program);
+        if path.is_file() {
+            return Ok(());
+        }
+        let work = folder.join(format!(".{}.{}", self.program, std::process::id()));
+        std::fs::create_dir_all(&work).with_context(|| format!("cannot make {}", work.display()))?;
+        let fetched = self.fetch_into(&work).and_then(|program| Ok(std::fs::rename(program, path)?));
+        std::fs::remove_dir_all(&work).with_context(|| format!("cannot remove {}", work.display()))?;
+        fetched.with_context(|| format!("cannot download {}", self.url))
+    }
+
+    fn fetch_into(&self, work: &Path) -> anyhow::Result<PathBuf> {
+        let curl = |args: &[&str]| {
+            let patience = ["--connect-timeout", "10", "--speed-time", "30"];
+            tool("curl", &[&["--fail", "--location", "--silent", "--show-error"], &patience[..], args].concat())
+        };
+        let (sums, name) = (curl(&[&self.sums])?, self.url.rsplit('/').next().unwrap_or_default());
+        let mut lines = sums.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+        let line = lines.find(|words| words.len() == 1 || words.get(1) == Some(&name));
+        let expected = line.with_context(|| format!("{} has no checksum of it", self.sums))?[0];
+        let file = work.join("download");
+        curl(&["--output", text(&file)?, &self.url])?;
+        let found = tool("sha256sum", &[text(&file)?])?;
+        ensure!(
+            found.split_whitespace().next() == Some(expected),
+            "its SHA-256 is not {expected}, as {} says",
+            self.sums
+        );
+        let Some(member) = &self.member else {
+            std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
+            return Ok(file);
+        };
+        tool(
+            "tar",
+            &["--extract", "--gzip", "--no-same-owner", "--file", text(&file)?, "--directory", text(work)?, member],
+        )?;
+        Ok(work.join(member))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    /// What the makers publish of programs that say their names, by URL.
+    fn published(all: &[Download], folder: &Path) -> BTreeMap<String, Vec<u8>> {
+        let mut files = BTreeMap::new();
+        for one in all {
+            let (program, file) = (folder.join(one.member.as_deref().unwrap_or("file")), folder.join("file"));
+            std::fs::create_dir_all(program.parent().unwrap()).unwrap();
+            std::fs::write(&program, format!("#!/bin/sh\necho {}\n", one.program)).unwrap();
+            let mut sums = "SUM".to_owned();
+            if let Some(member) = &one.member {
+                tool("tar", &["--mode=755", "-czf", text(&file).unwrap(), "-C", text(folder).unwrap(), member])
+                    .unwrap();
+                sums = format!("0000  another.zip\nSUM  {}\n", one.url.rsplit('/').next().unwrap());
+            }
+            let sum = tool("sha256sum", &[text(&file).unwrap()]).unwrap();
+            files.insert(one.sums.clone(), sums.replace("SUM", &sum[..64]).into_bytes());
+            files.insert(one.url.clone(), std::fs::read(file).unwrap());
+        }
+        files
+    }
+
+    /// Fetches all from a server on the loopback, whose files were bent.
+    fn fetched(
+        name: &str,
+        bend: impl FnOnce(&mut BTreeMap<String, Vec<u8>>, &[Download]),
+    ) -> (Result<(), String>, Vec<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let base = format!("http://{address}");
+        let all =
+            downloads(&control_plane().unwrap(), &Makers { kubernetes: &base, etcd: &base, helm: &base }).unwrap();
+        let folder = std::env::temp_dir().join(format!("belay-releases-{name}-{}", std::process::id()));
+        let mut files = published(&all, &folder.join("makers"));
+        bend(&mut files, &all);
+        let serve = || {
+            for stream in listener.incoming().flatten() {
+                let head: Vec<_> =
+                    BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+                let Some(path) = head.first().and_then(|line| line.split(' ').nth(1)) else { return };
+                let (code, body) = files.get(&format!("{base}{path}")).map_or((404, &[][..]), |body| (200, body));
+                let head = format!("HTTP/1.1 {code} X\r\ncontent-length: {}\r\nconnection: close\r\n\r\n", body.len());
+                (&stream).write_all(&[head.as_bytes(), body].concat()).unwrap();
+            }
+        };
+        let outcome = std::thread::scope(|scope| {
+            scope.spawn(serve);
+            let outcome = all.iter().try_for_each(|one| one.fetch(&folder.join("bin")));
+            // A connection without a request ends the server.
+            TcpStream::connect(address).unwrap();
+            outcome.map_err(|error| format!("{error:#}"))
+        });
+        let programs = std::fs::read_dir(folder.join("bin")).unwrap().map(|entry| entry.unwrap().path());
+        let mut said: Vec<_> = programs.map(|program| run(&program, &[]).unwrap().trim().to_owned()).collect();
+        said.sort();
+        std::fs::remove_dir_all(folder).unwrap();
+        (outcome, said)
+    }
+
+    #[test]
+    fn releases_are_downloaded_checked_and_unpacked() {
+        let all = ["etcd", "helm", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl"];
+        assert_eq!(fetched("whole", |_, _| ()), (Ok(()), all.map(str::to_owned).to_vec()));
+    }
+
+    #[test]
+    fn what_is_damaged_or_has_no_checksum_is_not_kept() {
+        let (damaged, said) = fetched("damaged", |files, all| files.get_mut(&all[1].url).unwrap().push(b'\n'));
+        assert!(damaged.unwrap_err().contains("its SHA-256 is not"));
+        assert_eq!(said, ["kube-apiserver"]);
+        let (unchecked, said) = fetched("unchecked", |files, all| drop(files.remove(&all[0].sums)));
+        assert!(unchecked.unwrap_err().contains("404"));
+        assert_eq!(said, [""; 0]);
+    }
+}
