@@ -24,6 +24,7 @@ use belay_decide::policy::DefaultPolicy;
 use serde::{Deserialize, Deserializer};
 use thiserror::Error;
 
+use crate::cluster::index::WorkloadKey;
 use crate::cluster::lease::Timing;
 pub use busy::{BusyHints, Selects};
 pub use certs::{Certs, CertsMode};
@@ -277,6 +278,11 @@ impl Config {
             ignore_restarters: hold.ignore_restarters,
             abandon_after: hold.scale.abandon_after(),
         }
+    }
+
+    /// The controller's Deployment, which is called like its Lease.
+    pub fn controller(&self, own_namespace: &str) -> WorkloadKey {
+        WorkloadKey::new(own_namespace, &self.leader_election.lease_name)
     }
 
     /// The platform's default.

@@ -10,6 +10,7 @@ mod cli;
 mod costs;
 mod plan;
 mod probe;
+mod reference;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
@@ -129,7 +130,8 @@ fn allowed() -> Vec<Allowed> {
                 Allowed::Pending => Some(Allowed::NotReady),
                 Allowed::NotReady => Some(Allowed::NotProtected),
                 Allowed::NotProtected | Allowed::OptedInInVain(_) => Some(Allowed::IgnoredEvictor),
-                Allowed::IgnoredEvictor => Some(Allowed::Released),
+                Allowed::IgnoredEvictor => Some(Allowed::NoController),
+                Allowed::NoController => Some(Allowed::Released),
                 Allowed::Released | Allowed::ReleasedUnreplaced(_) => Some(Allowed::DeadlinePassed),
                 Allowed::DeadlinePassed => Some(Allowed::NotRecorded),
                 Allowed::NotRecorded => Some(Allowed::ReplacementAvailable { replacement: "web-2".into() }),
@@ -377,7 +379,7 @@ fn every_line_of_the_log_is_explained() {
         .map(|message| message.split("\\\n").map(str::trim_start).collect::<Vec<_>>().concat())
         .collect();
     let messages = messages.iter().map(String::as_str);
-    assert_documented(OPERATIONS_PAGE, messages);
+    assert_documented("docs/troubleshooting.md", messages);
 }
 
 #[test]
@@ -420,11 +422,14 @@ fn every_link_leads_somewhere() {
     for page in pages() {
         let text = std::fs::read_to_string(&page).expect("a page");
         for link in text.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(link, _)| link) {
-            if link.starts_with("http") {
+            // The chart's page is read outside the repository too.
+            let own = link.strip_prefix("https://github.com/belay-dev/belay/blob/main/");
+            if own.is_none() && link.starts_with("http") {
                 continue;
             }
+            let (link, from) = own.map_or((link, page.clone()), |own| (own, root().join("README.md")));
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
+            let target = if file.is_empty() { from } else { from.with_file_name(file) };
             let leads = target.exists()
                 && (anchor.is_empty()
                     || anchors(&std::fs::read_to_string(&target).unwrap_or_default()).contains(anchor));

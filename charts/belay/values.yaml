@@ -1,4 +1,6 @@
 # Values of the Belay chart. The comment above a key is its documentation: the table in README.md is made from it.
+# A key without a value has its default; of resources, priority, node selector, spread, security contexts and the dashboard's
+# labels it means none.
 
 # Replaces the chart's name in object names.
 nameOverride: ""
@@ -8,7 +10,7 @@ fullnameOverride: ""
 commonLabels: {}
 
 image:
-  # Host of the image registry; empty leaves the choice to the container runtime.
+  # Host of the image registry. No image is published, so a first installation needs this, another repository, or `pullPolicy: Never`.
   registry: ""
   # Repository of the image within the registry.
   repository: belay-dev/belay
@@ -20,6 +22,15 @@ image:
   pullPolicy: IfNotPresent
 # Secrets in the release namespace with which the image is pulled, as `[{name: …}]`.
 imagePullSecrets: []
+
+# Labels a node must have, for all pods of the chart; a component's own `nodeSelector` is laid over it.
+nodeSelector: {}
+# Taints that all pods of the chart tolerate, besides a component's own.
+tolerations: []
+# Affinity of all pods of the chart; a kind of it that a component has too, such as `nodeAffinity`, is the component's.
+affinity: {}
+# Further objects of the release, as they are written here (no templates), e.g. a ResourceQuota or a FlowSchema.
+extraObjects: []
 
 # What the program logs: a level (`error`, `warn`, `info`, `debug`, `trace`) or a filter such as `info,belay::webhook=debug`.
 logLevel: info
@@ -37,6 +48,8 @@ crds:
   enabled: true
   # Keep the CustomResourceDefinitions, and with them every HandoverPolicy, when the release is uninstalled.
   keep: true
+  # Annotations of the CustomResourceDefinitions, e.g. `argocd.argoproj.io/sync-options: Delete=false`.
+  annotations: {}
 
 rbac:
   # Create roles and bindings, each with just what the enabled capabilities need.
@@ -181,7 +194,7 @@ cleanup:
 admission:
   # Annotations of both webhook configurations, e.g. `admissions.enforcer/disabled: "true"` on AKS.
   annotations: {}
-  # Further limits on the namespaces whose evictions and pods reach Belay (a label selector). The exclusions above hold in any case.
+  # Further limits on the namespaces whose evictions and pods reach Belay (a label selector). The exclusions above hold in any case, and so does a namespace's label `belay.dev/ignore: "true"`.
   namespaceSelector: {}
   eviction:
     # What the API server does with an eviction when Belay cannot answer: `Ignore` lets it pass, `Fail` refuses it with an error that ends most drains.
@@ -206,13 +219,13 @@ admission:
     timeoutSeconds: 2
 
 admissionPolicy:
-  # Create ValidatingAdmissionPolicies: only Belay may change what it keeps on pods, Deployments and autoscalers for itself (`belay.dev/managed`, `belay.dev/surge`, …), and Belay's own accounts may change nothing there but hints, its annotations and numbers of replicas. See docs/operations.md.
+  # Create ValidatingAdmissionPolicies: only Belay may change what it keeps on pods, Deployments and autoscalers for itself (`belay.dev/managed`, `belay.dev/surge`, …), and Belay's own accounts may change nothing there but hints, its annotations and numbers of replicas. See docs/rights.md.
   enabled: false
   # Further users who may change what Belay keeps, e.g. people who run `belay cleanup` by hand.
   exemptUsers: []
 
 certs:
-  # Where the webhook's certificates come from: `auto`, Belay makes an authority of its own and rotates it; `certManager`, cert-manager issues them; `existingSecret`, a Secret of yours holds them. How to change from one to another stands in docs/operations.md.
+  # Where the webhook's certificates come from: `auto`, Belay makes an authority of its own and rotates it; `certManager`, cert-manager issues them; `existingSecret`, a Secret of yours holds them. How to change from one to another stands in docs/certificates.md.
   mode: auto
   certManager:
     # An issuer of yours, as `{name: …, kind: ClusterIssuer, group: cert-manager.io}`; it must give `ca.crt` with its certificates, as CA and Vault issuers do. Empty: the chart makes an authority with an Issuer for it.
@@ -245,6 +258,11 @@ webhook:
   port: 8443
   # Run in the node's network, for control planes that cannot reach the pod network (EKS with an overlay network).
   hostNetwork: false
+  service:
+    # `ipFamilyPolicy` of the webhook's Services, e.g. `PreferDualStack`, together with `bindAddress: "[::]"`; empty leaves it to the cluster.
+    ipFamilyPolicy: ""
+    # Their `ipFamilies`, e.g. `[IPv6, IPv4]`; the first one cannot be changed later.
+    ipFamilies: []
   podDisruptionBudget:
     # Create a PodDisruptionBudget, so that drains take one replica at a time.
     enabled: true
@@ -294,6 +312,14 @@ webhook:
   podLabels: {}
   # Further environment variables, as in a container's `env`.
   extraEnv: []
+  # Further arguments of the program.
+  extraArgs: []
+  # Further volumes, as in a pod's `volumes`.
+  extraVolumes: []
+  # Where they are mounted, as in a container's `volumeMounts`.
+  extraVolumeMounts: []
+  # Annotations of the Deployment.
+  deploymentAnnotations: {}
 
 controller:
   # Replicas, of which one leads and the others stand by.
@@ -354,6 +380,14 @@ controller:
   podLabels: {}
   # Further environment variables, as in a container's `env`.
   extraEnv: []
+  # Further arguments of the program.
+  extraArgs: []
+  # Further volumes, as in a pod's `volumes`.
+  extraVolumes: []
+  # Where they are mounted, as in a container's `volumeMounts`.
+  extraVolumeMounts: []
+  # Annotations of the Deployment.
+  deploymentAnnotations: {}
 
 podMonitor:
   # Create a PodMonitor (Prometheus Operator) for both components.
@@ -364,6 +398,10 @@ podMonitor:
   interval: 30s
   # Longest time one scrape may take; not longer than `interval`.
   scrapeTimeout: 10s
+  # Relabelings of the targets. The alerts need the labels `namespace`, `pod` and `job` as they are.
+  relabelings: []
+  # Relabelings of the samples.
+  metricRelabelings: []
 
 serviceMonitor:
   # Create a ServiceMonitor (Prometheus Operator) and a headless Service for both components; instead of the PodMonitor, for Prometheus installations that look for ServiceMonitors alone.
@@ -374,6 +412,10 @@ serviceMonitor:
   interval: 30s
   # Longest time one scrape may take; not longer than `interval`.
   scrapeTimeout: 10s
+  # Relabelings of the targets. The alerts need the labels `namespace`, `pod` and `job` as they are.
+  relabelings: []
+  # Relabelings of the samples.
+  metricRelabelings: []
 
 prometheusRule:
   # Create a PrometheusRule (Prometheus Operator) with the alerts of docs/operations.md. Something must scrape Belay: with neither `podMonitor.enabled` nor `serviceMonitor.enabled` a scrape of your own, with the label `namespace` as they give it; without any, `BelayWebhookAbsent` fires after ten minutes.

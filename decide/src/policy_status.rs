@@ -96,7 +96,7 @@ pub fn conditions(
             reason: "NamespaceExcluded",
             message: format!(
                 "evictions in the namespace {} are never held: it is kube-system, Belay's own, or excluded by \
-                 configuration",
+                 configuration or its label belay.dev/ignore",
                 policy.namespace
             ),
         };

@@ -42,6 +42,8 @@ use serde::{Deserialize, Serialize};
         .message("set exactly one of targetRef and selector"),
     validation = Rule::new("!has(self.selector) || (has(self.selector.matchLabels) && size(self.selector.matchLabels) > 0) || (has(self.selector.matchExpressions) && size(self.selector.matchExpressions) > 0)")
         .message("selector must not be empty: to cover a whole namespace use the Helm value evictionHold.defaultPolicy"),
+    validation = Rule::new("!has(self.targetRef) || !has(self.targetRef.apiVersion) || self.targetRef.apiVersion.startsWith(self.targetRef.kind == 'Rollout' ? 'argoproj.io/' : 'apps/')")
+        .message("targetRef.apiVersion must be apps/v1 for a Deployment and argoproj.io/v1alpha1 for a Rollout"),
 )]
 #[serde(rename_all = "camelCase")]
 pub struct HandoverPolicySpec {
@@ -96,6 +98,10 @@ fn default_readiness_deadline() -> i32 {
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TargetRef {
+    /// apps/v1, or argoproj.io/v1alpha1 for a Rollout, as autoscalers name their targets; may be left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub api_version: Option<String>,
     /// Deployment, or Rollout (Argo Rollouts, with handover: Scale).
     #[serde(default)]
     pub kind: TargetKind,

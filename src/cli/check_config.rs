@@ -16,13 +16,13 @@ use crate::config::{Config, ConfigError, Mistake, Schemas};
 pub(super) const HELP: &str = "Examples:
   belay check-config config.yaml
   belay check-config config.yaml --read-schemas
-  belay check-config config.yaml -o json
+  belay check-config - -o json < config.yaml
 
 Exit codes: 0 good, 1 wrong or not readable, 2 the command line is not understood.";
 
 #[derive(Debug, Args)]
 pub(super) struct CheckConfigArgs {
-    /// The file.
+    /// The file; - is standard input.
     #[arg(value_hint = ValueHint::FilePath)]
     file: PathBuf,
     /// Check the fields of custom owners too, by the schemas that a cluster has of them.
@@ -67,7 +67,7 @@ struct Problem {
 }
 
 pub(super) fn run(args: &CheckConfigArgs) -> anyhow::Result<()> {
-    let config = Config::load(&args.file);
+    let config = load(&args.file);
     let (mistakes, unread) = match &config {
         Ok(config) => {
             let (schemas, unread) = schemas_for(config, args);
@@ -97,6 +97,14 @@ pub(super) fn run(args: &CheckConfigArgs) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+fn load(file: &Path) -> Result<Config, ConfigError> {
+    if file != Path::new("-") {
+        return Config::load(file);
+    }
+    let text = std::io::read_to_string(std::io::stdin());
+    Config::parse(file, &text.map_err(|source| ConfigError::Read { path: file.into(), source })?)
 }
 
 /// The schemas that there are for the owners of its rules, and why there are none for the others.

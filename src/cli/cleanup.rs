@@ -2,54 +2,40 @@
 //! nothing of anybody else's.
 //!
 //! Run by the chart's hooks: before an uninstall, and after an upgrade that leaves nobody to look after what stands
-//! there. What writes must be silent first, or it would put back what is taken away: at an uninstall the controller is
-//! scaled to zero and the mutating webhooks are removed; after an upgrade the controller's rollout is awaited.
+//! there. What writes must be silent first ([`stop`]), or it would put back what is taken away.
 
 mod holds;
 mod report;
+mod stop;
 mod surges;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, anyhow, bail};
 use belay_decide::busy::hints;
 use belay_decide::cost::view::parse_cost;
 use belay_decide::cost::{COST_ANNOTATION, VICTIM};
 use belay_decide::ownership::{Key, MANAGED_ANNOTATION, Record, release};
 use clap::Args;
-use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
-use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::api::{DeleteParams, ListParams, Patch};
-use kube::core::Selector;
-use kube::{Api, Client, ResourceExt};
-use serde_json::json;
+use kube::api::ListParams;
+use kube::{Api, Client};
 
 use self::report::Cleaned;
 pub(crate) use self::report::Report;
+use self::stop::Release;
 use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::output::OutputArgs;
-use crate::cluster::apply::{ApplyError, as_belay, bounded, object_ref, patch_pod};
+use crate::cluster::apply::{ApplyError, bounded, object_ref, patch_pod};
 use crate::rate::TokenBucket;
-
-/// How long the controller may take to stop, or to roll out: its own termination takes 30 s at most, a rollout pulls an
-/// image.
-const QUIET_WITHIN: Duration = Duration::from_mins(3);
-
-/// Pause between two looks at the controller.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 /// Passes over all pods. The second finds what a webhook call in flight stamped meanwhile; a pod that changed under our
 /// hands is met again.
 const PASSES: usize = 10;
-
-/// The controller's pods by the chart's labels, where its Deployment is gone.
-const CONTROLLER_PODS: &str = "app.kubernetes.io/part-of=belay,app.kubernetes.io/component=controller";
 
 /// Pods in one page.
 const PAGE: u32 = 500;
@@ -68,17 +54,25 @@ Exit codes: 0 nothing of Belay's is left, or the dry run is told;
 1 something could not be read or cleaned; 2 the command line is not understood.";
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct CleanupArgs {
-    /// Before that, scale the controller to zero and remove the mutating webhooks, so that nothing writes again: for an
-    /// uninstall.
+    /// Before that, delete the webhook configurations and scale the controller to zero, so that nothing is held or
+    /// written again: for an uninstall.
     #[arg(long)]
     stop_controller: bool,
+    /// With --stop-controller, do nothing unless Helm or Argo CD has installed Belay: other tools run the chart's Job at
+    /// the installation.
+    #[arg(long, env = "BELAY_AS_HOOK")]
+    as_hook: bool,
     /// The controller's Deployment.
     #[arg(long, env = "BELAY_CONTROLLER", default_value = "belay-controller")]
     controller: String,
     /// The MutatingWebhookConfiguration.
     #[arg(long, env = "BELAY_MUTATING_CONFIGURATION", default_value = "belay")]
     mutating_configuration: String,
+    /// The ValidatingWebhookConfiguration, where its name is another than the mutating one's.
+    #[arg(long)]
+    validating_configuration: Option<String>,
     #[command(flatten)]
     keep: Keep,
     /// Leave EvictionHolds alone, as --keep-handovers does: the eviction hold is on, and only Scale is off.
@@ -124,35 +118,64 @@ impl Keep {
     }
 }
 
+/// What to do where Belay was stopped and something could not be taken off.
+const STOPPED: &str = "Belay is stopped and holds nothing, but its uninstallation is not complete. To end it, run it \
+                       again, or leave the rest where it is (helm uninstall --no-hooks); to have Belay back, helm rollback";
+
 pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
     let client = args.connect.connect().await?;
-    let namespace = &args.belay.belay_namespace;
-    let holds = async |rate: Option<&TokenBucket>| {
-        if args.keep_holds || args.keep.handovers { Ok(Pass::default()) } else { holds::pass(&client, rate).await }
+    let release = Release {
+        client: &client,
+        namespace: &args.belay.belay_namespace,
+        controller: &args.controller,
+        validating: args.validating_configuration.as_ref().unwrap_or(&args.mutating_configuration),
+        mutating: &args.mutating_configuration,
     };
     if args.stop_controller {
-        remove_webhooks(&client, &args.mutating_configuration).await?;
-        stop_controller(&client, namespace, &args.controller).await?;
-    } else {
-        // Most clusters have nothing to be cleaned after an upgrade, and should not wait for anything.
-        let found = Passes::run(&client, None, args.keep).await?;
-        let holds = holds(None).await?;
-        if args.dry_run || found.found() + holds.found == 0 {
-            return args
-                .output
-                .print(&Report::of(args.dry_run, [found.surges.objects, found.pods.objects, holds.objects].concat()));
+        match if args.as_hook { release.runs_hooks().await? } else { Some(true) } {
+            Some(true) => release.stop().await?,
+            Some(false) => {
+                tracing::info!(
+                    "neither Helm nor Argo CD has installed Belay, so this is no uninstallation: nothing is done"
+                );
+                return Ok(());
+            }
+            // It may be about to be installed, and must not be stopped then.
+            None => {}
         }
-        await_rollout(&client, namespace, &args.controller).await?;
+        return clean(&client, &args).await.context(STOPPED);
     }
+    // Most clusters have nothing to be cleaned after an upgrade, and should not wait for anything.
+    let found = Passes::run(&client, None, args.keep).await?;
+    let holds = holds(&client, None, &args).await?;
+    if args.dry_run || found.found() + holds.found == 0 {
+        let objects = [found.surges.objects, found.pods.objects, holds.objects].concat();
+        return args.output.print(&Report::of(args.dry_run, objects));
+    }
+    release.await_rollout().await?;
+    let cleaned = clean(&client, &args).await;
+    if args.as_hook {
+        cleaned.context("the upgrade is done but for this; with cleanup.onUpgrade=false it leaves the rest where it is")
+    } else {
+        cleaned
+    }
+}
+
+async fn holds(client: &Client, rate: Option<&TokenBucket>, args: &CleanupArgs) -> anyhow::Result<Pass> {
+    if args.keep_holds || args.keep.handovers { Ok(Pass::default()) } else { holds::pass(client, rate).await }
+}
+
+/// Takes everything away, and says what that was.
+async fn clean(client: &Client, args: &CleanupArgs) -> anyhow::Result<()> {
     let rate = TokenBucket::new(WRITES_PER_SECOND);
     let mut done = Report::of(false, Vec::new());
     for _ in 0..PASSES {
-        let passes = Passes::run(&client, Some(&rate), args.keep).await?;
+        let passes = Passes::run(client, Some(&rate), args.keep).await?;
         let is_over = passes.found() == 0 && passes.pods.is_whole && passes.surges.is_whole;
         done.add(passes.surges.objects.into_iter().chain(passes.pods.objects));
         if is_over {
             // Once, and last: a webhook that still runs records them again for as long as somebody drains.
-            done.add(holds(Some(&rate)).await?.objects);
+            done.add(holds(client, Some(&rate), args).await?.objects);
             return args.output.print(&done);
         }
         // What is refused now is so in the next pass.
@@ -187,81 +210,6 @@ impl Passes {
 
     fn found(&self) -> usize {
         self.surges.found + self.pods.found
-    }
-}
-
-/// New pods get no hints any more.
-async fn remove_webhooks(client: &Client, name: &str) -> anyhow::Result<()> {
-    let api: Api<MutatingWebhookConfiguration> = Api::all(client.clone());
-    match bounded(format!("MutatingWebhookConfiguration {name}"), api.delete(name, &DeleteParams::default())).await {
-        Ok(_) | Err(ApplyError::Gone { .. }) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
-}
-
-async fn stop_controller(client: &Client, namespace: &str, name: &str) -> anyhow::Result<()> {
-    let api: Api<Deployment> = Api::namespaced(client.clone(), namespace);
-    let object = || format!("Deployment {namespace}/{name}");
-    let found = bounded(object(), api.get_opt(name)).await.map_err(unreadable)?;
-    let Some(deployment) = found else { return Ok(()) };
-    let zero = Patch::Merge(json!({ "spec": { "replicas": 0 } }));
-    let params = as_belay();
-    match bounded(object(), api.patch_scale(name, &params, &zero)).await {
-        Ok(_) => {}
-        Err(ApplyError::Gone { .. }) => return Ok(()),
-        Err(error) => return Err(error.into()),
-    }
-    let selector = Selector::try_from(deployment.spec.selector).context("the controller's selector cannot be read")?;
-    let of_controller = ListParams::default().labels_from(&selector);
-    let what = format!("the pods of {} to end", object());
-    eventually(&what, async || no_pods(client, namespace, &of_controller).await).await
-}
-
-async fn no_pods(client: &Client, namespace: &str, which: &ListParams) -> anyhow::Result<()> {
-    let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-    let left = bounded("the controller's pods".to_owned(), pods.list_metadata(which)).await.map_err(unreadable)?;
-    let names: Vec<_> = left.items.iter().map(ResourceExt::name_any).collect();
-    ensure!(names.is_empty(), "{} are still there", names.join(", "));
-    Ok(())
-}
-
-/// The old configuration's controller may put back what is taken away; it must be gone.
-async fn await_rollout(client: &Client, namespace: &str, name: &str) -> anyhow::Result<()> {
-    let api: Api<Deployment> = Api::namespaced(client.clone(), namespace);
-    let object = format!("Deployment {namespace}/{name}");
-    eventually(&format!("the rollout of {object}"), async || {
-        let Some(deployment) = bounded(object.clone(), api.get_opt(name)).await.map_err(unreadable)? else {
-            // Nothing is enabled any more; its pods may take a moment to end.
-            return no_pods(client, namespace, &ListParams::default().labels(CONTROLLER_PODS)).await;
-        };
-        let status = deployment.status.unwrap_or_default();
-        let wanted = deployment.spec.replicas.unwrap_or(1);
-        let observed = status.observed_generation >= deployment.metadata.generation;
-        let (all, updated) = (status.replicas.unwrap_or(0), status.updated_replicas.unwrap_or(0));
-        let terminating = status.terminating_replicas.unwrap_or(0);
-        ensure!(
-            observed && updated >= wanted && all <= updated && terminating == 0,
-            "{updated} of {wanted} replicas are new, {} old ones are left",
-            (all - updated).max(0) + terminating
-        );
-        Ok(())
-    })
-    .await
-}
-
-/// Asks again until it is so. What it waits for comes by other programs' doing, which no watch of one object tells
-/// better than a look twice a second for a minute.
-async fn eventually(what: &str, is_so: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let started = Instant::now();
-    loop {
-        match is_so().await {
-            Ok(()) => return Ok(()),
-            Err(error) if started.elapsed() >= QUIET_WITHIN => {
-                return Err(error.context(format!("waited {} s for {what}", QUIET_WITHIN.as_secs())));
-            }
-            Err(error) => tracing::debug!(%error, "waiting for {what}"),
-        }
-        tokio::time::sleep(LOOK_AGAIN).await;
     }
 }
 

@@ -10,19 +10,20 @@ use belay_decide::busy::{GroupKind, Rule};
 use belay_decide::hold::{HoldView, Rules};
 use belay_decide::lifecycle;
 use belay_decide::view::{Governor, WorkloadKind};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::Api;
 use kube::api::DynamicObject;
 use kube::core::{ApiResource, DeserializeGuard};
 use kube::runtime::watcher;
+use kube::{Api, ResourceExt as _};
 
 use crate::api::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
 use crate::cluster::apply::scaled_object;
 use crate::cluster::clock::Clock;
 use crate::cluster::costs::{CostSink, Costs, Pair};
 use crate::cluster::index::{
-    AutoscalerSink, BusyPodSink, Index, IndexSink, LinkedSink, OwnerSink, Policy, SeenNode, Target,
+    AutoscalerSink, BusyPodSink, IGNORED, IgnoredNamespace, Index, IndexSink, LinkedSink, OwnerSink, Policy, SeenNode,
+    Target,
 };
 use crate::cluster::owners::{self, Followed, Resources};
 use crate::cluster::pool::Alike;
@@ -130,6 +131,9 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
     }
     if holds {
         reading.holds.push(watches.start("EvictionHolds", Api::all(client()), config(), hold, index()));
+        // Roles that were written by hand may have no right to them.
+        let (api, ignored) = (Api::all(client()), |one: &Namespace| Some(IgnoredNamespace(one.name_any().into())));
+        reading.holds.push(watches.start("namespaces", api, config().labels(IGNORED), ignored, index()).optional());
     }
     if handovers {
         reading.holds.extend([

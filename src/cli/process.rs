@@ -4,7 +4,7 @@ use std::future::Future;
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::sync::Arc;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use arc_swap::ArcSwap;
 use belay_decide::busy::Rule;
 use belay_decide::cost::cluster::Cluster;
@@ -12,6 +12,7 @@ use kube::Client;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::LevelFilter;
 
 use super::fill::{Purpose, fill, fill_busy, fill_costs};
 use super::{LogArgs, LogFormat, ServerArgs};
@@ -102,6 +103,7 @@ impl Process {
         cluster: Option<Cluster>,
     ) -> anyhow::Result<Self> {
         let Prepared { config, selects, .. } = prepared;
+        let index = index.controlled_by(config.controller(&args.namespace));
         let client = client::connect().await?;
         let settings = Arc::new(ArcSwap::from_pointee(Settings::of(&config, &args.namespace)));
         let stop = CancellationToken::new();
@@ -198,8 +200,22 @@ pub(super) fn start_logging(args: &LogArgs) -> anyhow::Result<()> {
 
 fn filter(ours: Option<&str>, of_all: Option<&str>) -> anyhow::Result<EnvFilter> {
     let (name, text) = chosen(ours, of_all);
-    EnvFilter::try_new(format!("{QUIET},{text}"))
-        .with_context(|| format!("{name}: {text:?} is not a log filter; write one like info or info,belay=debug"))
+    let wrong = || format!("{name}: {text:?} is not a log filter; write one like info or info,belay=debug");
+    let level = |word| if str::eq_ignore_ascii_case(word, "warning") { "warn" } else { word };
+    let words: Vec<&str> = text.split(',').map(str::trim).map(level).collect();
+    // That of every program may name modules of any.
+    ensure!(name == "RUST_LOG" || words.iter().all(|word| is_meant(word)), wrong());
+    EnvFilter::try_new(format!("{QUIET},{}", words.join(","))).with_context(wrong)
+}
+
+/// The packages that log, by the first word of their names. The chart knows the same.
+const LOGGING: [&str; 9] = ["belay", "webhook", "kube", "hyper", "h2", "rustls", "tokio", "tower", "axum"];
+
+/// A word alone that is no level is taken for a module, which switches all others off: `verbose` would silence errors too.
+fn is_meant(word: &str) -> bool {
+    word.contains(['=', '[', ']', ':'])
+        || word.parse::<LevelFilter>().is_ok()
+        || word.split('_').next().is_some_and(|first| LOGGING.contains(&first))
 }
 
 /// The filter that was asked for, and where: ours, else that of every program in Rust, else one line a decision that
@@ -255,6 +271,20 @@ mod tests {
         for (ours, of_all, name) in [(Some("belay=loud"), None, "BELAY_LOG"), (None, Some("belay=loud"), "RUST_LOG")] {
             let error = filter(ours, of_all).unwrap_err().to_string();
             assert!(error.starts_with(&format!("{name}: \"belay=loud\" is not a log filter")), "{error}");
+        }
+    }
+
+    #[test]
+    fn no_word_switches_the_log_off_by_mistake() {
+        for (word, most) in
+            [("warning", LevelFilter::WARN), ("INFO", LevelFilter::INFO), ("error, belay", LevelFilter::TRACE)]
+        {
+            assert_eq!(filter(Some(word), None).unwrap().max_level_hint(), Some(most), "{word}");
+        }
+        for word in ["verbose", "fatal", "info.", "info,debgu"] {
+            let error = filter(Some(word), None).unwrap_err().to_string();
+            assert!(error.contains("is not a log filter"), "{error}");
+            assert!(filter(None, Some(word)).is_ok(), "{word} may be another program's module");
         }
     }
 

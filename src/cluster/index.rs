@@ -7,6 +7,7 @@
 mod autoscalers;
 mod busy;
 mod dirty;
+mod namespaces;
 mod nodes;
 mod obstacles;
 mod requests;
@@ -31,6 +32,7 @@ use parking_lot::RwLock;
 pub use autoscalers::AutoscalerSink;
 pub use busy::{BusyFacts, BusyPodSink, Governed, Linked, LinkedSink, OwnerSink, hold_of};
 pub use dirty::{Dirty, PodKey, WorkloadKey};
+pub use namespaces::{IGNORED, IgnoredNamespace, is_ignored};
 pub use nodes::SeenNode;
 pub use obstacles::{Claim, StatefulSet};
 pub use requests::Requested;
@@ -90,6 +92,8 @@ struct State {
     exclusive_claims: Named<()>,
     /// The StatefulSets that are opted in.
     stateful_sets: Named<StatefulSet>,
+    /// The namespaces that have taken themselves out.
+    ignored: HashSet<Box<str>>,
     policies: Named<Policy>,
     holds: Named<HoldView>,
     /// Names of holds for a handover by the name of their workload.
@@ -106,12 +110,20 @@ pub struct Index {
     state: Arc<RwLock<State>>,
     dirty: Option<Dirty>,
     rules: Arc<Vec<Rule>>,
+    /// The Deployment of Belay's controller.
+    controller: Option<Arc<WorkloadKey>>,
 }
 
 impl Index {
     /// An empty cache that only answers, for these busy rules.
     pub fn new(rules: Vec<Rule>) -> Self {
         Self { rules: Arc::new(rules), ..Self::default() }
+    }
+
+    /// The same, where this Deployment is the controller's.
+    #[must_use]
+    pub fn controlled_by(self, controller: WorkloadKey) -> Self {
+        Self { controller: Some(Arc::new(controller)), ..self }
     }
 
     /// An empty cache that also notes what changes, for who takes that in; it would pile up otherwise.
@@ -141,6 +153,7 @@ impl Index {
             doomed,
             exclusive_claims,
             stateful_sets,
+            ignored,
             policies,
             holds,
             holds_of,
@@ -161,6 +174,7 @@ impl Index {
             && doomed.is_empty()
             && exclusive_claims.is_empty()
             && stateful_sets.is_empty()
+            && ignored.is_empty()
             && policies.is_empty()
             && holds.is_empty()
             && holds_of.is_empty()

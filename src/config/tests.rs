@@ -45,6 +45,11 @@ fn a_wrong_file_is_told_by_key_and_fix() {
         ("a name for a list", "deletionCost: {nodePools: general}", &["expected a list"]),
         ("a key twice", "probe: {}\nprobe: {}", &["probe", "stands twice"]),
         ("two documents", "---\nprobe: {}", &["second document"]),
+        ("a key without a value", "evictionHold:\n  historyTTL:", &["has no value"]),
+        ("a time for a number", "evictionHold: {defaultPolicy: {readinessDeadlineSeconds: 10m}}", &["whole number"]),
+        ("the chart's values", "logLevel: info", &["no key logLevel", "the chart's values"]),
+        ("the whole ConfigMap", "apiVersion: v1", &["no key apiVersion", "under config.yaml"]),
+        ("a rule without a name", "busyHints: {rules: [{states: []}]}", &["the key name is missing"]),
         ("no writes", "writesPerSecond: 0", &["writesPerSecond", "1 or more"]),
         (
             "a deadline that outlives the lease",
@@ -74,7 +79,12 @@ fn a_wrong_file_is_told_by_key_and_fix() {
         for word in *expected {
             assert!(error.contains(word), "{name}: {error:?} lacks {word:?}");
         }
+        for word in ["serde", "Option", "u32", "u64", "variant", "field", "mapping", "deserialize", "from_str", "null"]
+        {
+            assert!(!error.contains(word), "{name}: {error:?} speaks to programmers: {word:?}");
+        }
     }
+    assert!(parse("").unwrap_err().to_string().contains("empty"));
 }
 
 #[test]

@@ -24,7 +24,31 @@ impl MessageFormatter for Plain {
             Error::Unexpected { expected: "string scalar", .. } => "expected a text".into(),
             Error::DuplicateMappingKey { key: Some(key), .. } => format!("the key {key} stands twice: keep one").into(),
             Error::MultipleDocuments { .. } => "a second document begins (---); a configuration is one".into(),
+            Error::NullIntoString { .. } => "this key has no value: give it one, or leave the key out".into(),
+            Error::Eof { .. } => "the file is empty, or ends too early".into(),
+            Error::SerdeMissingField { field, .. } => format!("the key {field} is missing").into(),
+            Error::SerdeUnknownField { field, expected, .. } => format!(
+                "there is no key {field} here{}; there are {}",
+                other_file(field, expected),
+                expected.join(", ")
+            )
+            .into(),
+            Error::SerdeUnknownVariant { variant, expected, .. } => {
+                format!("{variant:?} is none of {}", expected.join(", ")).into()
+            }
             _ => UserMessageFormatter.format_message(error),
         }
+    }
+}
+
+/// What people give instead of the configuration is told by a key at its top.
+fn other_file(key: &str, expected: &[&str]) -> &'static str {
+    match key {
+        _ if !expected.contains(&"webhookConfigurations") => "",
+        "apiVersion" | "kind" | "data" | "metadata" => " (of a ConfigMap only what stands under config.yaml is wanted)",
+        "nameOverride" | "image" | "logLevel" | "admission" | "webhook" | "controller" | "crds" | "rbac" => {
+            " (these look like the chart's values, which helm template checks; the chart makes config.yaml of them)"
+        }
+        _ => "",
     }
 }

@@ -167,7 +167,7 @@ impl Loop {
         let meta = &pod.metadata;
         // Two watches bring a pod, that of all pods and that of its rule's, and one may be ahead.
         let labels = meta.labels.clone().unwrap_or_default();
-        let excluded = self.shared.settings.load().rules.excludes(&key.namespace);
+        let excluded = self.shared.excludes(&key.namespace);
         if !excluded && self.selects.iter().any(|selects| selects.matches(&key.namespace, &labels)) {
             return now.saturating_add(RETRY).ok();
         }

@@ -45,6 +45,13 @@ pub struct Shared {
     pub health: Vec<Health>,
 }
 
+impl Shared {
+    /// Nothing is held or told in this namespace, by the configuration or by its own label.
+    fn excludes(&self, namespace: &str) -> bool {
+        self.settings.load().rules.excludes(namespace) || self.index.ignores(namespace)
+    }
+}
+
 /// The pod that this process runs in, on which is told what concerns no other object.
 #[derive(Clone, Debug, Default)]
 pub struct OwnPod {

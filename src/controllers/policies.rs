@@ -111,7 +111,7 @@ impl Loop {
     async fn namespace(&self, namespace: &str) -> bool {
         let settings = self.shared.settings.load();
         let now = Clock::wall();
-        let excluded = !settings.hold_enabled || settings.rules.excludes(namespace);
+        let excluded = !settings.hold_enabled || self.shared.excludes(namespace);
         let updates = self.shared.index.policies(namespace, &settings.default_policy, |state| {
             desired(state, excluded, settings.rules.abandon_after, now)
         });

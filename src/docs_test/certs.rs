@@ -7,7 +7,9 @@ use jiff::{SignedDuration, Timestamp};
 use webhook_certs::plan::{Awaited, Fact, SETTLE, Step};
 use webhook_certs::{given, leaf};
 
-use super::{OPERATIONS_PAGE, assert_documented, read};
+use super::{assert_documented, read};
+
+const PAGE: &str = "docs/certificates.md";
 use crate::cluster::mounted;
 use crate::config::CertsMode;
 
@@ -36,23 +38,23 @@ fn mode(mode: CertsMode) -> &'static str {
 
 #[test]
 fn every_step_and_mode_is_explained() {
-    let page = read(OPERATIONS_PAGE);
+    let page = read(super::OPERATIONS_PAGE);
     let row = page.lines().find(|line| line.starts_with("| `belay_certificate_rotation_step`")).expect("a row");
     let missing: Vec<_> = steps().iter().map(Step::name).filter(|step| !row.contains(&format!("`{step}`"))).collect();
     assert!(missing.is_empty(), "the row of the steps lacks {missing:?}");
-    assert_documented(OPERATIONS_PAGE, steps().iter().map(Step::name));
-    assert_documented(OPERATIONS_PAGE, [CertsMode::Auto, CertsMode::CertManager, CertsMode::ExistingSecret].map(mode));
+    assert_documented(super::OPERATIONS_PAGE, steps().iter().map(Step::name));
+    assert_documented(PAGE, [CertsMode::Auto, CertsMode::CertManager, CertsMode::ExistingSecret].map(mode));
 }
 
 #[test]
 fn the_times_are_those_of_the_program() {
-    let page = read(OPERATIONS_PAGE).split_whitespace().collect::<Vec<_>>().join(" ");
+    let page = read(PAGE).split_whitespace().collect::<Vec<_>>().join(" ");
     for (said, holds) in [
         ("files are read every 10 s", mounted::POLL == Duration::from_secs(10)),
         ("not in `ca.crt` for ten minutes more", given::KEEP == SignedDuration::from_mins(10)),
         ("has done so for two minutes", SETTLE == SignedDuration::from_mins(2)),
         ("stays so for a week", leaf::LEAF_LIFETIME == SignedDuration::from_hours(7 * 24)),
     ] {
-        assert!(holds && page.contains(said), "{OPERATIONS_PAGE}: {said}");
+        assert!(holds && page.contains(said), "{PAGE}: {said}");
     }
 }

@@ -133,9 +133,10 @@ fn each_rule_has_an_entry_for_just_the_pods_that_it_selects() {
     };
     let name = "kubernetes.io/metadata.name";
     let excluded = json!({ "key": name, "operator": "NotIn", "values": [NAMESPACE, "kube-system"] });
+    let ignored = json!({ "key": "belay.dev/ignore", "operator": "NotIn", "values": ["true"] });
     let expected = [
-        entry(&matrix::runner_rule(), json!([excluded, { "key": name, "operator": "In", "values": ["ci"] }])),
-        entry(&matrix::plain_rule(), json!([excluded])),
+        entry(&matrix::runner_rule(), json!([excluded, ignored, { "key": name, "operator": "In", "values": ["ci"] }])),
+        entry(&matrix::plain_rule(), json!([excluded, ignored])),
     ];
     assert_eq!(*entries, expected);
 }

@@ -6,13 +6,16 @@ use std::process::{Command, Output, Stdio};
 use std::sync::LazyLock;
 
 use belay_e2e::programs::Programs;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The namespace of every render; not the chart's name, so that a name that should be a namespace shows.
 pub(crate) const NAMESPACE: &str = "belay-system";
 
 /// The entry of the validating configuration that is there for probes alone.
 pub(crate) const CANARY: &str = "canary.hold.belay.dev";
+
+/// Where the image is, unless a test says otherwise.
+pub(crate) const REGISTRY: &str = "images.example.com";
 
 /// Set to rewrite what is generated instead of comparing it.
 const UPDATE: &str = "UPDATE_GOLDEN";
@@ -62,6 +65,19 @@ pub(crate) fn template(values: &Value, more: &[&str]) -> Result<String, String> 
 
 /// The same of another chart.
 pub(crate) fn template_of(chart: &Path, values: &Value, more: &[&str]) -> Result<String, String> {
+    // A first installation has to say where the image is.
+    let mut all = json!({"image": {"registry": REGISTRY}});
+    for (key, value) in values.as_object().into_iter().flatten() {
+        match value.as_object().filter(|_| key == "image") {
+            Some(image) => image.iter().for_each(|(key, value)| all["image"][key] = value.clone()),
+            None => all[key] = value.clone(),
+        }
+    }
+    template_as_given(chart, &all, more)
+}
+
+/// The same, with these values and no others.
+pub(crate) fn template_as_given(chart: &Path, values: &Value, more: &[&str]) -> Result<String, String> {
     let chart = chart.to_str().expect("the path is UTF-8");
     let mut arguments = vec!["template", "belay", chart, "--namespace", NAMESPACE, "-f", "-"];
     arguments.extend(more);
@@ -150,7 +166,7 @@ impl Objects {
     /// The object, which must be there.
     pub(crate) fn get(&self, kind: &str, name: &str) -> &Value {
         self.iter()
-            .find(|object| object["kind"] == kind && object["metadata"]["name"] == name)
+            .find(|object| self::name(object) == format!("{kind}/{name}"))
             .unwrap_or_else(|| panic!("no {kind} {name} among {:?}", self.names()))
     }
 
@@ -166,9 +182,11 @@ fn hook(object: &Value) -> Option<&str> {
     object["metadata"]["annotations"]["helm.sh/hook"].as_str()
 }
 
-/// `kind/name` of an object.
+/// `kind/name` of an object; of a Job or Pod without the checksum at its end.
 pub(crate) fn name(object: &Value) -> String {
-    format!("{}/{}", object["kind"].as_str().unwrap_or("?"), object["metadata"]["name"].as_str().unwrap_or("?"))
+    let (kind, name) = (object["kind"].as_str().unwrap_or("?"), object["metadata"]["name"].as_str().unwrap_or("?"));
+    let name = name.rsplit_once('-').filter(|_| matches!(kind, "Job" | "Pod")).map_or(name, |(name, _)| name);
+    format!("{kind}/{name}")
 }
 
 /// Compares a generated text with the file that holds it, or rewrites the file where that is asked for.

@@ -96,14 +96,16 @@ fn each_job_runs_once_under_an_account_of_its_own() {
             assert_eq!(spec["backoffLimit"], 3, "{name}");
             let pod = &spec["template"]["spec"];
             assert_eq!(pod["restartPolicy"], "Never", "{name}");
-            assert_eq!(pod["serviceAccountName"], job["metadata"]["name"], "{name}");
-            if job["metadata"]["name"] == "belay-check" {
+            let account = pod["serviceAccountName"].as_str().expect("a name");
+            assert_eq!(format!("Job/{account}"), crate::chart::name(job), "{name}");
+            if account == "belay-check" {
                 continue;
             }
             let expected = json!([
                 { "name": "POD_NAMESPACE", "valueFrom": { "fieldRef": { "fieldPath": "metadata.namespace" } } },
                 { "name": "BELAY_CONTROLLER", "value": "belay-controller" },
                 { "name": "BELAY_MUTATING_CONFIGURATION", "value": "belay" },
+                { "name": "BELAY_AS_HOOK", "value": "true" },
                 { "name": "BELAY_LOG", "value": "info" },
                 { "name": "BELAY_LOG_FORMAT", "value": "json" },
             ]);

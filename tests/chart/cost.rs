@@ -56,6 +56,7 @@ fn bindings_are_asked_about_while_they_are_on_and_only_then() {
         "timeoutSeconds": 2,
         "namespaceSelector": { "matchExpressions": [
             { "key": "kubernetes.io/metadata.name", "operator": "NotIn", "values": [NAMESPACE, "kube-system"] },
+            { "key": "belay.dev/ignore", "operator": "NotIn", "values": ["true"] },
         ] },
     });
     for (name, values) in matrix::combinations() {

@@ -32,7 +32,8 @@ async fn helm(ns: &Namespace, action: &str, values: &Value, more: &[&str]) -> an
         // Else Helm takes empty values for "those of the revision before".
         arguments.push("--reset-values");
     }
-    arguments.extend(more);
+    let registry = format!("--set=image.registry={}", chart::REGISTRY);
+    arguments.extend(more.iter().copied().chain([&*registry]));
     ns.cluster().helm(arguments).stdin(&values.to_string()).ok().await?;
     Ok(())
 }
@@ -309,7 +310,16 @@ fn the_runbook_lets_requests_pass_at_once_and_upgrades_go_on_from_there() {
         // A release apart from that of another test.
         let folder = chart::folder().display().to_string();
         let helm = async |action: &[&str], policy: &str| {
-            let here = [RELEASE, folder.as_str(), "--namespace", ns.name(), "--no-hooks", "-f", "-"];
+            let here = [
+                RELEASE,
+                folder.as_str(),
+                "--namespace",
+                ns.name(),
+                "--no-hooks",
+                "--set=image.pullPolicy=Never",
+                "-f",
+                "-",
+            ];
             let arguments = [action, &here[..]].concat();
             ns.cluster().helm(arguments).stdin(&values(policy).to_string()).ok().await.map(drop)
         };

@@ -12,6 +12,8 @@ mod chart;
 mod cleanup;
 mod cost;
 mod documentation;
+mod empty;
+mod extras;
 mod live;
 mod matrix;
 mod monitoring;

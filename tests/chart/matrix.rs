@@ -133,6 +133,10 @@ fn component(account: &str) -> Value {
         "podAnnotations": { "example.com/note": "yes" },
         "podLabels": { "example.com/tier": "system" },
         "extraEnv": [{ "name": "TZ", "value": "UTC" }],
+        "extraArgs": ["--log-format=text"],
+        "extraVolumes": [{ "name": "proxy", "configMap": { "name": "proxy" } }],
+        "extraVolumeMounts": [{ "name": "proxy", "mountPath": "/etc/proxy", "readOnly": true }],
+        "deploymentAnnotations": { "example.com/owner": account },
     })
 }
 
@@ -203,8 +207,12 @@ fn monitoring() -> Value {
             "labels": { "release": "prometheus" },
             "interval": "1m",
             "scrapeTimeout": "20s",
+            "relabelings": [{ "targetLabel": "cluster", "replacement": "one" }],
+            "metricRelabelings": [{ "action": "labeldrop", "regex": "container" }],
         },
-        "serviceMonitor": { "labels": { "release": "prometheus" }, "interval": "2m", "scrapeTimeout": "15s" },
+        "serviceMonitor": { "labels": { "release": "prometheus" }, "interval": "2m", "scrapeTimeout": "15s",
+            "relabelings": [{ "targetLabel": "cluster", "replacement": "two" }],
+            "metricRelabelings": [{ "action": "labeldrop", "regex": "endpoint" }] },
         "prometheusRule": {
             "enabled": true,
             "labels": { "release": "prometheus" },
@@ -225,6 +233,7 @@ fn everything_but_monitoring() -> Value {
     let mut webhook = component("hook");
     webhook["port"] = json!(10250);
     webhook["hostNetwork"] = json!(true);
+    webhook["service"] = json!({ "ipFamilyPolicy": "PreferDualStack", "ipFamilies": ["IPv4"] });
     let mut controller = component("control");
     controller["leaderElection"] = json!({ "leaseDuration": "20s", "renewDeadline": "12s", "retryPeriod": "3s" });
     json!({
@@ -238,7 +247,10 @@ fn everything_but_monitoring() -> Value {
         "bindAddress": "[::]",
         "adminPort": 9090,
         "writesPerSecond": 50,
-        "crds": { "keep": false },
+        "crds": { "keep": false, "annotations": { "example.com/owner": "platform" } },
+        "nodeSelector": { "example.com/tier": "platform" },
+        "tolerations": [{ "key": "example.com/platform", "operator": "Exists" }],
+        "affinity": { "podAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [] } },
         "evictionHold": {
             "historyTTL": "1h30m",
             "excludedNamespaces": ["istio-system", "123"],

@@ -147,7 +147,7 @@ fn excluded_namespaces_reach_no_webhook_and_stand_in_the_configuration() {
             "key": "kubernetes.io/metadata.name",
             "operator": "NotIn",
             "values": [NAMESPACE, "kube-system", "istio-system"],
-        }]);
+        }, { "key": "belay.dev/ignore", "operator": "NotIn", "values": ["true"] }]);
         assert_eq!(hook["namespaceSelector"]["matchExpressions"], expected);
     }
     assert_eq!(objects.config()["evictionHold"]["excludedNamespaces"], json!(["istio-system"]));

@@ -83,7 +83,7 @@ const CONTROLLER_NAMESPACE: &[&str] = &[
     "coordination.k8s.io/leases: create",
 ];
 const HOLD_READS: &[&str] = &[
-    "pods, nodes, apps/deployments, apps/replicasets: get list watch",
+    "pods, nodes, namespaces, apps/deployments, apps/replicasets: get list watch",
     "belay.dev/handoverpolicies, belay.dev/evictionholds: get list watch",
     "autoscaling/horizontalpodautoscalers, keda.sh/scaledobjects: list watch",
     "argoproj.io/rollouts, apps/statefulsets, persistentvolumeclaims: list watch",
@@ -112,7 +112,7 @@ const PROBE: &[&str] = &["pods/eviction[belay-canary]: create"];
 const OWN_REPLICA_SET: &[&str] = &["apps/replicasets: get"];
 const OWN_POD: &[&str] = &["pods: get"];
 
-const BUSY_READS: &[&str] = &["pods: get list watch", "nodes, belay.dev/evictionholds: list watch"];
+const BUSY_READS: &[&str] = &["pods, namespaces: get list watch", "nodes, belay.dev/evictionholds: list watch"];
 const BUSY_WEBHOOK_WRITES: &[&str] = &["belay.dev/evictionholds: create"];
 const BUSY_CONTROLLER_WRITES: &[&str] = &[
     "pods: patch",
@@ -274,6 +274,7 @@ fn rights_to_owners_follow_the_rules() {
     let read = read.filter(|rule| rule["resources"] != json!(["pods"]) && rule.get("resourceNames").is_none());
     let read: Vec<(&Value, &Value)> = read.map(|rule| (&rule["apiGroups"][0], &rule["resources"])).collect();
     let in_order = json!([
+        ["", ["namespaces"]],
         ["", ["replicationcontrollers"]],
         ["actions.github.com", ["ephemeralrunners"]],
         ["apps", ["statefulsets"]],
@@ -301,7 +302,8 @@ fn the_cleanup_may_do_no_more_than_its_task_at_that_time() {
             .collect::<Rights>()
     };
     let mut before_uninstallation = with_surges();
-    let configuration = "admissionregistration.k8s.io/mutatingwebhookconfigurations[belay]: get delete";
+    let configuration = "admissionregistration.k8s.io/validatingwebhookconfigurations[belay], \
+                         admissionregistration.k8s.io/mutatingwebhookconfigurations[belay]: get delete";
     before_uninstallation.extend(grant("cluster", &[configuration]));
     before_uninstallation.extend(grant(NAMESPACE, &["apps/deployments/scale[belay-controller]: patch"]));
     // What is on, the controller looks after: no right to it.
@@ -431,5 +433,23 @@ fn no_role_uses_a_wildcard() {
         for role in objects.of_kind("ClusterRole").chain(objects.of_kind("Role")) {
             assert!(!role["rules"].to_string().contains('*'), "{}: {role}", case.name);
         }
+    }
+}
+
+#[test]
+fn the_manual_has_a_row_for_every_right_of_both_components() {
+    let page = crate::chart::read("../../docs/rights.md");
+    let cells = page.lines().filter_map(|row| row.split(" | ").nth(1));
+    let grants: Vec<_> = cells.flat_map(|cell| cell.split("; ")).filter_map(|grant| grant.split_once(": ")).collect();
+    let all =
+        json!({"busyHints": {"enabled": true, "rules": [matrix::plain_rule()]}, "deletionCost": {"enabled": true}});
+    let renders = [all, json!({}), matrix::cost_alone()].map(|values| components(&Objects::render(&values)));
+    for right in renders.iter().flatten().flatten() {
+        let [_, resource, verb] = right.split(' ').collect::<Vec<_>>()[..] else { panic!("{right}") };
+        let resource = resource.split('[').next().unwrap_or_default();
+        let resource =
+            resource.split_once('/').filter(|_| !resource.starts_with("pods/")).map_or(resource, |(_, rest)| rest);
+        let names = |words: &str| words.split([',', ' ', '.']).any(|word| word == resource);
+        assert!(grants.iter().any(|(resources, verbs)| names(resources) && verbs.contains(verb)), "no row has {right}");
     }
 }

@@ -226,7 +226,9 @@ fn a_changed_configuration_rolls_the_pods_and_nothing_else_does() {
 
 #[test]
 fn the_image_is_named_by_digest_before_tag_before_version() {
-    let image = |image: Value| -> String {
+    let image = |mut image: Value| -> String {
+        image["pullPolicy"] = json!("Never");
+        image["registry"] = image.get("registry").cloned().unwrap_or(json!(""));
         let objects = Objects::render(&json!({ "image": image }));
         let deployment = objects.get("Deployment", "belay-webhook");
         deployment["spec"]["template"]["spec"]["containers"][0]["image"].as_str().expect("an image").to_owned()
@@ -325,7 +327,7 @@ fn replicas_are_kept_apart_as_asked() {
 
 #[test]
 fn names_that_look_like_numbers_or_booleans_stay_text() {
-    let values = json!({ "fullnameOverride": "on", "nameOverride": "1" });
+    let values = json!({ "fullnameOverride": "on", "nameOverride": "1", "image": { "pullPolicy": "Never" } });
     let folder = chart::folder();
     let chart = folder.to_str().expect("the path is UTF-8");
     let output = chart::helm(&["template", "123", chart, "--namespace", "456", "-f", "-"], &values);
@@ -375,6 +377,8 @@ fn every_value_has_an_effect() {
             }
             // They contradict others of everything.
             "evictionHold.scale.enabled" => json!({}),
+            // They are none of the chart's, which other tests go through.
+            "extraObjects" => json!({ "extraObjects": [{ "apiVersion": "v1", "kind": "ConfigMap", "metadata": {} }] }),
             "admission.eviction.standby" => json!({ "admission": { "eviction": { "standby": "Never" } } }),
             _ => everything.clone(),
         };
@@ -404,7 +408,17 @@ fn every_value_has_an_effect() {
 fn notes(values: &Value) -> String {
     let folder = chart::folder();
     let chart = folder.to_str().expect("the path is UTF-8");
-    let arguments = ["install", "belay", chart, "--namespace", NAMESPACE, "--dry-run=client", "-f", "-"];
+    let arguments = [
+        "install",
+        "belay",
+        chart,
+        "--namespace",
+        NAMESPACE,
+        "--dry-run=client",
+        "--set=image.pullPolicy=Never",
+        "-f",
+        "-",
+    ];
     let output = chart::helm(&arguments, values);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).expect("notes are UTF-8");
@@ -466,4 +480,15 @@ fn the_notes_say_how_to_opt_in_where_to_look_and_what_failure_means() {
 
     let off = notes(&json!({ "evictionHold": { "enabled": false } }));
     assert!(off.contains("No capability is enabled") && !off.contains("HandoverPolicy"), "{off}");
+}
+
+#[test]
+fn the_notes_say_what_is_set_and_does_nothing() {
+    let values =
+        json!({ "busyHints": { "presets": ["arc"] }, "evictionHold": { "defaultPolicy": { "namespaces": ["shop"] } } });
+    let said = notes(&values);
+    for key in ["busyHints.presets", "evictionHold.defaultPolicy.namespaces"] {
+        assert!(said.contains(&format!("NOTE: {key} is set and does nothing")), "{said}");
+    }
+    assert!(!notes(&json!({})).contains("does nothing"));
 }

@@ -134,10 +134,9 @@ fn an_upgrade_restarts_the_pods_for_a_changed_configuration_and_for_nothing_else
         let before = revisions(ns).await?;
         ensure!(before == ["1", "1"], "{before:?}");
 
-        // That takes the defaults of the earlier chart, too.
-        let reused = [&["upgrade"], &here[..], &[&present, "--reuse-values"]].concat();
-        let told = cluster.helm(reused).output().await?;
-        ensure!(!told.success() && told.to_string().contains("Use --reset-then-reuse-values"), "{told}");
+        // That lacks the keys that are new.
+        let reused = [&["upgrade"], &here[..], &[&present, "--reuse-values", "--dry-run=server"]].concat();
+        cluster.helm(reused).ok().await?;
 
         // As docs/upgrade.md says.
         let upgrade = [&["upgrade"], &here[..], &[&present, "--reset-then-reuse-values"]].concat();

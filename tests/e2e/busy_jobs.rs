@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Namespace, PodInfo};
+use belay_e2e::world::{Belay, Namespace, PodInfo};
 use jiff::Timestamp;
 use serde_json::json;
 
@@ -11,7 +11,9 @@ use crate::busy_support::{
     COST, DOING, IDLE, KARPENTER, NOTHING, RULE, SAFE, SINCE, WORKING, does, ensure_told, held_as, mark,
     patch_metadata, told, worker,
 };
-use crate::support::{SOON, events, events_with, hold_in_phase, test_with_belay};
+use crate::support::{
+    SOON, condition, events, events_with, evict, hold_in_phase, protected, protected_web, test_with_belay,
+};
 
 /// Ends the job of a pod of the rule `queue` and begins the next; the pod as it is told then.
 async fn next_job(ns: &Namespace, pod: &str) -> anyhow::Result<PodInfo> {
@@ -151,5 +153,26 @@ fn a_hint_that_stands_in_a_template_is_counted_and_told_once() {
             .await?;
         }
         Ok(())
+    });
+}
+
+#[test]
+fn a_namespace_that_takes_itself_out_has_no_hints_and_no_holds_until_it_is_back() {
+    test_with_belay("ignored", async |ns: &Namespace| {
+        ns.nodes(2).await?;
+        let (_, victim) = protected_web(ns.web("web"), "trigger: OnDoom").await?;
+        worker(ns, "worker", "steady", "working").await?;
+        ns.ready("worker", SOON).await?;
+        let label = async |label: &str| ns.kubectl(["label", "namespace", ns.name(), label]).ok().await;
+        label("belay.dev/ignore=true").await?;
+        told(ns, "worker", NOTHING, &[]).await?;
+        condition(ns, "web", "Protected", "False", "NamespaceExcluded").await?;
+        let explain =
+            Belay::of(ns.cluster()).run(["explain", "pod", &victim.name, "-n", ns.name()]).await?.ok().await?;
+        ensure!(explain.contains("passes (ExcludedNamespace)"), "{explain}");
+        ensure!(evict(ns, &victim.name).await?.is_none(), "it is held");
+        label("belay.dev/ignore-").await?;
+        told(ns, "worker", WORKING, &[]).await?;
+        protected(ns, "web").await
     });
 }

@@ -246,6 +246,7 @@ fn an_invalid_policy_says_so() {
         };
         let table = [
             ("both targets", "{targetRef: {name: a}, selector: {matchLabels: {a: b}}}", "exactly one of targetRef"),
+            ("another group", "{targetRef: {apiVersion: batch/v1, name: a}}", "must be apps/v1"),
             ("no target", "{}", "exactly one of targetRef"),
             ("an empty selector", "{selector: {}}", "selector must not be empty"),
             (
@@ -260,6 +261,8 @@ fn an_invalid_policy_says_so() {
             let exit = refused(spec).await?;
             ensure!(!exit.success() && exit.text().contains(expected), "{name}: {exit}");
         }
+        let like_an_autoscalers = refused("{targetRef: {apiVersion: apps/v1, kind: Deployment, name: a}}").await?;
+        ensure!(like_an_autoscalers.success(), "{like_an_autoscalers}");
         // What the schema cannot tell, the status does.
         ns.apply(
             "apiVersion: belay.dev/v1alpha1\nkind: HandoverPolicy\nmetadata: {name: odd}\nspec: {selector: \

@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::tools::Running;
 use belay_e2e::world::{Belay, Namespace};
 
-use crate::stage::{PATIENCE, Scene, fault, finally, metric, scale};
+use crate::stage::{PATIENCE, Scene, fault, finally, metric, strand_controllers};
 use crate::support::{SOON, hold_in_phase, restarts};
 use crate::webhook::kill_and_await;
 
@@ -22,7 +22,7 @@ fn without_controllers_a_hold_ends_at_its_deadline_and_stays_ended_across_restar
     fault("no-controllers", async |ns: &Namespace, belay: &Belay| {
         let scene = Scene::set(ns, Duration::from_secs(1), "readinessDeadlineSeconds: 12").await?;
         let body = Box::pin(async {
-            scale(ns, belay, "controller", 0).await?;
+            strand_controllers(ns, belay, true).await?;
             ns.apply(BUDGET).await?;
             let drain = scene.drain(ns).await?;
             drain.line(&format!("belay: holding {}", scene.victim.name), SOON).await?;
@@ -50,7 +50,7 @@ fn without_controllers_a_hold_ends_at_its_deadline_and_stays_ended_across_restar
             ensure!(restarts(ns, "web").await? == 0, "somebody restarted the Deployment");
             Ok(())
         });
-        finally(body, scale(ns, belay, "controller", 2)).await?;
+        finally(body, strand_controllers(ns, belay, false)).await?;
         let hold = hold_in_phase(ns, &scene.victim, "Completed").await?;
         ensure!(hold["status"]["outcome"] == "Expired", "{hold}");
         Ok(())

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use belay_e2e::world::{Belay, Namespace, Paused, PodInfo};
 use serde_json::Value;
 
-use crate::stage::{PATIENCE, Right, Scene, fault, finally, metric, scale};
+use crate::stage::{PATIENCE, Right, Scene, fault, finally, metric, scale, strand_controllers};
 use crate::support::{SOON, events, hold_in_phase};
 
 #[test]
@@ -58,17 +58,35 @@ fn a_hold_that_was_recorded_while_no_controller_ran_is_taken_up_by_the_next_one(
     fault("leaderless", async |ns: &Namespace, belay: &Belay| {
         let scene = Scene::set(ns, Duration::from_secs(2), "").await?;
         let body = async {
-            scale(ns, belay, "controller", 0).await?;
+            strand_controllers(ns, belay, true).await?;
             let drain = scene.drain(ns).await?;
             let hold = scene.recorded(ns).await?;
             ensure!(hold["status"].is_null(), "{hold}");
             Ok(drain)
         };
-        let drain = finally(body, scale(ns, belay, "controller", 2)).await?;
+        let drain = finally(body, strand_controllers(ns, belay, false)).await?;
 
         let exit = drain.exit(PATIENCE).await?;
         ensure!(exit.success(), "{exit}");
         scene.handed_over(ns).await
+    });
+}
+
+#[test]
+fn with_the_controller_scaled_to_zero_no_hold_begins_and_everybody_is_told() {
+    fault("stopped", async |ns: &Namespace, belay: &Belay| {
+        let scene = Scene::set(ns, Duration::from_secs(2), "").await?;
+        let body = async {
+            scale(ns, belay, "controller", 0).await?;
+            let explained = belay.run(["explain", "pod", &scene.victim.name, "-n", ns.name()]).await?.ok().await?;
+            ensure!(explained.contains("passes (NoController)"), "{explained}");
+            let exit = scene.drain(ns).await?.exit(PATIENCE).await?;
+            let (passed, told) =
+                (!exit.text().contains("holding"), exit.text().contains("controller is scaled to zero"));
+            ensure!(exit.success() && passed && told, "{exit}");
+            Ok(())
+        };
+        finally(Box::pin(body), scale(ns, belay, "controller", 2)).await
     });
 }
 

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use crate::stage::{PATIENCE, SYSTEM, fault, finally, metric, scale};
 use crate::support::SOON;
 
-/// The Pod of `helm test`.
-const TEST_POD: &str = "belay-probe";
+/// Selects the Pod of `helm test`.
+const TEST_POD: &str = "app.kubernetes.io/component=probe";
 
 /// Waits until the leading controller says that the webhook is reached, or that it is not.
 async fn reached(ns: &Namespace, belay: &Belay, expected: f64) -> anyhow::Result<()> {
@@ -48,7 +48,7 @@ async fn by_hand(belay: &Belay, attempts: &str) -> anyhow::Result<(Option<i32>, 
 
 async fn test_pod(ns: &Namespace) -> anyhow::Result<Option<Pod>> {
     let pods: Api<Pod> = Api::namespaced(ns.client(), SYSTEM);
-    Ok(pods.get_opt(TEST_POD).await?)
+    Ok(pods.list(&kube::api::ListParams::default().labels(TEST_POD)).await?.items.pop())
 }
 
 #[test]
@@ -72,9 +72,9 @@ fn an_outage_of_the_webhook_is_told_and_so_is_its_end() {
             let (code, found) = by_hand(belay, "2").await?;
             ensure!(code == Some(3) && found["reason"] == "Silent", "{code:?}: {found}");
             let exit = belay.helm_test().await?;
-            ensure!(!exit.success() && exit.text().contains(TEST_POD), "{exit}");
+            ensure!(!exit.success() && exit.text().contains("belay-probe-"), "{exit}");
             ensure!(test_pod(ns).await?.is_some(), "what has failed stays for its log");
-            let log = ns.cluster().kubectl(["--namespace", SYSTEM, "logs", TEST_POD]).ok().await?;
+            let log = ns.cluster().kubectl(["--namespace", SYSTEM, "logs", "--selector", TEST_POD]).ok().await?;
             ensure!(log.contains("no webhook replica answered the API server"), "{log}");
             Ok(())
         });

@@ -69,6 +69,24 @@ pub(crate) async fn scale(ns: &Namespace, belay: &Belay, component: &str, replic
     belay.scale(ns, component, replicas, PATIENCE).await
 }
 
+/// Has no controller run although the Deployment asks for some, as where no node takes them; or lets them run again.
+pub(crate) async fn strand_controllers(ns: &Namespace, belay: &Belay, stranded: bool) -> anyhow::Result<()> {
+    let (unavailable, nowhere) = if stranded { (2, json!("true")) } else { (0, Value::Null) };
+    let patch = json!({"spec": {"strategy": {"rollingUpdate": {"maxUnavailable": unavailable}},
+        "template": {"spec": {"nodeSelector": {"nowhere": nowhere}}}}});
+    let args =
+        ["--namespace", SYSTEM, "patch", "deployment/belay-controller", "--type=merge", "--patch", &patch.to_string()];
+    ns.cluster().kubectl(args).ok().await?;
+    if !stranded {
+        return belay.whole(PATIENCE).await;
+    }
+    ns.eventually("no controller runs", PATIENCE, async || {
+        ensure!(belay.controller_pods().await?.iter().all(|pod| pod.node.is_empty()), "one does");
+        Ok(())
+    })
+    .await
+}
+
 /// A right that was taken from a component's ClusterRole.
 pub(crate) struct Right<'a> {
     ns: &'a Namespace,

@@ -8,7 +8,7 @@ use clap::Args;
 
 use crate::workspace;
 
-/// Between these stands the table in README.md.
+/// Between these stands the table in docs/measurements.md.
 const MARKS: [&str; 2] = ["<!-- figures: cargo xtask bench --write -->\n", "<!-- end of figures -->"];
 
 /// What to measure.
@@ -16,7 +16,7 @@ const MARKS: [&str; 2] = ["<!-- figures: cargo xtask bench --write -->\n", "<!--
 pub(crate) struct BenchArgs {
     /// Only these figures: load, ready, memory, costs, waits, plan.
     parts: Vec<String>,
-    /// Put the table into README.md. On a machine that does nothing else meanwhile.
+    /// Put the table into docs/measurements.md. On a machine that does nothing else meanwhile.
     #[arg(long, conflicts_with = "parts")]
     write: bool,
 }
@@ -41,9 +41,9 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
     if !args.write {
         return Ok(());
     }
-    let path = workspace::folder().join("README.md");
-    let readme = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let written = put(&readme, &table).with_context(|| format!("{} has no place for figures", path.display()))?;
+    let path = workspace::folder().join("docs/measurements.md");
+    let page = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    let written = put(&page, &table).with_context(|| format!("{} has no place for figures", path.display()))?;
     fs::write(&path, written).with_context(|| format!("cannot write {}", path.display()))
 }
 
@@ -69,9 +69,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_readme_has_a_place_for_figures() {
-        let readme = fs::read_to_string(workspace::folder().join("README.md")).unwrap();
-        assert!(put(&readme, "| a |\n").is_some());
+    fn the_page_has_a_place_for_figures() {
+        let page = fs::read_to_string(workspace::folder().join("docs/measurements.md")).unwrap();
+        assert!(put(&page, "| a |\n").is_some());
     }
 
     #[test]

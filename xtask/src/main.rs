@@ -5,6 +5,7 @@ mod control_plane;
 mod demo;
 mod fuzz;
 mod image;
+mod manifest;
 mod sbom;
 mod soak;
 mod test;
@@ -42,6 +43,12 @@ enum Command {
         #[arg(long, default_value_t = 60)]
         seconds: u64,
     },
+    /// Print Belay as one plain manifest, for `kubectl apply --server-side`.
+    Manifest {
+        /// The image, as the cluster can pull it.
+        #[arg(long, value_name = "REPOSITORY:TAG")]
+        image: String,
+    },
     /// Write what a release is made of, as CycloneDX, and say where it is.
     Sbom,
     /// Run everything that has to pass: format, lints, unit and property tests, chart and end-to-end tests.
@@ -58,6 +65,7 @@ fn main() -> ExitCode {
         Command::Demo(args) => demo::run(&args),
         Command::Soak(args) => soak::run(&args),
         Command::Fuzz { target, seconds } => fuzz::run(target.as_deref(), seconds),
+        Command::Manifest { image } => manifest::run(&image),
         Command::Sbom => sbom::run(),
         Command::Test { stages } => test::run(&stages),
     };

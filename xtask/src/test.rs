@@ -142,7 +142,7 @@ fn stages() -> anyhow::Result<Vec<Stage>> {
             _ => format!("on a real control plane: {target}"),
         };
         let mut args = vec!["test", "--package", "belay-e2e", "--test", &target];
-        if matches!(&*target, "e2e" | "handover") {
+        if matches!(&*target, "e2e" | "handover" | "install") {
             // Its tests mostly wait for others, each in a namespace of its own: more of them than cores is no load.
             args.extend(["--", "--test-threads=4"]);
         } else if target == "setbacks" {

@@ -40,3 +40,11 @@ helm.sh/hook: {{ .job.hook }}
 helm.sh/hook-weight: {{ .weight | quote }}
 helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end -}}
+
+{{/*
+The name of a hook's Job or Pod: (dict "root" $ "component" "cleanup" "spec" TEXT). Who applies rendered manifests keeps
+these objects, whose pods cannot be changed, so another spec has another name. 54 leaves room for that in a label's value.
+*/}}
+{{- define "belay.hookName" -}}
+{{ printf "%s-%s" (include "belay.fullname" .root) .component | trunc 54 | trimSuffix "-" }}-{{ sha256sum .spec | trunc 8 }}
+{{- end -}}

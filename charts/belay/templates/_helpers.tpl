@@ -45,7 +45,6 @@
 
 {{/* "true" where a capability is enabled; without one nothing runs, and so nothing has any rights. */}}
 {{- define "belay.enabled" -}}
-{{- include "belay.validate.sections" . -}}
 {{- if or .Values.evictionHold.enabled .Values.busyHints.enabled .Values.deletionCost.enabled -}}true{{- end -}}
 {{- end -}}
 
@@ -54,9 +53,9 @@
 {{- if or .Values.evictionHold.enabled .Values.busyHints.enabled -}}true{{- end -}}
 {{- end -}}
 
-{{/* "true" where workloads may be handed over by Scale; `--reuse-values` brings no value for that. */}}
+{{/* "true" where workloads may be handed over by Scale. */}}
 {{- define "belay.scales" -}}
-{{- if and .Values.evictionHold.enabled (ne (toJson .Values.evictionHold.scale.enabled) "false") -}}true{{- end -}}
+{{- if and .Values.evictionHold.enabled .Values.evictionHold.scale.enabled -}}true{{- end -}}
 {{- end -}}
 
 {{/*
@@ -65,7 +64,7 @@ refuse every eviction.
 */}}
 {{- define "belay.standbys" -}}
 {{- $eviction := .Values.admission.eviction -}}
-{{- $when := $eviction.standby | default "Auto" -}}
+{{- $when := $eviction.standby -}}
 {{- $wanted := or (eq $when "Always") (and (eq $when "Auto") (eq .Values.certs.mode "auto")) -}}
 {{- if and $wanted (include "belay.holds" .) (eq $eviction.failurePolicy "Ignore") (gt (int .Values.webhook.replicas) 1) -}}
 ["a", "b"]
@@ -138,7 +137,8 @@ kube-system, because the cluster hangs on it; and the user's. The program exclud
 {{- end -}}
 
 {{/*
-The namespaceSelector of every webhook: what is excluded from one capability is excluded from all.
+The namespaceSelector of every webhook: what is excluded from one capability is excluded from all, and so is a namespace
+that says so by its label.
 belay.namespaceSelector (dict "root" $ "only" list); an empty `only` stands for every namespace.
 */}}
 {{- define "belay.namespaceSelector" -}}
@@ -152,6 +152,9 @@ matchExpressions:
     operator: NotIn
     values:
       {{- include "belay.excludedNamespaces" .root | fromJsonArray | toYaml | nindent 6 }}
+  - key: belay.dev/ignore
+    operator: NotIn
+    values: ["true"]
   {{- with .only }}
   - key: kubernetes.io/metadata.name
     operator: In

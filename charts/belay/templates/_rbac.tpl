@@ -88,6 +88,12 @@ is granted by that name; the `create` of an object cannot be (RBAC knows no name
 - apiGroups: [""]
   resources: [pods]
   verbs: [{{ .pods }}]
+{{- if include "belay.holds" .root }}
+# Those that take themselves out by their label.
+- apiGroups: [""]
+  resources: [namespaces]
+  verbs: [get, list, watch]
+{{- end }}
 {{- if $values.evictionHold.enabled }}
 {{ include "belay.rules.evictionHold.read" .root }}
 {{- end }}
@@ -314,7 +320,7 @@ away what would write again.
 {{ include "belay.rules.cleanup.surges" . }}
 {{ include "belay.rules.cleanup.holds" . }}
 - apiGroups: [admissionregistration.k8s.io]
-  resources: [mutatingwebhookconfigurations]
+  resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
   resourceNames: [{{ include "belay.fullname" . | quote }}]
   verbs: [get, delete]
 {{- end -}}

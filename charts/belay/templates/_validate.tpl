@@ -1,26 +1,4 @@
 {{/*
-Sections of the values that are not there at all, which is what an upgrade with `--reuse-values` makes of those that are new:
-it takes the defaults from the chart before. Asked by whatever is rendered first, or Helm's words would be "nil pointer".
-*/}}
-{{- define "belay.validate.sections" -}}
-{{- range $path := list
-      "crds" "rbac" "image" "evictionHold" "evictionHold.doom" "evictionHold.scale"
-      "evictionHold.defaultPolicy" "busyHints" "deletionCost" "probe" "cleanup" "admission"
-      "admission.eviction" "admission.podCreation" "admission.binding" "admissionPolicy" "certs"
-      "certs.certManager" "certs.existingSecret" "webhook" "webhook.podDisruptionBudget"
-      "webhook.serviceAccount" "controller" "controller.leaderElection" "controller.podDisruptionBudget"
-      "controller.serviceAccount" "podMonitor" "serviceMonitor" "prometheusRule" "dashboard" "networkPolicy" -}}
-{{- $section := $.Values -}}
-{{- range $key := splitList "." $path -}}
-{{- $section = get ($section | default dict) $key -}}
-{{- end -}}
-{{- if not (kindIs "map" $section) -}}
-{{- fail (printf "the values have no %s, which this chart has defaults for: helm upgrade --reuse-values keeps the defaults of the chart before. Use --reset-then-reuse-values, or --values with a file of all that you set" $path) -}}
-{{- end -}}
-{{- end -}}
-{{- end -}}
-
-{{/*
 Values that the schema accepts one by one but that contradict each other, or that would leave a cluster worse off than
 without Belay. Each message names the value and the way out. Rendered by config.yaml, which every release has.
 */}}
@@ -32,9 +10,8 @@ without Belay. Each message names the value and the way out. Rendered by config.
 {{- fail (printf "%s cannot be the name of a Service (small letters, digits and dashes, a letter first): set fullnameOverride" (include "belay.fullname" .)) -}}
 {{- end -}}
 
-{{- if not .Values.image.repository -}}
-{{- fail "image.repository is empty: name the image to run, e.g. belay-dev/belay" -}}
-{{- end -}}
+{{- include "belay.validate.image" . -}}
+{{- include "belay.validate.logLevel" . -}}
 
 {{- range $component := list "webhook" "controller" -}}
 {{- $values := index $.Values $component -}}
@@ -48,11 +25,16 @@ without Belay. Each message names the value and the way out. Rendered by config.
 {{- fail (printf "%s.podDisruptionBudget.maxUnavailable is %v: every drain would wait for Belay's own pods for ever. Use at least 1" $component $values.podDisruptionBudget.maxUnavailable) -}}
 {{- end -}}
 {{- range $values.extraEnv -}}
-{{- if has .name (list "BELAY_CONFIG" "BELAY_CERTS" "BELAY_LISTEN" "BELAY_ADMIN_LISTEN" "BELAY_LOG" "BELAY_LOG_FORMAT" "BELAY_CONTROLLER" "BELAY_MUTATING_CONFIGURATION" "BELAY_VALIDATING_CONFIGURATION" "POD_NAME" "POD_UID" "POD_NAMESPACE") -}}
+{{- if has .name (list "BELAY_CONFIG" "BELAY_CERTS" "BELAY_LISTEN" "BELAY_ADMIN_LISTEN" "BELAY_LOG" "BELAY_LOG_FORMAT" "BELAY_CONTROLLER" "BELAY_AS_HOOK" "BELAY_MUTATING_CONFIGURATION" "BELAY_VALIDATING_CONFIGURATION" "POD_NAME" "POD_UID" "POD_NAMESPACE") -}}
 {{- fail (printf "%s.extraEnv sets %s, which the chart sets itself: use bindAddress, webhook.port, adminPort, logLevel or logFormat" $component .name) -}}
 {{- end -}}
 {{- end -}}
-{{- if and (ne $values.podAntiAffinity "None") $values.affinity.podAntiAffinity -}}
+{{- range $values.extraVolumes -}}
+{{- if has .name (list "config" "certs") -}}
+{{- fail (printf "%s.extraVolumes has one named %s, as the chart has itself: choose another name" $component .name) -}}
+{{- end -}}
+{{- end -}}
+{{- if and (ne $values.podAntiAffinity "None") (or $values.affinity.podAntiAffinity $.Values.affinity.podAntiAffinity) -}}
 {{- fail (printf "%s.podAntiAffinity is %s and %s.affinity.podAntiAffinity is set too: use one of them" $component $values.podAntiAffinity $component) -}}
 {{- end -}}
 {{- end -}}
@@ -171,4 +153,34 @@ without Belay. Each message names the value and the way out. Rendered by config.
 {{- end -}}
 
 {{- include "belay.validate.monitoring" . -}}
+{{- end -}}
+
+{{/* What no kubelet could pull is found here, not after Helm has waited five minutes for it. */}}
+{{- define "belay.validate.image" -}}
+{{- $image := .Values.image -}}
+{{- $host := `([A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?|\[[0-9A-Fa-f:]+\])(:[0-9]+)?` -}}
+{{- $part := `[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*` -}}
+{{- if not $image.repository -}}
+{{- fail "image.repository is empty: name the image to run, e.g. platform/belay" -}}
+{{- end -}}
+{{- if and $image.registry (not (regexMatch (printf "^%s(/%s)*$" $host $part) $image.registry)) -}}
+{{- fail (printf "image.registry is %q: write a host like registry.example.com or registry.example.com:5000, without https:// and without a slash at its end" $image.registry) -}}
+{{- end -}}
+{{- if not (regexMatch (printf "^%s%s(/%s)*$" (ternary "" (printf "(%s/)?" $host) (ne $image.registry "")) $part $part) $image.repository) -}}
+{{- fail (printf "image.repository is %q: write a path in small letters like platform/belay; a tag belongs in image.tag, a digest in image.digest" $image.repository) -}}
+{{- end -}}
+{{- $default := (.Files.Get "files/defaults.json" | fromJson).image.repository -}}
+{{- if and .Release.IsInstall (include "belay.enabled" .) (not $image.registry) (eq $image.repository $default) (ne $image.pullPolicy "Never") -}}
+{{- fail (printf "image.registry is empty: no image is published as %s, and whatever somebody puts there would run with Belay's rights. Build the image, push it, and set image.registry and image.repository; for one that is loaded into the nodes (kind, minikube) set image.pullPolicy=Never" $default) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* To the program a word alone that is no level is the name of a module, and all else is off then. It refuses the same. */}}
+{{- define "belay.validate.logLevel" -}}
+{{- range splitList "," .Values.logLevel -}}
+{{- $known := `^((?i:off|error|warn|warning|info|debug|trace)|[0-5]|(belay|webhook_certs|kube|hyper|h2|rustls|tokio|tower|axum)(_[a-z_]+)?)?$` -}}
+{{- if not (or (regexMatch `=|\[|\]|::` .) (regexMatch $known (trim .))) -}}
+{{- fail (printf "logLevel has %q, which is no level: write error, warn, info, debug or trace, or a filter like info,belay::webhook=debug" .) -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}

@@ -42,10 +42,19 @@ spec:
 {{- end -}}
 {{- end -}}
 
+{{/* The affinity of all parts, with each kind of it that the component has of its own instead, as JSON. */}}
+{{- define "belay.ownAffinity" -}}
+{{- $affinity := deepCopy .root.Values.affinity -}}
+{{- range $kind, $own := .values.affinity -}}
+{{- $_ := set $affinity $kind $own -}}
+{{- end -}}
+{{- toJson $affinity -}}
+{{- end -}}
+
 {{/* The user's affinity and what podAntiAffinity adds. Per revision, so that the surge pod of a rollout finds a node. */}}
 {{- define "belay.affinity" -}}
 {{- $values := index .root.Values .component -}}
-{{- $affinity := deepCopy $values.affinity -}}
+{{- $affinity := include "belay.ownAffinity" (dict "root" .root "values" $values) | fromJson -}}
 {{- if ne $values.podAntiAffinity "None" -}}
 {{- $term := dict
       "topologyKey" "kubernetes.io/hostname"
@@ -76,13 +85,25 @@ imagePullSecrets:
 securityContext:
   {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with .values.nodeSelector }}
+{{- with merge (dict) (.values.nodeSelector | default dict) .root.Values.nodeSelector }}
 nodeSelector:
   {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- with .values.tolerations }}
+{{- with concat .root.Values.tolerations .values.tolerations }}
 tolerations:
   {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{/* The same for the pod of a hook, which is placed like the controller's, but also beside it: (dict "root" $ "component" "probe"). */}}
+{{- define "belay.hookPodSpec" -}}
+{{- $like := dict "root" .root "component" .component "values" .root.Values.controller -}}
+restartPolicy: Never
+{{ include "belay.podSpec" $like }}
+{{- with (include "belay.ownAffinity" $like | fromJson).nodeAffinity }}
+affinity:
+  nodeAffinity:
+    {{- toYaml . | nindent 4 }}
 {{- end }}
 {{- end -}}
 
@@ -129,6 +150,10 @@ metadata:
   namespace: {{ $root.Release.Namespace | quote }}
   labels:
     {{- include "belay.labels" . | nindent 4 }}
+  {{- with $values.deploymentAnnotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
   replicas: {{ int $values.replicas }}
   revisionHistoryLimit: 3
@@ -170,6 +195,9 @@ spec:
             - {{ .component }}
             - --config
             - /etc/belay/config.yaml
+            {{- with $values.extraArgs }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           env:
             - name: POD_NAME
               valueFrom:
@@ -249,6 +277,9 @@ spec:
               mountPath: {{ include "belay.certs.folder" $root }}
               readOnly: true
             {{- end }}
+            {{- with $values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: config
           configMap:
@@ -256,5 +287,8 @@ spec:
         {{- with include "belay.certs.volume" . }}
         - name: certs
           {{- . | nindent 10 }}
+        {{- end }}
+        {{- with $values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
 {{- end -}}

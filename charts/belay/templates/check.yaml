@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- /*
 Helm cannot compile an expression, so the program checks the user's own rules before anything is changed. Whether this is
 a first installation it sees by the release's ConfigMap: to Argo CD every sync is one, and to Helm a second try is none.
@@ -6,7 +7,6 @@ no hooks, and who brings an account may have the image's pull secret there: both
 */}}
 {{- $busy := .Values.busyHints }}
 {{- if and (include "belay.enabled" .) $busy.enabled $busy.checkRules $busy.rules .Values.cleanup.enabled .Values.controller.serviceAccount.create }}
-{{- $values := .Values.controller }}
 {{- $component := dict "root" $ "component" "check" }}
 {{- $hook := dict "hook" "pre-install,pre-upgrade" }}
 {{- $name := printf "%s-check" (include "belay.fullname" .) }}
@@ -54,11 +54,12 @@ spec:
   egress:
     {{- include "belay.networkPolicy.egress" $ | nindent 4 }}
 {{- end }}
+{{- $spec := include "belay.check.jobSpec" . }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $name }}
+  name: {{ include "belay.hookName" (dict "root" $ "component" "check" "spec" (print $spec (toYaml $config))) }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "belay.labels" $component | nindent 4 }}
@@ -66,52 +67,52 @@ metadata:
     {{- include "belay.cleanup.annotations" (dict "job" $hook "weight" "0") | nindent 4 }}
     helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
 spec:
-  # As long as Helm itself waits for a hook by default.
-  activeDeadlineSeconds: 300
-  backoffLimit: 3
-  # Long enough to read why it failed; no release deletes it then.
-  ttlSecondsAfterFinished: 3600
-  # A wrong rule is as wrong the next time; a pod that was lost with its node is tried again.
-  podFailurePolicy:
-    rules:
-      - action: FailJob
-        onExitCodes: {operator: In, values: [1]}
-  template:
-    metadata:
-      {{- with $values.podAnnotations }}
-      annotations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      labels:
-        {{- merge (include "belay.labels" $component | fromYaml) $values.podLabels | toYaml | nindent 8 }}
-    spec:
-      restartPolicy: Never
-      {{- include "belay.podSpec" (dict "root" $ "component" "check" "values" $values) | nindent 6 }}
-      {{- with $values.affinity.nodeAffinity }}
-      affinity:
-        nodeAffinity:
-          {{- toYaml . | nindent 10 }}
-      {{- end }}
-      containers:
-        - name: check
-          {{- include "belay.containerImage" . | nindent 10 }}
-          args: [check-config, /etc/belay-check/rules.yaml]
-          env:
-            - name: BELAY_READ_SCHEMAS
-              value: "true"
-            - name: BELAY_INSTALLED
-              value: /etc/belay/config.yaml
-            {{- with $values.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
-          terminationMessagePolicy: FallbackToLogsOnError
-          volumeMounts:
-            - {name: rules, mountPath: /etc/belay-check, readOnly: true}
-            - {name: installed, mountPath: /etc/belay, readOnly: true}
-          {{- include "belay.containerLimits" (dict "root" $ "values" $values) | trim | nindent 10 }}
-      volumes:
-        - name: rules
-          configMap: {name: {{ $name }}}
-        - name: installed
-          configMap: {name: {{ include "belay.fullname" . }}-config, optional: true}
+  {{- $spec | nindent 2 }}
 {{- end }}
+
+{{- define "belay.check.jobSpec" -}}
+{{- $values := .Values.controller -}}
+{{- $component := dict "root" $ "component" "check" -}}
+# As long as Helm itself waits for a hook by default.
+activeDeadlineSeconds: 300
+backoffLimit: 3
+# Long enough to read why it failed; no release deletes it then.
+ttlSecondsAfterFinished: 3600
+# A wrong rule is as wrong the next time; a pod that was lost with its node is tried again.
+podFailurePolicy:
+  rules:
+    - action: FailJob
+      onExitCodes: {operator: In, values: [1]}
+template:
+  metadata:
+    {{- with $values.podAnnotations }}
+    annotations:
+      {{- toYaml . | nindent 6 }}
+    {{- end }}
+    labels:
+      {{- merge (include "belay.labels" $component | fromYaml) $values.podLabels | toYaml | nindent 6 }}
+  spec:
+    {{- include "belay.hookPodSpec" $component | nindent 4 }}
+    containers:
+      - name: check
+        {{- include "belay.containerImage" . | nindent 8 }}
+        args: [check-config, /etc/belay-check/rules.yaml]
+        env:
+          - name: BELAY_READ_SCHEMAS
+            value: "true"
+          - name: BELAY_INSTALLED
+            value: /etc/belay/config.yaml
+          {{- with $values.extraEnv }}
+          {{- toYaml . | nindent 10 }}
+          {{- end }}
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+          - {name: rules, mountPath: /etc/belay-check, readOnly: true}
+          - {name: installed, mountPath: /etc/belay, readOnly: true}
+        {{- include "belay.containerLimits" (dict "root" $ "values" $values) | trim | nindent 8 }}
+    volumes:
+      - name: rules
+        configMap: {name: {{ include "belay.fullname" . }}-check}
+      - name: installed
+        configMap: {name: {{ include "belay.fullname" . }}-config, optional: true}
+{{- end -}}

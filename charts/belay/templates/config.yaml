@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- include "belay.validate" . -}}
 {{- if include "belay.enabled" . }}
 apiVersion: v1

@@ -1,7 +1,8 @@
+{{- include "belay.defaults" . -}}
 {{- if .Values.crds.enabled }}
 {{- range $path, $_ := .Files.Glob "files/crds/*.yaml" }}
 {{- $crd := $.Files.Get $path | fromYaml }}
-{{- $annotations := $crd.metadata.annotations | default dict }}
+{{- $annotations := merge ($crd.metadata.annotations | default dict) $.Values.crds.annotations }}
 {{- if $.Values.crds.keep }}
 {{- $annotations = merge (dict "helm.sh/resource-policy" "keep") $annotations }}
 {{- end }}

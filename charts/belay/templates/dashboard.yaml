@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- with .Values.dashboard }}
 {{- if and .enabled (include "belay.enabled" $) }}
 apiVersion: v1
@@ -6,7 +7,7 @@ metadata:
   name: {{ include "belay.fullname" $ }}-dashboard
   namespace: {{ $.Release.Namespace | quote }}
   labels:
-    {{- merge (include "belay.labels" (dict "root" $) | fromYaml) .labels | toYaml | nindent 4 }}
+    {{- merge (include "belay.labels" (dict "root" $) | fromYaml) (.labels | default dict) | toYaml | nindent 4 }}
   {{- with .annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}

@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- define "belay.networkPolicy.egress" -}}
 - ports:
     - port: 53

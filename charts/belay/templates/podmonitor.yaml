@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- if and .Values.podMonitor.enabled (include "belay.enabled" .) }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
@@ -17,4 +18,12 @@ spec:
       path: /metrics
       interval: {{ .Values.podMonitor.interval }}
       scrapeTimeout: {{ .Values.podMonitor.scrapeTimeout }}
+      {{- with .Values.podMonitor.relabelings }}
+      relabelings:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.podMonitor.metricRelabelings }}
+      metricRelabelings:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- with .Values.prometheusRule }}
 {{- if and .enabled (include "belay.enabled" $) }}
 {{- $release := printf "namespace=%q" $.Release.Namespace }}

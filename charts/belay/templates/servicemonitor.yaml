@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- if and .Values.serviceMonitor.enabled (include "belay.enabled" .) }}
 {{- $labels := dict "root" . "component" "metrics" }}
 # Headless: Prometheus scrapes each pod. Of both components, since they are one program that serves the same metrics; pods
@@ -41,4 +42,12 @@ spec:
       path: /metrics
       interval: {{ .Values.serviceMonitor.interval }}
       scrapeTimeout: {{ .Values.serviceMonitor.scrapeTimeout }}
+      {{- with .Values.serviceMonitor.relabelings }}
+      relabelings:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+      {{- with .Values.serviceMonitor.metricRelabelings }}
+      metricRelabelings:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
 {{- end }}

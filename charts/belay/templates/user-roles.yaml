@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- if and .Values.rbac.create .Values.rbac.aggregateToUserRoles (include "belay.holds" .) }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -67,6 +67,8 @@ pub enum Allowed {
     IgnoredEvictor,
     /// The Deployment cannot be handed over by a restart now.
     Unsupported(Unsupported),
+    /// The controller is scaled to zero: nobody would make a replacement.
+    NoController,
     /// The hold was released before.
     Released,
     /// The same, without a replacement, and why.
@@ -102,6 +104,7 @@ impl Allowed {
             Self::NotProtected | Self::OptedInInVain(_) => "NotProtected",
             Self::IgnoredEvictor => "IgnoredEvictor",
             Self::Unsupported(unsupported) => unsupported.reason(),
+            Self::NoController => "NoController",
             Self::Released | Self::ReleasedUnreplaced(_) => "Released",
             Self::DeadlinePassed => "DeadlinePassed",
             Self::NotRecorded => "NotRecorded",
@@ -137,6 +140,9 @@ impl Allowed {
             Self::Unsupported(unsupported) => return Some(unsupported.advice()),
             Self::OptedInInVain(why) | Self::ReleasedUnreplaced(why) => why,
             Self::NotSynced => "not ready yet, eviction let through unprotected",
+            Self::NoController => {
+                "Belay's controller is scaled to zero, so nobody would make a replacement; eviction let through unprotected"
+            }
             Self::DeadlinePassed => "released after its deadline; what it was held for has not come",
             Self::NotRecorded => {
                 "the hold could not be recorded, eviction let through; see the webhook's log for the missing right or \

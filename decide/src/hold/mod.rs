@@ -115,6 +115,8 @@ pub struct Facts<'a> {
     pub hold: Option<&'a HoldView>,
     /// Why the annotation of its workload does not protect it.
     pub mistake: Option<&'a str>,
+    /// The controller's Deployment asks for no replica. A Lease without a holder says less: the next leader may be on its way.
+    pub controller_is_stopped: bool,
 }
 
 /// What a replica remembers of a victim that it held. Lost with the process; everything that must outlive it is
@@ -203,6 +205,7 @@ fn decide_wet(
     let unsupported = policy::supported(workload.deployment, &protection.settings, workload.autoscaler).err();
     match unsupported {
         Some(why) if why.ends_holds() || !drain.has_begun() => Decision::allow(Allowed::Unsupported(why)),
+        None if facts.controller_is_stopped && !drain.has_begun() => Decision::allow(Allowed::NoController),
         _ => hold_or_release(request, victim, workload, protection, unsupported, &drain, now),
     }
 }

@@ -89,6 +89,7 @@ impl Question {
             protection: scene.protection.as_ref(),
             hold: scene.holds.first(),
             mistake: None,
+            controller_is_stopped: false,
         };
         let request = Request { namespace: "shop", name: VICTIM, uid: None, dry_run: self.dry_run, evictor: "drainer" };
         decide(&request, &Rules::default(), &facts, memory, now)

@@ -16,10 +16,12 @@ use crate::view::{IntOrPercent, Strategy};
 
 /// A request, and everything that the replica knows when it comes.
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 struct Case {
     scene: Scene,
     rules: Rules,
     synced: bool,
+    controller_is_stopped: bool,
     known: bool,
     /// What is known of `node-1`.
     node: Option<Doomed>,
@@ -43,6 +45,7 @@ impl Case {
             },
             node: None,
             synced: true,
+            controller_is_stopped: false,
             known: true,
             namespace: "shop",
             uid: None,
@@ -98,11 +101,20 @@ impl Case {
                 protection: self.scene.protection.as_ref(),
                 hold: self.scene.holds.first(),
                 mistake: None,
+                controller_is_stopped: self.controller_is_stopped,
             },
             self.memory.as_ref(),
             self.moment(),
         )
     }
+}
+
+#[test]
+fn a_stopped_controller_keeps_a_hold_from_beginning_and_ends_none() {
+    let stopped = |scene| Case { controller_is_stopped: true, ..Case::of(scene) }.decide();
+    assert_eq!(stopped(Scene::quiet()), Decision::allow(Allowed::NoController));
+    assert!(Allowed::NoController.warning().is_some_and(|warning| warning.contains("scaled to zero")));
+    assert!(stopped(Scene::starting()).answer.held().is_some());
 }
 
 #[test]

@@ -98,6 +98,7 @@ impl World {
                 protection: Some(&protection),
                 hold: seen.holds.iter().find(|hold| hold.spec.victim_uid == *target.uid),
                 mistake: None,
+                controller_is_stopped: false,
             },
             replica.memory.get(&*target.uid),
             now,

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::*;
 use crate::testing::{ApiServer, Asked, Reply};
@@ -135,48 +135,88 @@ fn controller(status: &Value) -> Reply {
         "status": status}))
 }
 
+fn release(api: &ApiServer) -> Release<'_> {
+    let (client, namespace) = (&api.client, "belay-system");
+    Release { client, namespace, controller: "belay-controller", validating: "belay", mutating: "belay" }
+}
+
+const VALIDATING: &str = "DELETE /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/belay";
+const MUTATING: &str = "DELETE /apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/belay";
+
+fn whats(api: &ApiServer) -> Vec<String> {
+    api.asked().into_iter().map(|asked| asked.what).collect()
+}
+
 #[tokio::test]
-async fn the_controller_is_scaled_to_zero_and_its_pods_are_awaited() {
+async fn after_a_rehearsal_holds_are_stopped_and_then_the_controller_whose_pods_are_awaited() {
     let scale = Reply::Json(json!({"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "x"},
         "spec": {"replicas": 0}, "status": {"replicas": 0}}));
     let left = list(&[pod("belay-controller-1", false)], "");
     let api = scripted(vec![
         (CONTROLLER, vec![controller(&json!({}))]),
-        (SCALE, vec![scale]),
+        (SCALE, vec![scale.clone(), scale]),
         (PODS, vec![left, list(&[], "")]),
     ])
     .await;
-    stop_controller(&api.client, "belay-system", "belay-controller").await.unwrap();
+    release(&api).stop().await.unwrap();
     let asked = api.asked();
     let whats: Vec<_> = asked.iter().map(|asked| asked.what.as_str()).collect();
-    assert_eq!(whats, [CONTROLLER, SCALE, PODS, PODS]);
-    assert_eq!(asked[1].body, json!({"spec": {"replicas": 0}}));
-    assert_eq!(asked[2].query["labelSelector"], "app=controller");
-
-    let api = scripted(Vec::new()).await;
-    stop_controller(&api.client, "belay-system", "belay-controller").await.unwrap();
-    remove_webhooks(&api.client, "belay").await.unwrap();
-    assert_eq!(api.asked().len(), 2, "what is not there needs no stopping");
+    assert_eq!(whats, [VALIDATING, MUTATING, SCALE, VALIDATING, MUTATING, SCALE, CONTROLLER, PODS, PODS]);
+    let is_dry = |asked: &Asked| asked.query.contains_key("dryRun") || asked.body.get("dryRun").is_some();
+    assert_eq!(asked[..6].iter().map(is_dry).collect::<Vec<_>>(), [true, true, true, false, false, false]);
+    assert_eq!(asked[5].body, json!({"spec": {"replicas": 0}}));
+    assert_eq!(asked[7].query["labelSelector"], "app=controller");
 }
 
 #[tokio::test]
-async fn a_rollout_is_awaited_to_the_end_of_the_last_old_pod() {
-    let rolling = |observed: i64, replicas: i32, updated: i32, terminating: i32| {
-        controller(&json!({"observedGeneration": observed, "replicas": replicas, "updatedReplicas": updated,
-            "terminatingReplicas": terminating}))
+async fn a_refusal_ends_it_in_the_rehearsal_but_for_a_right_that_roles_of_before_lack() {
+    let api = scripted(vec![(SCALE, vec![Reply::Status(403, "a policy denies it")])]).await;
+    let error = format!("{:#}", release(&api).stop().await.unwrap_err());
+    assert!(error.contains("nothing was changed") && error.contains("a policy denies it"), "{error}");
+    assert_eq!(whats(&api), [VALIDATING, MUTATING, SCALE]);
+
+    let forbidden = Reply::Status(403, "User x cannot delete resource validatingwebhookconfigurations");
+    let api = scripted(vec![(VALIDATING, vec![forbidden.clone(), forbidden])]).await;
+    release(&api).stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn only_what_helm_or_argo_cd_has_installed_is_uninstalled_by_the_hook() {
+    const CONFIGURATION: &str = "GET /apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/belay";
+    let annotated = |key: &str| {
+        let spec = json!({"selector": {}, "template": {}});
+        vec![Reply::Json(json!({"metadata": {"annotations": {key: "belay"}}, "spec": spec}))]
     };
-    let states =
-        vec![rolling(1, 2, 2, 0), rolling(2, 3, 1, 0), rolling(2, 3, 2, 0), rolling(2, 2, 2, 1), rolling(2, 2, 2, 0)];
-    let count = states.len();
-    let api = scripted(vec![(CONTROLLER, states)]).await;
-    await_rollout(&api.client, "belay-system", "belay-controller").await.unwrap();
-    assert_eq!(api.asked().len(), count);
+    for (found, key, expected) in [
+        (CONTROLLER, "meta.helm.sh/release-name", Some(true)),
+        (CONTROLLER, "argocd.argoproj.io/tracking-id", Some(true)),
+        (CONTROLLER, "kubectl.kubernetes.io/last-applied-configuration", Some(false)),
+        (CONFIGURATION, "meta.helm.sh/release-name", Some(true)),
+        (CONFIGURATION, "example.com/team", Some(false)),
+        ("nothing", "", None),
+    ] {
+        let api = scripted(vec![(found, annotated(key))]).await;
+        assert_eq!(release(&api).runs_hooks().await.unwrap(), expected, "{found}: {key}");
+    }
+}
+
+#[tokio::test]
+async fn a_rollout_is_awaited_to_the_end_of_the_last_old_pod_also_where_its_status_does_not_count_that() {
+    let rolling = |observed: i64, replicas: i32, updated: i32| {
+        controller(&json!({"observedGeneration": observed, "replicas": replicas, "updatedReplicas": updated}))
+    };
+    let states = vec![rolling(1, 2, 2), rolling(2, 3, 1), rolling(2, 3, 2), rolling(2, 2, 2), rolling(2, 2, 2)];
+    let (new, mut old) = (pod("belay-controller-2", false), pod("belay-controller-1", false));
+    old["metadata"]["deletionTimestamp"] = json!("2026-11-30T14:00:00Z");
+    let pods = vec![list(&[old, new.clone()], ""), list(&[new], "")];
+    let api = scripted(vec![(CONTROLLER, states), (PODS, pods)]).await;
+    release(&api).await_rollout().await.unwrap();
+    assert_eq!(whats(&api), [CONTROLLER, CONTROLLER, CONTROLLER, CONTROLLER, PODS, CONTROLLER, PODS]);
 
     // Where nothing is enabled any more, there is no Deployment, and its pods may still be ending.
     let api = scripted(vec![(PODS, vec![list(&[pod("belay-controller-1", false)], ""), list(&[], "")])]).await;
-    await_rollout(&api.client, "belay-system", "belay-controller").await.unwrap();
-    let whats: Vec<_> = api.asked().into_iter().map(|asked| asked.what).collect();
-    assert_eq!(whats, [CONTROLLER, PODS, CONTROLLER, PODS]);
+    release(&api).await_rollout().await.unwrap();
+    assert_eq!(whats(&api), [CONTROLLER, PODS, CONTROLLER, PODS]);
 }
 
 fn meta(value: serde_json::Value) -> ObjectMeta {

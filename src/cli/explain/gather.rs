@@ -10,7 +10,7 @@ use belay_decide::removers::looks_for_controller;
 use belay_decide::view::Governor;
 use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::{ConfigMap, Pod};
+use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{DynamicObject, ListParams};
 use kube::core::{ApiResource, DeserializeGuard, GroupVersionKind};
@@ -24,7 +24,7 @@ use crate::cli::fill;
 use crate::cluster::apply::scaled_object;
 use crate::cluster::client::describe;
 use crate::cluster::clock::Clock;
-use crate::cluster::index::{AutoscalerSink, Index, IndexSink, SeenNode};
+use crate::cluster::index::{AutoscalerSink, Index, IndexSink, SeenNode, WorkloadKey, is_ignored};
 use crate::cluster::owners::{Resources, look_up};
 use crate::cluster::project_cost::{self, LeftOut, Pool};
 use crate::cluster::subset::{
@@ -117,10 +117,12 @@ pub(super) async fn workload(
     belay_namespace: &str,
     namespace: &str,
 ) -> SeenWorkloads {
-    let index = Index::new(Vec::new());
     let mut reading = Reading { client, namespace, unread: Vec::new() };
+    let settings = reading.settings(config, belay_namespace).await;
+    let index = Index::new(Vec::new()).controlled_by(config.controller(belay_namespace));
     reading.fill(&index, true).await;
-    SeenWorkloads { settings: Settings::of(config, belay_namespace), index, unread: reading.unread }
+    reading.fill_controller(&index, config.controller(belay_namespace)).await;
+    SeenWorkloads { settings, index, unread: reading.unread }
 }
 
 /// Reads a pod and everything around it.
@@ -138,14 +140,17 @@ pub(super) async fn pod(
         .map_err(|error| told(&error))
         .with_context(|| format!("cannot read the pod {namespace}/{name}"))?;
     let (rules, selects) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
-    let settings = Settings::of(config, belay_namespace);
+    let mut reading = Reading { client, namespace, unread: Vec::new() };
+    let settings = reading.settings(config, belay_namespace).await;
     let labels = object.labels();
     let excluded = settings.rules.excludes(namespace);
     let number = selects.iter().position(|selects| !excluded && selects.matches(namespace, labels));
-    let index = Index::new(rules);
+    let index = Index::new(rules).controlled_by(config.controller(belay_namespace));
 
-    let mut reading = Reading { client, namespace, unread: Vec::new() };
     let mut holds = reading.fill(&index, config.eviction_hold.enabled).await;
+    if config.eviction_hold.enabled {
+        reading.fill_controller(&index, config.controller(belay_namespace)).await;
+    }
     let governed = match number.and_then(|number| Some((number, index.rules().get(number)?))) {
         Some((number, rule)) => {
             let pod = project_busy::pod(&object, rule, Clock::wall());
@@ -280,6 +285,25 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
+    /// The configuration's settings, with this namespace excluded where it says so itself.
+    async fn settings(&mut self, config: &Config, belay_namespace: &str) -> Settings {
+        let mut settings = Settings::of(config, belay_namespace);
+        match Api::<Namespace>::all(self.client.clone()).get_opt(self.namespace).await {
+            Ok(Some(found)) if is_ignored(found.labels()) => settings.rules.excluded_namespaces.push(found.name_any()),
+            Ok(_) => {}
+            Err(error) => self.unread.push(format!("the namespace: {}", describe(&error))),
+        }
+        settings
+    }
+
+    async fn fill_controller(&mut self, index: &Index, key: WorkloadKey) {
+        match Api::<DeploymentSubset>::namespaced(self.client.clone(), &key.namespace).get_opt(&key.name).await {
+            Ok(Some(found)) => IndexSink(index.clone()).apply(project::deployment(&found)),
+            Ok(None) => {}
+            Err(error) => self.unread.push(format!("Belay's controller: {}", describe(&error))),
+        }
+    }
+
     /// Fills the cache with what decisions about handovers read in this namespace. Gives the holds there back.
     async fn fill(&mut self, index: &Index, handovers: bool) -> Vec<HoldView> {
         let mut sink = IndexSink(index.clone());

@@ -248,7 +248,13 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
             let names = |health: &[Health]| health.iter().map(|one| one.what.to_lowercase()).collect::<Vec<_>>();
             let hands_over = expected.len() == ALL.len();
             let scaled = [SCALED.0, "rollout.argoproj.io"].into_iter().chain(OBSTACLES).filter(|_| hands_over);
-            assert_eq!(names(&holds), needed.iter().copied().chain(scaled).collect::<Vec<_>>(), "{label}");
+            let with_namespaces =
+                |name: &&'static str| [*name].into_iter().chain((*name == "evictionholds").then_some("namespaces"));
+            assert_eq!(
+                names(&holds),
+                needed.iter().flat_map(with_namespaces).chain(scaled).collect::<Vec<_>>(),
+                "{label}"
+            );
             assert_eq!(names(&of_costs), if cost { RANKED } else { &[] }, "{label}");
             let mut health = [holds, of_costs].concat();
             if let Some(costs) = &costs {
@@ -257,7 +263,7 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
             let filled = crate::cluster::watch::synced(&health, &stop);
             assert!(tokio::time::timeout(Duration::from_secs(20), filled).await.expect("the caches are not filled"));
 
-            let mut expected: Vec<_> = expected.to_vec();
+            let mut expected: Vec<_> = expected.iter().flat_map(with_namespaces).collect();
             expected.extend(OBSTACLES.into_iter().filter(|_| hands_over));
             expected.extend((hands_over && has_others).then_some(SCALED.1));
             expected.extend(cost.then_some("replicationcontrollers"));

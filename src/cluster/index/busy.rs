@@ -197,6 +197,11 @@ impl Busy {
     fn governed(&self, namespace: &str, name: &str) -> Option<(usize, &BusyPod)> {
         get(&self.pods, namespace, name)?.first_key_value().map(|(rule, pod)| (*rule, pod))
     }
+
+    /// Names of the pods of a namespace that a rule selects.
+    pub(super) fn selected_in(&self, namespace: &str) -> impl Iterator<Item = &str> {
+        self.pods.get(namespace).into_iter().flatten().map(|(name, _)| &**name)
+    }
 }
 
 /// What is known of a pod for busy rules.
@@ -234,7 +239,9 @@ impl Index {
     /// Asks about a pod.
     pub fn busy<R>(&self, key: &PodKey, ask: impl FnOnce(BusyFacts<'_>) -> R) -> R {
         let state = self.state.read();
-        let governed = state.busy.governed(&key.namespace, &key.name).and_then(|(number, pod)| {
+        let selected =
+            state.busy.governed(&key.namespace, &key.name).filter(|_| !state.ignored.contains(&*key.namespace));
+        let governed = selected.and_then(|(number, pod)| {
             let rule = self.rules.get(number)?;
             let seen = Seen { pod, owner: state.busy.found(rule, pod), linked: state.busy.linked(rule, pod) };
             let node = state.nodes.drain(pod.node.as_deref());

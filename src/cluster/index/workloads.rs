@@ -106,6 +106,9 @@ pub fn workload_named_in<'a>(replica_set: &'a str, label: impl Fn(&str) -> Optio
 
 impl State {
     fn protection(&self, deployment: &DeploymentView, default: &DefaultPolicy) -> Option<Protection> {
+        if self.ignored.contains(deployment.namespace.as_str()) {
+            return None;
+        }
         let policies: Vec<&PolicyView> = self
             .policies
             .get(deployment.namespace.as_str())
@@ -219,8 +222,10 @@ impl Index {
         let hold = get(&state.holds, namespace, &hold_name(HoldReason::Handover, &victim.name, &victim.uid))
             .filter(|hold| hold.spec.victim_uid == *victim.uid);
         let mistake = if protection.is_none() { state.mistake_about(victim) } else { None };
+        let controller = self.controller.as_deref().and_then(|key| get(&state.deployments, &key.namespace, &key.name));
         ask(&Facts {
             mistake: mistake.as_deref(),
+            controller_is_stopped: controller.is_some_and(|controller| controller.replicas == 0),
             synced,
             victim: Some(victim),
             workload: workload.as_ref(),

@@ -164,6 +164,10 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch]
+  # Those that take themselves out by their label.
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch]
@@ -297,6 +301,10 @@ rules:
     verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [pods]
+    verbs: [get, list, watch]
+  # Those that take themselves out by their label.
+  - apiGroups: [""]
+    resources: [namespaces]
     verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [nodes]
@@ -654,7 +662,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
       containers:
         - name: controller
-          image: "belay-dev/belay:0.1.0"
+          image: "images.example.com/belay-dev/belay:0.1.0"
           imagePullPolicy: IfNotPresent
           args:
             - controller
@@ -809,7 +817,7 @@ spec:
           whenUnsatisfiable: DoNotSchedule
       containers:
         - name: webhook
-          image: "belay-dev/belay:0.1.0"
+          image: "images.example.com/belay-dev/belay:0.1.0"
           imagePullPolicy: IfNotPresent
           args:
             - webhook
@@ -928,6 +936,9 @@ webhooks:
           values:
             - belay-system
             - kube-system
+        - key: belay.dev/ignore
+          operator: NotIn
+          values: ["true"]
     matchConditions:
       # Only a Deployment's pods are handed over: no call is spent on those of Jobs, DaemonSets, StatefulSets and nodes.
       - name: owned-by-replicaset
@@ -981,6 +992,9 @@ webhooks:
           values:
             - belay-system
             - kube-system
+        - key: belay.dev/ignore
+          operator: NotIn
+          values: ["true"]
   # The way of the entry above, for probes alone: they ask whether evictions come to Belay.
   - name: canary.hold.belay.dev
     admissionReviewVersions: [v1]
@@ -1039,6 +1053,9 @@ webhooks:
           values:
             - belay-system
             - kube-system
+        - key: belay.dev/ignore
+          operator: NotIn
+          values: ["true"]
   # The first entry once more, by half of the replicas: it holds where that one meets a replica that has just died.
   - name: b.eviction.hold.belay.dev
     admissionReviewVersions: [v1]
@@ -1066,6 +1083,9 @@ webhooks:
           values:
             - belay-system
             - kube-system
+        - key: belay.dev/ignore
+          operator: NotIn
+          values: ["true"]
 ---
 # Source: belay/templates/cleanup/serviceaccount.yaml
 apiVersion: v1
@@ -1170,7 +1190,7 @@ rules:
     resources: [evictionholds]
     verbs: [list, delete]
   - apiGroups: [admissionregistration.k8s.io]
-    resources: [mutatingwebhookconfigurations]
+    resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
     resourceNames: ["belay"]
     verbs: [get, delete]
 
@@ -1473,7 +1493,7 @@ subjects:
 apiVersion: v1
 kind: Pod
 metadata:
-  name: belay-probe
+  name: belay-probe-406cc95c
   namespace: "belay-system"
   labels:
     app.kubernetes.io/component: probe
@@ -1501,7 +1521,7 @@ spec:
     kubernetes.io/os: linux
   containers:
     - name: probe
-      image: "belay-dev/belay:0.1.0"
+      image: "images.example.com/belay-dev/belay:0.1.0"
       imagePullPolicy: IfNotPresent
       args:
         - probe
@@ -1530,13 +1550,12 @@ spec:
           drop:
           - ALL
         readOnlyRootFilesystem: true
-
 ---
 # Source: belay/templates/cleanup/job.yaml
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-cleanup
+  name: belay-cleanup-488b9606
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
@@ -1550,6 +1569,7 @@ metadata:
     helm.sh/hook: pre-delete
     helm.sh/hook-weight: "0"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
 spec:
   # As long as Helm itself waits for a hook by default.
   activeDeadlineSeconds: 300
@@ -1578,7 +1598,7 @@ spec:
         kubernetes.io/os: linux
       containers:
         - name: cleanup
-          image: "belay-dev/belay:0.1.0"
+          image: "images.example.com/belay-dev/belay:0.1.0"
           imagePullPolicy: IfNotPresent
           args:
             - cleanup
@@ -1592,6 +1612,9 @@ spec:
               value: belay-controller
             - name: BELAY_MUTATING_CONFIGURATION
               value: "belay"
+            # A variable, which an older image passes over.
+            - name: BELAY_AS_HOOK
+              value: "true"
             - name: BELAY_LOG
               value: "info"
             - name: BELAY_LOG_FORMAT
@@ -1614,7 +1637,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-leftovers
+  name: belay-leftovers-51fe11e1
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
@@ -1628,6 +1651,7 @@ metadata:
     helm.sh/hook: post-upgrade,post-rollback
     helm.sh/hook-weight: "0"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
 spec:
   # As long as Helm itself waits for a hook by default.
   activeDeadlineSeconds: 300
@@ -1656,7 +1680,7 @@ spec:
         kubernetes.io/os: linux
       containers:
         - name: leftovers
-          image: "belay-dev/belay:0.1.0"
+          image: "images.example.com/belay-dev/belay:0.1.0"
           imagePullPolicy: IfNotPresent
           args:
             - cleanup
@@ -1670,6 +1694,9 @@ spec:
               value: belay-controller
             - name: BELAY_MUTATING_CONFIGURATION
               value: "belay"
+            # A variable, which an older image passes over.
+            - name: BELAY_AS_HOOK
+              value: "true"
             - name: BELAY_LOG
               value: "info"
             - name: BELAY_LOG_FORMAT

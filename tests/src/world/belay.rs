@@ -34,6 +34,9 @@ pub const USERS: &str = "system:serviceaccount:belay-system:";
 /// The last path element of the chart's image.
 const IMAGE: &str = "belay";
 
+/// The image is on the nodes, and in no registry.
+const ON_THE_NODES: &str = "--set=image.pullPolicy=Never";
+
 /// Two, so that replicas can be spread over them.
 const SYSTEM_NODES: [&str; 2] = ["system-1", "system-2"];
 
@@ -58,7 +61,19 @@ impl Belay {
         Self { cluster: cluster.clone() }
     }
 
-    pub(super) async fn install(cluster: &Cluster, values: Value) -> anyhow::Result<Self> {
+    /// The folder of the chart.
+    ///
+    /// # Errors
+    /// When its path is no text.
+    pub fn chart() -> anyhow::Result<String> {
+        workspace().join("charts/belay").to_str().map(str::to_owned).context("the work tree's path is not UTF-8")
+    }
+
+    /// Makes nodes for Belay, on which pods of its image run the program.
+    ///
+    /// # Errors
+    /// When the program cannot be built, or the API server does not answer.
+    pub async fn prepare(cluster: &Cluster) -> anyhow::Result<()> {
         let path = program().await?;
         let environment = [
             ("BELAY_LISTEN", format!("0.0.0.0:{WEBHOOK_PORT}")),
@@ -70,6 +85,11 @@ impl Belay {
         if nodes.get_opt(SYSTEM_NODES[0]).await?.is_none() {
             add_nodes(cluster, &SYSTEM_NODES.map(str::to_owned), &json!({})).await?;
         }
+        Ok(())
+    }
+
+    pub(super) async fn install(cluster: &Cluster, values: Value) -> anyhow::Result<Self> {
+        Self::prepare(cluster).await?;
         let belay = Self::of(cluster);
         belay.helm(&["upgrade", "--install", "--create-namespace"], &values).await?;
         Ok(belay)
@@ -101,9 +121,9 @@ impl Belay {
     }
 
     async fn helm(&self, verb: &[&str], values: &Value) -> anyhow::Result<()> {
-        let chart = workspace().join("charts/belay");
-        let chart = chart.to_str().context("the work tree's path is not UTF-8")?;
-        let here = [RELEASE, chart, "--namespace", NAMESPACE, "--wait", INSTALL_TIMEOUT, "--values", "-"];
+        let chart = Self::chart()?;
+        let here =
+            [RELEASE, &chart, "--namespace", NAMESPACE, "--wait", INSTALL_TIMEOUT, ON_THE_NODES, "--values", "-"];
         let tool = self.cluster.helm(verb.iter().chain(&here)).stdin(&values.to_string());
         let exit = tool.output().await?;
         ensure!(exit.success(), "{exit}\n{}", self.logs());

@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 use belay_e2e::process::Spawner;
 use belay_e2e::programs::{Programs, which};
 use belay_e2e::tools::{Running, Tool};
-use belay_e2e::world::{Cluster, Namespace, Options, PodInfo, Workload, eventually};
+use belay_e2e::world::{Belay, Cluster, Namespace, Options, PodInfo, Workload, eventually};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{DynamicObject, ListParams};
@@ -81,13 +81,14 @@ impl Stage {
     fn own() -> anyhow::Result<Self> {
         let began = Instant::now();
         println!("Starting a control plane: etcd, kube-apiserver, kube-controller-manager, kube-scheduler.");
-        let cluster = Cluster::start(Options::default())?;
+        let cluster = Cluster::start_with(Programs::ready_made()?, Options::default())?;
         let namespace = cluster.block_on(async {
             let namespace = cluster.namespace("demo").await?;
             namespace.nodes(2).await?;
             anyhow::Ok(namespace)
         })?;
-        println!("Ready in {:.1?}: Kubernetes 1.37, two simulated nodes.", began.elapsed());
+        let version = cluster.block_on(cluster.client().apiserver_version())?.git_version;
+        println!("Ready in {:.1?}: Kubernetes {version}, two simulated nodes.", began.elapsed());
         let tools = Tools {
             spawner: cluster.control_plane().spawner().clone(),
             kubectl: cluster.programs().kubectl.clone(),
@@ -104,7 +105,7 @@ impl Stage {
         let (kubectl, helm) = match (which("kubectl"), which("helm")) {
             (Some(kubectl), Some(helm)) => (kubectl, helm),
             _ => {
-                let programs = Programs::ensure()?;
+                let programs = Programs::ready_made()?;
                 (programs.kubectl, programs.helm)
             }
         };
@@ -209,25 +210,11 @@ impl Stage {
                         "Belay is not installed in this cluster: name its image with --image, as the cluster can pull it"
                     )
                 };
-                let (repository, tag) = image.rsplit_once(':').context("--image must be REPOSITORY:TAG")?;
+                let ([repository, tag], chart) = (crate::manifest::image_values(image)?, Belay::chart()?);
                 println!("Installing Belay: helm upgrade --install belay charts/belay --namespace {BELAY_NAMESPACE}");
-                let chart = Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts/belay");
-                let chart = chart.to_str().context("the work tree's path is not UTF-8")?.to_owned();
-                let (repository, tag) = (format!("image.repository={repository}"), format!("image.tag={tag}"));
-                let args = [
-                    "upgrade",
-                    "--install",
-                    "belay",
-                    &chart,
-                    "--namespace",
-                    BELAY_NAMESPACE,
-                    "--create-namespace",
-                    "--wait",
-                    "--set",
-                    &repository,
-                    "--set",
-                    &tag,
-                ];
+                let place = ["--namespace", BELAY_NAMESPACE, "--create-namespace"];
+                let args =
+                    [&["upgrade", "--install", "belay", &chart, "--wait", &repository, &tag][..], &place].concat();
                 self.tools.tool(&self.tools.helm, &args).ok().await?;
             }
         }

@@ -144,6 +144,13 @@ spec:
                 description: The workload by name.
                 nullable: true
                 properties:
+                  apiVersion:
+                    description: >-
+                      apps/v1, or argoproj.io/v1alpha1 for a Rollout, as autoscalers name their
+                      targets; may be left out.
+                    maxLength: 253
+                    nullable: true
+                    type: string
                   kind:
                     default: Deployment
                     description: "Deployment, or Rollout (Argo Rollouts, with handover: Scale)."
@@ -174,6 +181,10 @@ spec:
               rule: has(self.targetRef) != has(self.selector)
             - message: "selector must not be empty: to cover a whole namespace use the Helm value evictionHold.defaultPolicy"
               rule: "!has(self.selector) || (has(self.selector.matchLabels) && size(self.selector.matchLabels) > 0) || (has(self.selector.matchExpressions) && size(self.selector.matchExpressions) > 0)"
+            - message: >-
+                targetRef.apiVersion must be apps/v1 for a Deployment and argoproj.io/v1alpha1
+                for a Rollout
+              rule: "!has(self.targetRef) || !has(self.targetRef.apiVersion) || self.targetRef.apiVersion.startsWith(self.targetRef.kind == 'Rollout' ? 'argoproj.io/' : 'apps/')"
           status:
             description: What Belay found and did.
             nullable: true

@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- if include "belay.enabled" . }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingWebhookConfiguration

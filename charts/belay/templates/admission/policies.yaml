@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- if and .Values.admissionPolicy.enabled (include "belay.enabled" .) }}
 {{- $fullname := include "belay.fullname" . }}
 {{- $own := include "belay.writers" . | fromJsonArray }}

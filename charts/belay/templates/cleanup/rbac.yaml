@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- range include "belay.cleanup.jobs" . | fromJsonArray }}
 {{- $annotations := include "belay.cleanup.annotations" (dict "job" . "weight" "-5") }}
 ---

@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- range include "belay.cleanup.jobs" . | fromJsonArray }}
 ---
 apiVersion: v1

@@ -1,6 +1,8 @@
+{{- include "belay.defaults" . -}}
 {{- if include "belay.helmTest" . }}
 {{- $values := .Values.controller }}
 {{- $component := dict "root" $ "component" "probe" }}
+{{- $spec := include "belay.probe.podSpec" . }}
 {{- $hook := dict "hook" "test" }}
 apiVersion: v1
 kind: ServiceAccount
@@ -18,37 +20,36 @@ automountServiceAccountToken: false
 apiVersion: v1
 kind: Pod
 metadata:
-  name: {{ include "belay.fullname" . }}-probe
+  name: {{ include "belay.hookName" (dict "root" $ "component" "probe" "spec" $spec) }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- merge (include "belay.labels" $component | fromYaml) $values.podLabels | toYaml | nindent 4 }}
   annotations:
     {{- merge (include "belay.cleanup.annotations" (dict "job" $hook "weight" "0") | fromYaml) $values.podAnnotations | toYaml | nindent 4 }}
 spec:
-  restartPolicy: Never
-  {{- include "belay.podSpec" (dict "root" $ "component" "probe" "values" $values) | nindent 2 }}
-  {{- with $values.affinity.nodeAffinity }}
-  affinity:
-    nodeAffinity:
-      {{- toYaml . | nindent 6 }}
-  {{- end }}
-  containers:
-    - name: probe
-      {{- include "belay.containerImage" . | nindent 6 }}
-      args:
-        - probe
-        # More than one, since the API server chooses a replica each time.
-        - --attempts=10
-      env:
-        - name: POD_NAMESPACE
-          valueFrom:
-            fieldRef:
-              fieldPath: metadata.namespace
-        - name: BELAY_VALIDATING_CONFIGURATION
-          value: {{ include "belay.fullname" . | quote }}
-        {{- include "belay.logEnv" . | nindent 8 }}
-        {{- with $values.extraEnv }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      {{- include "belay.containerLimits" (dict "root" $ "values" $values) | trim | nindent 6 }}
+  {{- $spec | nindent 2 }}
 {{- end }}
+
+{{- define "belay.probe.podSpec" -}}
+{{- $values := .Values.controller -}}
+{{ include "belay.hookPodSpec" (dict "root" $ "component" "probe") }}
+containers:
+  - name: probe
+    {{- include "belay.containerImage" . | nindent 4 }}
+    args:
+      - probe
+      # More than one, since the API server chooses a replica each time.
+      - --attempts=10
+    env:
+      - name: POD_NAMESPACE
+        valueFrom:
+          fieldRef:
+            fieldPath: metadata.namespace
+      - name: BELAY_VALIDATING_CONFIGURATION
+        value: {{ include "belay.fullname" . | quote }}
+      {{- include "belay.logEnv" . | nindent 6 }}
+      {{- with $values.extraEnv }}
+      {{- toYaml . | nindent 6 }}
+      {{- end }}
+    {{- include "belay.containerLimits" (dict "root" $ "values" $values) | trim | nindent 4 }}
+{{- end -}}

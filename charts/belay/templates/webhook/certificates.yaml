@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- if and (include "belay.enabled" .) (eq .Values.certs.mode "certManager") }}
 {{- $labels := include "belay.labels" (dict "root" . "component" "webhook") -}}
 {{- $authority := printf "%s-ca" (include "belay.webhookName" .) -}}

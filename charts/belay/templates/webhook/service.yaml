@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- if include "belay.enabled" . }}
 {{- range $group := prepend (include "belay.standbys" . | fromJsonArray) "" }}
 ---
@@ -10,6 +11,12 @@ metadata:
     {{- include "belay.labels" (dict "root" $ "component" "webhook") | nindent 4 }}
 spec:
   type: ClusterIP
+  {{- with $.Values.webhook.service.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
+  {{- with $.Values.webhook.service.ipFamilies }}
+  ipFamilies: {{ toJson . }}
+  {{- end }}
   selector:
     {{- include "belay.selectorLabels" (dict "root" $ "component" "webhook") | nindent 4 }}
     {{- with $group }}

@@ -1,3 +1,4 @@
+{{- include "belay.defaults" . -}}
 {{- if include "belay.enabled" . }}
 {{ include "belay.serviceAccount" (dict "root" . "component" "webhook") }}
 {{- end }}

@@ -148,6 +148,7 @@ impl World {
                     protection: protection.as_ref(),
                     hold: seen.holds.iter().find(|hold| hold.spec.victim_uid == *target.uid),
                     mistake: None,
+                    controller_is_stopped: false,
                 };
                 let (name, uid) = (&*target.name, Some(&*target.uid));
                 let request = Request { namespace: "shop", name, uid, dry_run: false, evictor: "drainer" };

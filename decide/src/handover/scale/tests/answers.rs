@@ -14,6 +14,7 @@ pub(super) fn answer(stage: &Stage) -> Answer {
         protection: stage.protection.as_ref(),
         hold: stage.holds.iter().find(|hold| hold.spec.victim_name == "a"),
         mistake: None,
+        controller_is_stopped: false,
     };
     let request = Request { namespace: "shop", name: "a", uid: None, dry_run: false, evictor: "drainer" };
     let now = Moment { wall: stage.now, uptime: Duration::ZERO };

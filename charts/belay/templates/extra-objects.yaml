@@ -1,0 +1,5 @@
+{{- include "belay.defaults" . -}}
+{{- range .Values.extraObjects }}
+---
+{{ toYaml . }}
+{{- end }}

@@ -1,0 +1,55 @@
+//! Namespaces that take themselves out by a label. The API server does not ask the webhook about them; this keeps the
+//! controller from acting there, and from calling anything protected.
+
+use std::collections::BTreeMap;
+
+use super::sinks::{Kind, Touched};
+use super::{Index, PodKey, State};
+
+/// The label, with its value, as a selector. The chart's webhook configurations have the same.
+pub const IGNORED: &str = "belay.dev/ignore=true";
+
+/// A namespace that has the label, by its name.
+#[derive(Clone, Debug)]
+pub struct IgnoredNamespace(pub Box<str>);
+
+/// These labels of a namespace take it out.
+pub fn is_ignored(labels: &BTreeMap<String, String>) -> bool {
+    IGNORED.split_once('=').is_some_and(|(key, value)| labels.get(key).is_some_and(|found| found == value))
+}
+
+impl Index {
+    /// The namespace has taken itself out.
+    pub fn ignores(&self, namespace: &str) -> bool {
+        self.state.read().ignored.contains(namespace)
+    }
+}
+
+fn touch(state: &State, namespace: &str, touched: &mut Touched) {
+    touched.policies.push(namespace.into());
+    touched.all_with_holds(state, Some(namespace));
+    state.touch_doomed(touched);
+    touched.pods.extend(state.busy.selected_in(namespace).map(|name| PodKey::new(namespace, name)));
+}
+
+impl Kind for IgnoredNamespace {
+    fn clear(state: &mut State) {
+        state.ignored.clear();
+    }
+
+    fn put(self, state: &mut State, touched: &mut Touched) {
+        touch(state, &self.0, touched);
+        state.ignored.insert(self.0);
+    }
+
+    fn take(self, state: &mut State, touched: &mut Touched) {
+        state.ignored.remove(&self.0);
+        touch(state, &self.0, touched);
+    }
+
+    fn known(state: &State, touched: &mut Touched) {
+        for namespace in &state.ignored {
+            touch(state, namespace, touched);
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! What people look for in any chart: an image that can exist, values for all parts, doors for what was not thought of.
+
+use serde_json::{Value, json};
+
+use crate::chart::{self, Objects};
+use crate::matrix;
+
+#[test]
+fn an_image_that_cannot_exist_or_is_not_ours_and_a_level_that_is_none_are_refused() {
+    let image = |registry: &str, repository: &str| json!({"image": {"registry": registry, "repository": repository}});
+    let level = |level: &str| json!({"image": {"pullPolicy": "Never"}, "logLevel": level});
+    for (values, is_upgrade, refused_by) in [
+        (json!({}), false, Some("image.registry is empty")),
+        (json!({}), true, None),
+        (json!({"image": {"pullPolicy": "Never"}}), false, None),
+        (image("", "localhost:5000/platform/belay"), false, None),
+        (image("registry.example.com:5000/mirror", "platform/be_lay"), false, None),
+        (image("https://registry.example.com", "belay"), true, Some("image.registry")),
+        (image("registry.example.com/", "belay"), true, Some("image.registry")),
+        (image("", "registry.example.com/platform/belay:0.1.0"), true, Some("image.tag")),
+        (image("registry.example.com", "belay@sha256:abc"), true, Some("image.digest")),
+        (image("registry.example.com", "Platform/belay"), true, Some("small letters")),
+        (level("warning"), false, None),
+        (level("INFO,belay::webhook=debug,kube_client"), false, None),
+        (level("verbose"), false, Some("logLevel has \"verbose\"")),
+        (level("info."), false, Some("logLevel")),
+    ] {
+        let more: &[&str] = if is_upgrade { &["--is-upgrade"] } else { &[] };
+        match (chart::template_as_given(&chart::folder(), &values, more), refused_by) {
+            (Ok(_), None) => {}
+            (Err(error), Some(words)) => assert!(error.contains(words), "{values}: {error}"),
+            (found, _) => panic!("{values}: {:?}", found.err()),
+        }
+    }
+}
+
+#[test]
+fn placement_is_set_once_for_all_pods_and_a_components_own_has_the_last_word() {
+    let nodes = |pool: &str| {
+        let term = json!({"matchExpressions": [{"key": "pool", "operator": "In", "values": [pool]}]});
+        json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}})
+    };
+    let own = json!({"nodeSelector": {"tier": "edge"}, "tolerations": [{"key": "edge"}], "affinity": nodes("edge")});
+    let objects = Objects::render(&json!({"nodeSelector": {"tier": "system"}, "tolerations": [{"key": "system"}],
+        "affinity": nodes("system"), "webhook": own}));
+    assert_eq!(objects.pods().count(), 5);
+    for (name, pod) in objects.pods() {
+        let (pool, tolerations) = match &*name {
+            "Deployment/belay-webhook" => ("edge", json!([{"key": "system"}, {"key": "edge"}])),
+            _ => ("system", json!([{"key": "system"}])),
+        };
+        assert_eq!(pod["spec"]["nodeSelector"], json!({"kubernetes.io/os": "linux", "tier": pool}), "{name}");
+        assert_eq!((&pod["spec"]["tolerations"], &pod["spec"]["affinity"]), (&tolerations, &nodes(pool)), "{name}");
+    }
+}
+
+#[test]
+fn further_objects_stay_text() {
+    let object =
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "own"}, "data": {"a": "{{ fail 1 }}"}});
+    assert_eq!(*Objects::render(&json!({"extraObjects": [object]})).get("ConfigMap", "own"), object);
+}
+
+/// The names of the Jobs and Pods, as they are.
+fn hook_pods(values: &Value) -> Vec<String> {
+    let objects = Objects::render(values);
+    let hooks = objects.of_kind("Job").chain(objects.of_kind("Pod"));
+    hooks.map(|hook| hook["metadata"]["name"].as_str().expect("a name").to_owned()).collect()
+}
+
+#[test]
+fn a_hook_whose_pod_changes_has_another_name_and_only_then() {
+    let with = |key: &str, value: Value| {
+        let mut values = matrix::busy_alone();
+        values[key] = value;
+        hook_pods(&values)
+    };
+    let before = hook_pods(&matrix::busy_alone());
+    assert_eq!(before.len(), 4, "{before:?}");
+    assert_eq!(with("webhook", json!({"replicas": 3})), before);
+    let after = with("image", json!({"tag": "next"}));
+    assert!(after.iter().all(|name| !before.contains(name)), "{after:?}");
+    let long = with("fullnameOverride", json!("x".repeat(52)));
+    assert!(long.iter().all(|name| name.len() <= 63), "{long:?}");
+    assert_eq!(long.iter().collect::<std::collections::BTreeSet<_>>().len(), 4, "{long:?}");
+}

@@ -1,0 +1,70 @@
+//! To `kubectl apply` the hooks of a chart are objects like any other.
+
+use anyhow::ensure;
+use belay_e2e::world::{Belay, Namespace, test_alone};
+use serde_json::json;
+
+use crate::stage::{SYSTEM, belay_is_stopped, belay_works, job_succeeds, kubectl};
+
+async fn template(ns: &Namespace, tag: &str) -> anyhow::Result<String> {
+    let (chart, image) = (Belay::chart()?, format!("--set=image.pullPolicy=Never,image.tag={tag}"));
+    ns.cluster().helm(["template", "belay", &chart, SYSTEM, &image]).ok().await
+}
+
+async fn apply(ns: &Namespace, manifest: &str) -> anyhow::Result<()> {
+    ns.cluster().kubectl(["apply", "--server-side", "--filename=-"]).stdin(manifest).ok().await.map(drop)
+}
+
+async fn prepare(ns: &Namespace) -> anyhow::Result<()> {
+    Belay::prepare(ns.cluster()).await?;
+    ns.cluster().kubectl(["create", "namespace", "belay-system"]).ok().await.map(drop)
+}
+
+#[test]
+fn a_rendered_chart_installs_belay_again_without_a_difference_and_upgrades_it() {
+    test_alone("rendered", async |ns: &Namespace| {
+        prepare(ns).await?;
+        let manifest = template(ns, "one").await?;
+        apply(ns, &manifest).await?;
+        job_succeeds(ns, "cleanup").await?;
+        Belay::of(ns.cluster()).whole(crate::stage::PATIENCE).await?;
+        apply(ns, &manifest).await?;
+        let diff = ns.cluster().kubectl(["diff", "--server-side", "--filename=-"]).stdin(&manifest).output().await?;
+        ensure!(diff.success(), "{diff}");
+
+        apply(ns, &template(ns, "two").await?).await?;
+        job_succeeds(ns, "cleanup").await?;
+        job_succeeds(ns, "leftovers").await?;
+        kubectl(ns, &["rollout", "status", "deployments"]).ok().await?;
+        belay_works(ns).await
+    });
+}
+
+#[test]
+fn kustomize_installs_belay_and_the_deletion_of_an_application_of_argo_cd_stops_it() {
+    test_alone("kustomized", async |ns: &Namespace| {
+        prepare(ns).await?;
+        let folder = ns.cluster().control_plane().folder().join("kustomize");
+        std::fs::create_dir_all(&folder)?;
+        let chart = json!({"name": "belay", "releaseName": "belay", "namespace": "belay-system",
+            "valuesInline": {"image": {"pullPolicy": "Never"}}});
+        let home = format!("{}/..", Belay::chart()?);
+        let kustomization = json!({"helmGlobals": {"chartHome": home}, "helmCharts": [chart]});
+        std::fs::write(folder.join("kustomization.yaml"), kustomization.to_string())?;
+        let (folder, helm) = (folder.display().to_string(), ns.cluster().programs().helm.display().to_string());
+        let args =
+            ["kustomize", &folder, "--enable-helm", "--helm-command", &helm, "--load-restrictor=LoadRestrictionsNone"];
+        let manifest = ns.cluster().kubectl(args).ok().await?;
+        apply(ns, &manifest).await?;
+        job_succeeds(ns, "cleanup").await?;
+        belay_works(ns).await?;
+
+        // Argo CD marks what it has applied, and makes the Job of a `pre-delete` hook only at a deletion.
+        let mark = "argocd.argoproj.io/tracking-id=belay:apps/Deployment:belay-system/belay-controller";
+        kubectl(ns, &["annotate", "deployment/belay-controller", mark]).ok().await?;
+        let of_cleanup = "--selector=app.kubernetes.io/component=cleanup";
+        kubectl(ns, &["delete", "jobs", of_cleanup]).ok().await?;
+        kubectl(ns, &["apply", "--server-side", of_cleanup, "--filename=-"]).stdin(&manifest).ok().await?;
+        belay_is_stopped(ns).await
+    });
+}

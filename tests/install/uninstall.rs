@@ -1,0 +1,98 @@
+//! An uninstallation that is killed or refused leaves a working Belay or none.
+
+use anyhow::ensure;
+use belay_e2e::tools::Tool;
+use belay_e2e::world::{Belay, Namespace, test_alone};
+use serde_json::json;
+
+use crate::busy_support::{self, WORKING, told, worker};
+use crate::stage::{PATIENCE, SYSTEM, belay_is_stopped, belay_works, kubectl};
+use crate::support::{SOON, evict};
+
+const REFUSAL: &str = "every change needs a ticket";
+
+/// A policy refuses every update of this resource, as seen by this dry run.
+async fn refuse(ns: &Namespace, (group, resource): (&str, &str), dry_run: impl Fn() -> Tool) -> anyhow::Result<()> {
+    let rule = json!({"apiGroups": [group], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": [resource]});
+    let of_controllers = "request.userInfo.username.startsWith('system:serviceaccount:kube-system:')";
+    let policy = json!({"matchConstraints": {"resourceRules": [rule]},
+        "validations": [{"expression": of_controllers, "message": REFUSAL}]});
+    let binding = json!({"policyName": "tickets", "validationActions": ["Deny"]});
+    for (kind, spec) in [("ValidatingAdmissionPolicy", policy), ("ValidatingAdmissionPolicyBinding", binding)] {
+        let version = "admissionregistration.k8s.io/v1";
+        ns.apply(
+            &json!({"apiVersion": version, "kind": kind, "metadata": {"name": "tickets"}, "spec": spec}).to_string(),
+        )
+        .await?;
+    }
+    ns.eventually("the policy is in force", SOON, async || {
+        let exit = dry_run().output().await?;
+        ensure!(exit.text().contains(REFUSAL), "{exit}");
+        Ok(())
+    })
+    .await
+}
+
+async fn refused_uninstallation(ns: &Namespace, words: &str) -> anyhow::Result<()> {
+    let exit = ns.cluster().helm(["uninstall", "belay", SYSTEM]).start().await?.exit(PATIENCE).await?;
+    // Helm would print the Job's log, which it asks a kubelet for.
+    let logs = Belay::of(ns.cluster()).logs();
+    ensure!(!exit.success() && logs.contains(REFUSAL) && logs.contains(words), "{exit}\n{logs}");
+    Ok(())
+}
+
+#[test]
+fn where_a_pod_cannot_be_cleaned_nothing_is_held_any_more_and_a_rollback_brings_belay_back() {
+    test_alone("uncleaned", async |ns: &Namespace| {
+        for definitions in busy_support::SYSTEMS {
+            ns.cluster().crds(definitions).await?;
+        }
+        let belay = ns.cluster().install_belay(busy_support::values()?).await?;
+        belay.upgrade(busy_support::values()?).await?;
+        ns.nodes(1).await?;
+        worker(ns, "worker", "steady", "working").await?;
+        ns.ready("worker", SOON).await?;
+        told(ns, "worker", WORKING, &[]).await?;
+        refuse(ns, ("", "pods"), || ns.kubectl(["annotate", "pod/worker", "a=b", "--dry-run=server"])).await?;
+        refused_uninstallation(ns, "Belay is stopped and holds nothing").await?;
+        belay_is_stopped(ns).await?;
+        ensure!(evict(ns, "worker").await?.is_none(), "it is held");
+
+        ns.kubectl(["delete", "validatingadmissionpolicybinding/tickets"]).ok().await?;
+        ns.cluster().helm(["rollback", "belay", "2", SYSTEM, "--force-conflicts"]).ok().await?;
+        belay_works(ns).await
+    });
+}
+
+#[test]
+fn where_the_controller_may_not_be_stopped_belay_goes_on_working() {
+    test_alone("unstopped", async |ns: &Namespace| {
+        ns.cluster().install_belay(json!({})).await?;
+        let scale = || kubectl(ns, &["scale", "deployment/belay-controller", "--replicas=0", "--dry-run=server"]);
+        refuse(ns, ("apps", "deployments/scale"), scale).await?;
+        refused_uninstallation(ns, "nothing was changed, and Belay goes on working").await?;
+        belay_works(ns).await
+    });
+}
+
+#[test]
+fn a_killed_uninstallation_holds_nothing_and_after_the_next_one_belay_can_have_another_name() {
+    test_alone("killed", async |ns: &Namespace| {
+        let belay = ns.cluster().install_belay(json!({})).await?;
+        let helm = ns.cluster().helm(["uninstall", "belay", SYSTEM]).start().await?;
+        ns.eventually("its Job is made", SOON, async || {
+            ensure!(kubectl(ns, &["get", "jobs", "--output=name"]).ok().await?.contains("cleanup"));
+            Ok(())
+        })
+        .await?;
+        // It is killed with its handle.
+        drop(helm);
+        belay_is_stopped(ns).await?;
+        belay.uninstall().await?;
+
+        let chart = Belay::chart()?;
+        let install =
+            ["install", "rope", &chart, "--namespace=platform", "--create-namespace", "--set=image.pullPolicy=Never"];
+        ns.cluster().helm([&install[..], &["--take-ownership", "--wait"]].concat()).ok().await.map(drop)
+    });
+}

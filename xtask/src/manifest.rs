@@ -1,0 +1,48 @@
+//! `cargo xtask manifest`: Belay as one plain manifest, for `kubectl apply` and for a release.
+
+use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::programs::{Programs, which};
+
+use crate::workspace;
+
+/// Without hooks, which only Helm and Argo CD run when they are due, and with its namespace.
+const ARGUMENTS: [&str; 4] = [
+    "--namespace=belay-system",
+    "--kube-version=1.33",
+    "--no-hooks",
+    r#"--set-json=extraObjects=[{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"belay-system"}}]"#,
+];
+
+/// Prints it, for this image.
+pub(crate) fn run(image: &str) -> anyhow::Result<()> {
+    let helm = which("helm").map_or_else(|| Programs::ready_made().map(|programs| programs.helm), Ok)?;
+    let mut command = Command::new(&helm);
+    command.args(["template", "belay"]).arg(workspace::folder().join("charts/belay")).args(ARGUMENTS);
+    let status =
+        command.args(image_values(image)?).status().with_context(|| format!("cannot run {}", helm.display()))?;
+    ensure!(status.success(), "helm template failed");
+    Ok(())
+}
+
+/// Helm's arguments for an image written as `REPOSITORY:TAG` or `REPOSITORY@DIGEST`.
+pub(crate) fn image_values(image: &str) -> anyhow::Result<[String; 2]> {
+    let tagged = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map(|parts| ("tag", parts));
+    let found = image.split_once('@').map(|parts| ("digest", parts)).or(tagged);
+    let (key, (repository, value)) = found.with_context(|| format!("--image {image} is not REPOSITORY:TAG"))?;
+    Ok([format!("--set-string=image.repository={repository}"), format!("--set-string=image.{key}={value}")])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_is_named_by_its_tag_or_digest() {
+        let values = |image| image_values(image).ok().map(|values| values.join(" ").replace("--set-string=image.", ""));
+        assert_eq!(values("localhost:5000/belay:1").as_deref(), Some("repository=localhost:5000/belay tag=1"));
+        assert_eq!(values("belay@sha256:ab").as_deref(), Some("repository=belay digest=sha256:ab"));
+        assert_eq!(values("localhost:5000/belay"), None);
+    }
+}
