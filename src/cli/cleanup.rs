@@ -119,8 +119,8 @@ impl Keep {
 }
 
 /// What to do where Belay was stopped and something could not be taken off.
-const STOPPED: &str = "Belay is stopped and holds nothing, but its uninstallation is not complete. To end it, run it \
-                       again, or leave the rest where it is (helm uninstall --no-hooks); to have Belay back, helm rollback";
+const UNFINISHED: &str = "its uninstallation is not complete. To end it, run it again, or leave the rest where it is \
+                          (helm uninstall --no-hooks); to have Belay back, helm rollback";
 
 pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
     let client = args.connect.connect().await?;
@@ -132,7 +132,7 @@ pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
         mutating: &args.mutating_configuration,
     };
     if args.stop_controller {
-        match if args.as_hook { release.runs_hooks().await? } else { Some(true) } {
+        let is_still_asked = match if args.as_hook { release.runs_hooks().await? } else { Some(true) } {
             Some(true) => release.stop().await?,
             Some(false) => {
                 tracing::info!(
@@ -141,9 +141,14 @@ pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
                 return Ok(());
             }
             // It may be about to be installed, and must not be stopped then.
-            None => {}
-        }
-        return clean(&client, &args).await.context(STOPPED);
+            None => false,
+        };
+        let holds = if is_still_asked {
+            format!("holds busy pods until you delete the ValidatingWebhookConfiguration {}", release.validating)
+        } else {
+            "holds nothing".to_owned()
+        };
+        return clean(&client, &args).await.with_context(|| format!("Belay is stopped and {holds}, but {UNFINISHED}"));
     }
     // Most clusters have nothing to be cleaned after an upgrade, and should not wait for anything.
     let found = Passes::run(&client, None, args.keep).await?;

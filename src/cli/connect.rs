@@ -39,9 +39,23 @@ pub(super) struct ConnectArgs {
 #[derive(Args, Clone, Debug)]
 pub(super) struct BelayNamespace {
     /// The namespace that Belay runs in.
-    #[arg(long, value_name = "NAMESPACE", env = "POD_NAMESPACE", default_value = "belay-system")]
+    #[arg(long, value_name = "NAMESPACE", env = "POD_NAMESPACE", default_value = USUAL_NAMESPACE)]
     #[arg(help_heading = HEADING)]
     pub(super) belay_namespace: String,
+}
+
+const USUAL_NAMESPACE: &str = "belay-system";
+
+impl BelayNamespace {
+    /// The same; but instead of the usual one that of the cluster's only Belay, for who may see its webhook configuration.
+    pub(super) async fn found(&self, client: &Client) -> String {
+        if self.belay_namespace == USUAL_NAMESPACE
+            && let Ok([(namespace, _)]) = crate::cluster::probe::find(client).await.as_deref()
+        {
+            return namespace.clone();
+        }
+        self.belay_namespace.clone()
+    }
 }
 
 impl ConnectArgs {

@@ -201,8 +201,11 @@ pub(super) fn start_logging(args: &LogArgs) -> anyhow::Result<()> {
 fn filter(ours: Option<&str>, of_all: Option<&str>) -> anyhow::Result<EnvFilter> {
     let (name, text) = chosen(ours, of_all);
     let wrong = || format!("{name}: {text:?} is not a log filter; write one like info or info,belay=debug");
-    let level = |word| if str::eq_ignore_ascii_case(word, "warning") { "warn" } else { word };
-    let words: Vec<&str> = text.split(',').map(str::trim).map(level).collect();
+    let spelled = |word: &str| match word.rsplit('=').next() {
+        Some(level) if level.eq_ignore_ascii_case("warning") => word[..word.len() - "ing".len()].to_owned(),
+        _ => word.to_owned(),
+    };
+    let words: Vec<String> = text.split(',').map(str::trim).map(spelled).collect();
     // That of every program may name modules of any.
     ensure!(name == "RUST_LOG" || words.iter().all(|word| is_meant(word)), wrong());
     EnvFilter::try_new(format!("{QUIET},{}", words.join(","))).with_context(wrong)
@@ -276,9 +279,12 @@ mod tests {
 
     #[test]
     fn no_word_switches_the_log_off_by_mistake() {
-        for (word, most) in
-            [("warning", LevelFilter::WARN), ("INFO", LevelFilter::INFO), ("error, belay", LevelFilter::TRACE)]
-        {
+        for (word, most) in [
+            ("warning", LevelFilter::WARN),
+            ("belay=Warning", LevelFilter::WARN),
+            ("INFO", LevelFilter::INFO),
+            ("error, belay", LevelFilter::TRACE),
+        ] {
             assert_eq!(filter(Some(word), None).unwrap().max_level_hint(), Some(most), "{word}");
         }
         for word in ["verbose", "fatal", "info.", "info,debgu"] {

@@ -50,6 +50,7 @@ fn a_wrong_file_is_told_by_key_and_fix() {
         ("the chart's values", "logLevel: info", &["no key logLevel", "the chart's values"]),
         ("the whole ConfigMap", "apiVersion: v1", &["no key apiVersion", "under config.yaml"]),
         ("a rule without a name", "busyHints: {rules: [{states: []}]}", &["the key name is missing"]),
+        ("a list for a word", "evictionHold: {defaultPolicy: {handover: [Scale]}}", &["one word"]),
         ("no writes", "writesPerSecond: 0", &["writesPerSecond", "1 or more"]),
         (
             "a deadline that outlives the lease",

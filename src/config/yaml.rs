@@ -25,6 +25,8 @@ impl MessageFormatter for Plain {
             Error::DuplicateMappingKey { key: Some(key), .. } => format!("the key {key} stands twice: keep one").into(),
             Error::MultipleDocuments { .. } => "a second document begins (---); a configuration is one".into(),
             Error::NullIntoString { .. } => "this key has no value: give it one, or leave the key out".into(),
+            Error::ExternallyTaggedEnumExpectedScalarOrMapping { .. }
+            | Error::ExpectedStringKeyForExternallyTaggedEnum { .. } => "expected one word".into(),
             Error::Eof { .. } => "the file is empty, or ends too early".into(),
             Error::SerdeMissingField { field, .. } => format!("the key {field} is missing").into(),
             Error::SerdeUnknownField { field, expected, .. } => format!(

@@ -64,7 +64,9 @@ fn try_each(empty: &[Value]) {
                     assert!(!empty.is_null() || is_set, "{path} without a value is refused: {error}");
                 }
                 Err(error) => panic!("{path}: {empty} is refused, and not by its name: {error}"),
-                Ok(manifest) if means_none => assert!(!manifest.contains("<no value>"), "{path}: {empty}"),
+                Ok(manifest) if means_none => {
+                    assert!(Ok(manifest) != plain || *empty == json!({}), "{path}: {empty} is not none");
+                }
                 Ok(manifest) => {
                     // Keys that are there already stay beside an empty `{}`, but not in `with`.
                     let expected = if is_set { render(&with(path, default)) } else { plain.clone() };
@@ -111,12 +113,15 @@ fn what_meant_none_goes_on_meaning_that() {
     let webhook = json!({"priorityClassName": "", "topologySpreadConstraints": [], "resources": {"limits": null}});
     let controller =
         json!({"priorityClassName": null, "topologySpreadConstraints": null, "resources": null, "nodeSelector": null});
-    let objects = Objects::render(&json!({"webhook": webhook, "controller": controller, "podSecurityContext": null}));
+    let objects = Objects::render(
+        &json!({"webhook": webhook, "controller": controller, "podSecurityContext": null, "securityContext": null}),
+    );
     let pod = |name: &str| objects.get("Deployment", name)["spec"]["template"]["spec"].clone();
     let (webhook, controller) = (pod("belay-webhook"), pod("belay-controller"));
     for key in ["priorityClassName", "topologySpreadConstraints", "securityContext"] {
         assert_eq!((webhook.get(key), controller.get(key)), (None, None), "{key}");
     }
     assert_eq!(webhook["containers"][0]["resources"], json!({"requests": {"cpu": "20m", "memory": "48Mi"}}));
+    assert_eq!(webhook["containers"][0].get("securityContext"), None);
     assert_eq!((controller["containers"][0].get("resources"), controller.get("nodeSelector")), (None, None));
 }

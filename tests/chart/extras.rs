@@ -23,6 +23,8 @@ fn an_image_that_cannot_exist_or_is_not_ours_and_a_level_that_is_none_are_refuse
         (level("warning"), false, None),
         (level("INFO,belay::webhook=debug,kube_client"), false, None),
         (level("verbose"), false, Some("logLevel has \"verbose\"")),
+        (level("belay=warning"), false, None),
+        (level("belay=loud"), false, Some("logLevel")),
         (level("info."), false, Some("logLevel")),
     ] {
         let more: &[&str] = if is_upgrade { &["--is-upgrade"] } else { &[] };

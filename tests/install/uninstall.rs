@@ -93,6 +93,7 @@ fn a_killed_uninstallation_holds_nothing_and_after_the_next_one_belay_can_have_a
         let chart = Belay::chart()?;
         let install =
             ["install", "rope", &chart, "--namespace=platform", "--create-namespace", "--set=image.pullPolicy=Never"];
-        ns.cluster().helm([&install[..], &["--take-ownership", "--wait"]].concat()).ok().await.map(drop)
+        ns.cluster().helm([&install[..], &["--take-ownership", "--wait"]].concat()).ok().await?;
+        belay.run(["explain", "node", "system-1"]).await?.ok().await.map(drop)
     });
 }

@@ -15,6 +15,9 @@ const ARGUMENTS: [&str; 4] = [
     r#"--set-json=extraObjects=[{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"belay-system"}}]"#,
 ];
 
+/// The chart's default repository: an image of that name can only have been loaded into the nodes.
+const UNPUBLISHED: &str = "belay-dev/belay";
+
 /// Prints it, for this image.
 pub(crate) fn run(image: &str) -> anyhow::Result<()> {
     let helm = which("helm").map_or_else(|| Programs::ready_made().map(|programs| programs.helm), Ok)?;
@@ -27,11 +30,13 @@ pub(crate) fn run(image: &str) -> anyhow::Result<()> {
 }
 
 /// Helm's arguments for an image written as `REPOSITORY:TAG` or `REPOSITORY@DIGEST`.
-pub(crate) fn image_values(image: &str) -> anyhow::Result<[String; 2]> {
+pub(crate) fn image_values(image: &str) -> anyhow::Result<Vec<String>> {
     let tagged = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map(|parts| ("tag", parts));
     let found = image.split_once('@').map(|parts| ("digest", parts)).or(tagged);
     let (key, (repository, value)) = found.with_context(|| format!("--image {image} is not REPOSITORY:TAG"))?;
-    Ok([format!("--set-string=image.repository={repository}"), format!("--set-string=image.{key}={value}")])
+    let mut values = vec![format!("repository={repository}"), format!("{key}={value}")];
+    values.extend((repository == UNPUBLISHED).then(|| "pullPolicy=Never".to_owned()));
+    Ok(values.iter().map(|value| format!("--set-string=image.{value}")).collect())
 }
 
 #[cfg(test)]
@@ -43,6 +48,7 @@ mod tests {
         let values = |image| image_values(image).ok().map(|values| values.join(" ").replace("--set-string=image.", ""));
         assert_eq!(values("localhost:5000/belay:1").as_deref(), Some("repository=localhost:5000/belay tag=1"));
         assert_eq!(values("belay@sha256:ab").as_deref(), Some("repository=belay digest=sha256:ab"));
+        assert_eq!(values("belay-dev/belay:1").as_deref(), Some("repository=belay-dev/belay tag=1 pullPolicy=Never"));
         assert_eq!(values("localhost:5000/belay"), None);
     }
 }

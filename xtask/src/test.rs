@@ -34,7 +34,7 @@ const ASIDE: [&str; 4] = ["deny", "certificates", "cost", "karpenter"];
 const BELOW: [&str; 1] = ["image"];
 
 /// Stages that run only when they are named: the program that they need takes minutes to build, and no other stage needs it.
-const BY_NAME: [&str; 1] = ["rollouts"];
+const BY_NAME: [&str; 2] = ["rollouts", "upgrade"];
 
 /// The width of the column of names.
 const NAMES: usize = 52;

@@ -34,7 +34,7 @@ both have names of their own: to Argo CD and Kustomize two objects of one name a
 {{- $jobs | toJson -}}
 {{- end -}}
 
-{{/* belay.cleanup.annotations (dict "job" . "weight" "0"); a failed Job stays, for its log, until the next try. */}}
+{{/* belay.cleanup.annotations (dict "job" . "weight" "0"); a failed Job stays for its log. */}}
 {{- define "belay.cleanup.annotations" -}}
 helm.sh/hook: {{ .job.hook }}
 helm.sh/hook-weight: {{ .weight | quote }}

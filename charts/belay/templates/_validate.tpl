@@ -178,8 +178,9 @@ without Belay. Each message names the value and the way out. Rendered by config.
 {{/* To the program a word alone that is no level is the name of a module, and all else is off then. It refuses the same. */}}
 {{- define "belay.validate.logLevel" -}}
 {{- range splitList "," .Values.logLevel -}}
-{{- $known := `^((?i:off|error|warn|warning|info|debug|trace)|[0-5]|(belay|webhook_certs|kube|hyper|h2|rustls|tokio|tower|axum)(_[a-z_]+)?)?$` -}}
-{{- if not (or (regexMatch `=|\[|\]|::` .) (regexMatch $known (trim .))) -}}
+{{- $level := `((?i:off|error|warn|warning|info|debug|trace)|[0-5])?` -}}
+{{- $module := `(belay|webhook|kube|hyper|h2|rustls|tokio|tower|axum)(_[a-z_]+)?|[^=]*::[^=]*` -}}
+{{- if not (regexMatch (printf `^(([^=]+=)?%s|%s|.*[][].*)$` $level $module) (trim .)) -}}
 {{- fail (printf "logLevel has %q, which is no level: write error, warn, info, debug or trace, or a filter like info,belay::webhook=debug" .) -}}
 {{- end -}}
 {{- end -}}

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use k8s_openapi::api::admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
@@ -29,6 +29,9 @@ const CONTROLLER_PODS: &str = "app.kubernetes.io/part-of=belay,app.kubernetes.io
 /// `kubectl apply` it is an object like any other. Helm's release does not tell: it says `uninstalling` only afterwards.
 const RUNS_HOOKS: [&str; 2] = ["meta.helm.sh/release-name", "argocd.argoproj.io/tracking-id"];
 
+/// Its field manager, which tells where Argo CD tracks by a label that every chart has.
+const ARGO_CD: &str = "argocd-controller";
+
 /// The objects of a release that act.
 pub(super) struct Release<'a> {
     pub(super) client: &'a Client,
@@ -53,43 +56,57 @@ impl Release<'_> {
 
     /// Whoever installed it runs the hook of an uninstallation at no other time; absent where nothing of it is there.
     pub(super) async fn runs_hooks(&self) -> anyhow::Result<Option<bool>> {
-        let meta = if let Some(deployment) = self.deployment().await? {
-            Some(deployment.metadata)
-        } else {
-            let api = Api::<MutatingWebhookConfiguration>::all(self.client.clone());
-            let object = format!("MutatingWebhookConfiguration {}", self.mutating);
-            bounded(object, api.get_opt(self.mutating)).await.map_err(unreadable)?.map(|found| found.metadata)
+        let meta = match self.deployment().await? {
+            Some(deployment) => Some(deployment.metadata),
+            None => self.configuration().await?.map(|found| found.metadata),
         };
-        let is_marked =
-            |meta: ObjectMeta| meta.annotations.iter().flatten().any(|(key, _)| RUNS_HOOKS.contains(&&**key));
-        Ok(meta.map(is_marked))
+        Ok(meta.map(|meta| {
+            meta.annotations.iter().flatten().any(|(key, _)| RUNS_HOOKS.contains(&&**key))
+                || meta.managed_fields.iter().flatten().any(|fields| fields.manager.as_deref() == Some(ARGO_CD))
+        }))
+    }
+
+    async fn configuration(&self) -> anyhow::Result<Option<MutatingWebhookConfiguration>> {
+        let (api, object) = (Api::all(self.client.clone()), format!("MutatingWebhookConfiguration {}", self.mutating));
+        bounded(object, api.get_opt(self.mutating)).await.map_err(unreadable)
     }
 
     /// Stops holds, then hints on new pods, then the controller: a webhook without it would hold drains for nothing. All
-    /// is rehearsed first, so that a refusal leaves Belay as it was.
-    pub(super) async fn stop(&self) -> anyhow::Result<()> {
+    /// is rehearsed first, so that a refusal leaves Belay as it was. Answers whether evictions still come to the webhook.
+    pub(super) async fn stop(&self) -> anyhow::Result<bool> {
+        let deployment = self.deployment().await?;
+        if deployment.is_none() {
+            let entries = self.configuration().await?.and_then(|found| found.webhooks).unwrap_or_default();
+            let mut namespaces = entries.into_iter().filter_map(|entry| Some(entry.client_config.service?.namespace));
+            if let Some(other) = namespaces.find(|namespace| namespace != self.namespace) {
+                bail!("Belay runs in the namespace {other}, not in {}: name it by --belay-namespace", self.namespace);
+            }
+        }
         self.write(true).await.context("nothing was changed, and Belay goes on working")?;
-        self.write(false).await?;
-        let Some(deployment) = self.deployment().await? else { return Ok(()) };
-        let of_controller = pods_of(deployment)?;
-        let what = format!("the pods of {} to end", self.object());
-        eventually(&what, async || self.no_pods(&of_controller, |_| true).await).await
+        let is_still_asked = self.write(false).await?;
+        if let Some(deployment) = deployment {
+            let (of_controller, what) = (pods_of(deployment)?, format!("the pods of {} to end", self.object()));
+            eventually(&what, async || self.no_pods(&of_controller, |_| true).await).await?;
+        }
+        Ok(is_still_asked)
     }
 
-    async fn write(&self, dry_run: bool) -> Result<(), ApplyError> {
-        match self.delete::<ValidatingWebhookConfiguration>(self.validating, dry_run).await {
+    async fn write(&self, dry_run: bool) -> Result<bool, ApplyError> {
+        let is_still_asked = match self.delete::<ValidatingWebhookConfiguration>(self.validating, dry_run).await {
             // Roles that were written by hand may have no right to it. Its webhook begins no handover without a controller.
             Err(ApplyError::Forbidden { message, .. }) if message.contains("cannot delete resource") => {
                 if !dry_run {
                     tracing::warn!(%message, "evictions go on coming to the webhook");
                 }
+                true
             }
-            deleted => deleted?,
-        }
+            deleted => deleted.map(|()| false)?,
+        };
         self.delete::<MutatingWebhookConfiguration>(self.mutating, dry_run).await?;
         let (zero, params) =
             (Patch::Merge(json!({ "spec": { "replicas": 0 } })), PatchParams { dry_run, ..as_belay() });
-        unless_gone(bounded(self.object(), self.deployments().patch_scale(self.controller, &params, &zero)).await)
+        unless_gone(bounded(self.object(), self.deployments().patch_scale(self.controller, &params, &zero)).await)?;
+        Ok(is_still_asked)
     }
 
     async fn delete<K>(&self, name: &str, dry_run: bool) -> Result<(), ApplyError>

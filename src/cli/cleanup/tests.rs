@@ -141,6 +141,7 @@ fn release(api: &ApiServer) -> Release<'_> {
 }
 
 const VALIDATING: &str = "DELETE /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/belay";
+const CONFIGURATION: &str = "GET /apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/belay";
 const MUTATING: &str = "DELETE /apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/belay";
 
 fn whats(api: &ApiServer) -> Vec<String> {
@@ -161,10 +162,10 @@ async fn after_a_rehearsal_holds_are_stopped_and_then_the_controller_whose_pods_
     release(&api).stop().await.unwrap();
     let asked = api.asked();
     let whats: Vec<_> = asked.iter().map(|asked| asked.what.as_str()).collect();
-    assert_eq!(whats, [VALIDATING, MUTATING, SCALE, VALIDATING, MUTATING, SCALE, CONTROLLER, PODS, PODS]);
+    assert_eq!(whats, [CONTROLLER, VALIDATING, MUTATING, SCALE, VALIDATING, MUTATING, SCALE, PODS, PODS]);
     let is_dry = |asked: &Asked| asked.query.contains_key("dryRun") || asked.body.get("dryRun").is_some();
-    assert_eq!(asked[..6].iter().map(is_dry).collect::<Vec<_>>(), [true, true, true, false, false, false]);
-    assert_eq!(asked[5].body, json!({"spec": {"replicas": 0}}));
+    assert_eq!(asked[1..7].iter().map(is_dry).collect::<Vec<_>>(), [true, true, true, false, false, false]);
+    assert_eq!(asked[6].body, json!({"spec": {"replicas": 0}}));
     assert_eq!(asked[7].query["labelSelector"], "app=controller");
 }
 
@@ -173,23 +174,33 @@ async fn a_refusal_ends_it_in_the_rehearsal_but_for_a_right_that_roles_of_before
     let api = scripted(vec![(SCALE, vec![Reply::Status(403, "a policy denies it")])]).await;
     let error = format!("{:#}", release(&api).stop().await.unwrap_err());
     assert!(error.contains("nothing was changed") && error.contains("a policy denies it"), "{error}");
-    assert_eq!(whats(&api), [VALIDATING, MUTATING, SCALE]);
+    assert_eq!(whats(&api), [CONTROLLER, CONFIGURATION, VALIDATING, MUTATING, SCALE]);
 
     let forbidden = Reply::Status(403, "User x cannot delete resource validatingwebhookconfigurations");
     let api = scripted(vec![(VALIDATING, vec![forbidden.clone(), forbidden])]).await;
-    release(&api).stop().await.unwrap();
+    assert!(release(&api).stop().await.unwrap(), "evictions go on coming to it");
+}
+
+#[tokio::test]
+async fn a_belay_in_another_namespace_is_not_stopped_by_half() {
+    let entry = json!({"name": "a", "admissionReviewVersions": [], "sideEffects": "None",
+        "clientConfig": {"service": {"name": "belay-webhook", "namespace": "platform"}}});
+    let api = scripted(vec![(CONFIGURATION, vec![Reply::Json(json!({"metadata": {}, "webhooks": [entry]}))])]).await;
+    assert!(release(&api).stop().await.unwrap_err().to_string().contains("runs in the namespace platform"));
+    assert_eq!(whats(&api), [CONTROLLER, CONFIGURATION]);
 }
 
 #[tokio::test]
 async fn only_what_helm_or_argo_cd_has_installed_is_uninstalled_by_the_hook() {
-    const CONFIGURATION: &str = "GET /apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/belay";
     let annotated = |key: &str| {
         let spec = json!({"selector": {}, "template": {}});
-        vec![Reply::Json(json!({"metadata": {"annotations": {key: "belay"}}, "spec": spec}))]
+        let metadata = json!({"annotations": {key: "belay"}, "managedFields": [{"manager": key}]});
+        vec![Reply::Json(json!({"metadata": metadata, "spec": spec}))]
     };
     for (found, key, expected) in [
         (CONTROLLER, "meta.helm.sh/release-name", Some(true)),
         (CONTROLLER, "argocd.argoproj.io/tracking-id", Some(true)),
+        (CONTROLLER, "argocd-controller", Some(true)),
         (CONTROLLER, "kubectl.kubernetes.io/last-applied-configuration", Some(false)),
         (CONFIGURATION, "meta.helm.sh/release-name", Some(true)),
         (CONFIGURATION, "example.com/team", Some(false)),

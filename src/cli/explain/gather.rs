@@ -106,6 +106,8 @@ pub(super) struct SeenWorkloads {
     pub(super) settings: Settings,
     /// The handover's side of the cluster.
     pub(super) index: Index,
+    /// Why a workload that is not seen may be there all the same.
+    pub(super) hidden_by: Option<String>,
     /// What could not be read, and why.
     pub(super) unread: Vec<String>,
 }
@@ -118,11 +120,12 @@ pub(super) async fn workload(
     namespace: &str,
 ) -> SeenWorkloads {
     let mut reading = Reading { client, namespace, unread: Vec::new() };
-    let settings = reading.settings(config, belay_namespace).await;
     let index = Index::new(Vec::new()).controlled_by(config.controller(belay_namespace));
     reading.fill(&index, true).await;
+    let hidden_by = reading.unread.first().cloned();
+    let settings = reading.settings(config, belay_namespace).await;
     reading.fill_controller(&index, config.controller(belay_namespace)).await;
-    SeenWorkloads { settings, index, unread: reading.unread }
+    SeenWorkloads { settings, index, hidden_by, unread: reading.unread }
 }
 
 /// Reads a pod and everything around it.

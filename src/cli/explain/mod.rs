@@ -75,7 +75,7 @@ pub(super) struct ExplainArgs {
 pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
     let object = args.subject.named(args.name.as_deref(), args.namespace.as_deref())?;
     let client = args.connect.connect().await?;
-    let belay_namespace = args.belay.belay_namespace.as_str();
+    let belay_namespace = &args.belay.found(&client).await;
     let config = gather::config(&client, args.config.as_deref(), belay_namespace).await?;
     let namespace = object.namespace.unwrap_or_else(|| client.default_namespace());
     let name = object.name;
@@ -95,7 +95,7 @@ pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
                 if args.subject.kind == Kind::Rollout { WorkloadKind::Rollout } else { WorkloadKind::Deployment };
             let seen = gather::workload(&client, &config, belay_namespace, namespace).await;
             let report = workload::explain(&seen, namespace, &kind.qualified(name), Clock::wall());
-            let report = report.with_context(|| match seen.unread.first() {
+            let report = report.with_context(|| match &seen.hidden_by {
                 Some(problem) => format!("cannot read the {} {namespace}/{name}: {problem}", kind.as_str()),
                 None => format!("there is no {} {namespace}/{name}", kind.as_str()),
             })?;

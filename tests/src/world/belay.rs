@@ -69,18 +69,22 @@ impl Belay {
         workspace().join("charts/belay").to_str().map(str::to_owned).context("the work tree's path is not UTF-8")
     }
 
-    /// Makes nodes for Belay, on which pods of its image run the program.
-    ///
-    /// # Errors
-    /// When the program cannot be built, or the API server does not answer.
-    pub async fn prepare(cluster: &Cluster) -> anyhow::Result<()> {
-        let path = program().await?;
+    /// Has pods of an image of this name run this `belay` program.
+    pub fn play(cluster: &Cluster, image: &str, path: PathBuf) {
         let environment = [
             ("BELAY_LISTEN", format!("0.0.0.0:{WEBHOOK_PORT}")),
             ("BELAY_ADMIN_LISTEN", format!("0.0.0.0:{ADMIN_PORT}")),
         ];
         let environment = environment.map(|(name, value)| (name.to_owned(), value)).to_vec();
-        cluster.node_agent().play(IMAGE, Program { path, environment });
+        cluster.node_agent().play(image, Program { path, environment });
+    }
+
+    /// Makes nodes for Belay, on which pods of its image run the program.
+    ///
+    /// # Errors
+    /// When the program cannot be built, or the API server does not answer.
+    pub async fn prepare(cluster: &Cluster) -> anyhow::Result<()> {
+        Self::play(cluster, IMAGE, program().await?);
         let nodes: Api<Node> = Api::all(cluster.client());
         if nodes.get_opt(SYSTEM_NODES[0]).await?.is_none() {
             add_nodes(cluster, &SYSTEM_NODES.map(str::to_owned), &json!({})).await?;

@@ -210,11 +210,10 @@ impl Stage {
                         "Belay is not installed in this cluster: name its image with --image, as the cluster can pull it"
                     )
                 };
-                let ([repository, tag], chart) = (crate::manifest::image_values(image)?, Belay::chart()?);
+                let (values, chart) = (crate::manifest::image_values(image)?, Belay::chart()?);
                 println!("Installing Belay: helm upgrade --install belay charts/belay --namespace {BELAY_NAMESPACE}");
-                let place = ["--namespace", BELAY_NAMESPACE, "--create-namespace"];
-                let args =
-                    [&["upgrade", "--install", "belay", &chart, "--wait", &repository, &tag][..], &place].concat();
+                let mut args = vec!["upgrade", "--install", "belay", &chart, "--namespace", BELAY_NAMESPACE];
+                args.extend(["--create-namespace", "--wait"].into_iter().chain(values.iter().map(String::as_str)));
                 self.tools.tool(&self.tools.helm, &args).ok().await?;
             }
         }

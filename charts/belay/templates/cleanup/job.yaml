@@ -6,6 +6,8 @@
 # As long as Helm itself waits for a hook by default.
 activeDeadlineSeconds: 300
 backoffLimit: 3
+# Long enough to read why it failed; the next one may have another name, and so not take its place.
+ttlSecondsAfterFinished: 86400
 template:
   metadata:
     {{- with $values.podAnnotations }}
