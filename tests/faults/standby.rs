@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace, Paused};
-use futures::future::try_join_all;
 
 use crate::stage::{PATIENCE, SYSTEM, Scene, fault, finally, scale};
 use crate::support::{SOON, evict};
@@ -14,7 +13,8 @@ fn an_eviction_is_held_whichever_replica_does_not_answer_while_it_is_still_an_en
     fault("standby", async |ns: &Namespace, belay: &Belay| {
         let scene = Scene::set(ns, Duration::from_secs(1), "").await?;
         ns.quota(1).await?;
-        let mut refusals = Vec::new();
+        // The API server keeps using the connection that it used last, so one of the two requests below meets silence.
+        let mut refusals = vec![evict(ns, &scene.victim.name).await?.context("an eviction passed")?];
         for replica in belay.webhook_pods().await? {
             belay.whole(PATIENCE).await?;
             ns.eventually("both standby entries have a replica", SOON, async || {
@@ -30,9 +30,7 @@ fn an_eviction_is_held_whichever_replica_does_not_answer_while_it_is_still_an_en
             })
             .await?;
             let _silent = Paused::stop(&replica)?;
-            for answer in try_join_all((0..8).map(|_| evict(ns, &scene.victim.name))).await? {
-                refusals.push(answer.context("an eviction passed")?);
-            }
+            refusals.push(evict(ns, &scene.victim.name).await?.context("an eviction passed")?);
         }
         ensure!(refusals.iter().any(|refusal| refusal.contains(".eviction.hold")), "none met it: {refusals:#?}");
         ns.thaw().await?;
