@@ -28,8 +28,10 @@ fn promised() -> anyhow::Result<PathBuf> {
     }
     std::fs::create_dir_all(&folder)?;
     // In this tree's target folder, which has the dependencies. Its own program is put back by the next build.
+    // Without line tables, or Cargo would take this tree's packages of the same names for those of that commit.
     let script = r#"git archive "$0" | tar -x -C "$1" && cd "$1" &&
-        cargo build --quiet --locked --bin belay --target-dir "$2" && cp "$2/debug/belay" belay.new && mv belay.new belay"#;
+        cargo build --quiet --locked --bin belay --target-dir "$2" --config profile.dev.debug=false &&
+        cp "$2/debug/belay" belay.new && mv belay.new belay"#;
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("..");
     let mut command = Command::new("sh");
     command.args(["-c", script, PROMISED]).arg(&folder).arg(target);

@@ -164,7 +164,12 @@ pub fn decide(
     if !facts.synced {
         return Decision::allow(Allowed::NotSynced);
     }
-    let decision = decide_wet(request, rules, facts, memory, now);
+    let mut decision = decide_wet(request, rules, facts, memory, now);
+    if let Answer::Hold(held) = &mut decision.answer
+        && facts.controller_is_stopped
+    {
+        held.message.push_str("; note: Belay's controller is scaled to zero");
+    }
     if request.dry_run { Decision { answer: dry_run(&decision.answer), memory: None, record: None } } else { decision }
 }
 

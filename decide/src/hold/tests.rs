@@ -114,7 +114,7 @@ fn a_stopped_controller_keeps_a_hold_from_beginning_and_ends_none() {
     let stopped = |scene| Case { controller_is_stopped: true, ..Case::of(scene) }.decide();
     assert_eq!(stopped(Scene::quiet()), Decision::allow(Allowed::NoController));
     assert!(Allowed::NoController.warning().is_some_and(|warning| warning.contains("scaled to zero")));
-    assert!(stopped(Scene::starting()).answer.held().is_some());
+    assert!(stopped(Scene::starting()).answer.held().is_some_and(|held| held.message.ends_with("scaled to zero")));
 }
 
 #[test]

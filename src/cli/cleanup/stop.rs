@@ -76,11 +76,7 @@ impl Release<'_> {
     pub(super) async fn stop(&self) -> anyhow::Result<bool> {
         let deployment = self.deployment().await?;
         if deployment.is_none() {
-            let entries = self.configuration().await?.and_then(|found| found.webhooks).unwrap_or_default();
-            let mut namespaces = entries.into_iter().filter_map(|entry| Some(entry.client_config.service?.namespace));
-            if let Some(other) = namespaces.find(|namespace| namespace != self.namespace) {
-                bail!("Belay runs in the namespace {other}, not in {}: name it by --belay-namespace", self.namespace);
-            }
+            self.ensure_no_other_is_meant().await?;
         }
         self.write(true).await.context("nothing was changed, and Belay goes on working")?;
         let is_still_asked = self.write(false).await?;
@@ -89,6 +85,19 @@ impl Release<'_> {
             eventually(&what, async || self.no_pods(&of_controller, |_| true).await).await?;
         }
         Ok(is_still_asked)
+    }
+
+    /// A name that is mistyped must not have the webhooks deleted and the controller left running.
+    async fn ensure_no_other_is_meant(&self) -> anyhow::Result<()> {
+        let entries = self.configuration().await?.and_then(|found| found.webhooks).unwrap_or_default();
+        let mut namespaces = entries.into_iter().filter_map(|entry| Some(entry.client_config.service?.namespace));
+        if let Some(other) = namespaces.find(|namespace| namespace != self.namespace) {
+            bail!("Belay runs in the namespace {other}, not in {}: name it by --belay-namespace", self.namespace);
+        }
+        let (controllers, object) = (ListParams::default().labels(CONTROLLER_PODS), self.object());
+        self.no_pods(&controllers, |pod| pod.deletion_timestamp.is_none()).await.with_context(|| {
+            format!("there is no {object}, but a controller runs: name Belay's objects by --controller and --mutating-configuration")
+        })
     }
 
     async fn write(&self, dry_run: bool) -> Result<bool, ApplyError> {

@@ -171,23 +171,29 @@ async fn after_a_rehearsal_holds_are_stopped_and_then_the_controller_whose_pods_
 
 #[tokio::test]
 async fn a_refusal_ends_it_in_the_rehearsal_but_for_a_right_that_roles_of_before_lack() {
-    let api = scripted(vec![(SCALE, vec![Reply::Status(403, "a policy denies it")])]).await;
+    let api =
+        scripted(vec![(PODS, vec![list(&[], "")]), (SCALE, vec![Reply::Status(403, "a policy denies it")])]).await;
     let error = format!("{:#}", release(&api).stop().await.unwrap_err());
     assert!(error.contains("nothing was changed") && error.contains("a policy denies it"), "{error}");
-    assert_eq!(whats(&api), [CONTROLLER, CONFIGURATION, VALIDATING, MUTATING, SCALE]);
+    assert_eq!(whats(&api), [CONTROLLER, CONFIGURATION, PODS, VALIDATING, MUTATING, SCALE]);
 
     let forbidden = Reply::Status(403, "User x cannot delete resource validatingwebhookconfigurations");
-    let api = scripted(vec![(VALIDATING, vec![forbidden.clone(), forbidden])]).await;
+    let api = scripted(vec![(PODS, vec![list(&[], "")]), (VALIDATING, vec![forbidden.clone(), forbidden])]).await;
     assert!(release(&api).stop().await.unwrap(), "evictions go on coming to it");
 }
 
 #[tokio::test]
-async fn a_belay_in_another_namespace_is_not_stopped_by_half() {
+async fn a_belay_in_another_namespace_or_of_another_name_is_not_stopped_by_half() {
     let entry = json!({"name": "a", "admissionReviewVersions": [], "sideEffects": "None",
         "clientConfig": {"service": {"name": "belay-webhook", "namespace": "platform"}}});
     let api = scripted(vec![(CONFIGURATION, vec![Reply::Json(json!({"metadata": {}, "webhooks": [entry]}))])]).await;
     assert!(release(&api).stop().await.unwrap_err().to_string().contains("runs in the namespace platform"));
     assert_eq!(whats(&api), [CONTROLLER, CONFIGURATION]);
+
+    let api = scripted(vec![(PODS, vec![list(&[pod("guard-controller-1", false)], "")])]).await;
+    let error = format!("{:#}", release(&api).stop().await.unwrap_err());
+    assert!(error.contains("--controller") && error.contains("guard-controller-1"), "{error}");
+    assert_eq!(whats(&api), [CONTROLLER, CONFIGURATION, PODS]);
 }
 
 #[tokio::test]
