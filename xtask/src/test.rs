@@ -25,9 +25,9 @@ const ORACLES: &str = "oracles";
 const PAGE: &str = "page";
 
 /// Stages that run one after the other beside all later ones: of the long ones those that work least. Each of their tests
-/// waits for Belay to call something settled, for a new certificate to be trusted, or for Karpenter to look again. Before
-/// them what only compiles.
-const ASIDE: [&str; 4] = ["deny", "certificates", "cost", "karpenter"];
+/// waits for Belay to call something settled, for a new certificate to be trusted, for Karpenter to look again, or for a
+/// drain to be over. Before them what only compiles.
+const ASIDE: [&str; 5] = ["deny", "certificates", "cost", "karpenter", "setbacks"];
 
 /// Stages that run beside all later ones at the lowest priority, in the time that those wait: they compile for minutes
 /// when the target folder is empty, and nobody needs what they compile.
