@@ -1555,7 +1555,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-cleanup-488b9606
+  name: belay-cleanup-cb7e0c26
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
@@ -1574,6 +1574,8 @@ spec:
   # As long as Helm itself waits for a hook by default.
   activeDeadlineSeconds: 300
   backoffLimit: 3
+  # Long enough to read why it failed; the next one may have another name, and so not take its place.
+  ttlSecondsAfterFinished: 86400
   template:
     metadata:
       labels:
@@ -1637,7 +1639,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: belay-leftovers-51fe11e1
+  name: belay-leftovers-7422a387
   namespace: "belay-system"
   labels:
     app.kubernetes.io/name: "belay"
@@ -1656,6 +1658,8 @@ spec:
   # As long as Helm itself waits for a hook by default.
   activeDeadlineSeconds: 300
   backoffLimit: 3
+  # Long enough to read why it failed; the next one may have another name, and so not take its place.
+  ttlSecondsAfterFinished: 86400
   template:
     metadata:
       labels:
