@@ -53,7 +53,9 @@ fn try_each(empty: &[Value]) {
     let check = |(path, default): &(String, Value)| {
         let is_set = path.split('.').try_fold(&base, |section, key| section.get(key)).is_some();
         let key = path.rsplit('.').next().unwrap_or_default();
-        let means_none = path.contains('.') && NONE.contains(&key) || NONE.contains(&path.as_str());
+        let has_none = path.contains('.') && NONE.contains(&key) || NONE.contains(&path.as_str());
+        // Where the default is none, both readings are one.
+        let means_none = has_none && *default != json!({});
         for empty in empty.iter().filter(|empty| *empty != default) {
             match render(&with(path, empty)) {
                 Err(error) if error.contains(path) || error.contains(&path.replace('.', "/")) => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace, Paused};
 
-use crate::stage::{PATIENCE, SYSTEM, Scene, fault, finally, scale};
+use crate::stage::{PATIENCE, Scene, fault, finally, scale};
 use crate::support::{SOON, evict};
 
 #[test]
@@ -17,18 +17,7 @@ fn an_eviction_is_held_whichever_replica_does_not_answer_while_it_is_still_an_en
         let mut refusals = vec![evict(ns, &scene.victim.name).await?.context("an eviction passed")?];
         for replica in belay.webhook_pods().await? {
             belay.whole(PATIENCE).await?;
-            ns.eventually("both standby entries have a replica", SOON, async || {
-                let services = "kubernetes.io/service-name in (belay-webhook-a,belay-webhook-b)";
-                let ready = "jsonpath={.items[*].endpoints[*].conditions.ready}";
-                let ready = ns
-                    .cluster()
-                    .kubectl(["get", "endpointslices", "-n", SYSTEM, "-l", services, "-o", ready])
-                    .ok()
-                    .await?;
-                ensure!(ready.trim() == "true true", "{ready}");
-                Ok(())
-            })
-            .await?;
+            belay.in_endpoints(SOON).await?;
             let _silent = Paused::stop(&replica)?;
             refusals.push(evict(ns, &scene.victim.name).await?.context("an eviction passed")?);
         }

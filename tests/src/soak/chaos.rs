@@ -85,7 +85,9 @@ impl Chaos {
             }
             Kind::Replica => {
                 let replicas = self.belay.webhook_pods().await?;
-                self.belay.kill(replicas.iter().min_by_key(|replica| replica.restarts()).context("no webhook replica")?)
+                let replica = replicas.iter().min_by_key(|replica| replica.restarts()).context("no webhook replica")?;
+                self.belay.kill(replica)?;
+                self.back(replica).await
             }
             Kind::Replicas => self.kill_all(&self.belay.webhook_pods().await?),
             Kind::Everything => {
@@ -103,6 +105,19 @@ impl Chaos {
     fn kill_all(&self, pods: &[PodInfo]) -> anyhow::Result<()> {
         ensure!(!pods.is_empty(), "no pods to kill");
         pods.iter().try_for_each(|pod| self.belay.kill(pod))
+    }
+
+    /// A killed replica reads as Ready until its node says otherwise. Were that taken for whole, the next fault could
+    /// hit the other replica, and one fault of the plan would be another: both away.
+    async fn back(&self, killed: &PodInfo) -> anyhow::Result<()> {
+        eventually("the replica is back", WHOLE_WITHIN, async || {
+            let replicas = self.belay.webhook_pods().await?;
+            let is_away = |pod: &PodInfo| pod.uid == killed.uid && (pod.restarts() <= killed.restarts() || !pod.ready);
+            ensure!(!replicas.iter().any(is_away), "{} has not been started again", killed.name);
+            Ok(())
+        })
+        .await?;
+        self.belay.in_endpoints(WHOLE_WITHIN).await
     }
 
     async fn without_api_server(&self, away: Duration, dies_too: Option<PodInfo>) -> anyhow::Result<()> {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::Api;
 use kube::api::ListParams;
 use serde_json::{Value, json};
@@ -240,6 +241,26 @@ impl Belay {
                 ensure!(whole, "its pods are {names:?}");
             }
             self.leader().await.map(drop)
+        })
+        .await
+    }
+
+    /// Waits until each of the webhook's Services has endpoints, all of them ready. They follow the pods' readiness
+    /// by a moment.
+    ///
+    /// # Errors
+    /// When that does not come about in time.
+    pub async fn in_endpoints(&self, within: Duration) -> anyhow::Result<()> {
+        let slices: Api<EndpointSlice> = Api::namespaced(self.cluster.client(), NAMESPACE);
+        waiting::eventually("each Service of the webhook has its replicas", within, async || {
+            for slice in slices.list(&ListParams::default()).await? {
+                let name = slice.metadata.name.unwrap_or_default();
+                let ready: Vec<_> =
+                    slice.endpoints.iter().flatten().map(|endpoint| endpoint.conditions.as_ref()?.ready).collect();
+                let whole = !ready.is_empty() && ready.iter().all(|ready| *ready == Some(true));
+                ensure!(whole || !name.starts_with("belay-webhook"), "{name} has {ready:?}");
+            }
+            Ok(())
         })
         .await
     }

@@ -192,7 +192,9 @@ impl Stage {
         let began = Instant::now();
         match &self.place {
             Place::Own { cluster, .. } => {
-                println!("Building Belay where it changed, then: helm install belay charts/belay -n {BELAY_NAMESPACE}");
+                println!(
+                    "Building Belay (minutes, the first time), then: helm install belay charts/belay -n {BELAY_NAMESPACE}"
+                );
                 cluster.belay().await?;
             }
             Place::Foreign { image, .. } => {
