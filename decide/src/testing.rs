@@ -9,6 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use proptest::test_runner::{Config, RngSeed};
 
 use crate::action::Action;
+use crate::doom::Doomed;
 use crate::handover::reconcile::{Input, Plan, reconcile};
 use crate::handover::record::HandoverRecord;
 use crate::handover::{HandoverRules, Situation, Workload, situation};
@@ -335,4 +336,16 @@ pub(crate) fn in_words(plan: &Plan) -> Vec<Vec<String>> {
         Action::Event(event) => format!("{}: {}", if event.warning { "warning" } else { "event" }, event.reason),
     };
     plan.sequences.iter().map(|sequence| sequence.iter().map(words).collect()).collect()
+}
+
+/// What is known of a cordoned node: enough to begin by at once.
+pub(crate) fn cordoned_long_ago() -> Doomed {
+    Doomed {
+        by: "cordoned".into(),
+        since: after(-3600),
+        soft: false,
+        notice: None,
+        deadline: None,
+        only_cordoned: false,
+    }
 }

@@ -25,14 +25,7 @@ use jiff::Timestamp;
 const SET: &str = "7d9f";
 
 /// What is known of a node that was cordoned an hour ago.
-static CORDONED: LazyLock<Doomed> = LazyLock::new(|| Doomed {
-    by: "cordoned".into(),
-    since: after(-3600),
-    soft: false,
-    notice: None,
-    deadline: None,
-    only_cordoned: false,
-});
+static CORDONED: LazyLock<Doomed> = LazyLock::new(crate::testing::cordoned_long_ago);
 
 /// One moment of a drain of `web`, of which pods `a`, `b` and `c` of three replicas run on nodes of their names.
 #[derive(Clone)]

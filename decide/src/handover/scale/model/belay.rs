@@ -56,7 +56,7 @@ impl Cache {
             deployment: spec.deployment.clone(),
             autoscaler: spec.autoscaler.clone(),
             pods: pods.pods.iter().map(|pod| pod.view.clone()).collect(),
-            dooms: pods.cordoned.iter().map(|node| (*node, cordoned_long_ago())).collect(),
+            dooms: pods.cordoned.iter().map(|node| (*node, crate::testing::cordoned_long_ago())).collect(),
             cordoned: pods.cordoned.clone(),
             holds: holds.holds.clone(),
         }
@@ -72,18 +72,6 @@ pub(super) struct Seen {
     cordoned: BTreeSet<&'static str>,
     dooms: BTreeMap<&'static str, Doomed>,
     pub(super) holds: Vec<HoldView>,
-}
-
-/// What is known of a cordoned node: enough to begin by at once.
-fn cordoned_long_ago() -> Doomed {
-    Doomed {
-        by: "cordoned".into(),
-        since: after(-3600),
-        soft: false,
-        notice: None,
-        deadline: None,
-        only_cordoned: false,
-    }
 }
 
 impl Seen {
