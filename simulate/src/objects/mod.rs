@@ -4,6 +4,7 @@
 //! snapshot writes nothing else. Each is named and written as in the API, and what is left out there, or `null`, has its
 //! default.
 
+mod devices;
 mod karpenter;
 mod meta;
 mod node;
@@ -15,6 +16,15 @@ mod storage;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub use devices::{
+    AllocationResult, CapacityRequestPolicy, CapacityRequestPolicyRange, CapacityRequirements, CelDeviceSelector,
+    Counter, CounterSet, Device, DeviceAllocationResult, DeviceAttribute, DeviceCapacity, DeviceClaim, DeviceClass,
+    DeviceClassSpec, DeviceConstraint, DeviceCounterConsumption, DeviceDerivedAttribute, DeviceRequest,
+    DeviceRequestAllocationResult, DeviceSelector, DeviceSubRequest, DeviceTaint, DeviceTaintRule, DeviceTaintRuleSpec,
+    DeviceTaintSelector, DeviceToleration, ExactDeviceRequest, ResourceClaim, ResourceClaimConsumerReference,
+    ResourceClaimSpec, ResourceClaimStatus, ResourceClaimTemplate, ResourceClaimTemplateSpec, ResourcePool,
+    ResourceSlice, ResourceSliceSpec,
+};
 pub use karpenter::{
     Budget, Disruption, NodeClaim, NodeClaimSpec, NodeClaimStatus, NodeClassRef, NodePool, NodePoolSpec,
     NodePoolStatus, NodePoolTemplate, Requirement, TemplateMeta, TemplateSpec,

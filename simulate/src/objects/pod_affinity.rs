@@ -38,7 +38,7 @@ pub struct NodeAffinity {
 }
 
 /// Terms of which one has to match.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeSelector {
     /// `nodeSelectorTerms`.
