@@ -4,6 +4,7 @@
 //! pure: no client, no runtime, no clock, no randomness, and the same input gives the same output.
 
 mod cluster;
+pub mod fit;
 mod fresh;
 mod karpenter_metrics;
 mod names;
@@ -15,6 +16,7 @@ mod quantity;
 mod reason;
 mod schedule;
 mod simulation;
+pub mod template;
 mod version;
 
 #[cfg(test)]

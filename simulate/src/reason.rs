@@ -43,7 +43,7 @@ reasons! {
     PodAffinity,
     /// The pod wants to be without others, or they without it.
     PodAntiAffinity,
-    /// The pod has devices.
+    /// The devices that the pod claims are not there, or not free.
     Devices,
     /// Somebody holds the pod back.
     SchedulingGates,
@@ -81,6 +81,22 @@ reasons! {
     DoNotDisrupt,
     /// A PodDisruptionBudget lets a pod of it not go.
     PodDisruptionBudget,
+    /// A claim needs a device that no node brings: whether a fresh node reaches it is not known.
+    NonLocalDevice,
+    /// A selector names one very device, by what is different on each machine.
+    PinnedDevice,
+    /// Slices of a pool of devices are missing, or contradict each other.
+    IncompletePool,
+    /// A selector does not parse, or is beyond a limit.
+    InvalidSelector,
+    /// A static pod asks for claims, which it cannot have.
+    StaticPodClaim,
+    /// A claim that several pods share is not allocated yet, or has no reservation left for each fresh node.
+    SharedClaim,
+    /// No node of the pool and no instance type tells which devices its machines bring.
+    UnknownDevices,
+    /// There are more ways to give out the devices than are tried.
+    SearchLimit,
 }
 
 impl Serialize for Reason {

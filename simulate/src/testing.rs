@@ -153,6 +153,7 @@ impl Scene {
                     is_available: true,
                 })
                 .collect(),
+            resource_slices: Vec::new(),
         });
         self
     }

@@ -25,6 +25,8 @@ pub struct Options {
     pub group_label: Option<String>,
     /// The release that the cluster runs; absent for that of its newest kubelet.
     pub kubernetes_version: Option<KubernetesVersion>,
+    /// Kubernetes' feature gates, where they are not as that release has them; of one name the last counts.
+    pub feature_gates: Vec<(String, bool)>,
 }
 
 /// Karpenter's `PREFERENCE_POLICY`.
@@ -86,6 +88,7 @@ impl Builder {
             Object::CsiDriver(driver) => drop(self.storage.csi_drivers.insert(name, *driver)),
             Object::VolumeAttachment(attachment) => self.storage.attachments.push(*attachment),
             Object::Event(event) => self.nominations.push(*event),
+            _ => {}
         }
     }
 

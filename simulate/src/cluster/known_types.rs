@@ -116,7 +116,7 @@ fn of_one(name: &str, nodes: &[&Node]) -> InstanceType {
         requirements: labels.into_iter().map(|(key, values)| Requirement::one_of(key, values)).collect(),
         capacity: least(models.iter().map(|node| &node.status.capacity)),
         allocatable: Some(least(models.iter().map(|node| &node.status.allocatable))),
-        offerings: Vec::new(),
+        ..InstanceType::default()
     };
     let offerings = offers.into_iter().map(|(place, price)| (place, ReportedOffering { price, available: true }));
     one.offer(&offerings.collect::<Vec<_>>());

@@ -71,6 +71,6 @@ fn estimate(name: &str, reported: &ReportedType, model: &InstanceType, ratio: f6
         requirements,
         capacity,
         allocatable: Some(allocatable),
-        offerings: Vec::new(),
+        ..InstanceType::default()
     })
 }

@@ -3,7 +3,7 @@
 use belay_core::labels::{CAPACITY_TYPE, ZONE};
 
 use crate::ReportedOffering;
-use crate::objects::{Requirement, Resources};
+use crate::objects::{Requirement, ResourceSliceSpec, Resources};
 
 /// A type of machines.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,6 +18,8 @@ pub struct InstanceType {
     pub allocatable: Option<Resources>,
     /// Where and how it can be had.
     pub offerings: Vec<Offering>,
+    /// The devices that such a machine brings, where somebody says so.
+    pub resource_slices: Vec<ResourceSliceSpec>,
 }
 
 impl InstanceType {

@@ -86,7 +86,7 @@ pub struct Annotations(pub BTreeMap<String, String>);
 
 impl Annotations {
     /// Their keys.
-    pub const KEPT: [&str; 10] = [
+    pub const KEPT: [&str; 11] = [
         "karpenter.sh/do-not-disrupt",
         "karpenter.sh/disruption-cost",
         DELETION_COST,
@@ -97,7 +97,11 @@ impl Annotations {
         "pv.kubernetes.io/bind-completed",
         "storageclass.kubernetes.io/is-default-class",
         "volume.beta.kubernetes.io/storage-class",
+        Self::TEMPLATE_GENERATION,
     ];
+
+    /// By this the API server counts the changes of a DaemonSet's template (`pkg/apis/apps/v1/conversion.go`).
+    pub const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 }
 
 impl<'de> Deserialize<'de> for Annotations {

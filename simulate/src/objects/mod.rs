@@ -4,6 +4,7 @@
 //! snapshot writes nothing else. Each is named and written as in the API, and what is left out there, or `null`, has its
 //! default.
 
+mod admission;
 mod devices;
 mod karpenter;
 mod meta;
@@ -16,6 +17,9 @@ mod storage;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub use admission::{
+    LimitRange, LimitRangeItem, LimitRangeSpec, PriorityClass, RuntimeClass, RuntimeOverhead, RuntimeScheduling,
+};
 pub use devices::{
     AllocationResult, CapacityRequestPolicy, CapacityRequestPolicyRange, CapacityRequirements, CelDeviceSelector,
     Counter, CounterSet, Device, DeviceAllocationResult, DeviceAttribute, DeviceCapacity, DeviceClaim, DeviceClass,
@@ -33,8 +37,8 @@ pub use meta::{Annotations, Condition, Meta, Owner};
 pub use node::{Node, NodeInfo, NodeSpec, NodeStatus, Resources, Taint};
 pub use object::{Kind, Object};
 pub use pod::{
-    Claim, Claimed, Container, ContainerResources, ContainerStatus, EphemeralVolume, Gate, Pod, PodSpec, PodStatus,
-    Port, Toleration, Volume,
+    Claim, ClaimStatus, Claimed, Container, ContainerResources, ContainerStatus, EphemeralVolume, ExtendedClaimStatus,
+    Gate, Pod, PodSpec, PodStatus, Port, Toleration, Volume,
 };
 pub use pod_affinity::{
     Affinity, Expression, LabelSelector, NodeAffinity, NodeSelector, NodeTerm, PodAffinity, PodTerm, PreferredNodeTerm,

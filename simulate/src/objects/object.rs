@@ -4,8 +4,9 @@ use serde::de::DeserializeSeed;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{
-    CsiDriver, CsiNode, DaemonSet, Event, Meta, Namespace, Node, NodeClaim, NodePool, PersistentVolume,
-    PersistentVolumeClaim, Pod, PodDisruptionBudget, StorageClass, VolumeAttachment,
+    CsiDriver, CsiNode, DaemonSet, DeviceClass, DeviceTaintRule, Event, LimitRange, Meta, Namespace, Node, NodeClaim,
+    NodePool, PersistentVolume, PersistentVolumeClaim, Pod, PodDisruptionBudget, PriorityClass, ResourceClaim,
+    ResourceClaimTemplate, ResourceSlice, RuntimeClass, StorageClass, VolumeAttachment,
 };
 
 macro_rules! objects {
@@ -101,4 +102,20 @@ objects! {
     VolumeAttachment(VolumeAttachment) = "VolumeAttachment" of "storage.k8s.io",
     /// An Event.
     Event(Event) = "Event" of "",
+    /// A LimitRange.
+    LimitRange(LimitRange) = "LimitRange" of "",
+    /// A RuntimeClass.
+    RuntimeClass(RuntimeClass) = "RuntimeClass" of "node.k8s.io",
+    /// A PriorityClass.
+    PriorityClass(PriorityClass) = "PriorityClass" of "scheduling.k8s.io",
+    /// A ResourceSlice.
+    ResourceSlice(ResourceSlice) = "ResourceSlice" of "resource.k8s.io",
+    /// A ResourceClaim.
+    ResourceClaim(ResourceClaim) = "ResourceClaim" of "resource.k8s.io",
+    /// A ResourceClaimTemplate.
+    ResourceClaimTemplate(ResourceClaimTemplate) = "ResourceClaimTemplate" of "resource.k8s.io",
+    /// A DeviceClass.
+    DeviceClass(DeviceClass) = "DeviceClass" of "resource.k8s.io",
+    /// A DeviceTaintRule.
+    DeviceTaintRule(DeviceTaintRule) = "DeviceTaintRule" of "resource.k8s.io",
 }

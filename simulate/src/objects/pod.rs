@@ -54,6 +54,15 @@ pub struct PodSpec {
     /// `priority`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub priority: i32,
+    /// `priorityClassName`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub priority_class_name: String,
+    /// `runtimeClassName`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub runtime_class_name: String,
+    /// `hostNetwork`: the containers' ports are the node's.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub host_network: bool,
     /// `volumes`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub volumes: Vec<Volume>,
@@ -97,6 +106,9 @@ pub struct ContainerResources {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Port {
+    /// `containerPort`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub container_port: i32,
     /// `hostPort`; 0 where it takes none.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub host_port: i32,
@@ -160,9 +172,36 @@ pub struct Gate {
 
 /// A claim for devices.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Claim {
     /// `name`.
     pub name: String,
+    /// `resourceClaimName`: a claim that others may have too.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub resource_claim_name: String,
+    /// `resourceClaimTemplateName`: of this a claim is made for the pod alone.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub resource_claim_template_name: String,
+}
+
+/// The claim that was made of a template.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ClaimStatus {
+    /// `name`, as in the pod's `resourceClaims`.
+    pub name: String,
+    /// `resourceClaimName`; empty where none is needed.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub resource_claim_name: String,
+}
+
+/// The claim that kube-scheduler made for a pod's extended resources.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ExtendedClaimStatus {
+    /// `resourceClaimName`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub resource_claim_name: String,
 }
 
 /// `status` of a Pod.
@@ -187,6 +226,12 @@ pub struct PodStatus {
     /// `initContainerStatuses`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub init_container_statuses: Vec<ContainerStatus>,
+    /// `resourceClaimStatuses`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub resource_claim_statuses: Vec<ClaimStatus>,
+    /// `extendedResourceClaimStatus`.
+    #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
+    pub extended_resource_claim_status: ExtendedClaimStatus,
 }
 
 /// What a container has of the node, which differs from what it asks for while it is resized.
