@@ -17,6 +17,7 @@ mod reason;
 mod schedule;
 mod simulation;
 pub mod template;
+mod unread;
 mod version;
 
 #[cfg(test)]

@@ -37,6 +37,11 @@ impl Names {
         name
     }
 
+    /// The same, but none for an empty text.
+    pub(crate) fn intern_some(&mut self, text: &str) -> Name {
+        if text.is_empty() { Name::NONE } else { self.intern(text) }
+    }
+
     /// The number of a text, if any object has it.
     pub(crate) fn find(&self, text: &str) -> Option<Name> {
         self.numbers.get(text).copied()

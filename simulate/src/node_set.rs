@@ -34,6 +34,17 @@ impl NodeSet {
         self.0[node as usize / 64] &= !(1 << (node % 64));
     }
 
+    pub(crate) fn clear(&mut self) {
+        self.0.fill(0);
+    }
+
+    /// Keeps one alone, if it is among them.
+    pub(crate) fn keep_only(&mut self, node: u32) {
+        let is_in = self.contains(node);
+        self.clear();
+        self.0[node as usize / 64] = u64::from(is_in) << (node % 64);
+    }
+
     pub(crate) fn contains(&self, node: u32) -> bool {
         self.0[node as usize / 64] & (1 << (node % 64)) != 0
     }

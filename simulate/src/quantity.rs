@@ -131,6 +131,26 @@ impl fmt::Display for Quantity {
     }
 }
 
+/// An amount of a resource for a sentence: many bytes in whole Mi, so that two amounts can be compared.
+pub(crate) fn for_people(resource: &str, milli: i64) -> String {
+    let quantity = Quantity::from_milli(milli);
+    if is_in_bytes(resource) && quantity.units() >= 1 << 20 { format!("{}Mi", quantity.units() >> 20) } else { quantity.to_string() }
+}
+
+/// An amount of a resource as Kubernetes writes it: bytes in the largest unit that keeps them whole.
+pub(crate) fn exactly(resource: &str, milli: i64) -> String {
+    let quantity = Quantity::from_milli(milli);
+    let is_whole = |bits: u32| is_in_bytes(resource) && milli > 0 && milli % (1000 << bits) == 0;
+    match [(40, "Ti"), (30, "Gi"), (20, "Mi"), (10, "Ki")].into_iter().find(|(bits, _)| is_whole(*bits)) {
+        Some((bits, unit)) => format!("{}{unit}", quantity.units() >> bits),
+        None => quantity.to_string(),
+    }
+}
+
+fn is_in_bytes(resource: &str) -> bool {
+    ["memory", "storage", "hugepages"].iter().any(|word| resource.contains(word))
+}
+
 impl Add for Quantity {
     type Output = Self;
 

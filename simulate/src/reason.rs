@@ -99,6 +99,13 @@ reasons! {
     SearchLimit,
 }
 
+/// A reason, and the same for people.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Why {
+    pub(crate) reason: Reason,
+    pub(crate) message: String,
+}
+
 impl Serialize for Reason {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self.as_str())

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use super::admission::Admission;
 use super::expression::labels;
 use super::pod::Entry;
 use super::requests;
 use super::shape::{Requests, Shape};
 use super::volumes::Storage;
-use super::{Resource, WELL_KNOWN_RESOURCES};
+use super::{DeviceObjects, Resource, WELL_KNOWN_RESOURCES};
+use crate::devices::Features;
 use crate::fresh::InstanceType;
 use crate::names::{Name, Names};
 use crate::objects::{DaemonSet, Event, Kind, Node, NodeClaim, NodePool, Object, Pod, PodDisruptionBudget, Resources};
@@ -27,6 +29,17 @@ pub struct Options {
     pub kubernetes_version: Option<KubernetesVersion>,
     /// Kubernetes' feature gates, where they are not as that release has them; of one name the last counts.
     pub feature_gates: Vec<(String, bool)>,
+}
+
+impl Options {
+    /// What kube-scheduler does with devices.
+    pub(crate) fn features(&self) -> Features {
+        let mut features = Features::of(self.kubernetes_version.unwrap_or(KubernetesVersion::NEWEST_KNOWN));
+        for (gate, is_on) in &self.feature_gates {
+            features.set(gate, *is_on);
+        }
+        features
+    }
 }
 
 /// Karpenter's `PREFERENCE_POLICY`.
@@ -50,7 +63,11 @@ pub struct Builder {
     pub(super) budgets: BTreeMap<(String, String), PodDisruptionBudget>,
     pub(super) daemon_sets: BTreeMap<(String, String), DaemonSet>,
     pub(super) namespaces: HashMap<Name, super::expression::Labels>,
+    /// Those that do not exist as they are here, and that `fit` is asked about.
+    pub(super) asked_daemon_sets: Vec<(Name, Name)>,
     pub(super) storage: Storage,
+    pub(super) admission: Admission,
+    pub(super) devices: DeviceObjects,
     pub(super) nominations: Vec<Event>,
     pub(super) pods: Vec<Entry>,
     pod_numbers: HashMap<(Name, Name), usize>,
@@ -88,8 +105,25 @@ impl Builder {
             Object::CsiDriver(driver) => drop(self.storage.csi_drivers.insert(name, *driver)),
             Object::VolumeAttachment(attachment) => self.storage.attachments.push(*attachment),
             Object::Event(event) => self.nominations.push(*event),
-            _ => {}
+            Object::LimitRange(range) => drop(self.admission.limit_ranges.entry(of_namespace.0).or_default().insert(name, *range)),
+            Object::RuntimeClass(class) => drop(self.admission.runtime_classes.insert(name, *class)),
+            Object::PriorityClass(class) => drop(self.admission.priority_classes.insert(name, *class)),
+            Object::ResourceSlice(slice) => drop(self.devices.slices.insert(name, *slice)),
+            Object::ResourceClaim(claim) => drop(self.devices.claims.insert(of_namespace, *claim)),
+            Object::ResourceClaimTemplate(template) => drop(self.devices.templates.insert(of_namespace, *template)),
+            Object::DeviceClass(class) => drop(self.devices.classes.insert(name, *class)),
+            Object::DeviceTaintRule(rule) => drop(self.devices.taint_rules.insert(name, *rule)),
         }
+    }
+
+    /// Takes in an object that is not in the cluster yet, after those that are. It says nothing of what was read.
+    pub fn take_new(&mut self, mut object: Object) {
+        if let Object::PersistentVolumeClaim(claim) = &mut object {
+            self.storage.admit(claim);
+        }
+        let seen = self.seen.clone();
+        self.take(object);
+        self.seen = seen;
     }
 
     /// There may be objects of this kind, and none was left out.
@@ -107,17 +141,20 @@ impl Builder {
         self.metrics = metrics;
     }
 
-    /// The pod is there, and has no node yet.
-    pub(super) fn is_unbound(&self, namespace: &str, name: &str) -> bool {
-        let key = self.names.find(namespace).zip(self.names.find(name));
-        let pod = key.and_then(|key| self.pod_numbers.get(&key)).map(|number| &self.pods[*number]);
-        pod.is_some_and(|pod| !pod.is_gone && !pod.node.is_some())
+    /// The number of a pod that has not ended.
+    pub(super) fn pod_number(&self, namespace: &str, name: &str) -> Option<usize> {
+        let number = *self.pod_numbers.get(&self.names.find(namespace).zip(self.names.find(name))?)?;
+        (!self.pods[number].is_gone).then_some(number)
+    }
+
+    /// Absent for a pod that has ended for good.
+    pub(super) fn entry(&mut self, pod: &Pod) -> Option<Entry> {
+        let shape = self.shape(pod, &requests::of_pod(pod));
+        Entry::new(&mut self.names, pod, shape)
     }
 
     fn pod(&mut self, pod: &Pod) {
-        let requests = requests::of_pod(pod);
-        let shape = self.shape(pod, &requests);
-        let entry = Entry::new(&mut self.names, pod, shape);
+        let entry = self.entry(pod);
         let key = (self.names.intern(&pod.metadata.namespace), self.names.intern(&pod.metadata.name));
         match (self.pod_numbers.get(&key), entry) {
             (Some(number), Some(entry)) => self.pods[*number] = entry,

@@ -1,63 +1,170 @@
-//! The pods that DaemonSets have on nodes, and those that they should have.
+//! Pods that come with a node: those of DaemonSets, and static ones.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use belay_core::node_pool::KARPENTER;
 
-use super::Builder;
-use super::expression::Expression;
+use super::claims::ClaimName;
+use super::expression::{Expression, value_of};
 use super::pod::{Entry, Kind};
-use super::requests;
 use super::shape::{NodeTerm, Shape};
 use super::source::Source;
-use crate::objects::{self, DaemonSet};
+use super::{Builder, Selection, requests};
+use crate::names::{Name, Names};
+use crate::node_set::NodeSet;
+use crate::objects::{self, Annotations, DaemonSet, PodSpec, Toleration};
+use crate::template::PodSource;
+
+/// The label of a DaemonSet's pod that says of which generation of the template it was made.
+const TEMPLATE_GENERATION: &str = "pod-template-generation";
+
+/// What the controller lets each of its pods tolerate (`pkg/controller/daemon/util/daemonset_util.go`).
+const TOLERATED: [(&str, &str); 6] = [
+    ("node.kubernetes.io/not-ready", "NoExecute"),
+    ("node.kubernetes.io/unreachable", "NoExecute"),
+    ("node.kubernetes.io/disk-pressure", "NoSchedule"),
+    ("node.kubernetes.io/memory-pressure", "NoSchedule"),
+    ("node.kubernetes.io/pid-pressure", "NoSchedule"),
+    ("node.kubernetes.io/unschedulable", "NoSchedule"),
+];
+
+/// And those that use the node's network.
+const TOLERATED_ON_HOST: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
+
+/// The next pod of a DaemonSet, or a static pod.
+#[derive(Clone, Debug)]
+pub(crate) struct Daemon {
+    pub(crate) namespace: Name,
+    /// That of the DaemonSet, or of the static pod without its node's.
+    pub(crate) name: Name,
+    pub(crate) source: PodSource,
+    pub(crate) shape: u32,
+    pub(crate) priority: i32,
+    /// The DaemonSet was not read: only its pods tell of it.
+    pub(crate) is_inferred: bool,
+    /// Its claims, until they are known by their number.
+    pub(crate) claim_names: Box<[ClaimName]>,
+    pub(crate) claims: Option<u32>,
+}
+
+impl Daemon {
+    /// `NAMESPACE/NAME`.
+    pub(crate) fn full_name(&self, names: &Names) -> String {
+        format!("{}/{}", names.text(self.namespace), names.text(self.name))
+    }
+
+    /// The nodes on which its DaemonSet wants a pod (`pkg/controller/daemon`, `NodeShouldRunDaemonPod`).
+    pub(crate) fn nodes(&self, names: &Names, shapes: &[Arc<Shape>], selection: &Selection) -> NodeSet {
+        let shape = &shapes[self.shape as usize];
+        let mut nodes = selection.by_affinity(names, shape);
+        nodes.keep(&selection.by_taints(names, &shape.tolerations, false));
+        nodes
+    }
+
+    /// The pod is one of its DaemonSet.
+    pub(crate) fn owns(&self, pod: &super::Pod) -> bool {
+        pod.is_daemon() && (pod.namespace, pod.owner) == (self.namespace, self.name)
+    }
+}
 
 impl Builder {
-    /// The next pod of each DaemonSet: like its newest, where it has one, and placed as its template says.
-    pub(super) fn daemons(&mut self) -> Vec<Shape> {
-        let sets = std::mem::take(&mut self.daemon_sets);
-        sets.into_values().map(|set| self.daemon(&set)).collect()
+    /// The next pod of each DaemonSet, in the order in which kube-scheduler takes them.
+    pub(super) fn daemons(&mut self, sources: &[Source]) -> Vec<Daemon> {
+        let mut live: BTreeMap<(Name, Name), Vec<usize>> = BTreeMap::new();
+        for (number, pod) in self.pods.iter().enumerate().filter(|(_, pod)| pod.kind == Kind::Daemon && !pod.is_gone) {
+            live.entry((pod.namespace, pod.owner)).or_default().push(number);
+        }
+        let mut daemons = Vec::new();
+        for set in std::mem::take(&mut self.daemon_sets).into_values() {
+            let key = (self.names.intern(&set.metadata.namespace), self.names.intern(&set.metadata.name));
+            let pods = live.remove(&key).unwrap_or_default();
+            if set.metadata.deletion_timestamp.is_none() {
+                daemons.push(self.daemon(key, set, &pods));
+            }
+        }
+        if !self.seen.contains(&objects::Kind::DaemonSet) {
+            daemons.extend(self.daemons_by_their_pods(sources, &live));
+        }
+        let names = &self.names;
+        daemons.sort_by_key(|one| (std::cmp::Reverse(one.priority), names.text(one.namespace), names.text(one.name)));
+        daemons
     }
 
-    /// Where no DaemonSets were read, what their pods tell of those that a new node gets. A pod's node affinity names just its
-    /// node, so that all pools get one but those whose nodes have none.
-    pub(super) fn daemons_by_their_pods(&mut self, sources: &[Source]) -> Vec<Shape> {
-        if self.seen.contains(&objects::Kind::DaemonSet) {
-            return Vec::new();
-        }
+    /// A pod's node affinity names just its node, so that all NodePools get one but those whose nodes have none.
+    fn daemons_by_their_pods(&mut self, sources: &[Source], live: &BTreeMap<(Name, Name), Vec<usize>>) -> Vec<Daemon> {
         let nodes = sources.iter().filter(|source| source.is_initialized(false)).map(|source| &source.node.metadata);
         let pools: HashMap<&str, &str> = nodes.filter_map(|node| Some((&*node.name, node.label(KARPENTER)?))).collect();
-        let mut sets: BTreeMap<_, Vec<&Entry>> = BTreeMap::new();
-        for pod in self.pods.iter().filter(|pod| pod.kind == Kind::Daemon && !pod.is_gone) {
-            sets.entry((pod.namespace, pod.owner)).or_default().push(pod);
-        }
         let all: BTreeSet<&str> = pools.values().copied().collect();
-        let shapes = sets.into_values().filter_map(|pods| {
-            let with = pods.iter().filter_map(|pod| pools.get(self.names.text(pod.node)).copied()).collect();
-            let without: Vec<String> = all.difference(&with).map(|pool| (*pool).to_owned()).collect();
-            let newest = pods.iter().max_by_key(|pod| (pod.created, self.names.text(pod.name)))?;
+        let daemons = live.iter().filter_map(|(key, pods)| {
+            let with = pods.iter().filter_map(|pod| pools.get(self.names.text(self.pods[*pod].node)).copied());
+            let without: Vec<String> = all.difference(&with.collect()).map(|pool| (*pool).to_owned()).collect();
+            let newest = self.newest(pods.iter().copied())?.clone();
             let expressions = [Expression::new(&mut self.names, KARPENTER, "NotIn", &without)].into();
             let required_terms = Some([NodeTerm { expressions, fields: Box::default() }].into());
-            Some(Shape { required_terms, ..Shape::clone(&self.shapes[newest.shape as usize]) })
+            let shape = Shape { required_terms, ..Shape::clone(&self.shapes[newest.shape as usize]) };
+            Some(Daemon {
+                namespace: key.0,
+                name: key.1,
+                source: PodSource::DaemonSet,
+                shape: self.intern(shape),
+                priority: newest.priority,
+                is_inferred: true,
+                claim_names: newest.claim_names.iter().filter_map(ClaimName::of_next_pod).collect(),
+                claims: None,
+            })
         });
-        shapes.collect()
+        daemons.collect()
     }
 
-    fn daemon(&mut self, set: &DaemonSet) -> Shape {
-        let (meta, template) = (&set.metadata, &set.spec.template);
-        let requests = self.requests(&requests::of_template(&template.spec));
-        let mut shape =
-            Shape::new(&mut self.names, &meta.namespace, &template.metadata.labels, &template.spec, requests);
-        let (namespace, name) = (self.names.intern(&meta.namespace), self.names.intern(&meta.name));
-        let is_its = |pod: &&Entry| pod.kind == Kind::Daemon && pod.namespace == namespace && pod.owner == name;
-        let newest = self.pods.iter().filter(is_its).max_by_key(|pod| (pod.created, self.names.text(pod.name)));
-        if let Some(newest) = newest {
-            // What was changed on the way (by admission, by an updater of requests) the next one has too.
-            let newest = &self.shapes[newest.shape as usize];
-            shape.requests.clone_from(&newest.requests);
-            shape.tolerations.clone_from(&newest.tolerations);
-            shape.node_selector.clone_from(&newest.node_selector);
-        }
-        shape
+    fn newest(&self, pods: impl Iterator<Item = usize>) -> Option<&Entry> {
+        pods.map(|pod| &self.pods[pod]).max_by_key(|pod| (pod.created, self.names.text(pod.name)))
     }
+
+    fn daemon(&mut self, (namespace, name): (Name, Name), set: DaemonSet, pods: &[usize]) -> Daemon {
+        let (meta, template) = (set.metadata, set.spec.template);
+        let generation = meta.annotation(Annotations::TEMPLATE_GENERATION);
+        let is_current = |pod: &usize| {
+            let labels = &self.shapes[self.pods[*pod].shape as usize].labels;
+            let its = self.names.find(TEMPLATE_GENERATION).and_then(|key| value_of(labels, key));
+            its.zip(generation).is_none_or(|(its, generation)| self.names.text(its) == generation)
+        };
+        let current = self.newest(pods.iter().copied().filter(is_current)).map(|pod| (pod.shape, pod.priority));
+        let mut spec = template.spec;
+        // The controller asks the template, so that what admission lets the pod tolerate brings it to no more nodes.
+        let tolerations = with_those_of_the_controller(&spec);
+        let needed = self.admission.needed.clone();
+        self.admission.admit(&meta.namespace, &mut spec);
+        spec.tolerations = tolerations;
+        super::asked::keep_to_its_node(&mut spec);
+        let requests = self.requests(&requests::of_spec(&spec));
+        let mut shape = Shape::new(&mut self.names, &meta.namespace, &template.metadata.labels, &spec, requests);
+        if let Some((live, priority)) = current {
+            // What was changed on the way (by webhooks, by an updater of requests) the next one has too.
+            let live = &self.shapes[live as usize];
+            shape.requests.clone_from(&live.requests);
+            shape.node_selector.clone_from(&live.node_selector);
+            let more = live.ports.iter().filter(|port| !shape.ports.contains(port));
+            shape.ports = shape.ports.iter().chain(more).cloned().collect();
+            spec.priority = priority;
+            self.admission.needed = needed;
+        }
+        Daemon {
+            namespace,
+            name,
+            source: PodSource::DaemonSet,
+            shape: self.intern(shape),
+            priority: spec.priority,
+            is_inferred: false,
+            claim_names: spec.resource_claims.iter().map(|claim| ClaimName::of(&mut self.names, claim)).collect(),
+            claims: None,
+        }
+    }
+}
+
+fn with_those_of_the_controller(spec: &PodSpec) -> Vec<Toleration> {
+    let added = TOLERATED.into_iter().chain(spec.host_network.then_some(TOLERATED_ON_HOST)).map(|(key, effect)| {
+        Toleration { key: key.into(), operator: "Exists".into(), value: String::new(), effect: effect.into() }
+    });
+    spec.tolerations.iter().cloned().chain(added).collect()
 }

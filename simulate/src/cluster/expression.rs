@@ -63,6 +63,11 @@ impl Expression {
         Self::new(names, key, "In", &[value.to_owned()])
     }
 
+    /// The same of a label and a value that are known.
+    pub(crate) fn one_of(key: Name, value: Name) -> Self {
+        Self { key, operator: Operator::In, values: [value].into(), number: None }
+    }
+
     pub(crate) fn of(names: &mut Names, expression: &objects::Expression) -> Self {
         Self::new(names, &expression.key, &expression.operator, &expression.values)
     }

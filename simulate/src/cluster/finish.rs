@@ -1,6 +1,7 @@
 //! Makes numbers of everything that was taken in.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
 use belay_core::annotations::SCALE_DOWN_DISABLED;
 use belay_core::do_not_disrupt::{DO_NOT_DISRUPT, DoNotDisrupt};
@@ -8,92 +9,113 @@ use belay_core::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, ZONE};
 use belay_core::taints::DISRUPTED;
 use jiff::{SignedDuration, Timestamp};
 
-use super::expression::labels;
+use super::claims::back_by_class;
+use super::expression::{Labels, labels};
 use super::nominations::Nominations;
 use super::pod::{Entry, Kind};
 use super::pod_budgets::{Blocking, PodBudgets};
-use super::shape::Shape;
 use super::source::Source;
 use super::volumes::Finder;
 use super::{
-    Builder, Cluster, Node, Options, Pod, PodVolumes, Pool, PoolKind, Resource, Selection, Taint, known_types, node,
+    Builder, Cluster, DeviceObjects, claims_maker, Node, Options, Pod, PodVolumes, Pool, PoolKind, Resource, Selection, Taint, known_types, node,
     topology,
 };
-use crate::fresh;
+use crate::fresh::carried::Predictor;
+use crate::fresh::published::Published;
+use crate::fresh::{self, InstanceType};
 use crate::names::Name;
 use crate::node_set::NodeSet;
 use crate::objects::{self, Condition, NodeClaim};
 
+/// For whom a cluster is made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// For plans, in which nodes have room as Karpenter reckons it.
+    Plan,
+    /// For `fit` and `template`: nodes have room as kube-scheduler reckons it, and node groups grow too.
+    Fit,
+}
+
+/// What only those need who make more fresh nodes than the pools' next ones.
+pub(crate) struct Rest {
+    pub(crate) devices: DeviceObjects,
+    pub(crate) types: Vec<InstanceType>,
+}
+
 impl Builder {
     /// The cluster as it is at that time.
-    pub fn finish(mut self, now: Timestamp, mut options: Options) -> Cluster {
+    pub fn finish(self, now: Timestamp, options: Options) -> Cluster {
+        self.finish_for(Purpose::Plan, now, options).0
+    }
+
+    pub(crate) fn finish_for(mut self, purpose: Purpose, now: Timestamp, mut options: Options) -> (Cluster, Rest) {
         let sources = self.sources();
         let kubelets = sources.iter().filter_map(|source| source.node.status.node_info.kubelet_version.parse().ok());
         options.kubernetes_version = options.kubernetes_version.or(kubelets.max());
         let pools = self.all_pools(&sources, &options);
         let knows_prices = !self.types.is_empty();
-        let daemons = self.daemons();
-        let of_new_nodes = [&*daemons, &*self.daemons_by_their_pods(&sources)].concat();
+        let mut daemons = self.daemons(&sources);
         let estimated_types = self.complete_types(&sources, &pools);
         self.know_resources(&sources);
         let mut nodes = self.nodes(&sources, &pools, now, &options, knows_prices);
-        let selection = Selection::new(&nodes);
+        let selection = Selection::new(nodes.iter().map(|node| (node.name, &*node.labels, &*node.taints)));
+        if purpose == Purpose::Fit {
+            self.add_missing_daemon_pods(&daemons, &nodes, &selection);
+        }
         let read = self.pods.iter().filter(|pod| !pod.is_gone).count();
         let mut pods = self.all_pods(&nodes, now);
-        let pods_of_unknown_nodes = read - pods.len();
         let volumes = self.all_volumes(&selection, &nodes, &mut pods);
         for (number, pod) in (0..).zip(&pods) {
             if let Some(node) = pod.node {
                 nodes[node as usize].pods.push(number);
             }
         }
-        let capacities: Vec<Box<[i64]>> =
-            sources.iter().map(|source| self.amounts(source, |status| &status.capacity)).collect();
-        let offers = fresh::Maker {
-            names: &mut self.names,
-            resources: &self.resources,
-            daemons: &of_new_nodes,
-            nodes: &nodes,
-            capacities: &capacities,
+        let amounts = |of: fn(&objects::NodeStatus) -> &objects::Resources| -> Vec<Box<[i64]>> {
+            sources.iter().map(|source| self.amounts(source, of)).collect()
         };
-        let offers = offers.make(&pools, &self.types);
-        let host = self.names.intern(HOSTNAME);
-        let maker = topology::Maker {
-            names: &self.names,
-            nodes: &nodes,
-            namespaces: &self.namespaces,
-            host,
+        let (capacities, mut allocatables) = (amounts(|status| &status.capacity), amounts(|status| &status.allocatable));
+        let Self { mut names, resources, shapes, seen, .. } = self;
+        let maker = claims_maker::Maker {
+            objects: &self.devices,
+            names: &mut names,
+            seen: &seen,
             selection: &selection,
-            offers: &offers,
+            shapes: &shapes,
+            resources: &resources,
         };
-        let topology = maker.make(&self.shapes, &pods, |pod| {
-            pod.moves_anyway && pod.node.is_some_and(|node| nodes[node as usize].is_deleting)
-        });
-        let free = self.free(&sources, &nodes, &pods, &daemons);
-        let width = self.resources.len();
-        let overcommitted = NodeSet::of(nodes.len(), |node| free[node * width..][..width].iter().any(|left| *left < 0));
-        Cluster {
+        let devices = maker.make(&options, &sources, &mut pods, &mut daemons);
+        allocatables.iter_mut().for_each(|allocatable| back_by_class(allocatable, &devices));
+        let mut cluster = Cluster {
             now,
             options,
-            names: self.names,
-            resources: self.resources,
+            host: Some(names.intern(HOSTNAME)),
+            names,
+            resources,
+            overcommitted: NodeSet::none(nodes.len()),
             nodes,
             capacities,
-            free,
+            allocatables,
+            free: Vec::new(),
+            pods_of_unknown_nodes: read - pods.len(),
             pods,
-            shapes: self.shapes,
+            shapes,
             selection,
             pools,
-            topology,
+            topology: topology::Topology::default(),
             volumes,
-            offers,
-            overcommitted,
-            host: Some(host),
+            devices,
+            daemons: daemons.into_iter().map(Arc::new).collect(),
+            offers: fresh::Offers::default(),
             estimated_types,
-            pods_of_unknown_nodes,
             karpenter_failures: self.metrics.failures,
-            seen: self.seen,
-        }
+            seen,
+            admitted_by: self.admission.needed,
+        };
+        let rest = Rest { devices: self.devices, types: self.types };
+        cluster.know_offers(purpose, &rest);
+        cluster.know_topology(purpose, &self.namespaces);
+        cluster.know_what_is_left(purpose);
+        (cluster, rest)
     }
 
     /// The nodes with their NodeClaims, in the order in which pods are tried on them.
@@ -149,8 +171,8 @@ impl Builder {
         });
         let of_nodes = sources.iter().flat_map(|source| source.node.status.allocatable.keys());
         let names: BTreeSet<String> = of_types.chain(of_nodes).cloned().collect();
-        for name in names {
-            self.resource(&name);
+        for name in names.iter().map(String::as_str).chain(["pods"]) {
+            self.resource(name);
         }
     }
 
@@ -213,6 +235,8 @@ impl Builder {
                 is_deleting: source.is_deleting(),
                 is_terminated: is_true("InstanceTerminating"),
                 is_ready: Condition::true_one(&object.status.conditions, "Ready").is_some(),
+                is_drifted: is_true("Drifted"),
+                created: meta.creation_timestamp,
                 is_settling,
                 // The condition is of the input's moment, which may not be the plan's.
                 is_consolidatable: has_settled.unwrap_or(claim.is_none() || is_true("Consolidatable")),
@@ -307,7 +331,15 @@ impl Builder {
             blocked_by: blocking.now,
             not_safe_to_evict: pod.not_safe_to_evict.filter(|_| is_movable),
             cost: pod.cost,
-            has_device_claims: pod.has_device_claims,
+            owner: pod.owner,
+            priority: pod.priority,
+            created: pod.created,
+            gate: pod.gate,
+            asked: pod.asked,
+            only_on: pod.only_on,
+            claim_names: pod.claim_names.clone(),
+            devices: None,
+            holds: Box::default(),
             claims: pod.claims.clone(),
             volumes: None,
         }
@@ -341,37 +373,45 @@ impl Builder {
         }
         finder.on_nodes(&mut self.names, all, pods)
     }
+}
 
-    /// What pods and DaemonSets that have yet to come leave of each node.
-    fn free(&self, sources: &[Source], nodes: &[Node], pods: &[Pod], daemons: &[Shape]) -> Vec<i64> {
-        let selection = Selection::new(nodes);
-        let expected: Vec<(NodeSet, &Shape)> =
-            daemons.iter().map(|shape| (self.daemon_nodes(&selection, shape), shape)).collect();
-        let mut free = Vec::with_capacity(nodes.len() * self.resources.len());
-        for (number, (source, node)) in (0..).zip(sources.iter().zip(nodes)) {
-            let mut left = self.amounts(source, |status| &status.allocatable).into_vec();
-            let mut missing = vec![0; left.len()];
-            for (_, shape) in expected.iter().filter(|(nodes, _)| nodes.contains(number)) {
-                shape.requests.iter().for_each(|(resource, amount)| missing[resource.0 as usize] += amount);
-            }
-            for pod in node.pods.iter().map(|pod| &pods[*pod as usize]) {
-                for (resource, amount) in &self.shapes[pod.shape as usize].requests {
-                    left[resource.0 as usize] -= amount;
-                    if pod.kind == Kind::Daemon {
-                        missing[resource.0 as usize] -= amount;
-                    }
-                }
-            }
-            left.iter_mut().zip(missing).for_each(|(left, missing)| *left -= missing.max(0));
-            free.append(&mut left);
+impl Cluster {
+    /// One who tells what its fresh nodes carry.
+    pub(crate) fn predictor<'a>(&'a mut self, rest: &'a Rest) -> Predictor<'a> {
+        Predictor {
+            names: &mut self.names,
+            devices: &mut self.devices,
+            published: Published::new(&rest.devices),
+            resources: &self.resources,
+            shapes: &self.shapes,
+            nodes: &self.nodes,
+            pods: &self.pods,
+            pools: &self.pools,
+            capacities: &self.capacities,
+            allocatables: &self.allocatables,
+            daemons: &self.daemons,
+            types: &rest.types,
+            machines: HashMap::new(),
         }
-        free
     }
 
-    /// The nodes on which a DaemonSet has a pod, or will have (`scheduler.go`, `isDaemonPodCompatibleWithNode`).
-    fn daemon_nodes(&self, selection: &Selection, shape: &Shape) -> NodeSet {
-        let mut nodes = selection.by_affinity(&self.names, shape);
-        nodes.keep(&selection.by_taints(&self.names, &shape.tolerations, true));
-        nodes
+    fn know_offers(&mut self, purpose: Purpose, rest: &Rest) {
+        let knows_pools = self.seen.contains(&objects::Kind::NodePool);
+        let is_told_by_nodes = |pool: &Pool| purpose == Purpose::Fit && (pool.kind == PoolKind::NodeGroup || !knows_pools);
+        let groups: Vec<u32> = (0..).zip(&self.pools).filter(|(_, pool)| is_told_by_nodes(pool)).map(|(number, _)| number).collect();
+        self.offers = self.predictor(rest).offers(&groups);
+    }
+
+    fn know_topology(&mut self, purpose: Purpose, namespaces: &HashMap<Name, Labels>) {
+        let maker = topology::Maker {
+            names: &self.names,
+            nodes: &self.nodes,
+            namespaces,
+            host: self.host.unwrap_or(Name::NONE),
+            selection: &self.selection,
+            offers: &self.offers,
+        };
+        let is_leaving = |pod: &Pod| pod.node.is_some_and(|node| self.nodes[node as usize].is_deleting);
+        self.topology = maker.make(&self.shapes, &self.pods, |pod| purpose == Purpose::Plan && pod.moves_anyway && is_leaving(pod));
     }
 }

@@ -3,8 +3,13 @@
 //! It is made once, by a [`Builder`], from objects that come one after the other, and does not change afterwards. Names are
 //! numbers, resources stand in one flat array, pods of one workload are of one [`Shape`](shape::Shape).
 
+mod admission;
+pub(crate) mod asked;
 mod builder;
-mod daemons;
+pub(crate) mod claims;
+mod claims_maker;
+pub(crate) mod daemons;
+mod left;
 pub(crate) mod expression;
 mod finish;
 mod known_types;
@@ -29,7 +34,9 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 pub use builder::{Builder, Options, Preferences};
-pub(crate) use node::Node;
+pub(crate) use claims_maker::DeviceObjects;
+pub(crate) use finish::{Purpose, Rest};
+pub(crate) use node::{Node, UNSCHEDULABLE};
 pub(crate) use pod::Pod;
 pub(crate) use pool::{Policy, Pool, PoolKind};
 pub(crate) use selection::Selection;
@@ -70,6 +77,8 @@ pub struct Cluster {
     pub(crate) free: Vec<i64>,
     /// What each node has.
     pub(crate) capacities: Vec<Box<[i64]>>,
+    /// What pods can have of it.
+    pub(crate) allocatables: Vec<Box<[i64]>>,
     /// In the order in which they are placed: the largest first.
     pub(crate) pods: Vec<Pod>,
     pub(crate) shapes: Vec<Arc<Shape>>,
@@ -78,6 +87,9 @@ pub struct Cluster {
     pub(crate) pools: Vec<Pool>,
     pub(crate) topology: Topology,
     pub(crate) volumes: Volumes,
+    pub(crate) devices: claims::Devices,
+    /// The next pod of each DaemonSet, in the order in which kube-scheduler takes them.
+    pub(crate) daemons: Vec<Arc<daemons::Daemon>>,
     pub(crate) offers: Offers,
     /// Nodes that have no room for anything, whatever is asked for: something is overcommitted there.
     pub(crate) overcommitted: NodeSet,
@@ -90,6 +102,8 @@ pub struct Cluster {
     pub(crate) pods_of_unknown_nodes: usize,
     /// Kinds that were read.
     pub(crate) seen: BTreeSet<Kind>,
+    /// Kinds that admission would read for the pods that do not exist yet.
+    pub(crate) admitted_by: BTreeSet<Kind>,
 }
 
 impl Cluster {
@@ -116,6 +130,13 @@ impl Cluster {
     pub(crate) fn pod_name(&self, pod: u32) -> String {
         let pod = &self.pods[pod as usize];
         format!("{}/{}", self.text(pod.namespace), self.text(pod.name))
+    }
+
+    /// Of these taints one that a pod does not tolerate, a rule before a wish.
+    pub(crate) fn untolerated(&self, taints: &[Taint], pod: u32) -> Option<String> {
+        let tolerations = &self.shape(&self.pods[pod as usize]).tolerations;
+        let untolerated = taints.iter().filter(|taint| !taint.is_tolerated(&self.names, tolerations));
+        untolerated.min_by_key(|taint| taint.is_wish(&self.names)).map(|taint| taint.text(&self.names))
     }
 
     /// The names of all NodePools and node groups.

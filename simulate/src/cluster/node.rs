@@ -19,7 +19,7 @@ const WHILE_STARTING: [&str; 4] = [
 const WHILE_STARTING_PREFIX: &str = "readiness.k8s.io/";
 
 /// A cordoned node also has this taint, a moment later.
-const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
+pub(crate) const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
 /// A node.
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own, and most of them occur together")]
@@ -43,6 +43,9 @@ pub(crate) struct Node {
     /// Karpenter's node is gone at its provider, and only the object is left.
     pub(crate) is_terminated: bool,
     pub(crate) is_ready: bool,
+    /// Karpenter has found that its pool would not make it so today.
+    pub(crate) is_drifted: bool,
+    pub(crate) created: Option<Timestamp>,
     /// Pods came or went too recently: it neither goes nor takes pods from nodes that might go.
     pub(crate) is_settling: bool,
     /// Its `consolidateAfter` is over.

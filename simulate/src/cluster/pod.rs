@@ -4,6 +4,8 @@ use belay_core::PodPhase;
 use belay_core::annotations::{DELETION_COST, EXPENDABLE_BELOW, SAFE_TO_EVICT, SafeToEvict};
 use jiff::Timestamp;
 
+use super::asked::Asked;
+use super::claims::ClaimName;
 use crate::names::{Name, Names};
 use crate::objects;
 
@@ -35,8 +37,21 @@ pub(crate) struct Pod {
     pub(crate) not_safe_to_evict: Option<SafeToEvict>,
     /// What Karpenter takes its eviction to cost (`pkg/utils/disruption/disruption.go`, `EvictionCost`).
     pub(crate) cost: f64,
-    /// It asks for devices.
-    pub(crate) has_device_claims: bool,
+    /// The DaemonSet, for its pods.
+    pub(crate) owner: Name,
+    pub(crate) priority: i32,
+    pub(crate) created: Option<Timestamp>,
+    /// The first of its scheduling gates.
+    pub(crate) gate: Name,
+    pub(crate) asked: Asked,
+    /// The node for which its DaemonSet would make it, where it does not exist.
+    pub(crate) only_on: Option<u32>,
+    /// Its ResourceClaims, as it names them.
+    pub(crate) claim_names: Box<[ClaimName]>,
+    /// The number of what it claims where it is placed; if it is bound, what the pod claims that takes its place.
+    pub(crate) devices: Option<u32>,
+    /// The numbers of the ResourceClaims that are reserved for it.
+    pub(crate) holds: Box<[u32]>,
     /// Its PersistentVolumeClaims, until its volumes are known.
     pub(super) claims: Box<[Name]>,
     /// The number of its volumes.
@@ -52,6 +67,11 @@ impl Pod {
     /// There is one like it on each node.
     pub(crate) fn is_daemon(&self) -> bool {
         self.kind == Kind::Daemon
+    }
+
+    /// The kubelet runs it by itself.
+    pub(crate) fn is_static(&self) -> bool {
+        self.kind == Kind::Static
     }
 }
 
@@ -91,13 +111,27 @@ pub(super) struct Entry {
     pub(super) do_not_disrupt: Name,
     pub(super) not_safe_to_evict: Option<SafeToEvict>,
     pub(super) cost: f64,
-    pub(super) has_device_claims: bool,
+    pub(super) priority: i32,
+    pub(super) gate: Name,
+    pub(super) asked: Asked,
+    pub(super) only_on: Option<u32>,
+    pub(super) claim_names: Box<[ClaimName]>,
     pub(super) claims: Box<[Name]>,
     /// It has ended since.
     pub(super) is_gone: bool,
 }
 
 impl Entry {
+    /// A pod of which nothing else is known.
+    pub(super) fn pending(namespace: Name, name: Name, shape: u32, kind: Kind) -> Self {
+        Self {
+            namespace, name, uid: Name::NONE, node: Name::NONE, shape, created: None, started: None, kind, owner: Name::NONE,
+            is_terminating: false, is_pending: true, is_waiting: false, is_unready: false, do_not_disrupt: Name::NONE,
+            not_safe_to_evict: None, cost: 0.0, priority: 0, gate: Name::NONE, asked: Asked::No, only_on: None,
+            claim_names: Box::default(), claims: Box::default(), is_gone: false,
+        }
+    }
+
     /// Absent for a pod that has ended for good.
     pub(super) fn new(names: &mut Names, pod: &objects::Pod, shape: u32) -> Option<Self> {
         let (meta, spec, status) = (&pod.metadata, &pod.spec, &pod.status);
@@ -120,7 +154,7 @@ impl Entry {
                 (None, Some(_)) => Some(format!("{}-{}", meta.name, volume.name)),
                 (None, None) => None,
             });
-        let mut some = |text: &str| if text.is_empty() { Name::NONE } else { names.intern(text) };
+        let mut some = |text: &str| names.intern_some(text);
         Some(Self {
             namespace: some(&meta.namespace),
             name: some(&meta.name),
@@ -141,7 +175,11 @@ impl Entry {
             is_waiting: found_no_node && !is_bound && !is_served,
             is_unready: condition("Ready").is_some_and(|condition| condition.status == "False"),
             cost: eviction_cost(meta, spec.priority),
-            has_device_claims: !spec.resource_claims.is_empty(),
+            priority: spec.priority,
+            gate: spec.scheduling_gates.first().map_or(Name::NONE, |gate| names.intern(&gate.name)),
+            asked: Asked::No,
+            only_on: None,
+            claim_names: ClaimName::all(names, pod),
             claims: claims.map(|name| names.intern(&name)).collect(),
             is_gone: false,
         })

@@ -31,16 +31,9 @@ pub(crate) fn of_pod(pod: &Pod) -> Resources {
     with_pod_level(most, &pod.spec)
 }
 
-/// What a new pod of this spec takes. Nobody has filled in yet what limits alone ask for.
-pub(crate) fn of_template(spec: &PodSpec) -> Resources {
-    let mut spec = spec.clone();
-    for container in spec.containers.iter_mut().chain(&mut spec.init_containers) {
-        let resources = &mut container.resources;
-        for (name, limit) in &resources.limits {
-            resources.requests.entry(name.clone()).or_insert(*limit);
-        }
-    }
-    with_pod_level(of_containers(&spec, |container| Some(container.resources.requests.clone())), &spec)
+/// What a new pod of this spec takes, once it is admitted.
+pub(crate) fn of_spec(spec: &PodSpec) -> Resources {
+    with_pod_level(of_containers(spec, |container| Some(container.resources.requests.clone())), spec)
 }
 
 fn with_pod_level(mut requests: Resources, spec: &PodSpec) -> Resources {

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use super::expression::{Expression, Operator};
 use super::shape::{NodeTerm, Shape, Toleration};
-use super::{Node, Taint};
+use super::Taint;
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 
@@ -24,15 +24,18 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
-    pub(super) fn new(nodes: &[Node]) -> Self {
+    /// Of nodes with these names, labels and taints.
+    pub(crate) fn new<'a>(nodes: impl ExactSizeIterator<Item = (Name, &'a [(Name, Name)], &'a [Taint])>) -> Self {
+        let (count, mut names) = (nodes.len(), Vec::new());
         let mut pairs: Vec<(Name, Name, u32)> = Vec::new();
         let mut taints: Vec<(Taint, NodeSet)> = Vec::new();
-        for (number, node) in (0..).zip(nodes) {
-            pairs.extend(node.labels.iter().map(|(key, value)| (*key, *value, number)));
-            for taint in &node.taints {
+        for (number, (name, labels, its)) in (0..).zip(nodes) {
+            names.push(name);
+            pairs.extend(labels.iter().map(|(key, value)| (*key, *value, number)));
+            for taint in its {
                 match taints.iter_mut().find(|(other, _)| other == taint) {
                     Some((_, set)) => set.insert(number),
-                    None => taints.push((*taint, NodeSet::of(nodes.len(), |node| node as u32 == number))),
+                    None => taints.push((*taint, NodeSet::of(count, |node| node as u32 == number))),
                 }
             }
         }
@@ -42,7 +45,17 @@ impl Selection {
             let of_value = alike.iter().map(|(_, _, node)| *node).collect();
             labels.entry(alike[0].0).or_default().push((alike[0].1, of_value));
         }
-        Self { nodes: nodes.len(), labels, names: nodes.iter().map(|node| node.name).collect(), taints }
+        Self { nodes: count, labels, names, taints }
+    }
+
+    /// All of the nodes.
+    pub(crate) fn all(&self) -> NodeSet {
+        NodeSet::all(self.nodes)
+    }
+
+    /// None of the nodes.
+    pub(crate) fn none(&self) -> NodeSet {
+        NodeSet::none(self.nodes)
     }
 
     /// The nodes for whose label it is so.

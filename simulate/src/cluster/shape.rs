@@ -1,7 +1,9 @@
 //! What the scheduler reads of a pod. Pods of one workload are of one shape, and each shape is thought through once.
 
+use belay_core::labels::HOSTNAME;
+
 use super::Resource;
-use super::expression::{Expression, LabelSelector, Labels, labels};
+use super::expression::{Expression, LabelSelector, Labels, Operator, labels};
 use crate::names::{Name, Names};
 use crate::objects::{self, PodSpec};
 
@@ -51,6 +53,12 @@ impl NodeTerm {
     pub(crate) fn is_empty(&self) -> bool {
         self.expressions.is_empty() && self.fields.is_empty()
     }
+
+    /// A node that does not exist yet could match it: it has no name that the term could name.
+    pub(crate) fn allows_fresh_nodes(&self, names: &Names) -> bool {
+        let of_name = self.expressions.iter().filter(|one| names.text(one.key) == HOSTNAME).chain(&self.fields);
+        !self.is_empty() && of_name.into_iter().all(|one| one.operator != Operator::In)
+    }
 }
 
 /// A toleration.
@@ -78,8 +86,7 @@ pub(crate) enum TolerationOperator {
 
 impl Toleration {
     fn of(names: &mut Names, toleration: &objects::Toleration) -> Self {
-        let mut some = |text: &str| if text.is_empty() { Name::NONE } else { names.intern(text) };
-        let (key, effect) = (some(&toleration.key), some(&toleration.effect));
+        let (key, effect) = (names.intern_some(&toleration.key), names.intern_some(&toleration.effect));
         let operator = match &*toleration.operator {
             "" | "Equal" => TolerationOperator::Equal,
             "Exists" => TolerationOperator::Exists,

@@ -21,6 +21,12 @@ impl Taint {
         Self { key: names.intern(key), value: names.intern(value), effect: names.intern(effect) }
     }
 
+    /// As kubectl writes it.
+    pub(crate) fn text(self, names: &Names) -> String {
+        let [key, value, effect] = [self.key, self.value, self.effect].map(|name| names.text(name));
+        if value.is_empty() { format!("{key}:{effect}") } else { format!("{key}={value}:{effect}") }
+    }
+
     /// It is a wish: kube-scheduler puts pods there all the same.
     pub(crate) fn is_wish(self, names: &Names) -> bool {
         names.text(self.effect) == "PreferNoSchedule"

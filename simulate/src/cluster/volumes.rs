@@ -28,6 +28,9 @@ const BETWEEN_ZONES: &str = "__";
 /// The storage class of volumes that nobody provisions.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
+/// Marks the class of claims that name none.
+const IS_DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+
 /// Drivers that serve what older provisioners did (`k8s.io/csi-translation-lib`).
 const DRIVERS: [(&str, &str); 6] = [
     ("kubernetes.io/aws-ebs", "ebs.csi.aws.com"),
@@ -74,6 +77,21 @@ pub(super) struct Storage {
     pub(super) csi_nodes: HashMap<String, CsiNode>,
     pub(super) csi_drivers: HashMap<String, CsiDriver>,
     pub(super) attachments: Vec<VolumeAttachment>,
+    /// Claims that do not exist yet, by `NAMESPACE/NAME`.
+    new: BTreeSet<String>,
+}
+
+impl Storage {
+    /// A new claim without a class gets the newest default one (`plugin/pkg/admission/storage/storageclass/setdefault`).
+    pub(super) fn admit(&mut self, claim: &mut PersistentVolumeClaim) {
+        let is_default = |class: &&StorageClass| class.metadata.annotation(IS_DEFAULT_CLASS) == Some("true");
+        let defaults = self.classes.values().filter(is_default).map(|class| &class.metadata);
+        let newest = defaults.max_by_key(|meta| (meta.creation_timestamp, std::cmp::Reverse(&meta.name)));
+        if let Some(newest) = newest.filter(|_| claim.spec.storage_class_name.is_empty()) {
+            claim.spec.storage_class_name.clone_from(&newest.name);
+        }
+        self.new.insert(format!("{}/{}", claim.metadata.namespace, claim.metadata.name));
+    }
 }
 
 /// Finds out about the volumes of pods.
@@ -143,7 +161,9 @@ impl Finder<'_> {
         let Some(class) = self.storage.classes.get(class) else {
             return Err(format!("the PersistentVolumeClaim {name} has no volume, and its StorageClass is not there"));
         };
-        if class.volume_binding_mode != "WaitForFirstConsumer" {
+        // A new one gets its volume at once, in a zone that its class allows.
+        let is_new = || self.storage.new.contains(&format!("{}/{name}", claim.metadata.namespace));
+        if class.volume_binding_mode != "WaitForFirstConsumer" && !is_new() {
             return Err(format!("the PersistentVolumeClaim {name} has no volume yet"));
         }
         if class.provisioner == NO_PROVISIONER {

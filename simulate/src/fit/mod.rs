@@ -1,6 +1,25 @@
+//! Would these pods fit: on which nodes that exist, on how many fresh ones, and what keeps them off the others.
+
+mod describe;
 mod report;
-use crate::objects::{DaemonSet, Pod};
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::fmt;
+use std::rc::Rc;
+
+use jiff::Timestamp;
+
 pub use report::{Because, FitReport, FreshNode, FreshNodes, PodFit};
+
+use crate::cluster::asked::Asked;
+use crate::cluster::{Cluster, Purpose};
+use crate::objects::{DaemonSet, Pod};
+use crate::simulation::{Alike, OffPool, Scheduler, Seat};
+use crate::{Builder, Options};
+
 /// Which pods are asked about; where none is, all that are pending.
 #[derive(Clone, Debug, Default)]
 pub struct Question {
@@ -13,21 +32,116 @@ pub struct Question {
     /// Manifests were given: pending pods are not asked about, even if these make no pod.
     pub has_manifests: bool,
 }
-/// A name that was asked about stands for nothing.
+
+/// A name that was asked about stands for nothing; says so, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotFound(pub String);
-impl std::fmt::Display for NotFound {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+
+impl fmt::Display for NotFound {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
+
 impl std::error::Error for NotFound {}
-/// Where the pods would run.
-pub fn fit(
-    _builder: crate::Builder,
-    _now: jiff::Timestamp,
-    _options: crate::Options,
-    _question: Question,
-) -> Result<FitReport, NotFound> {
-    Ok(FitReport::default())
+
+/// What was found for one pod.
+#[derive(Clone, Debug, Default)]
+struct Answer {
+    seat: Option<Seat>,
+    /// What keeps it off the nodes that exist, or off all.
+    off_nodes: Rc<[Because]>,
+    off_pools: Rc<[(u32, OffPool)]>,
+}
+
+/// Where the pods would run, in the cluster as it is at that time.
+pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: Question) -> Result<FitReport, NotFound> {
+    builder.ask(question)?;
+    let (cluster, _) = builder.finish_for(Purpose::Fit, now, options);
+    let queue = queue(&cluster);
+    let mut run = Run { cluster: &cluster, scheduler: Scheduler::new(&cluster), known: HashMap::new() };
+    // The pods of DaemonSets have their room kept, whatever their priority.
+    let (mut waiting, others): (Vec<u32>, Vec<u32>) = queue.iter().partition(|pod| cluster.pods[**pod as usize].is_daemon());
+    waiting.extend(others);
+    let mut answers = HashMap::new();
+    loop {
+        let before = waiting.len();
+        waiting.retain(|pod| {
+            let answer = run.answer(*pod);
+            let has_seat = answer.seat.is_some();
+            answers.insert(*pod, answer);
+            !has_seat
+        });
+        // kube-scheduler tries a pod again when others have come that it waits for.
+        let has_placed = waiting.len() < before;
+        waiting.retain(|pod| run.scheduler.may_heal(*pod));
+        if !has_placed || waiting.is_empty() {
+            break;
+        }
+    }
+    Ok(describe::describe(&cluster, &run.scheduler, &queue, &answers))
+}
+
+/// The pods in the order in which kube-scheduler takes them: higher priority first, then older, then by name, in which numbers
+/// count as such. Those that do not exist yet are the youngest.
+fn queue(cluster: &Cluster) -> Vec<u32> {
+    let asked = (0..).zip(&cluster.pods).filter(|(_, pod)| pod.asked != Asked::No);
+    let mut queue: Vec<u32> = asked.map(|(number, _)| number).collect();
+    queue.sort_by_cached_key(|pod| {
+        let pod = &cluster.pods[*pod as usize];
+        let name = cluster.text(pod.name);
+        let stem = if pod.created.is_some() { name } else { name.trim_end_matches(|one: char| one.is_ascii_digit()) };
+        (Reverse(pod.priority), pod.created.unwrap_or(Timestamp::MAX), cluster.text(pod.namespace), stem, name.len(), name)
+    });
+    queue
+}
+
+struct Run<'a> {
+    cluster: &'a Cluster,
+    scheduler: Scheduler<'a>,
+    /// The last answer for pods of each kind that no node took. Nodes only fill up, so that none takes the next such pod, unless
+    /// it waits for others.
+    known: HashMap<Alike, Answer>,
+}
+
+impl Run<'_> {
+    fn answer(&mut self, number: u32) -> Answer {
+        let (pod, scheduler) = (&self.cluster.pods[number as usize], &mut self.scheduler);
+        if let Some(node) = pod.node {
+            return Answer { seat: Some(Seat::Node(node)), ..Answer::default() };
+        }
+        if let Some(why) = scheduler.held_back(number) {
+            let because = Because { reason: why.reason, nodes: None, example: None, node_pool: None, message: why.message };
+            return Answer { off_nodes: [because].into(), ..Answer::default() };
+        }
+        if pod.is_daemon() {
+            let seat = scheduler.place_on_node(number);
+            let is_told = seat.is_none() && pod.asked == Asked::Yes;
+            let off_nodes = if is_told { scheduler.off_nodes(number).into() } else { Rc::default() };
+            return Answer { seat, off_nodes, ..Answer::default() };
+        }
+        let (known, may_heal) = (self.known.get(&pod.alike()), scheduler.may_heal(number));
+        match known {
+            Some(known) if known.seat.is_none() && !may_heal => return known.clone(),
+            Some(_) if !may_heal => {}
+            _ => {
+                if let Some(seat) = scheduler.place_on_node(number) {
+                    return Answer { seat: Some(seat), ..Answer::default() };
+                }
+            }
+        }
+        let off_nodes = match known {
+            Some(known) => Rc::clone(&known.off_nodes),
+            None => scheduler.off_nodes(number).into(),
+        };
+        let seat = scheduler.place_on_fresh(number);
+        let off_pools = match known {
+            _ if seat.is_some() => Rc::default(),
+            Some(known) if known.seat.is_none() => Rc::clone(&known.off_pools),
+            _ => scheduler.off_pools(number).into(),
+        };
+        let answer = Answer { seat, off_nodes, off_pools };
+        self.known.insert(pod.alike(), answer.clone());
+        answer
+    }
 }

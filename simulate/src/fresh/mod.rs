@@ -1,12 +1,22 @@
-//! Nodes that do not exist yet: what they could be, and what they would cost.
+//! Nodes that do not exist yet: what they could be, what they would carry, and what they would cost.
 
+pub(crate) mod carried;
 mod instance_type;
+pub(crate) mod machine;
+pub(crate) mod model;
+mod new_claims;
 mod new_node;
+mod node_group;
+mod node_pool;
 mod offers;
 pub(crate) mod price;
+pub(crate) mod published;
 pub(crate) mod requirement;
+pub(crate) mod unpredictable;
 
 pub use instance_type::{InstanceType, Offering};
-pub(crate) use new_node::{Asked, NewNode, Refusal, host_name};
-pub(crate) use offers::{Maker, Offer, Offers, Type};
+pub(crate) use machine::Machine;
+pub(crate) use new_claims::Claiming;
+pub(crate) use new_node::{Asked, Launched, NewNode, Refusal, host_name};
+pub(crate) use offers::{Offer, Offers, Template, Type};
 pub(crate) use requirement::{Requirement, Requirements};

@@ -4,8 +4,11 @@
 //! (Karpenter, `pkg/controllers/provisioning/scheduling/nodeclaim.go`).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use super::new_claims::Given;
 use super::{Requirement, Requirements, Type};
+use crate::cluster::expression::Expression;
 use crate::cluster::shape::{HostPort, Shape};
 use crate::cluster::{Cluster, Resource};
 use crate::names::Name;
@@ -21,11 +24,35 @@ pub(crate) struct NewNode {
     /// The number of its template.
     pub(crate) template: u32,
     pub(crate) requirements: Requirements,
-    /// The types that it could be, each with what DaemonSets take of it.
+    /// The types that it could be, each with the number of what it carries then.
     pub(crate) types: Vec<(u32, u32)>,
     /// What its pods ask for together.
     requests: Vec<i64>,
     ports: Vec<HostPort>,
+    /// What they have of its devices, by the number of what it carries; empty until one has any.
+    pub(super) devices: Vec<(u32, Arc<Given>)>,
+    /// Stands for its name.
+    pub(crate) name: Name,
+}
+
+/// What the nodes that were launched for a pool take of its limits.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Launched {
+    pub(crate) nodes: i64,
+    /// By the resources' numbers; empty for nothing.
+    capacity: Vec<i64>,
+}
+
+impl Launched {
+    /// Karpenter counts the largest type that it could still be (`scheduler.go`, `subtractMax`).
+    pub(crate) fn add(&mut self, cluster: &Cluster, node: &NewNode) {
+        self.nodes += 1;
+        self.capacity.resize(cluster.resources.len(), 0);
+        for (resource, taken) in self.capacity.iter_mut().enumerate() {
+            let has = node.types.iter().map(|(number, _)| cluster.offers.types[*number as usize].capacity[resource]);
+            *taken = taken.saturating_add(has.max().unwrap_or_default());
+        }
+    }
 }
 
 /// Why a pod cannot be put on it.
@@ -45,6 +72,12 @@ pub(crate) enum Refusal {
     PoolLimits,
     /// No type is large enough, or offered there.
     NoInstanceType,
+    /// Another pod on it has a port that this one wants.
+    HostPorts,
+    /// No type has the devices.
+    Devices,
+    /// A claim of the pod is allocated elsewhere, or reserved for too many.
+    SharedClaim,
 }
 
 /// What a pod asks of a new node.
@@ -54,16 +87,16 @@ pub(crate) struct Asked<'a> {
     pub(crate) requirements: &'a Requirements,
     pub(crate) tolerates_wishes: bool,
     /// One of each volume's terms has to match.
-    pub(crate) volumes: &'a [Vec<Box<[crate::cluster::expression::Expression]>>],
+    pub(crate) volumes: &'a [Vec<Box<[Expression]>>],
 }
 
 impl NewNode {
     /// The next node of a pool, while the nodes of `removed` are gone, whose capacity its limits get back.
-    pub(crate) fn open(cluster: &Cluster, template: u32, removed: &[u32], name: Name) -> Result<Self, Refusal> {
+    pub(crate) fn open(cluster: &Cluster, template: u32, removed: &[u32], launched: &Launched, name: Name) -> Result<Self, Refusal> {
         let of = &cluster.offers.templates[template as usize];
         let its: Vec<u32> =
             removed.iter().copied().filter(|node| cluster.nodes[*node as usize].pool == Some(of.pool)).collect();
-        if of.nodes_left.is_some_and(|left| left + its.len() as i64 <= 0) {
+        if of.nodes_left.is_some_and(|left| left + its.len() as i64 <= launched.nodes) {
             return Err(Refusal::PoolLimits);
         }
         let left: Vec<(Resource, i64)> = of
@@ -71,7 +104,8 @@ impl NewNode {
             .iter()
             .map(|(resource, left)| {
                 let back = its.iter().map(|node| cluster.capacity_of(*node)[resource.0 as usize]);
-                (*resource, back.fold(*left, i64::saturating_add))
+                let taken = launched.capacity.get(resource.0 as usize).copied().unwrap_or_default();
+                (*resource, back.fold(left.saturating_sub(taken), i64::saturating_add))
             })
             .collect();
         let is_within = |(number, _): &&(u32, u32)| {
@@ -82,12 +116,45 @@ impl NewNode {
         if types.is_empty() {
             return Err(Refusal::PoolLimits);
         }
-        let mut requirements = of.requirements.clone();
+        Ok(Self::of_types(cluster, template, types, name))
+    }
+
+    /// The next node of a pool, if that had no limits.
+    pub(crate) fn unlimited(cluster: &Cluster, template: u32, name: Name) -> Self {
+        Self::of_types(cluster, template, cluster.offers.templates[template as usize].types.clone(), name)
+    }
+
+    fn of_types(cluster: &Cluster, template: u32, types: Vec<(u32, u32)>, name: Name) -> Self {
+        let mut requirements = cluster.offers.templates[template as usize].requirements.clone();
         if let Some(host) = cluster.host {
             requirements.add(&cluster.names, host, &Requirement::one_of(vec![name]));
         }
         let requests = vec![0; cluster.resources.len()];
-        Ok(Self { template, requirements, types, requests, ports: Vec::new() })
+        Self { template, requirements, types, requests, ports: Vec::new(), devices: Vec::new(), name }
+    }
+
+    /// The same node, with labels that match all of these; absent where it cannot have such.
+    pub(crate) fn matching(&self, cluster: &Cluster, term: &[Expression]) -> Option<Self> {
+        let (names, asked) = (&cluster.names, cluster.offers.requirements(&cluster.names, term));
+        if !self.requirements.allow(names, &asked, |key| cluster.offers.well_known.contains(&key)) {
+            return None;
+        }
+        let mut node = self.clone();
+        node.requirements.add_all(names, &asked);
+        node.types.retain(|(number, _)| cluster.offers.types[*number as usize].can_have(cluster, &node.requirements));
+        (!node.types.is_empty()).then_some(node)
+    }
+
+    /// The most that it has left of each resource, whichever type it will be.
+    pub(crate) fn most_left(&self, cluster: &Cluster) -> Vec<i64> {
+        let mut most = vec![0; self.requests.len()];
+        for kind in &self.types {
+            let (has, carried) = (&cluster.offers.types[kind.0 as usize].allocatable, self.carried(cluster, *kind));
+            for (resource, most) in most.iter_mut().enumerate() {
+                *most = (*most).max(has[resource].saturating_sub(carried.requests[resource]) - self.requests[resource]);
+            }
+        }
+        most
     }
 
     /// The node with one more pod on it. `narrow` says what its labels can be for the pod to stand as it should to others.
@@ -124,14 +191,14 @@ impl NewNode {
                 continue;
             };
             match self.narrowed(cluster, asked.shape, narrowed) {
-                Some(node) => return Ok(node),
-                None => refusal = Refusal::NoInstanceType,
+                Ok(node) => return Ok(node),
+                Err(other) => refusal = other,
             }
         }
         Err(refusal)
     }
 
-    fn narrowed(&self, cluster: &Cluster, shape: &Shape, requirements: Requirements) -> Option<Self> {
+    fn narrowed(&self, cluster: &Cluster, shape: &Shape, requirements: Requirements) -> Result<Self, Refusal> {
         let template = &cluster.offers.templates[self.template as usize];
         let mut requests = self.requests.clone();
         for (resource, amount) in &shape.requests {
@@ -140,33 +207,29 @@ impl NewNode {
         }
         let conflicts =
             |ports: &[HostPort]| ports.iter().any(|one| shape.ports.iter().any(|port| port.conflicts_with(one)));
-        if conflicts(&self.ports) {
-            return None;
+        if conflicts(&self.ports) || self.types.iter().all(|kind| conflicts(&self.carried(cluster, *kind).ports)) {
+            return Err(Refusal::HostPorts);
         }
         let does = |(number, daemons): &&(u32, u32)| {
-            let (one, daemons) = (&cluster.offers.types[*number as usize], &template.daemons[*daemons as usize]);
+            let (one, daemons) = (&cluster.offers.types[*number as usize], &template.carried[*daemons as usize]);
             let mut amounts = requests.iter().zip(&daemons.requests).zip(&one.allocatable);
             amounts.all(|((asked, daemons), has)| asked.saturating_add(*daemons) <= *has)
                 && !conflicts(&daemons.ports)
-                && one.requirements.meet(&cluster.names, &requirements)
-                && one.is_offered(cluster, &requirements)
+                && one.can_have(cluster, &requirements)
         };
         let types: Vec<(u32, u32)> = self.types.iter().filter(does).copied().collect();
         if types.is_empty() || !leaves_a_choice(cluster, &requirements, &types.iter().map(|(number, _)| *number)) {
-            return None;
+            return Err(Refusal::NoInstanceType);
         }
         let ports = self.ports.iter().chain(&shape.ports).cloned().collect();
-        Some(Self { template: self.template, requirements, types, requests, ports })
+        Ok(Self { requirements, types, requests, ports, devices: self.devices.clone(), ..*self })
     }
 }
 
 impl Type {
     /// It can be had for a node of these labels.
-    fn is_offered(&self, cluster: &Cluster, requirements: &Requirements) -> bool {
-        let well_known = &cluster.offers.well_known;
-        self.offers
-            .iter()
-            .any(|offer| requirements.allow(&cluster.names, &offer.requirements, |key| well_known.contains(&key)))
+    fn can_have(&self, cluster: &Cluster, requirements: &Requirements) -> bool {
+        self.requirements.meet(&cluster.names, requirements) && self.offers_for(cluster, requirements).next().is_some()
     }
 }
 

@@ -1,13 +1,15 @@
-//! What Karpenter could launch for each NodePool.
+//! What could be launched for each pool.
 
 use std::collections::{HashMap, HashSet};
 
 use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 
+use super::carried::{Carried, Predictor};
 use super::{InstanceType, Requirement, Requirements};
+use crate::cluster::claims::back_by_class;
 use crate::cluster::expression::Expression;
-use crate::cluster::shape::{HostPort, Shape, Toleration};
-use crate::cluster::{Node, Pool, Resource, Taint};
+use crate::cluster::shape::Toleration;
+use crate::cluster::{Resource, Taint};
 use crate::names::{Name, Names};
 use crate::objects;
 
@@ -36,15 +38,14 @@ const NORMALIZED: [(&str, &str); 8] = [
     ("beta.kubernetes.io/instance-type", INSTANCE_TYPE),
 ];
 
-/// Counts nodes among a pool's limits.
-const NODES: &str = "nodes";
-
 /// Everything that could be launched.
 #[derive(Debug, Default)]
 pub(crate) struct Offers {
     pub(crate) types: Vec<Type>,
-    /// In the order in which Karpenter tries them: the heaviest first.
+    /// In the order in which Karpenter tries them: the heaviest first. Node groups come after them, for those who ask.
     pub(crate) templates: Vec<Template>,
+    /// NodePools for which no type is known, or offered.
+    pub(crate) without_types: Vec<Template>,
     /// NodePools were read, and Karpenter could launch nodes for none of them.
     pub(crate) is_no_pool_ready: bool,
     /// Labels that a new node has, whatever they will be.
@@ -81,25 +82,25 @@ pub(crate) struct Template {
     pub(crate) pool: u32,
     pub(crate) requirements: Requirements,
     pub(crate) taints: Box<[Taint]>,
-    /// The numbers of the types that it could be, each with the number of what its DaemonSets take.
+    /// The numbers of the types that it could be, each with the number of what it carries then.
     pub(crate) types: Vec<(u32, u32)>,
-    pub(crate) daemons: Vec<Daemons>,
+    pub(crate) carried: Vec<Carried>,
+    /// Only its live nodes tell of it, and whoever launches it heeds no wishes of pods.
+    pub(crate) is_of_group: bool,
     /// What is left of the pool's limits, and how many nodes.
     pub(crate) limits: Vec<(Resource, i64)>,
     pub(crate) nodes_left: Option<i64>,
 }
 
 impl Template {
+    pub(super) fn new(pool: u32, requirements: Requirements, taints: Box<[Taint]>) -> Self {
+        let (types, carried, limits) = (Vec::new(), Vec::new(), Vec::new());
+        Self { pool, requirements, taints, types, carried, is_of_group: false, limits, nodes_left: None }
+    }
+
     pub(crate) fn has_limits(&self) -> bool {
         !self.limits.is_empty() || self.nodes_left.is_some()
     }
-}
-
-/// What the DaemonSets take of a new node.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Daemons {
-    pub(crate) requests: Box<[i64]>,
-    pub(crate) ports: Vec<HostPort>,
 }
 
 impl Offers {
@@ -115,6 +116,13 @@ impl Offers {
             all.add(names, self.normalize(expression.key), &Requirement::of(expression));
         }
         all
+    }
+
+    /// A node of this pool and type can have labels that match all of these.
+    pub(crate) fn can_match(&self, names: &Names, template: &Template, one: &Type, term: &[Expression]) -> bool {
+        let asked = self.requirements(names, term);
+        template.requirements.allow(names, &asked, |key| self.well_known.contains(&key))
+            && one.requirements.meet(names, &asked)
     }
 
     /// The values that a label can have on new nodes, of those pools whose taints are tolerated.
@@ -142,19 +150,10 @@ impl Offers {
     }
 }
 
-/// Makes [`Offers`].
-pub(crate) struct Maker<'a> {
-    pub(crate) names: &'a mut Names,
-    pub(crate) resources: &'a [Name],
-    /// The DaemonSets' next pods.
-    pub(crate) daemons: &'a [Shape],
-    pub(crate) nodes: &'a [Node],
-    /// What each node has, by its number.
-    pub(crate) capacities: &'a [Box<[i64]>],
-}
-
-impl Maker<'_> {
-    pub(crate) fn make(mut self, pools: &[Pool], types: &[InstanceType]) -> Offers {
+impl Predictor<'_> {
+    /// What could be launched for the NodePools, and for the pools of these numbers by their nodes.
+    pub(crate) fn offers(mut self, groups: &[u32]) -> Offers {
+        let (pools, types) = (self.pools, self.types);
         let mut offers = Offers {
             well_known: WELL_KNOWN.iter().map(|key| self.names.intern(key)).collect(),
             normalized: NORMALIZED.iter().map(|(old, new)| (self.names.intern(old), self.names.intern(new))).collect(),
@@ -178,12 +177,20 @@ impl Maker<'_> {
         });
         offers.is_no_pool_ready = open.is_empty() && pools.iter().any(|pool| pool.object.is_some());
         for (number, pool) in open {
-            let template = self.template(&offers, number, pool);
+            let template = self.of_node_pool(&offers, number, pool);
             offers.has_taints_that_are_wishes |= template.taints.iter().any(|taint| taint.is_wish(self.names));
-            if !template.types.is_empty() {
-                offers.templates.push(template);
-            }
+            if template.types.is_empty() { &mut offers.without_types } else { &mut offers.templates }.push(template);
         }
+        let mut groups: Vec<Template> = groups.iter().filter_map(|pool| self.of_node_group(&mut offers, *pool)).collect();
+        // Of the groups that would do the one wastes least that has no devices, then the cheapest, then the smallest.
+        let waste = |template: &Template| {
+            let one = template.types.first().map(|(number, _)| &offers.types[*number as usize]);
+            let price = one.and_then(|one| one.offers.first()?.price).unwrap_or(f64::MAX);
+            let has_devices = template.carried.iter().any(|carried| !carried.machine.slices.is_empty());
+            (has_devices, price.to_bits(), one.map(|one| one.capacity.clone()))
+        };
+        groups.sort_by_cached_key(waste);
+        offers.templates.append(&mut groups);
         offers
     }
 
@@ -192,7 +199,7 @@ impl Maker<'_> {
         self.resources.iter().map(amount).collect()
     }
 
-    fn requirements(&mut self, requirements: &[objects::Requirement]) -> Requirements {
+    pub(super) fn requirements(&mut self, requirements: &[objects::Requirement]) -> Requirements {
         let mut all = Requirements::default();
         for one in requirements {
             let expression = Expression::new(self.names, &one.key, &one.operator, &one.values);
@@ -205,11 +212,13 @@ impl Maker<'_> {
 
     fn instance_type(&mut self, one: &InstanceType) -> Type {
         let offerings = one.offerings.iter().filter(|offering| offering.is_available);
+        let mut allocatable = self.amounts(one.allocatable.as_ref().unwrap_or(&one.capacity));
+        back_by_class(&mut allocatable, self.devices);
         Type {
             name: self.names.intern(&one.name),
             requirements: self.requirements(&one.requirements),
             capacity: self.amounts(&one.capacity),
-            allocatable: self.amounts(one.allocatable.as_ref().unwrap_or(&one.capacity)),
+            allocatable,
             offers: offerings
                 .map(|offering| Offer {
                     requirements: self.requirements(&offering.requirements),
@@ -217,89 +226,5 @@ impl Maker<'_> {
                 })
                 .collect(),
         }
-    }
-
-    fn template(&mut self, offers: &Offers, number: u32, pool: &objects::NodePool) -> Template {
-        let spec = &pool.spec.template.spec;
-        let mut requirements = self.requirements(&spec.requirements);
-        let class = &spec.node_class_ref;
-        let class_key = format!("{}/{}", class.group, class.kind.to_lowercase());
-        let fixed = [
-            ("karpenter.sh/nodepool", &*pool.metadata.name),
-            (&class_key, &class.name),
-            // DaemonSets may ask for these, which a node gets when it has started.
-            ("karpenter.sh/registered", "true"),
-            ("karpenter.sh/initialized", "true"),
-        ];
-        let labels = pool.spec.template.metadata.labels.iter().map(|(key, value)| (&**key, &**value));
-        for (key, value) in labels.chain(fixed) {
-            let expression = Expression::is(self.names, key, value);
-            requirements.add(self.names, expression.key, &Requirement::of(&expression));
-        }
-        let taints: Box<[Taint]> = spec.taints.iter().map(|taint| Taint::of(self.names, taint)).collect();
-        let mut template = Template {
-            pool: number,
-            requirements,
-            taints,
-            types: Vec::new(),
-            daemons: Vec::new(),
-            limits: Vec::new(),
-            nodes_left: None,
-        };
-        for (number, one) in (0..).zip(&offers.types) {
-            if self.can_be(offers, &template, one) {
-                let daemons = self.daemons_on(offers, &template, one);
-                let place = template.daemons.iter().position(|other| *other == daemons).unwrap_or_else(|| {
-                    template.daemons.push(daemons);
-                    template.daemons.len() - 1
-                });
-                template.types.push((number, place as u32));
-            }
-        }
-        self.limit(&mut template, pool);
-        template
-    }
-
-    /// The pool's limits less what its nodes have.
-    fn limit(&mut self, template: &mut Template, pool: &objects::NodePool) {
-        let its = |node: &&(u32, &Node)| node.1.pool == Some(template.pool) && !node.1.is_deleting;
-        let nodes: Vec<(u32, &Node)> = (0..).zip(self.nodes).collect();
-        let nodes: Vec<&(u32, &Node)> = nodes.iter().filter(its).collect();
-        for (name, limit) in &pool.spec.limits {
-            if name == NODES {
-                template.nodes_left = Some(limit.units() - nodes.len() as i64);
-            } else if let Some(place) = self.resources.iter().position(|other| self.names.text(*other) == name) {
-                let used: i64 = nodes.iter().map(|(number, _)| self.capacities[*number as usize][place]).sum();
-                template.limits.push((Resource(place as u16), limit.milli().saturating_sub(used)));
-            }
-        }
-    }
-
-    fn can_be(&self, offers: &Offers, template: &Template, one: &Type) -> bool {
-        let is_allowed = |offer: &Offer| {
-            template.requirements.allow(self.names, &offer.requirements, |key| offers.well_known.contains(&key))
-        };
-        template.requirements.meet(self.names, &one.requirements) && one.offers.iter().any(is_allowed)
-    }
-
-    /// What the DaemonSets whose pods a node of this type would get take of it (`scheduler.go`, `isDaemonPodCompatible`).
-    fn daemons_on(&self, offers: &Offers, template: &Template, one: &Type) -> Daemons {
-        let mut all = Daemons { requests: vec![0; self.resources.len()].into(), ports: Vec::new() };
-        for daemon in self.daemons {
-            let tolerates =
-                |taint: &Taint| taint.is_wish(self.names) || taint.is_tolerated(self.names, &daemon.tolerations);
-            let fits = |term: &[Expression]| {
-                let asked = offers.requirements(self.names, &[&daemon.node_selector, term].concat());
-                template.requirements.allow(self.names, &asked, |key| offers.well_known.contains(&key))
-                    && one.requirements.meet(self.names, &asked)
-            };
-            let terms = daemon.required_terms.as_deref().filter(|terms| !terms.is_empty());
-            let is_placed = terms.map_or_else(|| fits(&[]), |terms| terms.iter().any(|term| fits(&term.expressions)));
-            if template.taints.iter().all(tolerates) && is_placed {
-                daemon.requests.iter().for_each(|(resource, amount)| all.requests[resource.0 as usize] += amount);
-                all.ports.extend(daemon.ports.iter().cloned());
-            }
-        }
-        all
     }
 }

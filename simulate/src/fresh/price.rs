@@ -146,7 +146,7 @@ pub(crate) fn replace(
 }
 
 /// The cheapest first, then by name.
-fn by_price(cluster: &Cluster, requirements: &Requirements, types: &mut Vec<u32>) {
+pub(crate) fn by_price(cluster: &Cluster, requirements: &Requirements, types: &mut Vec<u32>) {
     let key = |number: u32| {
         let one = &cluster.offers.types[number as usize];
         (one.cheapest(cluster, requirements).unwrap_or(f64::MAX), cluster.text(one.name))

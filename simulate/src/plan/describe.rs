@@ -9,7 +9,9 @@ use super::command::Refusal;
 use super::report::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport,
 };
-use super::{Command, Ground, Lane, diagnosis, unread};
+use super::{Command, Ground, Lane, diagnosis};
+use crate::template::words::fresh_name;
+use crate::unread::{Needs, unread};
 use crate::Reason;
 use crate::fresh::Requirement;
 use crate::fresh::price::{NoReplacement, Replacement};
@@ -40,7 +42,7 @@ pub(super) fn describe(
         excluded: excluded.iter().map(|(node, kept)| excluded_report(ground, *node, kept)).collect(),
         exhausted,
         diagnosis,
-        unread: unread::unread(ground.cluster),
+        unread: unread(ground.cluster, Needs::Plan),
         next_lane,
     }
 }
@@ -76,7 +78,7 @@ fn command_report(ground: &Ground<'_>, command: &Command) -> CommandReport {
             to: match place {
                 Place::Node(node) => cluster.node_name(*node).to_owned(),
                 Place::NewNode => {
-                    format!("{} (new 1)", replacement.as_ref().map_or("", |replacement| &replacement.node_pool))
+                    fresh_name(replacement.as_ref().map_or("", |replacement| &replacement.node_pool), 1)
                 }
             },
         })

@@ -17,7 +17,6 @@ mod room;
 mod search;
 #[cfg(test)]
 mod tests;
-mod unread;
 
 use std::collections::BTreeMap;
 
@@ -77,7 +76,7 @@ pub fn plan(cluster: &Cluster, options: &PlanOptions, go_on: &mut dyn FnMut() ->
     let first = lanes.iter().position(|lane| Some(&lane.name) == options.begin_with.as_ref()).unwrap_or_default();
     lanes.rotate_left(first);
     let mut simulator = Simulator::new(cluster);
-    simulator.limit(options.destinations, options.isolation);
+    simulator.limit(options);
     search(&ground, &mut lanes, &mut simulator, go_on);
     // Of those that had fewest sets the first in this plan's order, so that plan after plan comes round to all.
     let open = lanes.iter().filter(|lane| !lane.is_over());

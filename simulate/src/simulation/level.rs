@@ -63,28 +63,59 @@ impl Words<'_> {
     }
 }
 
+impl<'a> Words<'a> {
+    /// All that a pod says, or all but its wishes.
+    fn of(cluster: &'a Cluster, shape: u32, respects: bool) -> Self {
+        let (rules, shape) = (&cluster.topology.rules[shape as usize], &*cluster.shapes[shape as usize]);
+        let wishes = |groups: &'a [u32]| if respects { groups } else { &[] };
+        Self {
+            required: shape.required_terms.as_deref().unwrap_or(&[]),
+            preferred: if respects { &shape.preferred_terms } else { &[] },
+            preferred_affinity: wishes(&rules.preferred_affinity),
+            preferred_anti_affinity: wishes(&rules.preferred_anti_affinity),
+            spread: rules.spread.iter().copied().filter(|(_, is_required)| *is_required || respects).collect(),
+            tolerates_wishes: false,
+        }
+    }
+}
+
+/// What kube-scheduler insists on: any of the terms, and no wish.
+pub(super) fn required(cluster: &Cluster, number: u32) -> Level {
+    let (shape, rules) = (&*cluster.shapes[number as usize], &cluster.topology.rules[number as usize]);
+    let words = Words { required: &[], tolerates_wishes: true, ..Words::of(cluster, number, false) };
+    level(cluster, shape, &cluster.selection.by_affinity(&cluster.names, shape), &words, rules)
+}
+
+/// The same for a new node, which is made for one of the terms.
+pub(super) fn by_terms(cluster: &Cluster, shape: u32) -> Vec<Level> {
+    relaxed(cluster, shape, Words { tolerates_wishes: true, ..Words::of(cluster, shape, false) }, false)
+}
+
+/// The levels of a shape that hold a wish, the strictest first.
+pub(super) fn wishful(cluster: &Cluster, shape: u32) -> Vec<Level> {
+    let words = Words::of(cluster, shape, cluster.options.preferences == Preferences::Respect);
+    let has_wishes = !(words.preferred.is_empty() && words.preferred_affinity.is_empty() && words.preferred_anti_affinity.is_empty())
+        || words.spread.iter().any(|(_, is_required)| !is_required)
+        || cluster.offers.has_taints_that_are_wishes
+        || cluster.selection.has_wishes(&cluster.names);
+    if has_wishes { relaxed(cluster, shape, words, false) } else { Vec::new() }
+}
+
 /// All levels of a shape, the strictest first.
-pub(crate) fn levels<'a>(cluster: &'a Cluster, shape: u32, is_karpenters: bool) -> Vec<Level> {
-    let rules = &cluster.topology.rules[shape as usize];
-    let shape = &*cluster.shapes[shape as usize];
-    let respects = cluster.options.preferences == Preferences::Respect;
-    let wishes = |groups: &'a [u32]| if respects { groups } else { &[] };
-    let mut words = Words {
-        required: shape.required_terms.as_deref().unwrap_or(&[]),
-        preferred: if respects { &shape.preferred_terms } else { &[] },
-        preferred_affinity: wishes(&rules.preferred_affinity),
-        preferred_anti_affinity: wishes(&rules.preferred_anti_affinity),
-        spread: rules.spread.iter().copied().filter(|(_, is_required)| *is_required || respects).collect(),
-        tolerates_wishes: false,
-    };
-    let allowed = cluster.selection.by_affinity(&cluster.names, shape);
-    let mut levels = vec![level(cluster, shape, &allowed, &words, rules)];
+pub(crate) fn levels(cluster: &Cluster, shape: u32, is_karpenters: bool) -> Vec<Level> {
     // Karpenter takes such taints for rules unless a NodePool has one; kube-scheduler never does.
     let are_taints_wishes = if is_karpenters && !cluster.offers.templates.is_empty() {
         cluster.offers.has_taints_that_are_wishes
     } else {
         cluster.selection.has_wishes(&cluster.names)
     };
+    relaxed(cluster, shape, Words::of(cluster, shape, cluster.options.preferences == Preferences::Respect), are_taints_wishes)
+}
+
+fn relaxed(cluster: &Cluster, shape: u32, mut words: Words<'_>, are_taints_wishes: bool) -> Vec<Level> {
+    let (rules, shape) = (&cluster.topology.rules[shape as usize], &*cluster.shapes[shape as usize]);
+    let allowed = cluster.selection.by_affinity(&cluster.names, shape);
+    let mut levels = vec![level(cluster, shape, &allowed, &words, rules)];
     while words.relax(are_taints_wishes) {
         levels.push(level(cluster, shape, &allowed, &words, rules));
     }
@@ -125,6 +156,6 @@ fn level(
         allows_new_nodes: words
             .required
             .first()
-            .is_none_or(|term| term.fields.is_empty() && !term.expressions.is_empty()),
+            .is_none_or(|term| term.allows_fresh_nodes(names)),
     }
 }

@@ -4,27 +4,37 @@
 //! largest first, each on the first node that takes it, else on a new one. And none goes where kube-scheduler would not have
 //! it. All state is one set of arrays; a simulation changes them and takes its changes back.
 
+mod because;
+mod claims;
 mod explain;
+mod find;
 mod free;
 mod level;
 mod new_nodes;
 mod overlay;
+mod pending;
+mod refusals;
 mod rules;
 
 use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
 
-pub(crate) use explain::Why;
+pub(crate) use because::OffPool;
+use claims::Claims;
+pub(crate) use claims::Grant;
+pub(crate) use pending::{Alike, Scheduler, Seat};
 use free::Free;
 use level::Level;
 
-use crate::cluster::shape::Shape;
 use crate::cluster::topology::Counts;
 use crate::cluster::{Cluster, Pod, PoolKind};
 use crate::fresh::NewNode;
 use crate::names::Name;
 use crate::node_set::NodeSet;
-use crate::plan::{Destinations, Isolation};
+use crate::plan::{Destinations, Isolation, PlanOptions, Search};
+use crate::Reason;
+use crate::reason::Why;
+
 
 /// Where a pod goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,6 +53,8 @@ pub(crate) struct Fit {
     pub(crate) new_node: Option<NewNode>,
     /// Pods on it that needed a place anyway.
     also_on_new_node: Vec<u32>,
+    /// The devices of the pods that move.
+    grants: Vec<(u32, Grant)>,
 }
 
 /// Not all pods have a place.
@@ -70,6 +82,8 @@ struct Bounds {
     /// The nodes of each pool, where pods stay in theirs.
     pools: Option<Vec<NodeSet>>,
     isolation: Isolation,
+    /// Pods that claim devices go nowhere, as with Karpenter by default (`--ignore-dra-requests`).
+    keeps_claims: bool,
 }
 
 /// Simulates, again and again, on one cluster.
@@ -89,9 +103,13 @@ pub(crate) struct Simulator<'a> {
     placeable: Option<Vec<u32>>,
     /// Volumes that came to nodes.
     attached: HashMap<(u32, Name), Vec<Name>>,
-    /// Nodes that were removed for good, and pods that moved for it.
+    /// Pods with host ports that came to nodes.
+    with_ports: HashMap<u32, Vec<u32>>,
+    claims: Claims,
+    /// Where nothing is ever taken back: for the number of what pods claim, the nodes that were found to lack it.
+    lacks_devices: Option<HashMap<u32, NodeSet>>,
+    /// Nodes that were removed for good.
     gone: Vec<u32>,
-    moved: Vec<(u32, Place)>,
     /// How many new nodes came for them.
     launched: u32,
     /// What is allowed beyond what the scheduler allows.
@@ -102,6 +120,8 @@ pub(crate) struct Simulator<'a> {
     is_karpenters: bool,
     /// what was placed,
     placed: Vec<(u32, Place)>,
+    /// with which devices,
+    grants: Vec<(u32, Grant)>,
     /// what was counted,
     counted: Vec<(u32, Name, i32)>,
     /// volumes that were attached,
@@ -140,19 +160,23 @@ impl<'a> Simulator<'a> {
             attachments: Vec::new(),
             attached: HashMap::new(),
             gone: Vec::new(),
-            moved: Vec::new(),
+            with_ports: HashMap::new(),
+            claims: Claims::new(cluster),
+            lacks_devices: None,
+            grants: Vec::new(),
             new_node: None,
             open: NodeSet::default(),
         }
     }
 
-    /// Keeps pools apart.
-    pub(crate) fn limit(&mut self, destinations: Destinations, isolation: Isolation) {
+    /// Keeps pods where a plan wants them kept.
+    pub(crate) fn limit(&mut self, options: &PlanOptions) {
+        let PlanOptions { destinations, isolation, search, .. } = *options;
         let nodes = &self.cluster.nodes;
         let of_pool = |pool: usize| NodeSet::of(nodes.len(), |node| nodes[node].pool == Some(pool as u32));
         let pools =
             (destinations == Destinations::NodePool).then(|| (0..self.cluster.pools.len()).map(of_pool).collect());
-        self.bounds = Bounds { pools, isolation };
+        self.bounds = Bounds { pools, isolation, keeps_claims: search == Search::Prefixes };
     }
 
     /// These nodes are gone from now on, and their pods are where they fit. Nodes that got pods stay as they are.
@@ -160,6 +184,10 @@ impl<'a> Simulator<'a> {
         for node in nodes {
             self.takes_some.remove(*node);
             self.takes_all.remove(*node);
+        }
+        fit.moves.iter().for_each(|(pod, _)| self.claims.release(self.cluster, *pod));
+        for (pod, grant) in &fit.grants {
+            self.claims_of(*pod).into_iter().for_each(|claims| self.claims.grant(self.cluster, claims, grant));
         }
         for (pod, place) in &fit.moves {
             if let Some(node) = self.cluster.pods[*pod as usize].node {
@@ -178,8 +206,8 @@ impl<'a> Simulator<'a> {
         }
         self.placeable = None;
         self.gone.extend_from_slice(nodes);
-        self.moved.extend(fit.moves.iter().copied());
         // What was done stays done.
+        self.claims.keep();
         self.counted.clear();
         self.attachments.clear();
         self.placed.clear();
@@ -194,7 +222,9 @@ impl<'a> Simulator<'a> {
             };
             let (moves, others): (Vec<_>, Vec<_>) = self.placed.iter().partition(is_moved);
             let others = others.into_iter().filter(|(_, place)| *place == Place::NewNode).map(|(pod, _)| pod);
-            Fit { moves, also_on_new_node: others.collect(), new_node: self.new_node.take() }
+            let mut grants = std::mem::take(&mut self.grants);
+            grants.retain(|(pod, _)| moves.iter().any(|(moved, _)| moved == pod));
+            Fit { moves, also_on_new_node: others.collect(), grants, new_node: self.new_node.take() }
         });
         self.undo();
         fit
@@ -219,9 +249,8 @@ impl<'a> Simulator<'a> {
 
     /// Nothing was carried out.
     pub(crate) fn start_again(&mut self) {
-        let Bounds { pools, isolation } = std::mem::take(&mut self.bounds);
-        let levels = std::mem::take(&mut self.levels);
-        *self = Self { levels, bounds: Bounds { pools, isolation }, ..Self::new(self.cluster) };
+        let (bounds, levels) = (std::mem::take(&mut self.bounds), std::mem::take(&mut self.levels));
+        *self = Self { levels, bounds, ..Self::new(self.cluster) };
     }
 
     fn run(&mut self, nodes: &[u32]) -> Result<(), Failure> {
@@ -238,6 +267,7 @@ impl<'a> Simulator<'a> {
         }
         pods.sort_unstable();
         for pod in &pods {
+            self.claims.release(cluster, *pod);
             if let Some(node) = cluster.pods[*pod as usize].node
                 && !cluster.nodes[node as usize].is_deleting
             {
@@ -292,12 +322,11 @@ impl<'a> Simulator<'a> {
 
     fn place(&mut self, pod: u32) -> Result<(), Cause> {
         let of = &self.cluster.pods[pod as usize];
-        // Devices are not reckoned with yet: whoever has some keeps them.
-        if of.has_device_claims
-            || of.volumes.is_some_and(|of| self.cluster.volumes.of_pods[of as usize].problem.is_some())
-        {
+        if (of.devices.is_some() && self.bounds.keeps_claims) || self.lacks_an_object(pod).is_some() {
             return Err(Cause::NoPlace);
         }
+        // For a pending pod that claims devices Karpenter launches nothing by default.
+        let may_launch = self.is_karpenters && !(of.is_waiting && of.devices.is_some());
         let levels = self.levels_of(of.shape);
         for level in &*levels {
             if let Some(node) = self.find(pod, level) {
@@ -306,13 +335,22 @@ impl<'a> Simulator<'a> {
                     return Err(Cause::NotStarted(node));
                 }
                 self.put(pod, node);
+                self.claim_on(pod, node);
                 return Ok(());
             }
-            if self.is_karpenters && self.put_on_new_node(pod, level)? {
+            if may_launch && self.put_on_new_node(pod, level)? {
                 return Ok(());
             }
         }
         Err(Cause::NoPlace)
+    }
+
+    /// Why a pod can be nowhere, if a claim or a volume of it is not there.
+    fn lacks_an_object(&self, pod: u32) -> Option<Why> {
+        let volumes = self.cluster.pods[pod as usize].volumes;
+        let problem = volumes.and_then(|of| self.cluster.volumes.of_pods[of as usize].problem.as_ref());
+        let of_volumes = problem.map(|problem| Why { reason: Reason::VolumeNotFound, message: problem.to_string() });
+        self.claims_of(pod).and_then(|claims| Some(claims.not_found()?.1)).or(of_volumes)
     }
 
     fn levels_of(&mut self, shape: u32) -> Rc<[Level]> {
@@ -323,57 +361,5 @@ impl<'a> Simulator<'a> {
     /// It is on a node that is being removed already.
     fn moves_anyway(&self, pod: &Pod) -> bool {
         pod.node.is_some_and(|node| self.cluster.nodes[node as usize].is_deleting)
-    }
-
-    /// The nodes of a pod's pool, where it may move to no others.
-    fn own_pool(&self, pod: &Pod) -> Option<&NodeSet> {
-        self.bounds.pools.as_ref()?.get(self.cluster.nodes[pod.node? as usize].pool? as usize)
-    }
-
-    /// The first node that takes a pod.
-    fn find(&mut self, pod: u32, level: &Level) -> Option<u32> {
-        let of = &self.cluster.pods[pod as usize];
-        let mut open = std::mem::take(&mut self.open);
-        open.copy_from(&level.open);
-        open.keep(if of.is_pending || self.moves_anyway(of) { &self.takes_some } else { &self.takes_all });
-        if let Some(own) = self.own_pool(of) {
-            open.keep(own);
-        }
-        self.keep_by_rules(&mut open, of, level);
-        if let Some(volumes) = of.volumes {
-            open.keep(&self.cluster.volumes.of_pods[volumes as usize].reachable_from);
-        }
-        let shape = self.cluster.shape(of);
-        let mut free = std::mem::take(&mut self.free);
-        let takes = |node| self.has_ports(node, shape) && self.can_attach(node, of);
-        let found = free.first(open.words(), &shape.requests, takes);
-        self.free = free;
-        self.open = open;
-        found
-    }
-
-    fn has_ports(&self, node: u32, shape: &Shape) -> bool {
-        if shape.ports.is_empty() {
-            return true;
-        }
-        let there = self.cluster.nodes[node as usize].pods.iter().copied();
-        let came = self.moved.iter().chain(&self.placed);
-        let came = came.filter(|(_, place)| *place == Place::Node(node)).map(|(pod, _)| *pod);
-        let taken = there.chain(came).flat_map(|pod| &self.cluster.shape(&self.cluster.pods[pod as usize]).ports);
-        !taken.into_iter().any(|taken| shape.ports.iter().any(|port| port.conflicts_with(taken)))
-    }
-
-    /// The node can have the pod's volumes beside those that it has.
-    fn can_attach(&self, node: u32, pod: &Pod) -> bool {
-        let Some(volumes) = pod.volumes else { return true };
-        let wanted = &self.cluster.volumes.of_pods[volumes as usize].attached;
-        wanted.iter().all(|(driver, _)| {
-            let Some(limit) = self.cluster.volumes.limits.get(&(node, *driver)) else { return true };
-            let there = self.cluster.volumes.on_nodes.get(&(node, *driver)).into_iter().flatten();
-            let came = self.attached.get(&(node, *driver)).into_iter().flatten();
-            let there: Vec<&Name> = there.chain(came).collect();
-            let new = wanted.iter().filter(|(other, volume)| other == driver && !there.contains(&volume));
-            there.len() + new.count() <= *limit as usize
-        })
     }
 }

@@ -4,8 +4,9 @@ use belay_core::labels::ZONE;
 
 use super::{Cause, Level, Place, Simulator};
 use crate::cluster::Node;
+use crate::cluster::claims::Reachable;
 use crate::cluster::topology::GroupKind;
-use crate::fresh::{Asked, NewNode, Refusal, Requirement, host_name};
+use crate::fresh::{Asked, Claiming, Launched, NewNode, Refusal, Requirement, host_name};
 use crate::names::Name;
 use crate::plan::Isolation;
 
@@ -35,7 +36,7 @@ impl Simulator<'_> {
         refusals.min_by_key(|(refusal, template)| {
             let place = match refusal {
                 Refusal::PoolLimits => 0,
-                Refusal::NoInstanceType => 1,
+                Refusal::NoInstanceType | Refusal::HostPorts | Refusal::Devices => 1,
                 Refusal::Isolation => 3,
                 _ => 2,
             };
@@ -46,7 +47,7 @@ impl Simulator<'_> {
     /// The next node of a pool with the pod on it.
     pub(super) fn on_fresh(&self, template: u32, pod: u32, level: &Level) -> Result<NewNode, Refusal> {
         let name = host_name(self.launched + u32::from(self.new_node.is_some()));
-        let mut node = NewNode::open(self.cluster, template, &[&*self.gone, &*self.removed].concat(), name)?;
+        let mut node = NewNode::open(self.cluster, template, &[&*self.gone, &*self.removed].concat(), &Launched::default(), name)?;
         if self.bounds.isolation != Isolation::None && !self.removed.is_empty() {
             let pool = self.cluster.offers.templates[template as usize].pool;
             let removed = self.removed.iter().map(|node| &self.cluster.nodes[*node as usize]);
@@ -64,7 +65,36 @@ impl Simulator<'_> {
         self.with(&node, pod, level)
     }
 
-    fn with(&self, node: &NewNode, pod: u32, level: &Level) -> Result<NewNode, Refusal> {
+    /// A new node with one more pod on it.
+    pub(super) fn with(&self, node: &NewNode, pod: u32, level: &Level) -> Result<NewNode, Refusal> {
+        let node = self.without_claims(node, pod, level)?;
+        let Some(claiming) = self.claiming(pod) else { return Ok(node) };
+        if self.kept_off_fresh(&node, pod).is_some() {
+            return Err(Refusal::SharedClaim);
+        }
+        self.within_reach(node, claiming)?.with_claims(self.cluster, claiming)
+    }
+
+    pub(super) fn claiming(&self, pod: u32) -> Option<Claiming<'_>> {
+        Some(Claiming { pod, claims: self.claims_of(pod)?, states: &self.claims.states })
+    }
+
+    /// Why a claim that is allocated keeps a pod off a new node, where it does.
+    pub(super) fn kept_off_fresh(&self, node: &NewNode, pod: u32) -> Option<String> {
+        let reaches = |reach: &Reachable| reach.terms.iter().any(|term| node.matching(self.cluster, term).is_some());
+        self.cluster.devices.kept_off(&self.cluster.names, self.claims_of(pod)?, &self.claims.states, reaches)
+    }
+
+    /// The node where the devices of the pod's allocated claims can be had.
+    fn within_reach(&self, node: NewNode, claiming: Claiming<'_>) -> Result<NewNode, Refusal> {
+        let held = claiming.claims.shared().filter_map(|(_, number)| claiming.states[number].held.as_ref());
+        held.filter_map(|held| held.reach.as_ref()).try_fold(node, |node, reach| {
+            reach.terms.iter().find_map(|term| node.matching(self.cluster, term)).ok_or(Refusal::SharedClaim)
+        })
+    }
+
+    /// The same, whatever devices the pod claims.
+    pub(super) fn without_claims(&self, node: &NewNode, pod: u32, level: &Level) -> Result<NewNode, Refusal> {
         if !level.allows_new_nodes {
             return Err(Refusal::NodeAffinity);
         }
@@ -76,11 +106,12 @@ impl Simulator<'_> {
             tolerates_wishes: level.tolerates_wishes,
             volumes,
         };
-        node.with(self.cluster, &asked, |requirements| self.narrow(of, level, requirements))
+        node.with(self.cluster, &asked, |requirements| self.narrowed(of, level, requirements).ok())
     }
 
     fn settle(&mut self, pod: u32, node: NewNode) {
         self.count_on(&node, pod);
+        self.claim_on_new(pod, &node);
         self.new_node = Some(node);
         self.placed.push((pod, Place::NewNode));
     }

@@ -18,6 +18,9 @@ impl Simulator<'_> {
                 }
             }
         }
+        if !self.cluster.shape(of).ports.is_empty() {
+            self.with_ports.entry(node).or_default().push(pod);
+        }
         self.placed.push((pod, Place::Node(node)));
     }
 
@@ -52,6 +55,9 @@ impl Simulator<'_> {
         for (pod, place) in std::mem::take(&mut self.placed) {
             if let Place::Node(node) = place {
                 self.take(self.cluster.pods[pod as usize].shape, node, -1);
+                if !self.cluster.shape(&self.cluster.pods[pod as usize]).ports.is_empty() {
+                    self.with_ports.get_mut(&node).and_then(Vec::pop);
+                }
             }
         }
         for (group, value, more) in std::mem::take(&mut self.counted) {
@@ -69,6 +75,8 @@ impl Simulator<'_> {
         for at in std::mem::take(&mut self.attachments) {
             self.attached.get_mut(&at).and_then(Vec::pop);
         }
+        self.claims.undo(self.cluster);
+        self.grants.clear();
         self.new_node = None;
     }
 }

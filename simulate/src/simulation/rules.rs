@@ -3,7 +3,7 @@
 use super::{Level, Simulator};
 use crate::cluster::Pod;
 use crate::cluster::topology::{Domains, Group, GroupKind};
-use crate::fresh::Requirements;
+use crate::fresh::{Requirement, Requirements};
 use crate::names::Name;
 use crate::node_set::NodeSet;
 
@@ -112,23 +112,29 @@ impl Simulator<'_> {
         if self.is_karpenters { least.min(possible.of(min_domains)) } else { least }
     }
 
-    /// What the labels of a new node can be for the pod to stand as it should to all others; absent where they cannot.
-    pub(super) fn narrow(&self, pod: &Pod, level: &Level, node: &Requirements) -> Option<Requirements> {
+    /// What the labels of a new node can be for the pod to stand as it should to all others; else the first rule that they
+    /// cannot keep.
+    pub(super) fn narrowed(&self, pod: &Pod, level: &Level, node: &Requirements) -> Result<Requirements, u32> {
         let rules = &self.cluster.topology.rules[pod.shape as usize];
         let mut narrowed = node.clone();
         for number in level.rules.iter().chain(&rules.repelled_by) {
-            let key = self.group(*number).1.key;
+            let (group, &Domains { key, .. }) = self.group(*number);
+            // To kube-scheduler a node that is known to lack the label is near nobody.
+            let keeps_away = matches!(group.kind, GroupKind::AntiAffinity { .. } | GroupKind::Repelling);
+            if keeps_away && *node.of(key) == Requirement::NOTHING {
+                continue;
+            }
             let values = self.values(pod, level, *number, node);
-            let values = crate::fresh::Requirement::one_of(values);
+            let values = Requirement::one_of(values);
             if !node.of(key).meets(&self.cluster.names, &values) {
-                return None;
+                return Err(*number);
             }
             narrowed.add(&self.cluster.names, key, &values);
             if !narrowed.of(key).is_listed() {
-                return None;
+                return Err(*number);
             }
         }
-        Some(narrowed)
+        Ok(narrowed)
     }
 
     /// The values of one label that one rule leaves to a new node.
@@ -138,11 +144,11 @@ impl Simulator<'_> {
         let counts = &self.counts[number as usize];
         let (of_node, of_pod) = (node.of(domains.key), level.strict.of(domains.key));
         let counts_itself = self.counts_itself(pod, number);
-        let mut known: Vec<Name> = domains.values.iter().map(|domain| domain.value).collect();
-        known.extend(counts.iter().map(|(value, _)| value));
-        if domains.is_host {
-            known.extend_from_slice(of_node.values());
-        }
+        let mut known: Vec<Name> = if domains.is_host {
+            of_node.values().to_vec()
+        } else {
+            domains.values.iter().map(|domain| domain.value).chain(counts.iter().map(|(value, _)| value)).collect()
+        };
         known.sort_unstable();
         known.dedup();
         known.retain(|value| of_node.has(names, *value));

@@ -1,11 +1,193 @@
+//! What a fresh node of a pool will carry: labels, taints, DaemonSet and static pods with their devices, and what is left.
+
+mod describe;
+mod differences;
 mod report;
-pub use report::*;
+#[cfg(test)]
+mod tests;
+pub(crate) mod words;
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+
+pub use report::{
+    AllocatedDevice, NoRoom, NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint,
+    Unpredictable,
+};
+
+use crate::cluster::expression::{Expression, Labels};
+use crate::cluster::{Cluster, Purpose, Rest, Taint};
+use crate::fit::NotFound;
+use crate::fresh::carried::{Carried, Empty, Likeness};
+use crate::fresh::model::Model;
+use crate::fresh::{Requirements, Template, price};
+use crate::names::{Name, Names};
+use crate::unread::{self, Needs};
+use crate::{Builder, Options};
+
+/// So many pools an error names.
+const NAMED_POOLS: usize = 20;
+
+/// What a template is asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Subject {
+    Pool(u32),
+    Node(u32),
+}
+
+/// A fresh node in numbers.
+struct Predicted {
+    pool: Option<u32>,
+    /// Absent where it is made of its NodePool and a type.
+    model: Option<Model>,
+    instance_type: Option<Name>,
+    likeness: Likeness,
+    /// Absent where no type is known.
+    allocatable: Option<Box<[i64]>>,
+    carried: Carried,
+}
+
 /// What fresh nodes of these pools, or like these nodes, will carry; without names, those of all pools.
-pub fn templates(
-    _builder: crate::Builder,
-    _now: jiff::Timestamp,
-    _options: crate::Options,
-    _names: &[String],
-) -> Result<TemplateReport, crate::fit::NotFound> {
-    Ok(TemplateReport::default())
+pub fn templates(builder: Builder, now: Timestamp, options: Options, names: &[String]) -> Result<TemplateReport, NotFound> {
+    let (mut cluster, rest) = builder.finish_for(Purpose::Fit, now, options);
+    let subjects: Vec<Subject> = match names {
+        [] => (0..cluster.pools.len() as u32).map(Subject::Pool).collect(),
+        names => names.iter().map(|name| subject(&cluster, name)).collect::<Result<_, _>>()?,
+    };
+    let predicted = predict(&mut cluster, &rest, &subjects);
+    let published = crate::fresh::published::Published::new(&rest.devices);
+    let mut unpredictable = BTreeSet::new();
+    let mut templates = Vec::new();
+    for one in &predicted {
+        let pool = one.pool.map(|pool| cluster.pool_name(pool));
+        unpredictable.extend(words::all_unpredictable(&cluster.names, pool, &one.carried));
+        let differences = differences::differences(&cluster, &published, one);
+        templates.push(NodeTemplate { differences, ..describe::describe(&cluster, &rest, one) });
+    }
+    let mut unread = unread::unread(&cluster, Needs::Template);
+    unread.extend(predicted.iter().any(|one| one.allocatable.is_none()).then(unread::instance_types));
+    Ok(TemplateReport { templates, unpredictable: unpredictable.into_iter().collect(), unread })
+}
+
+/// The pool of this name, else the node.
+fn subject(cluster: &Cluster, name: &str) -> Result<Subject, NotFound> {
+    let pools = cluster.pool_names();
+    let pool = pools.iter().position(|pool| *pool == name).map(|pool| Subject::Pool(pool as u32));
+    let node = || cluster.nodes.iter().position(|node| node.is_there && cluster.text(node.name) == name);
+    pool.or_else(|| node().map(|node| Subject::Node(node as u32))).ok_or_else(|| {
+        let known = match pools.len() {
+            0 => "there are no pools (see --group-label)".to_owned(),
+            1..=NAMED_POOLS => format!("the pools are {}", pools.join(", ")),
+            _ => format!("among the pools are {}", pools[..NAMED_POOLS].join(", ")),
+        };
+        NotFound(format!(
+            "there is no pool and no node {name}; {known}. A node group that has no node at the moment is known only from an \
+             earlier dump or snapshot: name one with --from"
+        ))
+    })
+}
+
+fn predict(cluster: &mut Cluster, rest: &Rest, subjects: &[Subject]) -> Vec<Predicted> {
+    let sources: Vec<Source> = subjects.iter().filter_map(|subject| source(cluster, *subject)).collect();
+    let mut predictor = cluster.predictor(rest);
+    let predicted = sources.into_iter().map(|source| {
+        let Source { pool, model, of_pool } = source;
+        let stem = pool.map(|pool| predictor.pools[pool as usize].name);
+        let stem = stem.or_else(|| Some(predictor.nodes[model.as_ref()?.node as usize].name)).unwrap_or(Name::NONE);
+        let name = words::fresh_name(predictor.names.text(stem), 1);
+        let name = predictor.names.intern(&name);
+        let (names, nodes) = (&mut *predictor.names, predictor.nodes);
+        let of_object = pool.and_then(|pool| predictor.pools[pool as usize].object.as_ref());
+        let taints = of_object.map(|pool| pool.spec.template.spec.taints.iter().map(|taint| Taint::of(names, taint)).collect());
+        let taints = taints.or_else(|| Some(model.as_ref()?.taints(names, nodes))).unwrap_or_default();
+        let static_pods = model.as_ref().map(|model| predictor.static_pods(model)).unwrap_or_default();
+        let (model, mut labels, instance_type, allocatable) = match (of_pool, model) {
+            (Some(of_pool), _) => (None, of_pool.labels.into_vec(), of_pool.instance_type, of_pool.allocatable),
+            (None, model) => {
+                let node = model.as_ref()?.node as usize;
+                let labels = model.as_ref()?.labels(predictor.names, nodes, name).into_vec();
+                (model, labels, nodes[node].instance_type, Some(predictor.allocatables[node].clone()))
+            }
+        };
+        let host = predictor.names.intern(belay_core::labels::HOSTNAME);
+        labels.retain(|(key, _)| *key != host);
+        labels.push((host, name));
+        labels.sort_unstable();
+        let likeness = Likeness { name, labels: labels.into(), taints };
+        let machine = predictor.machine(model.as_ref(), instance_type);
+        let boundless = vec![i64::MAX; predictor.resources.len()];
+        let matches = |names: &Names, term: &[Expression]| likeness.matches(names, term);
+        let empty = Empty { allocatable: allocatable.as_deref().unwrap_or(&boundless), machine, matches: &matches };
+        let carried = predictor.carry(&empty, &static_pods, &predictor.daemon_sets(&likeness, model.as_ref()));
+        Some(Predicted { pool, model, instance_type, likeness, allocatable, carried })
+    });
+    predicted.flatten().collect()
+}
+
+/// What a template is made of.
+struct Source {
+    pool: Option<u32>,
+    model: Option<Model>,
+    /// Where the NodePool says more than any node.
+    of_pool: Option<OfPool>,
+}
+
+/// What a NodePool would launch first.
+struct OfPool {
+    labels: Labels,
+    instance_type: Option<Name>,
+    allocatable: Option<Box<[i64]>>,
+}
+
+fn source(cluster: &Cluster, subject: Subject) -> Option<Source> {
+    let number = match subject {
+        Subject::Node(node) => {
+            let pool = cluster.nodes[node as usize].pool;
+            let others = pool.and_then(|pool| Model::of_pool(&cluster.names, &cluster.nodes, pool));
+            let others = others.into_iter().flat_map(|model| model.peers).filter(|other| *other != node);
+            let others = others.filter(|other| cluster.nodes[*other as usize].is_healthy());
+            let model = Model { node, peers: [node].into_iter().chain(others).collect() };
+            return Some(Source { pool, model: Some(model), of_pool: None });
+        }
+        Subject::Pool(number) => number,
+    };
+    let model = Model::of_pool(&cluster.names, &cluster.nodes, number);
+    let of_node_pools = cluster.offers.templates.iter().chain(&cluster.offers.without_types);
+    let template = of_node_pools.into_iter().find(|template| template.pool == number && !template.is_of_group);
+    let of_pool = template.map(|template| first_launched(cluster, template)).filter(|of_pool| match &model {
+        Some(model) => !cluster.nodes[model.node as usize].is_healthy() && of_pool.allocatable.is_some(),
+        None => true,
+    });
+    (model.is_some() || of_pool.is_some()).then_some(Source { pool: Some(number), model, of_pool })
+}
+
+/// The cheapest type that has room for all that comes with it, where it is cheapest.
+fn first_launched(cluster: &Cluster, template: &Template) -> OfPool {
+    let one = |number: u32| &cluster.offers.types[number as usize];
+    let mut types: Vec<u32> = template.types.iter().map(|(number, _)| *number).collect();
+    price::by_price(cluster, &template.requirements, &mut types);
+    let holds = |number: &&u32| {
+        let carried = template.types.iter().filter(|(other, _)| other == *number);
+        carried.into_iter().all(|(_, carried)| template.carried[*carried as usize].fits_into(&one(**number).allocatable))
+    };
+    let chosen = types.iter().find(holds).or(types.first()).map(|number| one(*number));
+    let mut all: Requirements = template.requirements.clone();
+    if let Some(chosen) = chosen {
+        let price = |offer: &&crate::fresh::Offer| offer.price.unwrap_or(f64::MAX);
+        let offer = chosen.offers_for(cluster, &template.requirements).min_by(|one, other| price(one).total_cmp(&price(other)));
+        all.add_all(&cluster.names, &chosen.requirements);
+        offer.iter().for_each(|offer| all.add_all(&cluster.names, &offer.requirements));
+    }
+    let listed = all.iter().filter(|(_, requirement)| requirement.is_listed());
+    let first = |values: &[Name]| values.iter().copied().min_by_key(|value| cluster.text(*value));
+    let mut labels: Vec<_> = listed.filter_map(|(key, requirement)| Some((key, first(requirement.values())?))).collect();
+    // Every kubelet says its system, and DaemonSets select by it; that of a pool that is silent is the usual one.
+    let os = cluster.names.find("kubernetes.io/os").zip(cluster.names.find("linux"));
+    labels.extend(os.filter(|(key, _)| all.get(*key).is_none()));
+    OfPool {
+        labels: labels.into(),
+        instance_type: chosen.map(|chosen| chosen.name),
+        allocatable: chosen.map(|chosen| chosen.allocatable.clone()),
+    }
 }

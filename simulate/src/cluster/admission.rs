@@ -1,0 +1,102 @@
+//! What the API server adds to a new pod before kube-scheduler sees it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::objects::{Container, Kind, LimitRange, PodSpec, PriorityClass, Resources, RuntimeClass};
+
+/// Every cluster has these (`pkg/apis/scheduling/v1/helpers.go`).
+const SYSTEM_PRIORITIES: [(&str, i32); 2] =
+    [("system-node-critical", 2_000_001_000), ("system-cluster-critical", 2_000_000_000)];
+
+/// What admission reads.
+#[derive(Debug, Default)]
+pub(super) struct Admission {
+    /// By namespace, then by name.
+    pub(super) limit_ranges: BTreeMap<String, BTreeMap<String, LimitRange>>,
+    pub(super) runtime_classes: BTreeMap<String, RuntimeClass>,
+    pub(super) priority_classes: BTreeMap<String, PriorityClass>,
+    /// The kinds on which a pod hung that was admitted.
+    pub(super) needed: BTreeSet<Kind>,
+}
+
+impl Admission {
+    /// Completes the spec of a pod that is created in this namespace.
+    pub(super) fn admit(&mut self, namespace: &str, spec: &mut PodSpec) {
+        default(spec);
+        self.limit(namespace, spec);
+        self.add_runtime_class(spec);
+        self.add_priority(spec);
+    }
+
+    /// `plugin/pkg/admission/limitranger`: the first range that says something of a resource counts.
+    fn limit(&mut self, namespace: &str, spec: &mut PodSpec) {
+        let lacks = |container: &mut Container| {
+            ["cpu", "memory"].iter().any(|name| !container.resources.requests.contains_key(*name))
+        };
+        if containers(spec).any(lacks) {
+            self.needed.insert(Kind::LimitRange);
+        }
+        let ranges = self.limit_ranges.get(namespace).into_iter().flat_map(BTreeMap::values);
+        for item in ranges.flat_map(|range| &range.spec.limits).filter(|item| item.type_ == "Container") {
+            // Each stands in for the one before it (`pkg/apis/core/v1/defaults.go`, `SetDefaults_LimitRangeItem`).
+            for amounts in [&item.default_request, &item.default, &item.max, &item.min] {
+                containers(spec).for_each(|container| fill(&mut container.resources.requests, amounts));
+            }
+        }
+    }
+
+    /// `plugin/pkg/admission/runtimeclass`.
+    fn add_runtime_class(&mut self, spec: &mut PodSpec) {
+        if spec.runtime_class_name.is_empty() {
+            return;
+        }
+        self.needed.insert(Kind::RuntimeClass);
+        let Some(class) = self.runtime_classes.get(&spec.runtime_class_name) else { return };
+        fill(&mut spec.overhead, &class.overhead.pod_fixed);
+        for (key, value) in &class.scheduling.node_selector {
+            spec.node_selector.entry(key.clone()).or_insert_with(|| value.clone());
+        }
+        spec.tolerations.extend(class.scheduling.tolerations.iter().cloned());
+    }
+
+    /// `plugin/pkg/admission/priority`: of several default classes the lowest counts.
+    fn add_priority(&mut self, spec: &mut PodSpec) {
+        let name = &*spec.priority_class_name;
+        let of_system = SYSTEM_PRIORITIES.iter().find(|(other, _)| *other == name).map(|(_, value)| *value);
+        if of_system.is_none() && !name.is_empty() {
+            self.needed.insert(Kind::PriorityClass);
+        }
+        let counts = |class: &&PriorityClass| match name {
+            "" => class.global_default,
+            _ => class.metadata.name == name,
+        };
+        let of_class = self.priority_classes.values().filter(counts).map(|class| class.value).min();
+        if spec.priority == 0 {
+            spec.priority = of_system.or(of_class).unwrap_or_default();
+        }
+    }
+}
+
+/// `pkg/apis/core/v1/defaults.go`, `SetDefaults_Pod`.
+fn default(spec: &mut PodSpec) {
+    let is_on_host = spec.host_network;
+    for container in containers(spec) {
+        fill(&mut container.resources.requests, &container.resources.limits);
+        for port in container.ports.iter_mut().filter(|port| is_on_host && port.host_port == 0) {
+            port.host_port = port.container_port;
+        }
+    }
+    let mut limits = spec.resources.limits.clone();
+    limits.retain(|name, _| containers(spec).all(|container| !container.resources.requests.contains_key(name)));
+    fill(&mut spec.resources.requests, &limits);
+}
+
+fn containers(spec: &mut PodSpec) -> impl Iterator<Item = &mut Container> {
+    spec.containers.iter_mut().chain(&mut spec.init_containers)
+}
+
+fn fill(amounts: &mut Resources, defaults: &Resources) {
+    for (name, amount) in defaults {
+        amounts.entry(name.clone()).or_insert(*amount);
+    }
+}

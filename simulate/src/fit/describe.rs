@@ -1,0 +1,163 @@
+//! Puts what was found into the words of a [`FitReport`].
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use belay_core::labels::ZONE;
+
+use super::{Answer, Because, FitReport, FreshNode, FreshNodes, PodFit};
+use crate::Reason;
+use crate::cluster::Cluster;
+use crate::cluster::asked::Asked;
+use crate::cluster::claims::{HeldDevices, MOST_RESERVATIONS};
+use crate::fresh::{NewNode, price};
+use crate::simulation::{Grant, OffPool, Scheduler, Seat};
+use crate::template::words::{self, allocated};
+use crate::template::{AllocatedDevice, Unpredictable};
+use crate::unread::{self, Needs};
+
+/// A fresh node as it is told.
+struct Named<'a> {
+    node: &'a NewNode,
+    pool: &'a str,
+    /// The cheapest of its types, for which devices are named.
+    kind: Option<(u32, u32)>,
+    told: FreshNode,
+}
+
+pub(super) fn describe(cluster: &Cluster, scheduler: &Scheduler<'_>, queue: &[u32], answers: &HashMap<u32, Answer>) -> FitReport {
+    let mut counts: HashMap<u32, usize> = HashMap::new();
+    let fresh: Vec<Named<'_>> = scheduler.fresh.iter().map(|node| name(cluster, node, &mut counts)).collect();
+    let grants: HashMap<u32, &Grant> = scheduler.grants().iter().map(|(pod, grant)| (*pod, grant)).collect();
+    let mut unpredictable = of_daemons(cluster, scheduler, &fresh, answers);
+    let asked = queue.iter().filter(|pod| cluster.pods[**pod as usize].asked == Asked::Yes);
+    let pods = asked.filter_map(|number| {
+        let (answer, pod) = (answers.get(number)?, cluster.pod_name(*number));
+        let on = answer.seat.map(|seat| match seat {
+            Seat::Node(node) => cluster.node_name(node).to_owned(),
+            Seat::Fresh(node) => fresh[node].told.name.clone(),
+        });
+        let mut because = answer.off_nodes.to_vec();
+        for (pool, off) in &*answer.off_pools {
+            let pool = cluster.pool_name(*pool);
+            let (reason, message) = match off {
+                OffPool::Sure(why) => (why.reason, why.message.clone()),
+                OffPool::Unpredictable(doubt) => {
+                    unpredictable.insert(words::unpredictable(&cluster.names, pod.clone(), Some(pool), doubt));
+                    (Reason::Devices, format!("cannot be told: {}", doubt.why.message))
+                }
+            };
+            because.push(Because { reason, nodes: None, example: None, node_pool: Some(pool.to_owned()), message });
+        }
+        let bound = cluster.pods[*number as usize].node.is_some();
+        let devices = match grants.get(number) {
+            Some(grant) => granted(cluster, *number, grant, &fresh, answers),
+            None if bound => held(cluster, *number),
+            None => Vec::new(),
+        };
+        let (because, pending_because) = if on.is_some() { (Vec::new(), because) } else { (because, Vec::new()) };
+        Some(PodFit { pod, fits: on.is_some(), on, bound, devices, because, pending_because })
+    });
+    let pods: Vec<PodFit> = pods.collect();
+    FitReport {
+        pods,
+        fresh_nodes: by_pool(fresh),
+        unpredictable: unpredictable.into_iter().collect(),
+        unread: unread::unread(cluster, Needs::Fit),
+    }
+}
+
+fn name<'a>(cluster: &'a Cluster, node: &'a NewNode, counts: &mut HashMap<u32, usize>) -> Named<'a> {
+    let number = cluster.offers.templates[node.template as usize].pool;
+    let (pool, count) = (cluster.pool_name(number), counts.entry(number).or_default());
+    *count += 1;
+    let mut types: Vec<u32> = node.types.iter().map(|(number, _)| *number).collect();
+    price::by_price(cluster, &node.requirements, &mut types);
+    let mut zones = BTreeSet::new();
+    let mut instance_types: Vec<String> = Vec::new();
+    for one in types.iter().map(|number| &cluster.offers.types[*number as usize]) {
+        instance_types.push(cluster.text(one.name).to_owned());
+        let Some(key) = cluster.names.find(ZONE) else { continue };
+        let of_offers = one.offers_for(cluster, &node.requirements).map(|offer| offer.requirements.get(key));
+        let possible = of_offers.filter_map(|zones| zones.or(one.requirements.get(key))).flat_map(|zones| zones.values());
+        let allowed = node.requirements.of(key);
+        zones.extend(possible.filter(|zone| allowed.has(&cluster.names, **zone)).map(|zone| cluster.text(*zone).to_owned()));
+    }
+    // A node group has one for each zone, and that has no name where its nodes do not tell it.
+    instance_types.dedup();
+    instance_types.retain(|name| !name.is_empty());
+    let kind = node.types.iter().copied().find(|(number, _)| Some(number) == types.first());
+    let told = FreshNode { name: words::fresh_name(pool, *count), zones: zones.into_iter().collect(), instance_types };
+    Named { node, pool, kind, told }
+}
+
+fn by_pool(fresh: Vec<Named<'_>>) -> Vec<FreshNodes> {
+    let mut pools: BTreeMap<&str, Vec<FreshNode>> = BTreeMap::new();
+    fresh.into_iter().for_each(|named| pools.entry(named.pool).or_default().push(named.told));
+    let summed = |(pool, nodes): (&str, Vec<FreshNode>)| {
+        let mut counts: HashMap<&String, usize> = HashMap::new();
+        let mut types: Vec<&String> = nodes.iter().flat_map(|node| &node.instance_types).collect();
+        types.retain(|name| *counts.entry(name).and_modify(|count| *count += 1).or_insert(1) == 1);
+        if counts.values().any(|count| *count == nodes.len()) {
+            types.retain(|name| counts[name] == nodes.len());
+        }
+        let zones: BTreeSet<&String> = nodes.iter().flat_map(|node| &node.zones).collect();
+        let (zones, instance_types) = (zones.into_iter().cloned().collect(), types.into_iter().cloned().collect());
+        FreshNodes { node_pool: pool.to_owned(), count: nodes.len(), zones, instance_types, nodes }
+    };
+    pools.into_iter().map(summed).collect()
+}
+
+/// What cannot be told of the pods and devices that come with fresh nodes: with those that are launched, and with those of pools
+/// that lack devices for a pod.
+fn of_daemons(cluster: &Cluster, scheduler: &Scheduler<'_>, fresh: &[Named<'_>], answers: &HashMap<u32, Answer>) -> BTreeSet<Unpredictable> {
+    let mut carried: BTreeSet<(u32, u32)> =
+        fresh.iter().filter_map(|named| Some((named.node.template, named.kind?.1))).collect();
+    let lacks_devices = |off: &OffPool| !matches!(off, OffPool::Sure(why) if why.reason != Reason::Devices);
+    let off_pools = answers.values().flat_map(|answer| &*answer.off_pools);
+    let lacking: BTreeSet<u32> = off_pools.filter(|(_, off)| lacks_devices(off)).map(|(pool, _)| *pool).collect();
+    for (number, template) in (0..).zip(&cluster.offers.templates).filter(|(_, template)| lacking.contains(&template.pool)) {
+        let has_devices = |(_, carried): &&(u32, u32)| !template.carried[*carried as usize].machine.slices.is_empty();
+        carried.extend(template.types.iter().filter(has_devices).map(|(_, carried)| (number, *carried)));
+    }
+    let pool = |template: u32| cluster.pool_name(cluster.offers.templates[template as usize].pool);
+    let mut all = BTreeSet::new();
+    for (template, number) in carried {
+        let carried = &cluster.offers.templates[template as usize].carried[number as usize];
+        all.extend(words::all_unpredictable(&cluster.names, Some(pool(template)), carried));
+    }
+    all.extend(scheduler.unreserved.iter().map(|(template, daemon, claim)| Unpredictable {
+        pod: Some(daemon.full_name(&cluster.names)),
+        claim: Some(cluster.text(*claim).to_owned()),
+        node_pool: Some(pool(*template).to_owned()),
+        reason: Reason::SharedClaim,
+        message: format!("claim {}: its {MOST_RESERVATIONS} reservations are too few for a pod on each fresh node", cluster.text(*claim)),
+    }));
+    all
+}
+
+/// The devices that a pod was given.
+fn granted(cluster: &Cluster, pod: u32, grant: &Grant, fresh: &[Named<'_>], answers: &HashMap<u32, Answer>) -> Vec<AllocatedDevice> {
+    let claims = cluster.pods[pod as usize].devices.iter().flat_map(|number| &cluster.devices.of_pods[*number as usize].all);
+    let of_claims = claims.zip(grant).filter_map(|(claim, held)| match &held.as_ref()?.devices {
+        HeldDevices::Live(allocation) => Some(allocated(cluster, claim.name, allocation, None)),
+        HeldDevices::Fresh { pod, place } => {
+            let Seat::Fresh(node) = answers.get(pod)?.seat? else { return None };
+            let Named { node, kind, told, .. } = &fresh[node];
+            let on = (&*node.carried(cluster, (*kind)?).machine, &*told.name);
+            Some(allocated(cluster, claim.name, node.allocation((*kind)?, *pod, *place)?, Some(on)))
+        }
+    });
+    of_claims.flatten().collect()
+}
+
+/// The devices of a pod that is bound.
+fn held(cluster: &Cluster, pod: u32) -> Vec<AllocatedDevice> {
+    let (pod, devices) = (&cluster.pods[pod as usize], &cluster.devices);
+    let of_claims = pod.holds.iter().filter_map(|number| {
+        let name = devices.claim_names[*number as usize];
+        let named = pod.claim_names.iter().find(|named| named.claim == name && named.name.is_some());
+        let HeldDevices::Live(allocation) = &devices.claims[*number as usize].held.as_ref()?.devices else { return None };
+        Some(allocated(cluster, named.map_or(name, |named| named.name), allocation, None))
+    });
+    of_claims.flatten().collect()
+}

@@ -1,0 +1,234 @@
+//! What a fresh node carries before any other pod comes: its DaemonSet and static pods, with their devices.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use super::machine::{Machine, Origin};
+use super::model::Model;
+use super::published::Published;
+use super::unpredictable::{Doubt, Judge};
+use super::InstanceType;
+use crate::Reason;
+use crate::cluster::claims::{Devices, PodClaims, Reachable, Unallocated};
+use crate::cluster::daemons::Daemon;
+use crate::cluster::expression::{Expression, Labels};
+use crate::cluster::shape::{HostPort, Shape};
+use crate::cluster::{Node, Pod, Pool, Selection, Taint};
+use crate::devices::{Allocation, Usage};
+use crate::names::{Name, Names};
+use crate::quantity::for_people;
+use crate::reason::Why;
+use crate::template::PodSource;
+
+/// What the pods that come with a fresh node take of it.
+#[derive(Clone, Debug)]
+pub(crate) struct Carried {
+    /// By the resources' numbers.
+    pub(crate) requests: Box<[i64]>,
+    pub(crate) ports: Vec<HostPort>,
+    /// In the order in which they are placed.
+    pub(crate) pods: Vec<(Arc<Daemon>, Outcome)>,
+    pub(crate) machine: Arc<Machine>,
+    pub(crate) usage: Usage,
+}
+
+/// What becomes of a pod that comes with a node.
+#[derive(Clone, Debug)]
+pub(crate) enum Outcome {
+    /// It runs; its own claims, by their places, have these devices.
+    Runs(Vec<(usize, Allocation)>),
+    /// It takes its CPU, memory and ports; of its devices nothing can be said.
+    Unpredictable(Doubt),
+    /// It stays pending, and takes nothing.
+    NoRoom(Why),
+}
+
+impl Outcome {
+    pub(crate) fn takes_room(&self) -> bool {
+        !matches!(self, Self::NoRoom(_))
+    }
+}
+
+impl Carried {
+    /// A node of which pods can have this much has room for it.
+    pub(crate) fn fits_into(&self, allocatable: &[i64]) -> bool {
+        self.requests.iter().zip(allocatable).all(|(taken, has)| taken <= has)
+    }
+
+    pub(super) fn add(&mut self, shape: &Shape) {
+        for (resource, amount) in &shape.requests {
+            let taken = &mut self.requests[resource.0 as usize];
+            *taken = taken.saturating_add(*amount);
+        }
+        self.ports.extend(shape.ports.iter().cloned());
+    }
+}
+
+/// A fresh node of which all labels are known.
+#[derive(Clone, Debug)]
+pub(crate) struct Likeness {
+    pub(crate) name: Name,
+    pub(crate) labels: Labels,
+    pub(crate) taints: Box<[Taint]>,
+}
+
+/// A fresh node before any pod is on it.
+pub(crate) struct Empty<'a> {
+    pub(crate) allocatable: &'a [i64],
+    pub(crate) machine: Arc<Machine>,
+    /// Its labels can be as this term of a node selector wants them.
+    pub(crate) matches: &'a dyn Fn(&Names, &[Expression]) -> bool,
+}
+
+/// Tells what fresh nodes carry.
+pub(crate) struct Predictor<'a> {
+    pub(crate) names: &'a mut Names,
+    pub(crate) devices: &'a mut Devices,
+    pub(crate) published: Published<'a>,
+    pub(crate) resources: &'a [Name],
+    pub(crate) shapes: &'a [Arc<Shape>],
+    pub(crate) nodes: &'a [Node],
+    pub(crate) pods: &'a [Pod],
+    pub(crate) pools: &'a [Pool],
+    pub(crate) capacities: &'a [Box<[i64]>],
+    pub(crate) allocatables: &'a [Box<[i64]>],
+    pub(crate) daemons: &'a [Arc<Daemon>],
+    pub(crate) types: &'a [InstanceType],
+    /// Those that no node stands for, by their types' names; without a name, the one that has no devices.
+    pub(crate) machines: HashMap<Name, Arc<Machine>>,
+}
+
+impl Predictor<'_> {
+    /// The DaemonSets that want a pod on such a node.
+    pub(crate) fn daemon_sets(&self, likeness: &Likeness, model: Option<&Model>) -> Vec<bool> {
+        let selection = Selection::new([(likeness.name, &*likeness.labels, &*likeness.taints)].into_iter());
+        let wants = |daemon: &Arc<Daemon>| match model.filter(|_| daemon.is_inferred) {
+            Some(model) => self.nodes[model.node as usize].pods.iter().any(|pod| daemon.owns(&self.pods[*pod as usize])),
+            None => daemon.nodes(self.names, self.shapes, &selection).contains(0),
+        };
+        self.daemons.iter().map(wants).collect()
+    }
+
+    /// The static pods of a pool, which need no scheduler and come first.
+    pub(crate) fn static_pods(&mut self, model: &Model) -> Vec<Arc<Daemon>> {
+        model.static_pods(self.names, self.nodes, self.pods).into_iter().map(Arc::new).collect()
+    }
+
+    /// The devices of a machine of this type: those of its model, else those that are said of the type, else those of any node
+    /// of the type.
+    pub(crate) fn machine(&mut self, model: Option<&Model>, instance_type: Option<Name>) -> Arc<Machine> {
+        let types = self.types;
+        let given = instance_type.and_then(|name| types.iter().find(|one| one.name == self.names.text(name)));
+        let given = given.map_or(&[][..], |one| &one.resource_slices);
+        if let Some(machine) = model.map(|model| self.like(model))
+            && (given.is_empty() || !machine.slices.is_empty())
+        {
+            return Arc::new(machine);
+        }
+        let name = instance_type.unwrap_or(Name::NONE);
+        if let Some(known) = self.machines.get(&name) {
+            return Arc::clone(known);
+        }
+        let of_type = (0..).zip(self.nodes).filter(|(_, node)| name.is_some() && node.instance_type == instance_type);
+        let machine = match Model::among(self.names, self.nodes, of_type.map(|(number, _)| number)) {
+            _ if !given.is_empty() => Arc::new(Machine::of_type(&mut self.devices.catalog, given)),
+            Some(model) => Arc::new(self.like(&model)),
+            None => self.without_devices(),
+        };
+        self.machines.insert(name, Arc::clone(&machine));
+        machine
+    }
+
+    /// A list that tells the devices of some types tells that the others have none.
+    fn without_devices(&mut self) -> Arc<Machine> {
+        let is_told = self.types.iter().any(|one| !one.resource_slices.is_empty());
+        let origin = if is_told { Origin::InstanceType } else { Origin::Unknown };
+        let new = || Arc::new(Machine::like(&mut self.devices.catalog, origin, &[]));
+        Arc::clone(self.machines.entry(Name::NONE).or_insert_with(new))
+    }
+
+    fn like(&mut self, model: &Model) -> Machine {
+        let node = |number: &u32| &self.nodes[*number as usize];
+        let is_alike = |peer: &u32| node(peer).instance_type == node(&model.node).instance_type;
+        let peers: Vec<u32> = model.peers.iter().copied().filter(is_alike).collect();
+        let slices: Vec<_> = peers.iter().map(|peer| self.published.of(self.names.text(node(peer).name))).collect();
+        let origin = Origin::Node(self.names.text(node(&model.node).name).to_owned(), peers);
+        Machine::like(&mut self.devices.catalog, origin, &slices)
+    }
+
+    /// Puts the static pods on a node, and those of the DaemonSets that are wanted.
+    pub(crate) fn carry(&self, empty: &Empty<'_>, static_pods: &[Arc<Daemon>], wanted: &[bool]) -> Carried {
+        let mut carried = Carried {
+            requests: vec![0; self.resources.len()].into(),
+            ports: Vec::new(),
+            pods: Vec::new(),
+            usage: Usage::new(&empty.machine.inventory),
+            machine: Arc::clone(&empty.machine),
+        };
+        let of_sets = self.daemons.iter().zip(wanted).filter(|(_, is_wanted)| **is_wanted).map(|(daemon, _)| daemon);
+        for daemon in static_pods.iter().chain(of_sets) {
+            let shape = &self.shapes[daemon.shape as usize];
+            let outcome = match (self.lacks(empty, &carried, shape), daemon.claims) {
+                (Some(why), _) => Outcome::NoRoom(why),
+                (None, Some(claims)) => self.allocate(empty, &mut carried.usage, &self.devices.of_pods[claims as usize]),
+                (None, None) => self.static_claim(daemon).map_or(Outcome::Runs(Vec::new()), Outcome::Unpredictable),
+            };
+            if outcome.takes_room() {
+                carried.add(shape);
+            }
+            carried.pods.push((Arc::clone(daemon), outcome));
+        }
+        carried
+    }
+
+    fn lacks(&self, empty: &Empty<'_>, carried: &Carried, shape: &Shape) -> Option<Why> {
+        if let Some(port) = shape.ports.iter().find(|port| carried.ports.iter().any(|other| port.conflicts_with(other))) {
+            return Some(Why { reason: Reason::HostPorts, message: format!("its host port {} is taken", port.port) });
+        }
+        shape.requests.iter().find_map(|(resource, amount)| {
+            let place = resource.0 as usize;
+            let left = empty.allocatable[place].saturating_sub(carried.requests[place]);
+            let name = self.names.text(self.resources[place]);
+            let words = || format!("it asks for {} {name}, and {} is left", for_people(name, *amount), for_people(name, left));
+            (*amount > left).then(|| Why { reason: Reason::Resources, message: words() })
+        })
+    }
+
+    /// The kubelet and the API server both refuse it (kubernetes/kubernetes#131844).
+    fn static_claim(&self, daemon: &Daemon) -> Option<Doubt> {
+        let claim = daemon.claim_names.first().filter(|_| daemon.source == PodSource::Static)?.name;
+        let message = format!("claim {}: a static pod cannot have claims, and its are left out", self.names.text(claim));
+        Some(Doubt { claim, why: Why { reason: Reason::StaticPodClaim, message } })
+    }
+
+    fn allocate(&self, empty: &Empty<'_>, usage: &mut Usage, claims: &PodClaims) -> Outcome {
+        let (names, devices, inventory) = (&*self.names, &*self.devices, &empty.machine.inventory);
+        if let Some((claim, why)) = claims.not_found() {
+            return Outcome::Unpredictable(Doubt { claim, why });
+        }
+        let reaches = |reach: &Reachable| reach.terms.iter().any(|term| (empty.matches)(names, term));
+        if let Some(message) = devices.kept_off(names, claims, &devices.claims, reaches) {
+            return Outcome::NoRoom(Why { reason: Reason::Devices, message });
+        }
+        if let Some((claim, _)) = claims.shared().find(|(_, number)| devices.claims[*number].held.is_none()) {
+            let what = "all pods of the DaemonSet share it, and the first one that is placed decides where it is";
+            let why = Why { reason: Reason::SharedClaim, message: claim.tell(names, what) };
+            return Outcome::Unpredictable(Doubt { claim: claim.name, why });
+        }
+        let mut unallocated = Unallocated::default();
+        unallocated.collect(claims, &devices.claims, empty.allocatable);
+        match inventory.allocate(&devices.catalog, usage, Machine::NODE, &unallocated.specs) {
+            Ok(allocations) => {
+                allocations.iter().for_each(|allocation| usage.take(inventory, allocation));
+                Outcome::Runs(unallocated.places.into_iter().zip(allocations).collect())
+            }
+            Err(refusal) => match (Judge { names, devices, machine: &empty.machine }).doubt(claims, &unallocated, refusal) {
+                Some(doubt) => Outcome::Unpredictable(doubt),
+                None => {
+                    let message = devices.explain(names, (inventory, usage, Machine::NODE), (claims, &unallocated), refusal);
+                    Outcome::NoRoom(Why { reason: Reason::Devices, message })
+                }
+            },
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! The next node of a pool of which only its nodes tell: it is like the newest, in any zone in which there are some.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use belay_core::labels::{HOSTNAME, ZONE};
+
+use super::carried::{Empty, Likeness, Predictor};
+use super::model::Model;
+use super::offers::Template;
+use super::{Offer, Offers, Requirement, Requirements, Type, host_name};
+use crate::cluster::expression::{Expression, Labels, value_of};
+use crate::names::{Name, Names};
+
+impl Predictor<'_> {
+    /// Adds a type for each zone to the offers; absent where the pool has no node.
+    pub(super) fn of_node_group(&mut self, offers: &mut Offers, pool: u32) -> Option<Template> {
+        let (nodes, host) = (self.nodes, self.names.intern(HOSTNAME));
+        let its = || (0..).zip(nodes).filter(|(_, node)| node.pool == Some(pool));
+        let model = Model::of_pool(self.names, nodes, pool)?;
+        let node = &nodes[model.node as usize];
+        let static_pods = self.static_pods(&model);
+        let machine = self.machine(Some(&model), node.instance_type);
+        let unnamed = self.names.intern("");
+        let names = &*self.names;
+        let mut template = Template::new(pool, Requirements::default(), model.taints(names, nodes));
+        template.is_of_group = true;
+        let zones: BTreeSet<_> = its().map(|(_, node)| (node.zone.map(|zone| names.text(zone)), node.zone)).collect();
+        let mut values: BTreeMap<Name, Vec<Name>> = offers.well_known.iter().map(|key| (*key, Vec::new())).collect();
+        for (_, zone) in zones.into_iter().filter(|(_, zone)| zone.is_some() == node.zone.is_some()) {
+            let there = Model::among(names, nodes, its().filter(|(_, node)| node.zone == zone).map(|(number, _)| number));
+            let Some(there) = there.map(|there| &nodes[there.node as usize]) else { continue };
+            let labels = in_zone(names, &model.labels(names, nodes, host_name(0)), &there.labels);
+            let mut requirements = Requirements::default();
+            for (key, value) in labels.iter().filter(|(key, _)| *key != host) {
+                requirements.add(names, *key, &Requirement::one_of(vec![*value]));
+                values.entry(*key).or_default().push(*value);
+            }
+            let likeness = Likeness { name: host_name(0), labels, taints: template.taints.clone() };
+            let matches = |names: &Names, term: &[Expression]| likeness.matches(names, term);
+            let allocatable = &self.allocatables[model.node as usize];
+            let empty = Empty { allocatable, machine: machine.clone(), matches: &matches };
+            let wanted = self.daemon_sets(&likeness, Some(&model));
+            template.types.push((offers.types.len() as u32, template.carried.len() as u32));
+            template.carried.push(self.carry(&empty, &static_pods, &wanted));
+            offers.types.push(Type {
+                name: node.instance_type.unwrap_or(unnamed),
+                requirements,
+                capacity: self.capacities[model.node as usize].clone(),
+                allocatable: allocatable.clone(),
+                offers: vec![Offer { requirements: Requirements::default(), price: node.price }],
+            });
+        }
+        // A label that its nodes lack it lacks too, though Karpenter would give it to each of its own.
+        for (key, values) in values.into_iter().filter(|(key, _)| *key != host) {
+            template.requirements.add(names, key, &Requirement::one_of(values));
+        }
+        Some(template)
+    }
+}
+
+impl Likeness {
+    /// Its labels are as all of these want them.
+    pub(crate) fn matches(&self, names: &Names, term: &[Expression]) -> bool {
+        term.iter().all(|expression| expression.matches(names, value_of(&self.labels, expression.key)))
+    }
+}
+
+/// The labels of the model, in the zone of another node. Providers and CSI drivers each have their own for it.
+fn in_zone(names: &Names, model: &[(Name, Name)], other: &[(Name, Name)]) -> Labels {
+    let is_zonal = |key: Name| names.text(key) == ZONE || super::machine::id(names.text(key)).starts_with("zone");
+    model.iter().map(|(key, value)| (*key, value_of(other, *key).filter(|_| is_zonal(*key)).unwrap_or(*value))).collect()
+}

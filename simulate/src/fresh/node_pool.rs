@@ -1,0 +1,134 @@
+//! The next node of a NodePool of Karpenter's.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use super::carried::{Carried, Empty, Likeness, Predictor, Outcome};
+use super::model::Model;
+use super::offers::Template;
+use super::{Offer, Offers, Requirement, Requirements, Type};
+use crate::Reason;
+use crate::cluster::claims::is_by_class;
+use crate::cluster::expression::Expression;
+use crate::cluster::shape::Shape;
+use crate::cluster::{Resource, Taint};
+use crate::names::{Name, Names};
+use crate::objects;
+
+/// Counts nodes among a pool's limits.
+const NODES: &str = "nodes";
+
+/// What tells apart what the types of one pool carry: the DaemonSets, the machine, the resources that it has by their classes,
+/// and the type itself where it is too small for all.
+type CarriedKey = (Vec<bool>, *const super::Machine, Vec<bool>, Option<Name>);
+
+impl Predictor<'_> {
+    pub(super) fn of_node_pool(&mut self, offers: &Offers, number: u32, pool: &objects::NodePool) -> Template {
+        let spec = &pool.spec.template.spec;
+        let taints = spec.taints.iter().map(|taint| Taint::of(self.names, taint)).collect();
+        let mut template = Template::new(number, self.pool_requirements(pool), taints);
+        let (names, nodes) = (&*self.names, self.nodes);
+        let its: Vec<u32> = (0..).zip(nodes).filter(|(_, node)| node.pool == Some(number)).map(|(node, _)| node).collect();
+        let model = Model::among(names, nodes, its.iter().copied());
+        let static_pods = model.map(|model| self.static_pods(&model)).unwrap_or_default();
+        let mut known: HashMap<CarriedKey, u32> = HashMap::new();
+        for (number, one) in (0..).zip(&offers.types) {
+            if !self.can_be(offers, &template, one) {
+                continue;
+            }
+            let of_type = its.iter().copied().filter(|node| nodes[*node as usize].instance_type == Some(one.name));
+            let model = Model::among(self.names, nodes, of_type);
+            let wanted = self.possible_daemon_sets(offers, &template, one, model.as_ref());
+            let matches = |names: &Names, term: &[Expression]| offers.can_match(names, &template, one, term);
+            let machine = self.machine(model.as_ref(), Some(one.name));
+            let empty = Empty { allocatable: &one.allocatable, machine, matches: &matches };
+            let by_class = self.devices.by_class.iter().map(|resource| is_by_class(&one.allocatable, *resource));
+            let mut key = (wanted, Arc::as_ptr(&empty.machine), by_class.collect(), None);
+            let holds = |carried: &Carried| carried.fits_into(&one.allocatable);
+            let place = known.get(&key).copied().filter(|place| holds(&template.carried[*place as usize]));
+            let place = place.unwrap_or_else(|| {
+                let carried = self.as_karpenter_counts(self.carry(&empty, &static_pods, &key.0));
+                key.3 = (!holds(&carried)).then_some(one.name);
+                template.carried.push(carried);
+                *known.entry(key).or_insert(template.carried.len() as u32 - 1)
+            });
+            template.types.push((number, place));
+        }
+        self.limit(&mut template, pool, &its);
+        template
+    }
+
+    fn pool_requirements(&mut self, pool: &objects::NodePool) -> Requirements {
+        let spec = &pool.spec.template.spec;
+        let mut requirements = self.requirements(&spec.requirements);
+        let class = &spec.node_class_ref;
+        let class_key = format!("{}/{}", class.group, class.kind.to_lowercase());
+        let fixed = [
+            ("karpenter.sh/nodepool", &*pool.metadata.name),
+            (&class_key, &class.name),
+            // DaemonSets may ask for these, which a node gets when it has started.
+            ("karpenter.sh/registered", "true"),
+            ("karpenter.sh/initialized", "true"),
+        ];
+        let labels = pool.spec.template.metadata.labels.iter().map(|(key, value)| (&**key, &**value));
+        for (key, value) in labels.chain(fixed) {
+            let expression = Expression::is(self.names, key, value);
+            requirements.add(self.names, expression.key, &Requirement::of(&expression));
+        }
+        requirements
+    }
+
+    /// Karpenter launches no type that is too small for all DaemonSets, as if those that find no room took it all the same.
+    fn as_karpenter_counts(&self, mut carried: Carried) -> Carried {
+        let lacks_room = |outcome: &Outcome| matches!(outcome, Outcome::NoRoom(why) if why.reason != Reason::Devices);
+        let shapes = carried.pods.iter().filter(|(_, outcome)| lacks_room(outcome)).map(|(daemon, _)| daemon.shape);
+        for shape in shapes.collect::<Vec<_>>() {
+            carried.add(&self.shapes[shape as usize]);
+        }
+        carried
+    }
+
+    /// The pool's limits less what its nodes have.
+    fn limit(&self, template: &mut Template, pool: &objects::NodePool, its: &[u32]) {
+        let nodes = || its.iter().filter(|node| !self.nodes[**node as usize].is_deleting);
+        let resources = || self.resources.iter().map(|name| self.names.text(*name));
+        for (name, limit) in &pool.spec.limits {
+            if name == NODES {
+                template.nodes_left = Some(limit.units() - nodes().count() as i64);
+            } else if let Some(place) = resources().position(|other| other == name) {
+                let used = nodes().map(|node| self.capacities[*node as usize][place]).fold(0, i64::saturating_add);
+                template.limits.push((Resource(place as u16), limit.milli().saturating_sub(used)));
+            }
+        }
+    }
+
+    fn can_be(&self, offers: &Offers, template: &Template, one: &Type) -> bool {
+        let names = &*self.names;
+        let is_allowed =
+            |offer: &Offer| template.requirements.allow(names, &offer.requirements, |key| offers.well_known.contains(&key));
+        template.requirements.meet(names, &one.requirements) && one.offers.iter().any(is_allowed)
+    }
+
+    /// The DaemonSets whose pods a node of this type could get (`scheduler.go`, `isDaemonPodCompatible`), and those that want a
+    /// node like its model: by labels that it gets after its start, of which the NodePool says nothing.
+    fn possible_daemon_sets(&self, offers: &Offers, template: &Template, one: &Type, model: Option<&Model>) -> Vec<bool> {
+                let (names, nodes) = (&*self.names, self.nodes);
+        let could_get = |daemon: &Shape| {
+            let tolerates = |taint: &Taint| taint.is_wish(names) || taint.is_tolerated(names, &daemon.tolerations);
+            let fits = |term: &[Expression]| offers.can_match(names, template, one, &[&daemon.node_selector, term].concat());
+            let is_placed = match daemon.required_terms.as_deref() {
+                None | Some([]) => fits(&[]),
+                Some(terms) => terms.iter().any(|term| term.allows_fresh_nodes(names) && fits(&term.expressions)),
+            };
+            template.taints.iter().all(tolerates) && is_placed
+        };
+        let mut wanted: Vec<bool> =
+            self.daemons.iter().map(|daemon| could_get(&self.shapes[daemon.shape as usize])).collect();
+        if let Some(model) = model.filter(|model| nodes[model.node as usize].is_healthy()) {
+            let name = super::host_name(0);
+            let likeness = Likeness { name, labels: model.labels(names, nodes, name), taints: template.taints.clone() };
+            wanted.iter_mut().zip(self.daemon_sets(&likeness, Some(model))).for_each(|(one, other)| *one |= other);
+        }
+        wanted
+    }
+}

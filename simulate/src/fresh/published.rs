@@ -1,0 +1,134 @@
+//! The devices that each live node has of its own, those too that its drivers hide.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use crate::cluster::DeviceObjects;
+use crate::objects::{
+    Device, DeviceRequestAllocationResult, ResourceClaim, ResourcePool, ResourceSliceSpec,
+};
+
+/// A pool of devices: its driver and its name.
+type PoolKey<'a> = (&'a str, &'a str);
+
+/// A device that a claim holds.
+type Allocated<'a> = (&'a ResourceClaim, &'a DeviceRequestAllocationResult);
+
+/// Slices and claims by their nodes.
+#[derive(Debug)]
+pub(crate) struct Published<'a> {
+    objects: &'a DeviceObjects,
+    /// The slices of each pool's newest generation.
+    pools: HashMap<PoolKey<'a>, Vec<&'a ResourceSliceSpec>>,
+    /// The pools in which each node has something of its own.
+    of_nodes: HashMap<&'a str, BTreeSet<PoolKey<'a>>>,
+    /// What is allocated on each node, and in no slice.
+    hidden: HashMap<&'a str, Vec<Allocated<'a>>>,
+}
+
+impl<'a> Published<'a> {
+    pub(crate) fn new(objects: &'a DeviceObjects) -> Self {
+        let mut pools: HashMap<PoolKey<'a>, Vec<&ResourceSliceSpec>> = HashMap::new();
+        for slice in objects.slices.values().map(|slice| &slice.spec) {
+            let slices = pools.entry((&slice.driver, &slice.pool.name)).or_default();
+            if slices.first().is_some_and(|other| other.pool.generation < slice.pool.generation) {
+                slices.clear();
+            }
+            if slices.first().is_none_or(|other| other.pool.generation == slice.pool.generation) {
+                slices.push(slice);
+            }
+        }
+        let mut of_nodes: HashMap<&str, BTreeSet<PoolKey<'a>>> = HashMap::new();
+        let mut devices = HashSet::new();
+        for (key, slice) in pools.iter().flat_map(|(key, slices)| slices.iter().map(|slice| (*key, *slice))) {
+            let nodes = slice.devices.iter().map(|device| &device.node_name).chain([&slice.node_name]);
+            for node in nodes.filter(|node| !node.is_empty()) {
+                of_nodes.entry(node).or_default().insert(key);
+            }
+            devices.extend(slice.devices.iter().map(|device| (key, &*device.name)));
+        }
+        let mut hidden: HashMap<&str, Vec<Allocated<'a>>> = HashMap::new();
+        for claim in objects.claims.values() {
+            let Some((allocation, node)) = claim.status.allocation.as_ref().zip(node_of(claim)) else { continue };
+            for result in &allocation.devices.results {
+                let key = (&*result.driver, &*result.pool);
+                let is_its = || of_nodes.get(node).is_some_and(|its| its.contains(&key));
+                // Of an incomplete pool it may stand in a slice that is missing.
+                let could_be_hidden = pools.get(&key).is_none_or(|slices| is_its() && is_complete(slices));
+                if could_be_hidden && devices.insert((key, &result.device)) {
+                    hidden.entry(node).or_default().push((claim, result));
+                }
+            }
+        }
+        Self { objects, pools, of_nodes, hidden }
+    }
+
+    /// The slices that a node would publish if it were alone and nobody had a device, by driver and pool.
+    pub(crate) fn of(&self, node: &str) -> Vec<ResourceSliceSpec> {
+        let mut pools: BTreeMap<PoolKey<'_>, Vec<ResourceSliceSpec>> = BTreeMap::new();
+        for key in self.of_nodes.get(node).into_iter().flatten() {
+            let slices = &self.pools[key];
+            let mut its: Vec<ResourceSliceSpec> = slices.iter().filter_map(|slice| share_of(slice, node)).collect();
+            // The slices of other nodes are not missing.
+            let others = (slices.len() - its.len()) as i64;
+            for pool in its.iter_mut().map(|slice| &mut slice.pool) {
+                pool.resource_slice_count = pool.resource_slice_count.map(|count| count - others);
+            }
+            pools.insert(*key, its);
+        }
+        for (claim, result) in self.hidden.get(node).into_iter().flatten() {
+            let slices = pools.entry((&result.driver, &result.pool)).or_insert_with(|| {
+                let pool = ResourcePool { name: result.pool.clone(), generation: 0, resource_slice_count: Some(1) };
+                let (driver, node_name) = (result.driver.clone(), node.to_owned());
+                vec![ResourceSliceSpec { driver, pool, node_name, ..ResourceSliceSpec::default() }]
+            });
+            let inferred_by = Some(self.selectors(claim, &result.request));
+            let device = Device { name: result.device.clone(), inferred_by, ..Device::default() };
+            slices.last_mut().into_iter().zip([device]).for_each(|(slice, device)| slice.devices.push(device));
+        }
+        pools.into_values().flatten().collect()
+    }
+
+    /// What was true of the device that a claim got for this request.
+    fn selectors(&self, claim: &ResourceClaim, request: &str) -> BTreeSet<String> {
+        let (main, alternative) = request.split_once('/').unwrap_or((request, ""));
+        let requests = claim.spec.devices.requests.iter().filter(|request| request.name == main);
+        let asked = requests.flat_map(|request| {
+            let exactly = request.exactly.iter().map(|one| (&one.device_class_name, &one.selectors));
+            let taken = request.first_available.iter().filter(|one| one.name == alternative);
+            exactly.chain(taken.map(|one| (&one.device_class_name, &one.selectors)))
+        });
+        let selectors = asked.flat_map(|(class, selectors)| {
+            self.objects.classes.get(class).into_iter().flat_map(|class| &class.spec.selectors).chain(selectors)
+        });
+        selectors.filter_map(|selector| Some(selector.cel.as_ref()?.expression.clone())).collect()
+    }
+}
+
+fn is_complete(slices: &[&ResourceSliceSpec]) -> bool {
+    slices.iter().all(|slice| slice.pool.resource_slice_count == Some(slices.len() as i64))
+}
+
+/// What of a slice is a node's own, as a slice of that node.
+fn share_of(slice: &ResourceSliceSpec, node: &str) -> Option<ResourceSliceSpec> {
+    if !slice.node_name.is_empty() {
+        return (slice.node_name == node).then(|| slice.clone());
+    }
+    let its = slice.devices.iter().filter(|device| device.node_name == node);
+    let devices: Vec<Device> = its.map(|device| Device { node_name: String::new(), ..device.clone() }).collect();
+    (!devices.is_empty() || !slice.shared_counters.is_empty()).then(|| ResourceSliceSpec {
+        driver: slice.driver.clone(),
+        pool: slice.pool.clone(),
+        node_name: node.to_owned(),
+        devices,
+        shared_counters: slice.shared_counters.clone(),
+        ..ResourceSliceSpec::default()
+    })
+}
+
+/// The one node from which a claim's devices can be had.
+fn node_of(claim: &ResourceClaim) -> Option<&str> {
+    let [term] = &*claim.status.allocation.as_ref()?.node_selector.as_ref()?.node_selector_terms else { return None };
+    let [field] = &*term.match_fields else { return None };
+    let [node] = &*field.values else { return None };
+    (field.operator == "In").then_some(node)
+}

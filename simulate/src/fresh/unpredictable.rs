@@ -1,0 +1,112 @@
+//! Whether a fresh node that has no devices for a pod's claims really has none, or nobody can tell.
+
+use super::machine::{Machine, Origin, pool_of_model};
+use crate::Reason;
+use crate::cluster::claims::{Devices, PodClaims, Unallocated};
+use crate::devices::{DeviceId, Fault, Refusal, Spec};
+use crate::names::{Name, Names};
+use crate::reason::Why;
+
+/// What cannot be told of a claim.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Doubt {
+    /// What the pod calls it.
+    pub(crate) claim: Name,
+    pub(crate) why: Why,
+}
+
+/// What one request of a claim finds on a fresh node.
+enum Finding {
+    /// Devices of the node's own, which may be too few.
+    Local,
+    /// None, for sure.
+    Nothing,
+    Doubt(Reason, String),
+}
+
+/// Judges the claims that a fresh node has refused.
+pub(crate) struct Judge<'a> {
+    pub(crate) names: &'a Names,
+    pub(crate) devices: &'a Devices,
+    pub(crate) machine: &'a Machine,
+}
+
+impl Judge<'_> {
+    /// What keeps the refusal from being sure, if anything does.
+    pub(crate) fn doubt(&self, claims: &PodClaims, unallocated: &Unallocated, refusal: Refusal) -> Option<Doubt> {
+        let mut first = None;
+        for (number, (spec, place)) in unallocated.specs.iter().zip(&unallocated.places).enumerate() {
+            let claim = &claims.all[*place];
+            let findings = match self.devices.catalog.fault(*spec) {
+                Some(fault @ Fault::InvalidSelector { .. }) => vec![Finding::Doubt(Reason::InvalidSelector, fault.to_string())],
+                Some(_) => vec![Finding::Nothing],
+                None if refusal.is_given_up() && refusal.claim() == number => {
+                    vec![Finding::Doubt(Reason::SearchLimit, "there are more ways to give out the devices than are tried".into())]
+                }
+                None if refusal.is_for_all_nodes() => continue,
+                None => self.findings(*spec),
+            };
+            for finding in findings {
+                match finding {
+                    Finding::Local => {}
+                    // However the rest would turn out.
+                    Finding::Nothing => return None,
+                    Finding::Doubt(reason, what) => {
+                        let why = Why { reason, message: claim.tell(self.names, what) };
+                        first = first.or(Some(Doubt { claim: claim.name, why }));
+                    }
+                }
+            }
+        }
+        first
+    }
+
+    fn findings(&self, spec: Spec) -> Vec<Finding> {
+        let catalog = &self.devices.catalog;
+        let (own, live) = (self.machine.inventory.selected(catalog, spec), self.devices.inventory.selected(catalog, spec));
+        own.iter().zip(&live).map(|(own, live)| self.finding(spec, own.request, &own.devices, &live.devices)).collect()
+    }
+
+    fn finding(&self, spec: Spec, request: &str, own: &[DeviceId], live: &[DeviceId]) -> Finding {
+        let live = || live.iter().map(|device| self.devices.inventory.device(*device));
+        let own_drivers = own.iter().map(|device| self.machine.inventory.device(*device).driver);
+        // In the slices that are missing there may be what other nodes have of that driver.
+        let drivers = || own_drivers.clone().chain(live().map(|device| device.driver));
+        let unusable = self.machine.inventory.unusable_pools().find(|pool| drivers().any(|driver| driver == pool.driver));
+        if let Some(pool) = unusable {
+            return Finding::Doubt(Reason::IncompletePool, incomplete(pool.driver, pool.pool, pool.why));
+        }
+        if let Some(device) = live().find(|device| !device.is_local) {
+            let (driver, pool, name) = (device.driver, device.pool, device.name);
+            let what = format!("the request {request} selects {driver}/{pool}/{name}, which no node brings with it");
+            return Finding::Doubt(Reason::NonLocalDevice, what);
+        }
+        if !own.is_empty() {
+            return Finding::Local;
+        }
+        let is_of_its_kind = match &self.machine.origin {
+            Origin::Node(_, peers) => live().any(|device| device.node.is_some_and(|node| peers.contains(&node))),
+            Origin::InstanceType => true,
+            Origin::Unknown => {
+                let what = "no node tells which devices such a machine brings; give its resourceSlices in --instance-types";
+                return Finding::Doubt(Reason::UnknownDevices, what.to_owned());
+            }
+        };
+        let is_read = |name: &&String| self.devices.catalog.expressions(spec).any(|text| text.contains(&**name));
+        match self.machine.identifying.iter().find(is_read).filter(|_| is_of_its_kind) {
+            Some(name) => Finding::Doubt(
+                Reason::PinnedDevice,
+                format!("the request {request} selects by the attribute {name}, which is different on each machine"),
+            ),
+            None => Finding::Nothing,
+        }
+    }
+}
+
+/// Says what is wrong with a pool of a fresh node.
+pub(crate) fn incomplete(driver: &str, pool: &str, why: impl std::fmt::Display) -> String {
+    match pool_of_model(pool) {
+        "" => format!("the pool of {driver} {why}"),
+        pool => format!("the pool {pool} of {driver} {why}"),
+    }
+}

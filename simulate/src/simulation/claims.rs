@@ -1,0 +1,180 @@
+//! The devices that placed pods get, and how they are taken back.
+
+use std::sync::Arc;
+
+use super::Simulator;
+use crate::cluster::Cluster;
+use crate::cluster::claims::{
+    ClaimKind, ClaimState, Held, HeldDevices, MOST_RESERVATIONS, PodClaims, Reachable, Unallocated,
+};
+use crate::cluster::expression::Expression;
+use crate::devices::{Allocation, Reach, Refusal, Usage};
+use crate::fresh::NewNode;
+use crate::node_set::NodeSet;
+
+/// What a placed pod has of each of its claims, by their places. One for a resource that the node has itself has nothing.
+pub(crate) type Grant = Box<[Option<Arc<Held>>]>;
+
+/// Who has which devices.
+#[derive(Debug)]
+pub(super) struct Claims {
+    pub(super) usage: Usage,
+    pub(super) states: Vec<ClaimState>,
+    changes: Vec<Change>,
+}
+
+/// One change, for taking it back.
+#[derive(Debug)]
+enum Change {
+    Took(Arc<Held>),
+    Released(Arc<Held>),
+    /// The claim of this number stood so.
+    Was(usize, ClaimState),
+}
+
+impl Claims {
+    pub(super) fn new(cluster: &Cluster) -> Self {
+        Self { usage: cluster.devices.usage.clone(), states: cluster.devices.claims.clone(), changes: Vec::new() }
+    }
+
+    /// A pod goes: a claim that nobody else has gives its devices back (`pkg/controller/resourceclaim`, `syncClaim`).
+    pub(super) fn release(&mut self, cluster: &Cluster, pod: u32) {
+        for number in cluster.pods[pod as usize].holds.iter().map(|number| *number as usize) {
+            let state = self.change(number);
+            state.reservations = state.reservations.saturating_sub(1);
+            if let Some(held) = if state.reservations == 0 { state.held.take() } else { None } {
+                self.count(cluster, &held, false);
+                self.changes.push(Change::Released(held));
+            }
+        }
+    }
+
+    /// A pod has this from now on.
+    pub(super) fn grant(&mut self, cluster: &Cluster, claims: &PodClaims, grant: &Grant) {
+        for (claim, held) in claims.all.iter().zip(grant).filter_map(|(claim, held)| Some((claim, held.as_ref()?))) {
+            if let ClaimKind::Shared(number) = claim.kind {
+                self.reserve(number as usize);
+                if self.states[number as usize].held.is_some() {
+                    continue;
+                }
+                self.states[number as usize].held = Some(Arc::clone(held));
+            }
+            self.count(cluster, held, true);
+            self.changes.push(Change::Took(Arc::clone(held)));
+        }
+    }
+
+    /// One more pod shares a claim.
+    pub(super) fn reserve(&mut self, number: usize) {
+        self.change(number).reservations += 1;
+    }
+
+    fn change(&mut self, number: usize) -> &mut ClaimState {
+        self.changes.push(Change::Was(number, self.states[number].clone()));
+        &mut self.states[number]
+    }
+
+    fn count(&mut self, cluster: &Cluster, held: &Held, is_taken: bool) {
+        match &held.devices {
+            HeldDevices::Live(allocation) if is_taken => self.usage.take(&cluster.devices.inventory, allocation),
+            HeldDevices::Live(allocation) => self.usage.release(&cluster.devices.inventory, allocation),
+            // They come and go with their node.
+            HeldDevices::Fresh { .. } => {}
+        }
+    }
+
+    pub(super) fn undo(&mut self, cluster: &Cluster) {
+        while let Some(change) = self.changes.pop() {
+            match change {
+                Change::Took(held) => self.count(cluster, &held, false),
+                Change::Released(held) => self.count(cluster, &held, true),
+                Change::Was(number, state) => self.states[number] = state,
+            }
+        }
+    }
+
+    /// What was done stays done.
+    pub(super) fn keep(&mut self) {
+        self.changes.clear();
+    }
+
+    /// Keeps the nodes from which those claims can be had that are allocated already.
+    pub(super) fn keep_reachable(&self, open: &mut NodeSet, claims: &PodClaims) {
+        for state in claims.shared().map(|(_, number)| &self.states[number]) {
+            if state.reservations >= MOST_RESERVATIONS {
+                open.clear();
+            }
+            state.held.iter().flat_map(|held| &held.reach).for_each(|reach| open.keep(&reach.nodes));
+        }
+    }
+
+    /// Devices of a node for those claims that have none yet, which `unallocated` lists afterwards.
+    pub(super) fn allocate(
+        &self,
+        cluster: &Cluster,
+        claims: &PodClaims,
+        node: u32,
+        unallocated: &mut Unallocated,
+    ) -> Result<Vec<Allocation>, Refusal> {
+        unallocated.collect(claims, &self.states, &cluster.allocatables[node as usize]);
+        cluster.devices.inventory.allocate(&cluster.devices.catalog, &self.usage, node, &unallocated.specs)
+    }
+
+    /// What a pod has before anything is allocated for it.
+    fn allocated(&self, claims: &PodClaims) -> Grant {
+        let held = |kind| if let ClaimKind::Shared(number) = kind { self.states[number as usize].held.clone() } else { None };
+        claims.all.iter().map(|claim| held(claim.kind)).collect()
+    }
+}
+
+impl<'a> Simulator<'a> {
+    /// What a pod claims, if anything.
+    pub(crate) fn claims_of(&self, pod: u32) -> Option<&'a PodClaims> {
+        self.cluster.pods[pod as usize].devices.map(|number| &self.cluster.devices.of_pods[number as usize])
+    }
+
+    /// Gives a pod its devices on a node that was found to have them.
+    pub(super) fn claim_on(&mut self, pod: u32, node: u32) {
+        let (cluster, Some(claims)) = (self.cluster, self.claims_of(pod)) else { return };
+        let mut unallocated = Unallocated::default();
+        let allocations = self.claims.allocate(cluster, claims, node, &mut unallocated).unwrap_or_default();
+        let mut grant = self.claims.allocated(claims);
+        for (place, allocation) in unallocated.places.into_iter().zip(allocations) {
+            let is_shared = matches!(claims.all[place].kind, ClaimKind::Shared(_));
+            let reach = is_shared.then(|| reachable(cluster, &allocation)).flatten();
+            grant[place] = Some(Arc::new(Held { devices: HeldDevices::Live(allocation), reach }));
+        }
+        self.claims.grant(cluster, claims, &grant);
+        self.grants.push((pod, grant));
+    }
+
+    /// Notes that a new node has given a pod its devices.
+    pub(super) fn claim_on_new(&mut self, pod: u32, node: &NewNode) {
+        let (cluster, Some(claims)) = (self.cluster, self.claims_of(pod)) else { return };
+        let mut grant = self.claims.allocated(claims);
+        for (place, held) in grant.iter_mut().enumerate().filter(|(_, held)| held.is_none()) {
+            let is_shared = matches!(claims.all[place].kind, ClaimKind::Shared(_));
+            let reach = cluster.host.filter(|_| is_shared).map(|host| Reachable {
+                nodes: cluster.selection.none(),
+                terms: vec![[Expression::one_of(host, node.name)].into()],
+            });
+            *held = Some(Arc::new(Held { devices: HeldDevices::Fresh { pod, place }, reach }));
+        }
+        self.claims.grant(cluster, claims, &grant);
+        self.grants.push((pod, grant));
+    }
+}
+
+/// From where the devices can be had that were just allocated; absent for everywhere.
+fn reachable(cluster: &Cluster, allocation: &Allocation) -> Option<Reachable> {
+    match cluster.devices.inventory.reach(allocation) {
+        Reach::Everywhere => None,
+        Reach::Node(node) => {
+            Some(Reachable { nodes: NodeSet::of(cluster.nodes.len(), |other| other as u32 == node), terms: Vec::new() })
+        }
+        Reach::Selector(selector) => {
+            let terms: Vec<_> = selector.node_selector_terms.iter().map(|term| cluster.devices.term(term)).collect();
+            Some(Reachable::of(&cluster.names, &cluster.selection, &terms))
+        }
+    }
+}

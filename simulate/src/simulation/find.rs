@@ -1,0 +1,89 @@
+//! The first node that exists and takes a pod.
+
+use super::{Level, Simulator};
+use crate::cluster::Pod;
+use crate::cluster::claims::Unallocated;
+use crate::cluster::shape::Shape;
+use crate::names::Name;
+use crate::node_set::NodeSet;
+
+impl Simulator<'_> {
+    /// The nodes of a pod's pool, where it may move to no others.
+    pub(super) fn own_pool(&self, pod: &Pod) -> Option<&NodeSet> {
+        self.bounds.pools.as_ref()?.get(self.cluster.nodes[pod.node? as usize].pool? as usize)
+    }
+
+    /// The first node that takes a pod.
+    pub(super) fn find(&mut self, pod: u32, level: &Level) -> Option<u32> {
+        let of = &self.cluster.pods[pod as usize];
+        let mut open = std::mem::take(&mut self.open);
+        open.copy_from(&level.open);
+        open.keep(if of.is_pending || self.moves_anyway(of) { &self.takes_some } else { &self.takes_all });
+        if let Some(own) = self.own_pool(of) {
+            open.keep(own);
+        }
+        self.keep_by_rules(&mut open, of, level);
+        if let Some(volumes) = of.volumes {
+            open.keep(&self.cluster.volumes.of_pods[volumes as usize].reachable_from);
+        }
+        if let Some(node) = of.only_on {
+            open.keep_only(node);
+        }
+        let (shape, claims) = (self.cluster.shape(of), self.claims_of(pod));
+        claims.into_iter().for_each(|claims| self.claims.keep_reachable(&mut open, claims));
+        let mut lacking = self.take_lacking(of);
+        lacking.iter().for_each(|lacking| open.take_out(lacking));
+        let mut free = std::mem::take(&mut self.free);
+        let (mut unallocated, mut is_hopeless) = (Unallocated::default(), false);
+        let mut has_devices = |node| {
+            let Some(claims) = claims else { return true };
+            let refusal = if is_hopeless { return false } else { self.claims.allocate(self.cluster, claims, node, &mut unallocated).err() };
+            // Where a selector fails on one node, kube-scheduler gives the pod up on all.
+            is_hopeless = refusal.is_some_and(|refusal| refusal.is_for_all_nodes());
+            lacking.iter_mut().filter(|_| refusal.is_some() && !is_hopeless).for_each(|lacking| lacking.insert(node));
+            refusal.is_none()
+        };
+        let takes = |node| self.has_ports(node, shape) && self.can_attach(node, of) && has_devices(node);
+        let found = free.first(open.words(), &shape.requests, takes);
+        self.keep_lacking(of, lacking);
+        self.free = free;
+        self.open = open;
+        found
+    }
+
+    /// The nodes that are known to lack a pod's devices, where that stays so. A claim that is shared may be allocated meanwhile.
+    pub(super) fn take_lacking(&mut self, pod: &Pod) -> Option<NodeSet> {
+        let own = pod.devices.filter(|number| self.cluster.devices.of_pods[*number as usize].shared().next().is_none())?;
+        Some(self.lacks_devices.as_mut()?.remove(&own).unwrap_or_else(|| self.cluster.selection.none()))
+    }
+
+    pub(super) fn keep_lacking(&mut self, pod: &Pod, lacking: Option<NodeSet>) {
+        if let Some((known, entry)) = self.lacks_devices.as_mut().zip(pod.devices.zip(lacking)) {
+            known.insert(entry.0, entry.1);
+        }
+    }
+
+    pub(super) fn has_ports(&self, node: u32, shape: &Shape) -> bool {
+        if shape.ports.is_empty() {
+            return true;
+        }
+        let there = self.cluster.nodes[node as usize].pods.iter().copied();
+        let came = self.with_ports.get(&node).into_iter().flatten().copied();
+        let taken = there.chain(came).flat_map(|pod| &self.cluster.shape(&self.cluster.pods[pod as usize]).ports);
+        !taken.into_iter().any(|taken| shape.ports.iter().any(|port| port.conflicts_with(taken)))
+    }
+
+    /// The node can have the pod's volumes beside those that it has.
+    pub(super) fn can_attach(&self, node: u32, pod: &Pod) -> bool {
+        let Some(volumes) = pod.volumes else { return true };
+        let wanted = &self.cluster.volumes.of_pods[volumes as usize].attached;
+        wanted.iter().all(|(driver, _)| {
+            let Some(limit) = self.cluster.volumes.limits.get(&(node, *driver)) else { return true };
+            let there = self.cluster.volumes.on_nodes.get(&(node, *driver)).into_iter().flatten();
+            let came = self.attached.get(&(node, *driver)).into_iter().flatten();
+            let there: Vec<&Name> = there.chain(came).collect();
+            let new = wanted.iter().filter(|(other, volume)| other == driver && !there.contains(&volume));
+            there.len() + new.count() <= *limit as usize
+        })
+    }
+}

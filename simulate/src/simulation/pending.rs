@@ -1,0 +1,243 @@
+//! Pending pods placed one after the other, as kube-scheduler takes them, and on as many fresh nodes as they need.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use super::level::{self, Level};
+use super::{Grant, Simulator};
+use crate::Reason;
+use crate::cluster::claims::MOST_RESERVATIONS;
+use crate::cluster::daemons::Daemon;
+use crate::cluster::topology::GroupKind;
+use crate::cluster::{Cluster, Pod};
+use crate::fresh::carried::Outcome;
+use crate::fresh::{Launched, NewNode, Refusal, host_name};
+use crate::names::Name;
+use crate::reason::Why;
+
+/// Where a pending pod goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Seat {
+    /// To the node of this number.
+    Node(u32),
+    /// To the fresh node of this number.
+    Fresh(usize),
+}
+
+/// What tells apart pods that are refused by different nodes: their shape, their volumes, their claims.
+pub(crate) type Alike = (u32, Option<u32>, Option<u32>);
+
+impl Pod {
+    pub(crate) fn alike(&self) -> Alike {
+        (self.shape, self.volumes, self.devices)
+    }
+}
+
+/// Places pending pods. Nothing is ever taken back.
+#[derive(Debug)]
+pub(crate) struct Scheduler<'a> {
+    pub(super) simulator: Simulator<'a>,
+    /// In the order in which they are launched.
+    pub(crate) fresh: Vec<NewNode>,
+    /// The most that each has left, in one array.
+    left: Vec<i64>,
+    /// By the templates' numbers.
+    pub(super) launched: Vec<Launched>,
+    /// How many of the first fresh nodes have refused such a pod for good.
+    refused: HashMap<(Alike, usize), usize>,
+    /// The levels of each shape, by its number.
+    levels: HashMap<u32, Rc<Levels>>,
+    /// Pods of DaemonSets that have no reservation left of a claim that they share, by the templates' numbers.
+    pub(crate) unreserved: Vec<(u32, &'a Daemon, Name)>,
+}
+
+/// What a pod insists on.
+#[derive(Debug)]
+pub(super) struct Levels {
+    /// To kube-scheduler.
+    pub(super) required: Level,
+    /// To Karpenter, which gives its wishes up one by one; then, from `without_wishes` on, to whoever grows a node group.
+    pub(super) fresh: Vec<Level>,
+    without_wishes: usize,
+}
+
+impl Levels {
+    /// One for each term of its node affinity, without wishes.
+    pub(super) fn by_terms(&self) -> &[Level] {
+        &self.fresh[self.without_wishes..]
+    }
+}
+
+impl<'a> Scheduler<'a> {
+    pub(crate) fn new(cluster: &'a Cluster) -> Self {
+        let mut simulator = Simulator::new(cluster);
+        simulator.takes_all = simulator.takes_some.clone();
+        simulator.lacks_devices = Some(HashMap::new());
+        Self {
+            simulator,
+            fresh: Vec::new(),
+            left: Vec::new(),
+            launched: vec![Launched::default(); cluster.offers.templates.len()],
+            refused: HashMap::new(),
+            levels: HashMap::new(),
+            unreserved: Vec::new(),
+        }
+    }
+
+    /// What each pod that was placed has of its claims.
+    pub(crate) fn grants(&self) -> &[(u32, Grant)] {
+        &self.simulator.grants
+    }
+
+    /// Why a pod can be nowhere yet, if so.
+    pub(crate) fn held_back(&self, pod: u32) -> Option<Why> {
+        let cluster = self.simulator.cluster;
+        let gate = cluster.pods[pod as usize].gate;
+        let message = || format!("it waits for the scheduling gate {} to be removed", cluster.text(gate));
+        let gated = gate.is_some().then(|| Why { reason: Reason::SchedulingGates, message: message() });
+        gated.or_else(|| self.simulator.lacks_an_object(pod))
+    }
+
+    /// Others that are placed later could make a place for it.
+    pub(crate) fn may_heal(&self, pod: u32) -> bool {
+        self.simulator.may_heal(pod)
+    }
+
+    pub(super) fn levels(&mut self, pod: u32) -> Rc<Levels> {
+        let (cluster, shape) = (self.simulator.cluster, self.simulator.cluster.pods[pod as usize].shape);
+        Rc::clone(self.levels.entry(shape).or_insert_with(|| {
+            let mut fresh = level::wishful(cluster, shape);
+            let without_wishes = fresh.len();
+            fresh.extend(level::by_terms(cluster, shape));
+            Rc::new(Levels { required: level::required(cluster, shape), fresh, without_wishes })
+        }))
+    }
+
+    /// Puts a pod on the first node that exists and takes it, one that fulfils its wishes before the others.
+    pub(crate) fn place_on_node(&mut self, pod: u32) -> Option<Seat> {
+        let levels = self.levels(pod);
+        let any = self.simulator.find(pod, &levels.required)?;
+        let wished = levels.fresh[..levels.without_wishes].iter().find_map(|level| self.simulator.find(pod, level));
+        let node = wished.unwrap_or(any);
+        self.simulator.put(pod, node);
+        self.simulator.claim_on(pod, node);
+        Some(Seat::Node(node))
+    }
+
+    /// Puts a pod on the first fresh node that takes it, else on one more.
+    pub(crate) fn place_on_fresh(&mut self, pod: u32) -> Option<Seat> {
+        let levels = self.levels(pod);
+        let found = self.as_autoscaler(|this| {
+            levels.fresh.iter().enumerate().find_map(|(number, level)| {
+                let takes_groups = number >= levels.without_wishes;
+                this.on_launched(pod, (number, level), takes_groups).or_else(|| this.launch(pod, level, takes_groups))
+            })
+        });
+        let (number, node) = found?;
+        let (cluster, simulator) = (self.simulator.cluster, &mut self.simulator);
+        simulator.count_on(&node, pod);
+        simulator.claim_on_new(pod, &node);
+        let (width, left) = (cluster.resources.len(), node.most_left(cluster));
+        if number == self.fresh.len() {
+            self.left.extend(left);
+            self.fresh.push(node);
+        } else {
+            self.left[number * width..][..width].copy_from_slice(&left);
+            self.fresh[number] = node;
+        }
+        Some(Seat::Fresh(number))
+    }
+
+    /// While a node is being chosen that could be anywhere, the places count for a spread in which there is none yet.
+    pub(super) fn as_autoscaler<T>(&mut self, what: impl FnOnce(&mut Self) -> T) -> T {
+        self.simulator.is_karpenters = true;
+        let result = what(self);
+        self.simulator.is_karpenters = false;
+        result
+    }
+
+    fn on_launched(&mut self, pod: u32, (number, level): (usize, &Level), takes_groups: bool) -> Option<(usize, NewNode)> {
+        let cluster = self.simulator.cluster;
+        let of = &cluster.pods[pod as usize];
+        let (requests, width) = (&cluster.shape(of).requests, cluster.resources.len());
+        // Nodes only fill up; but where a pod has to be with others, or evenly spread, these may have come meanwhile.
+        let stays_so = level.rules.iter().all(|group| {
+            let group = &cluster.topology.groups[*group as usize];
+            let is_host = cluster.topology.domains[group.domains as usize].is_host;
+            group.kind != GroupKind::Affinity && (is_host || !matches!(group.kind, GroupKind::Spread { .. }))
+        });
+        let refused = self.refused.entry((of.alike(), number)).or_default();
+        for (place, node) in self.fresh.iter().enumerate().skip(*refused) {
+            let left = &self.left[place * width..][..width];
+            let is_open = takes_groups || !cluster.offers.templates[node.template as usize].is_of_group;
+            let has_room = requests.iter().all(|(resource, amount)| *amount <= left[resource.0 as usize]);
+            match (is_open && has_room).then(|| self.simulator.with(node, pod, level)) {
+                Some(Ok(node)) => return Some((place, node)),
+                Some(Err(Refusal::Topology)) if !stays_so => {}
+                _ => *refused += usize::from(*refused == place),
+            }
+        }
+        None
+    }
+
+    fn launch(&mut self, pod: u32, level: &Level, takes_groups: bool) -> Option<(usize, NewNode)> {
+        let cluster = self.simulator.cluster;
+        let templates = (0..).zip(&cluster.offers.templates).filter(|(_, template)| takes_groups || !template.is_of_group);
+        let node = templates.into_iter().find_map(|(template, _)| self.on_next(template, |this, node| this.with(node, pod, level)).ok())?;
+        self.count_daemons(node.template, node.name, 1);
+        self.launched[node.template as usize].add(cluster, &node);
+        self.reserve_for_daemons(&node);
+        Some((self.fresh.len(), node))
+    }
+
+    /// Asks something of the next node of a pool, on which there are only the pods that come with it.
+    pub(super) fn on_next<T>(
+        &mut self,
+        template: u32,
+        what: impl FnOnce(&Simulator<'a>, &NewNode) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        let name = host_name(self.fresh.len() as u32);
+        let node = NewNode::open(self.simulator.cluster, template, &[], &self.launched[template as usize], name)?;
+        self.count_daemons(template, name, 1);
+        let result = what(&self.simulator, &node);
+        self.count_daemons(template, name, -1);
+        result
+    }
+
+    /// Counts the pods that come with a node for the rules about its very name. One that only some of its types carry keeps
+    /// others away, and nobody can count on it.
+    fn count_daemons(&mut self, template: u32, name: Name, more: i32) {
+        let (topology, counts) = (&self.simulator.cluster.topology, &mut self.simulator.counts);
+        if topology.groups.is_empty() {
+            return;
+        }
+        let all = &self.simulator.cluster.offers.templates[template as usize].carried;
+        let running = all.iter().flat_map(|carried| &carried.pods).filter(|(_, outcome)| outcome.takes_room());
+        let mut shapes: Vec<u32> = running.map(|(daemon, _)| daemon.shape).collect();
+        shapes.sort_unstable();
+        for alike in shapes.chunk_by(|one, other| one == other) {
+            let rules = &topology.rules[alike[0] as usize];
+            for number in rules.counted_in.iter().chain(&rules.repels) {
+                let group = &topology.groups[*number as usize];
+                let is_sure = alike.len() >= all.len() || group.kind != GroupKind::Affinity;
+                if topology.domains[group.domains as usize].is_host && is_sure {
+                    counts[*number as usize].add(name, more);
+                }
+            }
+        }
+    }
+
+    fn reserve_for_daemons(&mut self, node: &NewNode) {
+        let cluster = self.simulator.cluster;
+        let pods = node.types.first().into_iter().flat_map(|kind| &node.carried(cluster, *kind).pods);
+        for (daemon, _) in pods.filter(|(_, outcome)| matches!(outcome, Outcome::Runs(_))) {
+            let claims = daemon.claims.map(|number| &cluster.devices.of_pods[number as usize]);
+            for (claim, number) in claims.iter().flat_map(|claims| claims.shared()) {
+                if self.simulator.claims.states[number].reservations >= MOST_RESERVATIONS {
+                    self.unreserved.push((node.template, daemon, claim.name));
+                }
+                self.simulator.claims.reserve(number);
+            }
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Which nodes refuse a pod for which reason, and the same in words.
+
+use super::{Level, Place, Simulator};
+use crate::quantity::for_people;
+use crate::reason::Why;
+use crate::cluster::claims::Unallocated;
+use crate::Reason;
+use crate::cluster::topology::GroupKind;
+use crate::cluster::{Node, Pod, Resource, Taint, UNSCHEDULABLE};
+use crate::fresh::Refusal;
+use crate::node_set::NodeSet;
+
+/// In the order in which kube-scheduler asks its plugins.
+pub(super) const ORDER: [Reason; 11] = [
+    Reason::Unschedulable,
+    Reason::Taints,
+    Reason::NodeAffinity,
+    Reason::HostPorts,
+    Reason::Resources,
+    Reason::VolumeLimits,
+    Reason::VolumeAffinity,
+    Reason::TopologySpread,
+    Reason::PodAffinity,
+    Reason::PodAntiAffinity,
+    Reason::Devices,
+];
+
+impl Simulator<'_> {
+    /// For each reason the nodes that it leaves open.
+    pub(super) fn refusals(&mut self, pod: u32, level: &Level) -> Vec<(Reason, NodeSet)> {
+        let cluster = self.cluster;
+        let of = &cluster.pods[pod as usize];
+        let shape = cluster.shape(of);
+        let nodes = cluster.nodes.len();
+        let all = || NodeSet::all(nodes);
+        let is_cordon = |taint: &&Taint| cluster.text(taint.key) == UNSCHEDULABLE;
+        let cordoned = NodeSet::of(nodes, |node| {
+            let Node { is_cordoned, taints, .. } = &cluster.nodes[node];
+            !is_cordoned || taints.iter().filter(is_cordon).all(|taint| taint.is_tolerated(&cluster.names, &shape.tolerations))
+        });
+        let mut tolerated = cluster.selection.by_taints(&cluster.names, &shape.tolerations, !level.tolerates_wishes);
+        // A cordon is a taint too, and counts once.
+        for node in (0..nodes as u32).filter(|node| !cordoned.contains(*node)) {
+            let taints = cluster.nodes[node as usize].taints.iter();
+            if taints.filter(|taint| !taint.is_tolerated(&cluster.names, &shape.tolerations)).count() == 1 {
+                tolerated.insert(node);
+            }
+        }
+        let mut reach = all();
+        if let Some(volumes) = of.volumes {
+            reach.keep(&cluster.volumes.of_pods[volumes as usize].reachable_from);
+        }
+        let has_room = |node: u32| !cluster.overcommitted.contains(node) && self.free.has(node, &shape.requests);
+        let mut selected = level.selected.clone();
+        of.only_on.into_iter().for_each(|node| selected.keep_only(node));
+        let mut refusals = vec![
+            (Reason::Unschedulable, cordoned),
+            (Reason::Taints, tolerated),
+            (Reason::NodeAffinity, selected),
+            (Reason::HostPorts, NodeSet::of(nodes, |node| self.has_ports(node as u32, shape))),
+            (Reason::Resources, NodeSet::of(nodes, |node| has_room(node as u32))),
+            (
+                Reason::VolumeLimits,
+                NodeSet::of(nodes, |node| {
+                    !cluster.volumes.overfull.contains(node as u32) && self.can_attach(node as u32, of)
+                }),
+            ),
+            (Reason::VolumeAffinity, reach),
+        ];
+        let rules = &cluster.topology.rules[of.shape as usize];
+        for group in level.rules.iter().chain(&rules.repelled_by) {
+            let reason = match cluster.topology.groups[*group as usize].kind {
+                GroupKind::Spread { .. } => Reason::TopologySpread,
+                GroupKind::Affinity => Reason::PodAffinity,
+                GroupKind::AntiAffinity { .. } | GroupKind::Repelling => Reason::PodAntiAffinity,
+            };
+            let mut open = all();
+            self.keep_by_rule(&mut open, of, level, *group);
+            match refusals.iter_mut().find(|(other, _)| *other == reason) {
+                Some((_, both)) => both.keep(&open),
+                None => refusals.push((reason, open)),
+            }
+        }
+        refusals.sort_by_key(|(reason, _)| ORDER.iter().position(|other| other == reason));
+        if self.claims_of(pod).is_some() {
+            let mut asked = all();
+            refusals.iter().for_each(|(_, open)| asked.keep(open));
+            refusals.push((Reason::Devices, self.with_devices(pod, &asked)));
+        }
+        refusals
+    }
+
+    /// All nodes but those of these that lack a pod's devices.
+    fn with_devices(&mut self, pod: u32, asked: &NodeSet) -> NodeSet {
+        let (cluster, mut open) = (self.cluster, self.cluster.selection.all());
+        let Some(claims) = self.claims_of(pod) else { return open };
+        self.claims.keep_reachable(&mut open, claims);
+        let known = self.take_lacking(&cluster.pods[pod as usize]);
+        known.iter().for_each(|lacking| open.take_out(lacking));
+        self.keep_lacking(&cluster.pods[pod as usize], known);
+        let mut unallocated = Unallocated::default();
+        for node in asked.iter() {
+            match open.contains(node).then(|| self.claims.allocate(cluster, claims, node, &mut unallocated)) {
+                Some(Err(refusal)) if refusal.is_for_all_nodes() => open.clear(),
+                Some(Err(_)) => open.remove(node),
+                Some(Ok(_)) | None => {}
+            }
+        }
+        open
+    }
+
+    /// The one of these nodes that says most of why they refuse a pod.
+    pub(super) fn example(&self, pod: u32, reason: Reason, nodes: &[u32]) -> Option<u32> {
+        let shape = self.cluster.shape(&self.cluster.pods[pod as usize]);
+        let telling = match reason {
+            Reason::Resources => self.missing(shape, nodes).map(|(node, _)| node),
+            Reason::Devices => self.nearest_to_devices(pod, nodes),
+            _ => None,
+        };
+        telling.or(nodes.first().copied())
+    }
+
+    /// A node on which a selector fails, else one that has such devices at all.
+    fn nearest_to_devices(&self, pod: u32, nodes: &[u32]) -> Option<u32> {
+        let (devices, claims) = (&self.cluster.devices, self.claims_of(pod)?);
+        let mut unallocated = Unallocated::default();
+        let mut refusal = |node: u32| self.claims.allocate(self.cluster, claims, node, &mut unallocated).err();
+        nodes.iter().copied().find(|node| refusal(*node).is_some_and(|refusal| refusal.is_for_all_nodes())).or_else(|| {
+            let (unused, mut unallocated) = (&devices.unused, Unallocated::default());
+            let would_do = |node: &u32| {
+                unallocated.collect(claims, &self.claims.states, &self.cluster.allocatables[*node as usize]);
+                devices.inventory.allocate(&devices.catalog, unused, *node, &unallocated.specs).is_ok()
+            };
+            nodes.iter().copied().find(would_do).or_else(|| nodes.iter().copied().find(|node| devices.nodes.contains(*node)))
+        })
+    }
+
+    /// Why a node has no devices for a pod.
+    fn no_devices(&self, pod: u32, node: u32) -> Option<String> {
+        let (names, devices, claims) = (&self.cluster.names, &self.cluster.devices, self.claims_of(pod)?);
+        devices.kept_off(names, claims, &self.claims.states, |reach| reach.nodes.contains(node)).or_else(|| {
+            let mut unallocated = Unallocated::default();
+            let refusal = self.claims.allocate(self.cluster, claims, node, &mut unallocated).err()?;
+            Some(devices.explain(names, (&devices.inventory, &self.claims.usage, node), (claims, &unallocated), refusal))
+        })
+    }
+
+    pub(super) fn words(&self, pod: u32, reason: Reason, nodes: &[u32]) -> String {
+        let cluster = self.cluster;
+        let shape = cluster.shape(&cluster.pods[pod as usize]);
+        let Some(node) = self.example(pod, reason, nodes) else { return "no other node is open to it".to_owned() };
+        let example = cluster.node_name(node);
+        let such = if nodes.len() == 1 { example.to_owned() } else { format!("{} nodes, {example} among them", nodes.len()) };
+        match reason {
+            Reason::Resources => self.missing(shape, nodes).map_or_else(|| format!("there is no room on {such}"), |(_, words)| words),
+            Reason::Devices => self.no_devices(pod, node).unwrap_or_else(|| format!("its devices are not on {such}")),
+            Reason::Unschedulable => format!("a cordon keeps it off {such}"),
+            Reason::Taints => {
+                let taint = cluster.untolerated(&cluster.nodes[node as usize].taints, pod).unwrap_or_default();
+                format!("it does not tolerate the taint {taint} of {such}")
+            }
+            Reason::NodeAffinity => format!("its node selector or affinity does not allow {such}"),
+            Reason::HostPorts => {
+                let ports: Vec<String> = shape.ports.iter().map(|port| port.port.to_string()).collect();
+                format!("its host port {} is taken on {such}", ports.join(" or "))
+            }
+            Reason::VolumeLimits => format!("{such} cannot have another volume"),
+            Reason::VolumeAffinity => format!("its volume cannot be reached from {such}"),
+            Reason::TopologySpread => format!("its topology spread constraints do not allow {such}"),
+            Reason::PodAffinity => format!("it has to be with pods that are not on {such}"),
+            Reason::PodAntiAffinity => format!("it cannot be beside pods on {such}"),
+            other => other.as_str().to_owned(),
+        }
+    }
+
+    /// What the pod asks for, and how much of it is left on the node where most is.
+    fn missing(&self, shape: &crate::cluster::shape::Shape, nodes: &[u32]) -> Option<(u32, String)> {
+        let left = |node: u32, resource: Resource| self.free.of(node, resource);
+        let lacks = |resource: Resource, amount: i64| nodes.iter().all(|node| left(*node, resource) < amount);
+        let (resource, amount) = shape.requests.iter().copied().find(|(resource, amount)| lacks(*resource, *amount))?;
+        let roomiest = nodes.iter().copied().max_by_key(|node| (left(*node, resource), std::cmp::Reverse(*node)))?;
+        let name = self.cluster.text(self.cluster.resources[resource.0 as usize]);
+        let (asked, left) = (for_people(name, amount), for_people(name, left(roomiest, resource).max(0)));
+        let node = self.cluster.node_name(roomiest);
+        if resource == Resource::PODS {
+            return Some((roomiest, format!("{node} has as many pods as it can, and the others too")));
+        }
+        Some((roomiest, format!("it asks for {asked} {name}, and the most that is left on a node is {left} ({node})")))
+    }
+}

@@ -1,0 +1,124 @@
+//! Puts a fresh node into the words of a [`NodeTemplate`].
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::words::allocated;
+use super::{AllocatedDevice, NoRoom, NodeTemplate, PodSource, Predicted, TemplateDevice, TemplatePod, TemplateTaint};
+use crate::cluster::claims::{HeldDevices, is_by_class};
+use crate::cluster::daemons::Daemon;
+use crate::cluster::{Cluster, Resource, Rest};
+use crate::devices::Allocation;
+use crate::fresh::carried::Outcome;
+use crate::fresh::model::static_name;
+use crate::objects::{Device, DeviceTaint};
+use crate::quantity::exactly;
+
+pub(super) fn describe(cluster: &Cluster, rest: &Rest, one: &Predicted) -> NodeTemplate {
+    let text = |name| cluster.text(name).to_owned();
+    let node_pool = one.pool.map(|pool| cluster.pool_name(pool).to_owned());
+    let pods: Vec<TemplatePod> = one.carried.pods.iter().map(|(daemon, outcome)| pod(cluster, one, daemon, outcome)).collect();
+    let has = one.allocatable.iter().flat_map(|allocatable| {
+        let resources = (0..).map(Resource).take(allocatable.len());
+        let own = resources.filter(|resource| allocatable[resource.0 as usize] > 0 && !is_by_class(allocatable, *resource));
+        own.map(|resource| (resource, allocatable[resource.0 as usize] - one.carried.requests[resource.0 as usize]))
+    });
+    let taints = one.likeness.taints.iter();
+    NodeTemplate {
+        from: match &one.model {
+            Some(model) => cluster.node_name(model.node).to_owned(),
+            None => format!("NodePool {}", node_pool.as_deref().unwrap_or_default()),
+        },
+        node_pool,
+        instance_type: one.instance_type.map(text),
+        labels: one.likeness.labels.iter().map(|(key, value)| (text(*key), text(*value))).collect(),
+        taints: taints.map(|one| TemplateTaint { key: text(one.key), value: text(one.value), effect: text(one.effect) }).collect(),
+        free: amounts(cluster, has),
+        devices: devices(cluster, rest, one, &pods),
+        pods,
+        differences: Vec::new(),
+    }
+}
+
+fn amounts(cluster: &Cluster, amounts: impl Iterator<Item = (Resource, i64)>) -> BTreeMap<String, String> {
+    let named = amounts.map(|(resource, amount)| (cluster.text(cluster.resources[resource.0 as usize]), amount));
+    named.map(|(name, amount)| (name.to_owned(), exactly(name, amount))).collect()
+}
+
+fn pod(cluster: &Cluster, one: &Predicted, daemon: &Daemon, outcome: &Outcome) -> TemplatePod {
+    let requests = cluster.shapes[daemon.shape as usize].requests.iter().copied();
+    TemplatePod {
+        pod: daemon.full_name(&cluster.names),
+        source: daemon.source,
+        missing: one.model.as_ref().is_none_or(|model| !runs_on(cluster, daemon, model.node)),
+        requests: amounts(cluster, requests.filter(|(resource, _)| *resource != Resource::PODS)),
+        devices: if let Outcome::Runs(own) = outcome { of_claims(cluster, one, daemon, own) } else { Vec::new() },
+        because: match outcome {
+            Outcome::NoRoom(why) => Some(NoRoom { reason: why.reason, message: why.message.clone() }),
+            Outcome::Runs(_) | Outcome::Unpredictable(_) => None,
+        },
+    }
+}
+
+/// A live node has such a pod.
+pub(super) fn runs_on(cluster: &Cluster, daemon: &Daemon, node: u32) -> bool {
+    let node = &cluster.nodes[node as usize];
+    node.pods.iter().map(|pod| &cluster.pods[*pod as usize]).any(|pod| match daemon.source {
+        PodSource::DaemonSet => daemon.owns(pod),
+        PodSource::Static => {
+            pod.is_static() && pod.namespace == daemon.namespace && static_name(&cluster.names, pod, node) == cluster.text(daemon.name)
+        }
+    })
+}
+
+/// The devices of a pod's own claims, and of those that it shares.
+fn of_claims(cluster: &Cluster, one: &Predicted, daemon: &Daemon, own: &[(usize, Allocation)]) -> Vec<AllocatedDevice> {
+    let Some(claims) = daemon.claims.map(|number| &cluster.devices.of_pods[number as usize]) else { return Vec::new() };
+    let on = Some((&*one.carried.machine, cluster.text(one.likeness.name)));
+    let own = own.iter().map(|(place, allocation)| allocated(cluster, claims.all[*place].name, allocation, on));
+    let shared = claims.shared().filter_map(|(claim, number)| match &cluster.devices.claims[number].held.as_ref()?.devices {
+        HeldDevices::Live(allocation) => Some(allocated(cluster, claim.name, allocation, None)),
+        HeldDevices::Fresh { .. } => None,
+    });
+    own.chain(shared).flatten().collect()
+}
+
+fn devices(cluster: &Cluster, rest: &Rest, one: &Predicted, pods: &[TemplatePod]) -> Vec<TemplateDevice> {
+    let (machine, usage) = (&one.carried.machine, &one.carried.usage);
+    let inventory = &machine.inventory;
+    let published = machine.slices.iter().flat_map(|slice| {
+        slice.devices.iter().map(|device| ((&*slice.driver, &*slice.pool.name, &*device.name), device))
+    });
+    let published: HashMap<(&str, &str, &str), &Device> = published.collect();
+    let unusable: Vec<_> = inventory.unusable_pools().map(|pool| (pool.driver, pool.pool)).collect();
+    let told = inventory.devices().filter_map(|id| {
+        let info = inventory.device(id);
+        let device = published.get(&(info.driver, info.pool, info.name))?;
+        let pool = machine.pool_on(info.pool, cluster.text(one.likeness.name));
+        let is_it = |one: &AllocatedDevice| (&*one.driver, &one.pool, &*one.device) == (info.driver, &pool, info.name) && !one.admin_access;
+        let taken_by: Vec<String> = pods.iter().filter(|pod| pod.devices.iter().any(is_it)).map(|pod| pod.pod.clone()).collect();
+        let left = usage.left(inventory, id);
+        let has_more = if left.is_empty() { usage.is_free(id) || device.allow_multiple_allocations } else { left.values().all(|left| left.milli() > 0) };
+        let taints = device.taints.iter().chain(by_rules(cluster, rest, info.driver, info.name));
+        Some(TemplateDevice {
+            driver: info.driver.to_owned(),
+            device: info.name.to_owned(),
+            free: has_more && !unusable.contains(&(info.driver, info.pool)),
+            left: left.iter().map(|(name, amount)| (name.clone(), exactly(name, amount.milli()))).collect(),
+            taints: taints.map(|one| TemplateTaint { key: one.key.clone(), value: one.value.clone(), effect: one.effect.clone() }).collect(),
+            inferred: device.inferred_by.is_some(),
+            taken_by,
+            pool,
+        })
+    });
+    told.collect()
+}
+
+/// The taints that rules give such a device in whichever pool it is.
+fn by_rules<'a>(cluster: &Cluster, rest: &'a Rest, driver: &'a str, device: &'a str) -> impl Iterator<Item = &'a DeviceTaint> {
+    let are_heeded = cluster.options.features().device_taint_rules;
+    let rules = rest.devices.taint_rules.values().map(|rule| &rule.spec).filter(move |rule| {
+        let is = |named: &Option<String>, name: &str| named.as_deref().is_none_or(|named| named == name);
+        are_heeded && rule.device_selector.as_ref().is_some_and(|of| of.pool.is_none() && is(&of.driver, driver) && is(&of.device, device))
+    });
+    rules.map(|rule| &rule.taint)
+}

@@ -1,0 +1,123 @@
+//! Where the live nodes of a pool disagree with its model.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use belay_core::labels::{HOSTNAME, INSTANCE_TYPE};
+
+use super::Predicted;
+use crate::cluster::Cluster;
+use crate::cluster::claims::is_by_class;
+use crate::fresh::machine::id;
+use crate::fresh::model::static_name;
+use crate::fresh::published::Published;
+use crate::objects::DeviceAttribute;
+use crate::quantity::for_people;
+
+/// So many other values a sentence names.
+const NAMED_VALUES: usize = 3;
+
+/// So many sentences there are at most: the rest is counted.
+const MOST: usize = 40;
+
+/// Stands for what a node does not have.
+const NONE: &str = "none";
+
+/// What is said of a node, by the order of the topics and the topic.
+type Facts = BTreeMap<(u8, String), String>;
+
+/// One sentence for each thing in which some node differs.
+pub(super) fn differences(cluster: &Cluster, published: &Published<'_>, one: &Predicted) -> Vec<String> {
+    let Some(model) = &one.model else { return Vec::new() };
+    let own = facts(cluster, published, one, model.node, true);
+    let mut others: BTreeMap<(u8, String), BTreeMap<String, Vec<u32>>> = BTreeMap::new();
+    let of_pool = (0..).zip(&cluster.nodes).filter(|(_, node)| node.pool.is_some() && node.pool == one.pool);
+    for (number, node) in of_pool.filter(|(number, node)| *number != model.node && node.is_there && node.is_initialized) {
+        // Machines of another type differ in all that comes with it, which says nothing more.
+        let is_alike = node.instance_type == one.instance_type;
+        let its = facts(cluster, published, one, number, is_alike);
+        let topics = its.keys().chain(own.keys().filter(|(order, _)| is_alike || *order < OF_TYPE));
+        for topic in topics.collect::<BTreeSet<_>>().into_iter().filter(|topic| own.get(*topic) != its.get(*topic)) {
+            let value = its.get(topic).map_or(NONE, String::as_str).to_owned();
+            others.entry(topic.clone()).or_default().entry(value).or_default().push(number);
+        }
+    }
+    let sentence = |(topic, values): (&(u8, String), &BTreeMap<String, Vec<u32>>)| {
+        let mut values: Vec<_> = values.iter().collect();
+        values.sort_by_key(|(_, nodes)| std::cmp::Reverse(nodes.len()));
+        let named = values.iter().take(NAMED_VALUES).map(|(value, nodes)| match nodes.len() {
+            1 => format!(", {value} on {}", cluster.node_name(nodes[0])),
+            count => format!(", {value} on {} and {} more", cluster.node_name(nodes[0]), count - 1),
+        });
+        let more = if values.len() > NAMED_VALUES { ", and others" } else { "" };
+        let (its, model) = (own.get(topic).map_or(NONE, String::as_str), cluster.node_name(model.node));
+        format!("{}: {its} on {model}{}{more}", topic.1, named.collect::<String>())
+    };
+    let mut sentences: Vec<String> = others.iter().take(MOST).map(sentence).collect();
+    sentences.extend((others.len() > MOST).then(|| format!("and {} more", others.len() - MOST)));
+    sentences
+}
+
+/// Topics from this one on come with a machine's type.
+const OF_TYPE: u8 = 3;
+
+fn facts(cluster: &Cluster, published: &Published<'_>, one: &Predicted, number: u32, is_alike: bool) -> Facts {
+    let (node, names) = (&cluster.nodes[number as usize], &cluster.names);
+    let mut facts = Facts::new();
+    facts.extend(node.instance_type.map(|name| ((0, "instance type".to_owned()), cluster.text(name).to_owned())));
+    for taint in node.taints.iter().filter(|taint| !taint.passes(names)) {
+        facts.insert((1, format!("taint {}", taint.text(names))), "set".to_owned());
+    }
+    for pod in node.pods.iter().map(|pod| &cluster.pods[*pod as usize]) {
+        let namespace = cluster.text(pod.namespace);
+        if pod.is_static() {
+            facts.insert((2, format!("static pod {namespace}/{}", static_name(names, pod, node))), "one".to_owned());
+        } else if pod.is_daemon() && is_alike {
+            facts.insert((6, format!("pod of the DaemonSet {namespace}/{}", cluster.text(pod.owner))), "one".to_owned());
+        }
+    }
+    if !is_alike {
+        return facts;
+    }
+    devices(&mut facts, published, one, cluster.text(node.name));
+    let allocatable = &cluster.allocatables[number as usize];
+    for ((resource, name), amount) in (0..).map(crate::cluster::Resource).zip(&cluster.resources).zip(allocatable) {
+        if *amount > 0 && !is_by_class(allocatable, resource) {
+            facts.insert((5, format!("allocatable {}", cluster.text(*name))), for_people(cluster.text(*name), *amount));
+        }
+    }
+    for (key, value) in node.labels.iter().filter(|(_, value)| *value != node.name) {
+        let key = cluster.text(*key);
+        // A pool spans zones, and that is no news.
+        if key != HOSTNAME && id(key) != id(INSTANCE_TYPE) && !id(key).starts_with("zone") {
+            facts.insert((7, format!("label {key}")), format!("{:?}", cluster.text(*value)));
+        }
+    }
+    facts
+}
+
+fn devices(facts: &mut Facts, published: &Published<'_>, one: &Predicted, node: &str) {
+    let slices = published.of(node);
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut values: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for (driver, device) in slices.iter().flat_map(|slice| slice.devices.iter().map(|device| (&*slice.driver, device))) {
+        *counts.entry(driver).or_default() += 1;
+        for (name, value) in device.attributes.iter().filter(|(name, _)| !one.carried.machine.identifying.contains(id(name))) {
+            values.entry(format!("attribute {name} of {driver}")).or_default().insert(attribute(value));
+        }
+        for (name, capacity) in &device.capacity {
+            values.entry(format!("capacity {name} of {driver}")).or_default().insert(for_people(name, capacity.value.milli()));
+        }
+        for taint in &device.taints {
+            values.entry(format!("device taint {} of {driver}", taint.key)).or_default().insert(device.name.clone());
+        }
+    }
+    facts.extend(counts.into_iter().map(|(driver, count)| ((OF_TYPE, format!("devices of {driver}")), count.to_string())));
+    facts.extend(values.into_iter().map(|(topic, values)| ((4, topic), Vec::from_iter(values).join(" and "))));
+}
+
+fn attribute(value: &DeviceAttribute) -> String {
+    let texts = value.string.iter().chain(&value.version).chain(&value.strings).chain(&value.versions).cloned();
+    let numbers = value.int.iter().chain(&value.ints).map(ToString::to_string);
+    let truths = value.bool.iter().chain(&value.bools).map(ToString::to_string);
+    texts.chain(numbers).chain(truths).collect::<Vec<_>>().join("/")
+}

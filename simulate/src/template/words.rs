@@ -1,0 +1,59 @@
+//! How `template` and `fit` both name fresh nodes, devices, and what cannot be told.
+
+use super::{AllocatedDevice, Unpredictable};
+use crate::Reason;
+use crate::cluster::Cluster;
+use crate::devices::Allocation;
+use crate::fresh::Machine;
+use crate::fresh::carried::{Carried, Outcome};
+use crate::fresh::unpredictable::{Doubt, incomplete};
+use crate::names::{Name, Names};
+
+/// What the fresh nodes of a pool are called, counted from 1.
+pub(crate) fn fresh_name(pool: &str, number: usize) -> String {
+    format!("{pool} (new {number})")
+}
+
+/// The devices of a claim: live ones, or those of the fresh node of this name.
+pub(crate) fn allocated(cluster: &Cluster, claim: Name, allocation: &Allocation, fresh: Option<(&Machine, &str)>) -> Vec<AllocatedDevice> {
+    let inventory = fresh.map_or(&cluster.devices.inventory, |(machine, _)| &machine.inventory);
+    let named = allocation.results().map(|result| {
+        let device = inventory.device(result.device);
+        AllocatedDevice {
+            claim: cluster.text(claim).to_owned(),
+            request: result.request.to_owned(),
+            driver: device.driver.to_owned(),
+            pool: fresh.map_or_else(|| device.pool.to_owned(), |(machine, node)| machine.pool_on(device.pool, node)),
+            device: device.name.to_owned(),
+            admin_access: result.admin_access,
+        }
+    });
+    named.collect()
+}
+
+/// What cannot be told of a pod.
+pub(crate) fn unpredictable(names: &Names, pod: String, pool: Option<&str>, doubt: &Doubt) -> Unpredictable {
+    Unpredictable {
+        pod: Some(pod),
+        claim: Some(names.text(doubt.claim).to_owned()),
+        node_pool: pool.map(str::to_owned),
+        reason: doubt.why.reason,
+        message: doubt.why.message.clone(),
+    }
+}
+
+/// What cannot be told of the pods and the devices that come with a fresh node.
+pub(crate) fn all_unpredictable(names: &Names, pool: Option<&str>, carried: &Carried) -> Vec<Unpredictable> {
+    let of_pods = carried.pods.iter().filter_map(|(daemon, outcome)| match outcome {
+        Outcome::Unpredictable(doubt) => Some(unpredictable(names, daemon.full_name(names), pool, doubt)),
+        Outcome::Runs(_) | Outcome::NoRoom(_) => None,
+    });
+    let of_pools = carried.machine.inventory.unusable_pools().map(|unusable| Unpredictable {
+        pod: None,
+        claim: None,
+        node_pool: pool.map(str::to_owned),
+        reason: Reason::IncompletePool,
+        message: incomplete(unusable.driver, unusable.pool, unusable.why),
+    });
+    of_pods.chain(of_pools).collect()
+}
