@@ -4,6 +4,7 @@
 //! pure: no client, no runtime, no clock, no randomness, and the same input gives the same output.
 
 mod cluster;
+pub mod devices;
 mod fresh;
 mod karpenter_metrics;
 mod names;

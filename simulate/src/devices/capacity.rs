@@ -1,0 +1,36 @@
+//! How much of a device's capacity a request takes (`consumable_capacity.go` of upstream's allocator).
+
+use crate::Quantity;
+use crate::objects::{CapacityRequestPolicyRange, DeviceCapacity};
+
+/// What is asked for, rounded up to what the policy gives out; absent where it gives out no such amount. Who asks for
+/// nothing takes the default, or all.
+pub(super) fn consumed(capacity: &DeviceCapacity, asked: Option<Quantity>, is_fractional: bool) -> Option<Quantity> {
+    let amount = match (&capacity.request_policy, asked) {
+        (None, asked) => asked.unwrap_or(capacity.value),
+        (Some(policy), None) if policy.default.is_some() => policy.default?,
+        (Some(policy), _) => {
+            let wanted = asked.unwrap_or(capacity.value);
+            let (amount, most) = match &policy.valid_range {
+                Some(range) => (next_step(range, wanted, is_fractional)?, range.max),
+                None if policy.valid_values.is_empty() => (wanted, None),
+                None => (*policy.valid_values.iter().find(|valid| **valid >= wanted)?, None),
+            };
+            let is_valid = most.is_none_or(|most| amount <= most) && (asked.is_some() || amount == wanted);
+            is_valid.then_some(amount)?
+        }
+    };
+    (amount >= Quantity::ZERO).then_some(amount)
+}
+
+fn next_step(range: &CapacityRequestPolicyRange, wanted: Quantity, is_fractional: bool) -> Option<Quantity> {
+    let min = range.min.unwrap_or_default();
+    let Some(step) = range.step.filter(|step| *step > Quantity::ZERO && wanted >= min) else {
+        return Some(wanted.max(min));
+    };
+    // Without DRAFractionalCapacityRange all three are first rounded up to whole ones.
+    let milli = |amount: Quantity| if is_fractional { amount } else { Quantity::from_units(amount.units()) }.milli();
+    let (min, step) = (milli(min), milli(step));
+    let above = milli(wanted).abs_diff(min).checked_next_multiple_of(step.unsigned_abs())?;
+    min.checked_add_unsigned(above).map(Quantity::from_milli)
+}

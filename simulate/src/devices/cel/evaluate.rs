@@ -1,0 +1,285 @@
+//! One evaluation of a selector on a device.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::functions::Function;
+use super::tree::{Access, Node, Pairs};
+use super::value::Outcome;
+use super::{Failure, Read, Reads, Value};
+use crate::devices::kinds::{Kind, Table};
+
+/// The most steps of one evaluation, which bounds its memory too. A selector has some dozen; a loop in a loop over the 32
+/// attributes that a device may have takes half of them. Kubernetes allows a million of its own units, but asks only a few
+/// devices for a pod, where a plan may ask all of a cluster.
+pub(super) const MAX_COST: usize = 20_000;
+
+/// The steps that were taken.
+#[derive(Default)]
+pub(super) struct Budget(usize);
+
+impl Budget {
+    /// What a text of so many bytes costs: copying 16 takes less time and memory than a step.
+    pub(super) fn of_text(bytes: usize) -> usize {
+        bytes / 16
+    }
+
+    #[inline]
+    pub(super) fn spend(&mut self, steps: usize) -> Result<(), Failure> {
+        self.0 = self.0.saturating_add(steps);
+        if self.is_spent() { Err(Failure::TooCostly) } else { Ok(()) }
+    }
+
+    pub(super) fn is_spent(&self) -> bool {
+        self.0 > MAX_COST
+    }
+}
+
+pub(super) struct Evaluation<'a> {
+    device: &'a Kind,
+    /// A failure counts only when its variable is read.
+    variables: Vec<Outcome>,
+    pub(super) budget: Budget,
+    pub(super) reads: Reads,
+}
+
+impl<'a> Evaluation<'a> {
+    pub(super) fn new(device: &'a Kind) -> Self {
+        Self { device, variables: Vec::new(), budget: Budget::default(), reads: Reads::default() }
+    }
+
+    pub(super) fn of(&mut self, node: &Node) -> Outcome {
+        self.budget.spend(1)?;
+        match node {
+            Node::Constant(value) => Ok(value.clone()),
+            Node::Variable(place) => self.variables[*place].clone(),
+            Node::Index(access, parts) => {
+                let (of, key) = (self.of(&parts[0])?, self.of(&parts[1])?);
+                self.index(*access, &of, key)
+            }
+            Node::Either(decisive, parts) => match self.of(&parts[0]) {
+                Ok(Value::Bool(one)) if one == *decisive => Ok(Value::Bool(one)),
+                one => either(*decisive, one, self.of(&parts[1])),
+            },
+            Node::Conditional(parts) => match self.of(&parts[0])? {
+                Value::Bool(holds) => self.of(&parts[if holds { 1 } else { 2 }]),
+                _ => Err(Failure::Types("?:")),
+            },
+            Node::NotFalse(condition) => Ok(Value::Bool(!matches!(self.of(condition), Ok(Value::Bool(false))))),
+            Node::Call(function, arguments) => self.call(*function, arguments),
+            Node::List(items) => self.list(items),
+            Node::Map(entries) => self.map(entries),
+            Node::Bind(parts) => {
+                let value = self.of(&parts[0]);
+                self.with([value], &parts[1])
+            }
+            Node::MapOptional(is_flat, parts) => match optional(self.of(&parts[0])?)? {
+                Some(value) if *is_flat => self.with([Ok(value)], &parts[1]),
+                Some(value) => Ok(Value::optional(Some(self.with([Ok(value)], &parts[1])?))),
+                None => Ok(Value::Optional(None)),
+            },
+            Node::Otherwise(unwraps, parts) => match optional(self.of(&parts[0])?)? {
+                Some(value) if *unwraps => Ok(value),
+                Some(value) => Ok(Value::optional(Some(value))),
+                None => self.of(&parts[1]),
+            },
+            Node::Fold(parts) => self.fold(parts),
+            Node::Pairs(pairs, parts) => self.pairs(*pairs, parts),
+        }
+    }
+
+    fn with<const N: usize>(&mut self, variables: [Outcome; N], body: &Node) -> Outcome {
+        self.variables.extend(variables);
+        let outcome = self.of(body);
+        self.variables.truncate(self.variables.len() - N);
+        outcome
+    }
+
+    fn call(&mut self, function: Function, arguments: &[Node]) -> Outcome {
+        match arguments {
+            [one] => {
+                let one = self.of(one)?;
+                self.apply(function, &mut [one])
+            }
+            [one, other] => match (self.of(one)?, self.of(other)?) {
+                // Asked for the one key, so that the answer does not hang on the others.
+                (key, of @ Value::Domain(..)) if function.name == "in" => self.index(Access::Test, &of, key),
+                (one, other) => self.apply(function, &mut [one, other]),
+            },
+            _ => {
+                let mut values = arguments.iter().map(|argument| self.of(argument)).collect::<Result<Vec<_>, _>>()?;
+                self.apply(function, &mut values)
+            }
+        }
+    }
+
+    fn apply(&mut self, function: Function, values: &mut [Value]) -> Outcome {
+        for value in &mut *values {
+            self.unfold(value)?;
+            self.budget.spend(value.weight())?;
+        }
+        (function.apply)(function.name, values, &mut self.budget)
+    }
+
+    /// Makes a plain map of what stands for a part of the device.
+    fn unfold(&mut self, value: &mut Value) -> Result<(), Failure> {
+        let device = self.device;
+        let keys: BTreeSet<_> = match &*value {
+            Value::Domains(table) => device.fields(*table).map(|(domain, _)| domain).collect(),
+            Value::Domain(table, domain) => {
+                device.fields(*table).filter(|(of, _)| *of == domain).map(|(_, field)| &field.id).collect()
+            }
+            _ => return Ok(()),
+        };
+        self.reads.is_everything = true;
+        self.budget.spend(keys.len())?;
+        let entries = keys.into_iter().map(|key| {
+            let key = Value::Text(Arc::clone(key));
+            let mut entry = self.index(Access::Required, value, key.clone())?;
+            self.unfold(&mut entry)?;
+            Ok((key, entry))
+        });
+        *value = Value::Map(entries.collect::<Result<_, _>>()?);
+        Ok(())
+    }
+
+    fn index(&mut self, access: Access, of: &Value, key: Value) -> Outcome {
+        // What follows an optional step is optional too.
+        let (access, found) = match of {
+            Value::Optional(inner) => {
+                let found = inner.as_ref().map(|inner| self.find(inner, &key)).transpose()?.flatten();
+                (if access == Access::Test { access } else { Access::Optional }, found)
+            }
+            _ => (access, self.find(of, &key)?),
+        };
+        match access {
+            Access::Required if matches!(of, Value::List(_)) => {
+                found.ok_or(Failure::Other("the list has no such entry"))
+            }
+            Access::Required => found.ok_or(Failure::NoSuchKey(key)),
+            Access::Optional => Ok(Value::optional(found)),
+            Access::Test => Ok(Value::Bool(found.is_some())),
+        }
+    }
+
+    fn find(&mut self, of: &Value, key: &Value) -> Result<Option<Value>, Failure> {
+        Ok(match (of, key) {
+            (Value::Device, Value::Text(field)) => match &**field {
+                "driver" => Some(Value::Text(Arc::clone(&self.device.driver))),
+                "attributes" => Some(Value::Domains(Table::Attributes)),
+                "capacity" => Some(Value::Domains(Table::Capacity)),
+                "allowMultipleAllocations" => Some(Value::Bool(self.device.allow_multiple_allocations)),
+                _ => None,
+            },
+            // Every domain is there, empty where the device has nothing in it.
+            (Value::Domains(table), Value::Text(domain)) => Some(Value::Domain(*table, Arc::clone(domain))),
+            (Value::Domain(table, domain), Value::Text(id)) => {
+                if !self.reads.is_everything {
+                    let read = Read { table: *table, domain: Arc::clone(domain), id: Arc::clone(id) };
+                    self.budget.spend(self.reads.fields.len())?;
+                    if !self.reads.fields.contains(&read) {
+                        self.reads.fields.push(read);
+                    }
+                }
+                let value = self.device.field(*table, domain, id).map(|field| field.value.clone());
+                value.map(|value| value.ok_or(Failure::Other("an attribute has no valid value"))).transpose()?
+            }
+            (Value::Map(entries), key) => key
+                .position(entries.iter().map(|(key, _)| key), &mut self.budget)?
+                .map(|place| entries[place].1.clone()),
+            (Value::List(items), Value::Int(place)) => {
+                usize::try_from(*place).ok().and_then(|place| items.get(place)).cloned()
+            }
+            (Value::List(items), Value::Uint(place)) => items.get(*place as usize).cloned(),
+            _ => return Err(Failure::Types("a field or an index")),
+        })
+    }
+
+    /// An entry of a list or a map that is written out; absent for an optional one without a value.
+    fn entry(&mut self, node: &Node, is_optional: bool) -> Result<Option<Value>, Failure> {
+        let value = self.of(node)?;
+        if is_optional { optional(value) } else { Ok(Some(value)) }
+    }
+
+    fn list(&mut self, items: &[(Node, bool)]) -> Outcome {
+        let items = items.iter().filter_map(|(item, is_optional)| self.entry(item, *is_optional).transpose());
+        Ok(Value::List(items.collect::<Result<_, _>>()?))
+    }
+
+    fn map(&mut self, entries: &[(Node, Node, bool)]) -> Outcome {
+        let mut map = Vec::new();
+        for (key, value, is_optional) in entries {
+            let key = self.of(key)?;
+            map.extend(self.entry(value, *is_optional)?.map(|value| (key, value)));
+        }
+        Ok(Value::Map(map.into()))
+    }
+
+    /// What a loop goes through: a list's places and items or a map's keys and values, and whether it is a list.
+    fn range(&mut self, node: &Node) -> Result<(Vec<(Value, Value)>, bool), Failure> {
+        let mut range = self.of(node)?;
+        self.unfold(&mut range)?;
+        self.budget.spend(range.weight())?;
+        match range {
+            Value::List(items) => Ok(((0..).map(Value::Int).zip(items.iter().cloned()).collect(), true)),
+            Value::Map(entries) => Ok((entries.to_vec(), false)),
+            _ => Err(Failure::Types("a loop")),
+        }
+    }
+
+    fn fold(&mut self, [range, first, condition, step, end]: &[Node; 5]) -> Outcome {
+        let (entries, is_list) = self.range(range)?;
+        let mut result = self.of(first);
+        for (key, value) in entries {
+            let variables = [result.clone(), Ok(if is_list { value } else { key })];
+            if matches!(self.with(variables.clone(), condition)?, Value::Bool(false)) {
+                break;
+            }
+            result = self.with(variables, step);
+        }
+        self.with([result], end)
+    }
+
+    fn pairs(&mut self, pairs: Pairs, [range, body]: &[Node; 2]) -> Outcome {
+        let (entries, _) = self.range(range)?;
+        let mut each = entries.into_iter().map(|(key, value)| self.with([Ok(key), Ok(value)], body));
+        match pairs {
+            Pairs::TransformList => Ok(Value::List(each.collect::<Result<_, _>>()?)),
+            Pairs::ExistsOne => {
+                let holding = each.try_fold(0, |holding, outcome| match outcome? {
+                    Value::Bool(holds) => Ok(holding + usize::from(holds)),
+                    _ => Err(Failure::Types("existsOne")),
+                });
+                Ok(Value::Bool(holding? == 1))
+            }
+            Pairs::All | Pairs::Exists => {
+                let decisive = pairs == Pairs::Exists;
+                let mut result = Ok(Value::Bool(!decisive));
+                for outcome in each {
+                    result = either(decisive, result, outcome);
+                    if matches!(result, Ok(Value::Bool(holds)) if holds == decisive) {
+                        break;
+                    }
+                }
+                result
+            }
+        }
+    }
+}
+
+/// `&&` or `||` whose first side has not decided. Where the second does, a failure of the first does not count.
+fn either(decisive: bool, one: Outcome, other: Outcome) -> Outcome {
+    match (one, other) {
+        (_, Ok(Value::Bool(other))) if other == decisive => Ok(Value::Bool(other)),
+        (Ok(Value::Bool(_)), Ok(Value::Bool(other))) => Ok(Value::Bool(other)),
+        (Err(failure), _) | (_, Err(failure)) => Err(failure),
+        _ => Err(Failure::Types(if decisive { "||" } else { "&&" })),
+    }
+}
+
+fn optional(value: Value) -> Result<Option<Value>, Failure> {
+    match value {
+        Value::Optional(inner) => Ok(inner.map(Arc::unwrap_or_clone)),
+        _ => Err(Failure::Other("a value is taken for an optional one and is none")),
+    }
+}

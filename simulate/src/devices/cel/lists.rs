@@ -1,0 +1,120 @@
+//! Functions of lists: those of CEL's `lists` and `sets` extensions and of Kubernetes, and those that texts have too.
+
+use std::cmp::Ordering;
+
+use super::Value::{self, Bool, Int, List, Text};
+use super::evaluate::Budget;
+use super::value::Outcome;
+use super::{Failure, operators, texts};
+
+pub(super) const NAMES: [&str; 19] = [
+    "distinct",
+    "first",
+    "flatten",
+    "includes",
+    "indexOf",
+    "isSorted",
+    "last",
+    "lastIndexOf",
+    "lists.range",
+    "max",
+    "min",
+    "reverse",
+    "sets.contains",
+    "sets.equivalent",
+    "sets.intersects",
+    "size",
+    "slice",
+    "sort",
+    "sum",
+];
+
+pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
+    let place = |place: Option<usize>| place.map_or(Int(-1), Value::count);
+    Ok(match (name, values) {
+        ("size", [Text(text)]) => Value::count(text.chars().count()),
+        ("size", [List(items)]) => Value::count(items.len()),
+        ("size", [Value::Map(entries)]) => Value::count(entries.len()),
+        ("includes", [List(items), one]) => Bool(one.position(items.iter(), budget)?.is_some()),
+        // So that a selector holds whether a driver publishes one value or a list.
+        ("includes", [only, one]) => Bool(only.equals(one, budget)?),
+        ("indexOf" | "lastIndexOf", [Text(text), Text(part), rest @ ..]) => texts::index_of(name, text, part, rest)?,
+        ("indexOf", [List(items), one]) => place(one.position(items.iter(), budget)?),
+        ("lastIndexOf", [List(items), one]) => {
+            place(one.position(items.iter().rev(), budget)?.map(|from_end| items.len() - 1 - from_end))
+        }
+        ("first", [List(items)]) => Value::optional(items.first().cloned()),
+        ("last", [List(items)]) => Value::optional(items.last().cloned()),
+        ("reverse", [List(items)]) => List(items.iter().rev().cloned().collect()),
+        ("slice", [List(items), Int(from), Int(to)]) => {
+            let part =
+                usize::try_from(*from).ok().zip(usize::try_from(*to).ok()).and_then(|(from, to)| items.get(from..to));
+            List(part.ok_or(Failure::Other("a slice is outside of its list"))?.into())
+        }
+        ("lists.range", [Int(end)]) => {
+            budget.spend(usize::try_from(*end).map_err(|_| Failure::Other("a range ends below zero"))?)?;
+            List((0..*end).map(Int).collect())
+        }
+        ("flatten", [List(items)]) => List(flatten(items, 1, budget)?.into()),
+        ("flatten", [List(items), Int(depth @ 0..)]) => List(flatten(items, *depth, budget)?.into()),
+        ("distinct", [List(items)]) => {
+            let mut distinct = Vec::new();
+            for item in items.iter() {
+                if item.position(&distinct, budget)?.is_none() {
+                    distinct.push(item.clone());
+                }
+            }
+            List(distinct.into())
+        }
+        ("sum", [List(items)]) => match items.split_first() {
+            Some((first @ (Int(_) | Value::Uint(_) | Value::Double(_)), rest)) => rest
+                .iter()
+                .try_fold(first.clone(), |sum, item| operators::arithmetic("+", &[sum, item.clone()], budget))?,
+            Some(_) => return Err(Failure::Types(name)),
+            None => Int(0),
+        },
+        ("isSorted" | "max" | "min" | "sort", [List(items)]) => ordered(name, items)?,
+        ("sets.contains", [List(all), List(some)]) => Bool(common(all, some, budget)? == some.len()),
+        ("sets.intersects", [List(one), List(other)]) => Bool(common(one, other, budget)? > 0),
+        ("sets.equivalent", [List(one), List(other)]) => {
+            Bool(common(one, other, budget)? == other.len() && common(other, one, budget)? == one.len())
+        }
+        _ => return Err(Failure::Types(name)),
+    })
+}
+
+/// How many of `some` are among `all`.
+fn common(all: &[Value], some: &[Value], budget: &mut Budget) -> Result<usize, Failure> {
+    some.iter().map(|one| Ok(usize::from(one.position(all, budget)?.is_some()))).sum()
+}
+
+fn flatten(items: &[Value], depth: i64, budget: &mut Budget) -> Result<Vec<Value>, Failure> {
+    budget.spend(items.len())?;
+    let mut flat = Vec::new();
+    for item in items {
+        match item {
+            List(inner) if depth > 0 => flat.append(&mut flatten(inner, depth - 1, budget)?),
+            _ => flat.push(item.clone()),
+        }
+    }
+    Ok(flat)
+}
+
+fn ordered(name: &'static str, items: &[Value]) -> Outcome {
+    // Of one type and without NaN, they have an order that sorting can rely on.
+    if !items.iter().all(|item| item.type_name() == items[0].type_name() && item.order(item).is_some()) {
+        return Err(Failure::Types(name));
+    }
+    let order = |one: &Value, other: &Value| one.order(other).unwrap_or(Ordering::Equal);
+    let value = match name {
+        "isSorted" => Some(Bool(items.is_sorted_by(|one, other| order(one, other).is_le()))),
+        "max" => items.iter().cloned().max_by(order),
+        "min" => items.iter().cloned().min_by(order),
+        _ => {
+            let mut sorted = items.to_vec();
+            sorted.sort_by(order);
+            Some(List(sorted.into()))
+        }
+    };
+    value.ok_or(Failure::Other("an empty list has no least or largest entry"))
+}

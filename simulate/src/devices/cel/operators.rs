@@ -1,0 +1,95 @@
+//! CEL's operators.
+
+use std::cmp::Ordering;
+
+use cel::common::ast::operators as parsed;
+
+use super::evaluate::Budget;
+use super::functions::{Apply, Function};
+use super::value::Outcome;
+use super::{Failure, Value};
+
+/// By the parser's name for it.
+pub(super) fn find(name: &str) -> Option<Function> {
+    let (name, apply): (_, Apply) = match name {
+        parsed::EQUALS => ("==", equality),
+        parsed::NOT_EQUALS => ("!=", equality),
+        parsed::IN => ("in", membership),
+        parsed::LESS => ("<", order),
+        parsed::LESS_EQUALS => ("<=", order),
+        parsed::GREATER => (">", order),
+        parsed::GREATER_EQUALS => (">=", order),
+        parsed::LOGICAL_NOT => ("!", arithmetic),
+        parsed::ADD => ("+", arithmetic),
+        parsed::SUBSTRACT | parsed::NEGATE => ("-", arithmetic),
+        parsed::MULTIPLY => ("*", arithmetic),
+        parsed::DIVIDE => ("/", arithmetic),
+        parsed::MODULO => ("%", arithmetic),
+        _ => return None,
+    };
+    Some(Function { name, apply })
+}
+
+fn equality(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
+    match (name, values) {
+        // Kubernetes' own two types refuse to be equal to another, where CEL's say no.
+        ("==", [one @ (Value::Quantity(_) | Value::Version(_)), other])
+            if one.type_name() != other.type_name() && !matches!(other, Value::Null) =>
+        {
+            Err(Failure::Types(name))
+        }
+        (_, [one, other]) => Ok(Value::Bool(one.equals(other, budget)? == (name == "=="))),
+        _ => Err(Failure::Types(name)),
+    }
+}
+
+fn membership(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
+    let place = match values {
+        [one, Value::List(items)] => one.position(items.iter(), budget)?,
+        [one, Value::Map(entries)] => one.position(entries.iter().map(|(key, _)| key), budget)?,
+        _ => return Err(Failure::Types(name)),
+    };
+    Ok(Value::Bool(place.is_some()))
+}
+
+fn order(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
+    let order = if let [one, other] = values { one.order(other) } else { None };
+    let holds = match name {
+        "<" => Ordering::is_lt,
+        "<=" => Ordering::is_le,
+        ">" => Ordering::is_gt,
+        _ => Ordering::is_ge,
+    };
+    order.map(|order| Value::Bool(holds(order))).ok_or(Failure::Types(name))
+}
+
+pub(super) fn arithmetic(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
+    let whole = |one: i128, other: i128| match name {
+        "+" => one.checked_add(other),
+        "-" => one.checked_sub(other),
+        "*" => one.checked_mul(other),
+        "/" => one.checked_div(other),
+        _ => one.checked_rem(other),
+    };
+    let value = match (name, values) {
+        ("!", [Value::Bool(truth)]) => Some(Value::Bool(!truth)),
+        ("-", [Value::Int(number)]) => number.checked_neg().map(Value::Int),
+        ("-", [Value::Double(number)]) => Some(Value::Double(-number)),
+        (_, [Value::Int(one), Value::Int(other)]) => {
+            whole((*one).into(), (*other).into()).and_then(|number| number.try_into().ok()).map(Value::Int)
+        }
+        (_, [Value::Uint(one), Value::Uint(other)]) => {
+            whole((*one).into(), (*other).into()).and_then(|number| number.try_into().ok()).map(Value::Uint)
+        }
+        ("+", [Value::Double(one), Value::Double(other)]) => Some(Value::Double(one + other)),
+        ("-", [Value::Double(one), Value::Double(other)]) => Some(Value::Double(one - other)),
+        ("*", [Value::Double(one), Value::Double(other)]) => Some(Value::Double(one * other)),
+        ("/", [Value::Double(one), Value::Double(other)]) => Some(Value::Double(one / other)),
+        ("+", [Value::Text(one), Value::Text(other)]) => Some(Value::text(&[&**one, other].concat())),
+        ("+", [Value::List(one), Value::List(other)]) => {
+            Some(Value::List(one.iter().chain(other.iter()).cloned().collect()))
+        }
+        _ => return Err(Failure::Types(name)),
+    };
+    value.ok_or(Failure::Other("a number is too large, or divided by zero"))
+}

@@ -1,0 +1,164 @@
+//! Functions of texts: CEL's own, those of its `strings` extension, and Kubernetes' regular expressions. Places count
+//! characters, not bytes.
+
+use std::sync::Arc;
+
+use regex::{Regex, RegexBuilder};
+
+use super::Failure;
+use super::Value::{self, Bool, Int, List, Text};
+use super::evaluate::Budget;
+use super::value::Outcome;
+
+/// The most memory of one regular expression, in bytes: room for the thousand repetitions that Go allows.
+pub(super) const MAX_PATTERN: usize = 256 << 10;
+
+/// What compiling one costs that is not written out, in steps.
+const PATTERN_COST: usize = 2000;
+
+pub(super) const NAMES: [&str; 11] = [
+    "charAt",
+    "contains",
+    "endsWith",
+    "join",
+    "lowerAscii",
+    "replace",
+    "split",
+    "startsWith",
+    "substring",
+    "trim",
+    "upperAscii",
+];
+
+const OUTSIDE: Failure = Failure::Other("a place is outside of its text");
+
+pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
+    Ok(match (name, values) {
+        ("contains", [Text(text), Text(part)]) => Bool(text.contains(&**part)),
+        ("startsWith", [Text(text), Text(part)]) => Bool(text.starts_with(&**part)),
+        ("endsWith", [Text(text), Text(part)]) => Bool(text.ends_with(&**part)),
+        ("lowerAscii", [Text(text)]) => Value::text(&text.to_ascii_lowercase()),
+        ("upperAscii", [Text(text)]) => Value::text(&text.to_ascii_uppercase()),
+        ("trim", [Text(text)]) => Value::text(text.trim()),
+        ("charAt", [Text(text), Int(place)]) => {
+            Value::text(&text[byte(text, *place)?..].chars().take(1).collect::<String>())
+        }
+        ("substring", [Text(text), Int(from)]) => Value::text(&text[byte(text, *from)?..]),
+        ("substring", [Text(text), Int(from), Int(to)]) => {
+            Value::text(text.get(byte(text, *from)?..byte(text, *to)?).ok_or(OUTSIDE)?)
+        }
+        ("replace", [Text(text), Text(old), Text(new), rest @ ..]) => {
+            let times = text.matches(&**old).take(most(name, rest)?).count();
+            budget.spend(Budget::of_text(times.saturating_mul(new.len() + 1)))?;
+            Value::text(&text.replacen(&**old, new, times))
+        }
+        ("split", [Text(text), Text(separator), rest @ ..]) => split(text, separator, most(name, rest)?, budget)?,
+        ("join", [List(items)]) => join(items, "", budget)?,
+        ("join", [List(items), Text(separator)]) => join(items, separator, budget)?,
+        _ => return Err(Failure::Types(name)),
+    })
+}
+
+/// `indexOf` and `lastIndexOf`.
+pub(super) fn index_of(name: &'static str, text: &str, part: &str, rest: &[Value]) -> Outcome {
+    let is_last = name == "lastIndexOf";
+    let from = match rest {
+        [] => {
+            if is_last {
+                text.len()
+            } else {
+                0
+            }
+        }
+        [Int(from)] => byte(text, *from)?,
+        _ => return Err(Failure::Types(name)),
+    };
+    let found = if is_last {
+        text[..text.floor_char_boundary(from + part.len())].rfind(part)
+    } else {
+        text[from..].find(part).map(|found| from + found)
+    };
+    Ok(found.map_or(Int(-1), |found| Value::count(text[..found].chars().count())))
+}
+
+/// Where the character of that place begins; one after the last is the end.
+fn byte(text: &str, place: i64) -> Result<usize, Failure> {
+    let mut beginnings = text.char_indices().map(|(byte, _)| byte).chain([text.len()]);
+    usize::try_from(place).ok().and_then(|place| beginnings.nth(place)).ok_or(OUTSIDE)
+}
+
+/// A last argument that says how many; one below zero, or none, says all.
+fn most(name: &'static str, rest: &[Value]) -> Result<usize, Failure> {
+    match rest {
+        [] => Ok(usize::MAX),
+        [Int(most)] => Ok(usize::try_from(*most).unwrap_or(usize::MAX)),
+        _ => Err(Failure::Types(name)),
+    }
+}
+
+fn list<'a>(parts: impl Iterator<Item = &'a str>, budget: &mut Budget) -> Outcome {
+    parts.map(|part| budget.spend(1).map(|()| Value::text(part))).collect::<Result<_, _>>().map(List)
+}
+
+fn split(text: &str, separator: &str, most: usize, budget: &mut Budget) -> Outcome {
+    if !separator.is_empty() {
+        return list(text.splitn(most, separator), budget);
+    }
+    // Into characters, the last of so many with all the rest.
+    let parts = text.char_indices().take(most).enumerate();
+    list(
+        parts.map(|(place, (from, one))| {
+            &text[from..if place + 1 == most { text.len() } else { from + one.len_utf8() }]
+        }),
+        budget,
+    )
+}
+
+fn join(items: &[Value], separator: &str, budget: &mut Budget) -> Outcome {
+    let parts = items.iter().map(|item| match item {
+        Text(part) => budget.spend(Budget::of_text(part.len() + separator.len())).map(|()| &**part),
+        _ => Err(Failure::Types("join")),
+    });
+    Ok(Value::text(&parts.collect::<Result<Vec<_>, _>>()?.join(separator)))
+}
+
+pub(super) fn search(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
+    let (text, pattern, rest) = match values {
+        [Text(text), Value::Pattern(pattern), rest @ ..] => (text, Arc::clone(pattern), rest),
+        [Text(text), Text(written), rest @ ..] => {
+            budget.spend(PATTERN_COST + written.len())?;
+            (text, Arc::new(pattern(written)?), rest)
+        }
+        _ => return Err(Failure::Types(name)),
+    };
+    // At worst each byte is held against each part of the pattern.
+    budget.spend(text.len().saturating_mul(1 + Budget::of_text(pattern.as_str().len()) / 16))?;
+    match (name, rest) {
+        ("matches", []) => Ok(Bool(pattern.is_match(text))),
+        ("find", []) => Ok(Value::text(pattern.find(text).map_or("", |found| found.as_str()))),
+        ("findAll", rest) => list(pattern.find_iter(text).take(most(name, rest)?).map(|found| found.as_str()), budget),
+        _ => Err(Failure::Types(name)),
+    }
+}
+
+/// Compiles a regular expression as Go reads it: there `\d`, `\s` and `\w` are of ASCII alone.
+pub(super) fn pattern(written: &str) -> Result<Regex, Failure> {
+    let mut pattern = String::with_capacity(written.len());
+    let mut symbols = written.chars();
+    while let Some(symbol) = symbols.next() {
+        match if symbol == '\\' { symbols.next() } else { None } {
+            Some('d') => pattern.push_str("[0-9]"),
+            Some('D') => pattern.push_str("[^0-9]"),
+            Some('s') => pattern.push_str("[[:space:]]"),
+            Some('S') => pattern.push_str("[^[:space:]]"),
+            Some('w') => pattern.push_str("[[:word:]]"),
+            Some('W') => pattern.push_str("[^[:word:]]"),
+            escaped => pattern.extend([Some(symbol), escaped].into_iter().flatten()),
+        }
+    }
+    let compiled = RegexBuilder::new(&pattern).size_limit(MAX_PATTERN).dfa_size_limit(MAX_PATTERN).build();
+    compiled.map_err(|error| match error {
+        regex::Error::CompiledTooBig(_) => Failure::Other("a regular expression takes more than the limit of 256 KiB"),
+        _ => Failure::Other("a regular expression is not valid"),
+    })
+}

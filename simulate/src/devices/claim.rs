@@ -1,0 +1,262 @@
+//! The spec of a claim, checked and ready to be asked.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use super::Features;
+use super::selectors::Selectors;
+use crate::Quantity;
+use crate::objects::{
+    DeviceConstraint, DeviceRequest, DeviceSelector, DeviceSubRequest, DeviceTaint, DeviceToleration,
+    ExactDeviceRequest, ResourceClaimSpec,
+};
+
+/// The most devices of one claim (`AllocationResultsMaxSize` of the API).
+pub(super) const MAX_RESULTS: usize = 32;
+
+/// The most constraints of one claim (`DeviceConstraintsMaxSize` of the API).
+const MAX_CONSTRAINTS: usize = 32;
+
+/// Why a claim cannot be allocated on any node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// A request names a DeviceClass that does not exist.
+    ClassNotFound {
+        /// Its name.
+        class: String,
+    },
+    /// A selector does not compile.
+    InvalidSelector {
+        /// Whose it is: `request gpu`, `class gpu.example.com`.
+        of: String,
+        /// What is wrong with it.
+        problem: String,
+    },
+    /// A request needs a feature gate that is off.
+    FeatureOff {
+        /// The request's name.
+        request: String,
+        /// The gate's.
+        gate: &'static str,
+    },
+    /// Something else, in words.
+    Other(String),
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ClassNotFound { class } => write!(f, "there is no DeviceClass {class}"),
+            Self::InvalidSelector { of, problem } => write!(f, "a selector of the {of} cannot be used: {problem}"),
+            Self::FeatureOff { request, gate } => {
+                write!(f, "the request {request} needs the feature gate {gate}, which is off")
+            }
+            Self::Other(what) => f.write_str(what),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Claim {
+    pub(super) requests: Vec<Request>,
+    pub(super) constraints: Vec<Constraint>,
+    /// The first one.
+    pub(super) fault: Option<Fault>,
+    /// One of its requests is for `All`.
+    pub(super) asks_for_all: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) name: String,
+    /// Those of `firstAvailable`, or the one of `exactly`.
+    pub(super) alternatives: Vec<Alternative>,
+}
+
+#[derive(Debug)]
+pub(super) struct Alternative {
+    /// As in an allocation: `gpu`, `main/medium`.
+    pub(super) name: Arc<str>,
+    pub(super) class: String,
+    pub(super) filter: u32,
+    /// Absent for `All`.
+    pub(super) count: Option<usize>,
+    pub(super) admin_access: bool,
+    tolerations: Vec<DeviceToleration>,
+    pub(super) capacity: BTreeMap<String, Quantity>,
+    /// The places of the claim's constraints that hold for it.
+    pub(super) constraints: Vec<usize>,
+}
+
+#[derive(Debug)]
+pub(super) struct Constraint {
+    /// `distinctAttribute`, else `matchAttribute`.
+    pub(super) is_distinct: bool,
+    pub(super) domain: String,
+    pub(super) id: String,
+}
+
+impl Alternative {
+    /// As `resourceclaim.ToleratesTaint` has it.
+    pub(super) fn tolerates(&self, taint: &DeviceTaint) -> bool {
+        let is_for = |asked: &str, has: &str| asked.is_empty() || asked == has;
+        self.tolerations.iter().any(|toleration| {
+            let takes_value = match &*toleration.operator {
+                "" | "Equal" => toleration.value == taint.value,
+                operator => operator == "Exists",
+            };
+            takes_value && is_for(&toleration.key, &taint.key) && is_for(&toleration.effect, &taint.effect)
+        })
+    }
+}
+
+impl Claim {
+    pub(super) fn new(
+        spec: &ResourceClaimSpec,
+        features: Features,
+        classes: &BTreeMap<String, Vec<DeviceSelector>>,
+        selectors: &mut Selectors,
+    ) -> Self {
+        let written = &spec.devices.constraints;
+        let constraints = &written[..written.len().min(MAX_CONSTRAINTS)];
+        let mut reader = Reader { features, classes, selectors, constraints, fault: None };
+        let requests: Vec<_> = spec.devices.requests.iter().map(|request| reader.request(request)).collect();
+        let least = |request: &Request| request.alternatives.iter().map(|one| one.count.unwrap_or(0)).min();
+        let least = requests.iter().filter_map(least).fold(0, usize::saturating_add);
+        if least > MAX_RESULTS {
+            reader.other(format!("it asks for {least} devices, and a claim can have at most {MAX_RESULTS}"));
+        }
+        if written.len() > MAX_CONSTRAINTS {
+            reader
+                .other(format!("it has {} constraints, and a claim can have at most {MAX_CONSTRAINTS}", written.len()));
+        }
+        let constraints = constraints.iter().map(|constraint| reader.constraint(constraint)).collect();
+        let asks_for_all = requests.iter().flat_map(|request| &request.alternatives).any(|one| one.count.is_none());
+        Self { requests, constraints, fault: reader.fault, asks_for_all }
+    }
+
+    pub(super) fn alternatives(&self) -> impl Iterator<Item = &Alternative> {
+        self.requests.iter().flat_map(|request| &request.alternatives)
+    }
+}
+
+/// Reads on after a fault, so that the other requests can still be asked what they select.
+struct Reader<'a> {
+    features: Features,
+    classes: &'a BTreeMap<String, Vec<DeviceSelector>>,
+    selectors: &'a mut Selectors,
+    constraints: &'a [DeviceConstraint],
+    fault: Option<Fault>,
+}
+
+impl Reader<'_> {
+    fn other(&mut self, what: String) {
+        self.fault.get_or_insert(Fault::Other(what));
+    }
+
+    fn needs(&mut self, request: &str, gate: &'static str, is_on: bool) {
+        if !is_on {
+            self.fault.get_or_insert(Fault::FeatureOff { request: request.to_owned(), gate });
+        }
+    }
+
+    fn request(&mut self, request: &DeviceRequest) -> Request {
+        let name = &request.name;
+        let alternatives = match (&request.exactly, &*request.first_available) {
+            (Some(exactly), []) => self.alternative(name, name, exactly).into_iter().collect(),
+            (None, []) => {
+                self.other(format!("the request {name} has neither exactly nor firstAvailable"));
+                Vec::new()
+            }
+            (_, several) => {
+                self.needs(name, "DRAPrioritizedList", self.features.prioritized_list);
+                let each =
+                    |one: &DeviceSubRequest| self.alternative(name, &format!("{name}/{}", one.name), &exactly(one));
+                several.iter().filter_map(each).collect()
+            }
+        };
+        Request { name: name.clone(), alternatives }
+    }
+
+    /// Absent where it cannot be told what it selects.
+    fn alternative(&mut self, main: &str, name: &str, request: &ExactDeviceRequest) -> Option<Alternative> {
+        // Also `adminAccess: false` is refused without the gate.
+        if request.admin_access.is_some() {
+            self.needs(name, "DRAAdminAccess", self.features.admin_access);
+        }
+        if request.capacity.is_some() {
+            self.needs(name, "DRAConsumableCapacity", self.features.consumable_capacity);
+        }
+        if !request.derived_attributes.is_empty() {
+            self.other(format!("the request {name} has derivedAttributes, which Belay does not simulate"));
+        }
+        let count = match (&*request.allocation_mode, usize::try_from(request.count)) {
+            ("All", _) => None,
+            ("" | "ExactCount", Ok(count)) => Some(count.max(1)),
+            _ => {
+                self.other(format!("the request {name} asks neither for All nor for an ExactCount of 1 or more"));
+                Some(1)
+            }
+        };
+        let class = &request.device_class_name;
+        let Some(of_class) = self.classes.get(class) else {
+            self.fault.get_or_insert(Fault::ClassNotFound { class: class.clone() });
+            return None;
+        };
+        let mut selectors = self.compile(of_class, "class", class)?;
+        selectors.append(&mut self.compile(&request.selectors, "request", name)?);
+        let holds = |place: &usize| {
+            let named = &self.constraints[*place].requests;
+            named.is_empty() || named.iter().any(|named| named == main || named == name)
+        };
+        Some(Alternative {
+            name: name.into(),
+            class: class.clone(),
+            constraints: (0..self.constraints.len()).filter(holds).collect(),
+            filter: self.selectors.filter(selectors),
+            count,
+            admin_access: request.admin_access == Some(true),
+            tolerations: request.tolerations.clone(),
+            capacity: request.capacity.clone().unwrap_or_default().requests,
+        })
+    }
+
+    fn compile(&mut self, selectors: &[DeviceSelector], whose: &str, name: &str) -> Option<Vec<u32>> {
+        let each = selectors.iter().map(|selector| {
+            let compiled = selector.cel.as_ref().map(|cel| self.selectors.intern(&cel.expression));
+            let problem = match compiled {
+                Some((number, None)) => return Some(number),
+                Some((_, Some(problem))) => problem.to_owned(),
+                None => "it has no cel".to_owned(),
+            };
+            self.fault.get_or_insert(Fault::InvalidSelector { of: format!("{whose} {name}"), problem });
+            None
+        });
+        each.collect()
+    }
+
+    fn constraint(&mut self, constraint: &DeviceConstraint) -> Constraint {
+        let name = constraint.match_attribute.as_ref().or(constraint.distinct_attribute.as_ref());
+        let (domain, id) = name.and_then(|name| name.split_once('/')).unwrap_or_else(|| {
+            self.other("a constraint names no attribute with its domain, like gpu.example.com/model".to_owned());
+            ("", "")
+        });
+        Constraint { is_distinct: constraint.match_attribute.is_none(), domain: domain.to_owned(), id: id.to_owned() }
+    }
+}
+
+/// An alternative is a request that cannot have admin access.
+fn exactly(alternative: &DeviceSubRequest) -> ExactDeviceRequest {
+    let alternative = alternative.clone();
+    ExactDeviceRequest {
+        device_class_name: alternative.device_class_name,
+        selectors: alternative.selectors,
+        allocation_mode: alternative.allocation_mode,
+        count: alternative.count,
+        admin_access: None,
+        tolerations: alternative.tolerations,
+        capacity: alternative.capacity,
+        derived_attributes: alternative.derived_attributes,
+    }
+}

@@ -1,0 +1,75 @@
+//! The feature gates that bear on devices.
+
+use crate::KubernetesVersion;
+
+/// Which gates are on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a gate of its own")]
+pub struct Features {
+    /// `DRAAdminAccess`.
+    pub admin_access: bool,
+    /// `DRAPrioritizedList`: `firstAvailable`.
+    pub prioritized_list: bool,
+    /// `DRAPartitionableDevices`: shared counters and `perDeviceNodeSelection`.
+    pub partitionable_devices: bool,
+    /// `DRADeviceTaints`.
+    pub device_taints: bool,
+    /// `DRADeviceTaintRules`.
+    pub device_taint_rules: bool,
+    /// `DRADeviceBindingConditions`.
+    pub binding_conditions: bool,
+    /// `DRAConsumableCapacity`.
+    pub consumable_capacity: bool,
+    /// `DRAFractionalCapacityRange`: steps of capacity may be less than one.
+    pub fractional_capacity_range: bool,
+    /// `DRAListTypeAttributes`.
+    pub list_type_attributes: bool,
+    /// `DRAExtendedResource`.
+    pub extended_resources: bool,
+}
+
+/// A gate's name, the release from which it is on by default, and its field.
+type Gate = (&'static str, Option<&'static str>, fn(&mut Features) -> &mut bool);
+
+/// As `k8s.io/kubernetes/pkg/features/kube_features.go` has them.
+const GATES: [Gate; 10] = [
+    ("DRAAdminAccess", Some("1.34"), |all| &mut all.admin_access),
+    ("DRAConsumableCapacity", Some("1.36"), |all| &mut all.consumable_capacity),
+    ("DRADeviceBindingConditions", Some("1.36"), |all| &mut all.binding_conditions),
+    ("DRADeviceTaintRules", Some("1.37"), |all| &mut all.device_taint_rules),
+    ("DRADeviceTaints", Some("1.36"), |all| &mut all.device_taints),
+    ("DRAExtendedResource", Some("1.36"), |all| &mut all.extended_resources),
+    ("DRAFractionalCapacityRange", Some("1.37"), |all| &mut all.fractional_capacity_range),
+    ("DRAListTypeAttributes", None, |all| &mut all.list_type_attributes),
+    ("DRAPartitionableDevices", Some("1.36"), |all| &mut all.partitionable_devices),
+    ("DRAPrioritizedList", Some("1.34"), |all| &mut all.prioritized_list),
+];
+
+impl Features {
+    /// The names that [`Self::set`] knows.
+    pub const GATES: [&str; GATES.len()] = {
+        let mut names = [""; GATES.len()];
+        let mut place = 0;
+        while place < names.len() {
+            names[place] = GATES[place].0;
+            place += 1;
+        }
+        names
+    };
+
+    /// The defaults of a release.
+    pub fn of(version: KubernetesVersion) -> Self {
+        let mut features = Self::default();
+        for (_, since, field) in GATES {
+            *field(&mut features) = since.is_some_and(|since| since.parse().is_ok_and(|since| version >= since));
+        }
+        features
+    }
+
+    /// Turns a gate on or off; false where there is none of that name.
+    pub fn set(&mut self, gate: &str, on: bool) -> bool {
+        let Some((_, _, field)) = GATES.iter().find(|(name, ..)| *name == gate) else { return false };
+        *field(self) = on;
+        true
+    }
+}

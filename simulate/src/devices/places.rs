@@ -1,0 +1,123 @@
+//! From which nodes a device can be used.
+
+use std::collections::{BTreeMap, HashMap};
+
+use crate::objects::{Expression, NodeSelector, NodeTerm};
+
+/// A node's name and labels.
+pub(super) type Node<'a> = (&'a str, &'a BTreeMap<String, String>);
+
+/// What a slice or a device says of nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Place {
+    /// `nodeName`; absent where the inventory has no such node.
+    Local(Option<u32>),
+    /// `nodeSelector`, by its number.
+    Selected(u32),
+    /// `allNodes`.
+    Everywhere,
+    /// Nothing that is known.
+    Nowhere,
+}
+
+/// A selector and its nodes, in ascending order.
+#[derive(Debug)]
+pub(super) struct Selection {
+    pub(super) selector: NodeSelector,
+    pub(super) nodes: Vec<u32>,
+}
+
+/// Finds places while an inventory is made.
+pub(super) struct Places<'a> {
+    nodes: &'a [Node<'a>],
+    by_name: HashMap<&'a str, u32>,
+    /// For the keys that selectors have asked for: so that a selector for each node is not held against each node.
+    by_label: HashMap<&'a str, HashMap<&'a str, Vec<u32>>>,
+    numbers: HashMap<&'a NodeSelector, u32>,
+    pub(super) selections: Vec<Selection>,
+}
+
+impl<'a> Places<'a> {
+    pub(super) fn new(nodes: &'a [Node<'a>]) -> Self {
+        let by_name = nodes.iter().map(|(name, _)| *name).zip(0..).collect();
+        Self { nodes, by_name, by_label: HashMap::new(), numbers: HashMap::new(), selections: Vec::new() }
+    }
+
+    pub(super) fn find(&mut self, node_name: &str, all_nodes: bool, selector: Option<&'a NodeSelector>) -> Place {
+        match selector {
+            _ if !node_name.is_empty() => Place::Local(self.by_name.get(node_name).copied()),
+            _ if all_nodes => Place::Everywhere,
+            Some(selector) => Place::Selected(self.select(selector)),
+            None => Place::Nowhere,
+        }
+    }
+
+    /// Adds the nodes of a place.
+    pub(super) fn list(&self, place: Place, nodes: &mut Vec<u32>) {
+        match place {
+            Place::Local(node) => nodes.extend(node),
+            Place::Selected(number) => nodes.extend(&self.selections[number as usize].nodes),
+            Place::Everywhere => nodes.extend(0..self.nodes.len() as u32),
+            Place::Nowhere => {}
+        }
+    }
+
+    fn select(&mut self, selector: &'a NodeSelector) -> u32 {
+        if let Some(known) = self.numbers.get(selector) {
+            return *known;
+        }
+        let mut nodes = Vec::new();
+        for term in &selector.node_selector_terms {
+            let candidates = self.candidates(term);
+            nodes.extend(candidates.into_iter().filter(|node| matches(term, self.nodes[*node as usize])));
+        }
+        nodes.sort_unstable();
+        nodes.dedup();
+        let number = self.selections.len() as u32;
+        self.selections.push(Selection { selector: selector.clone(), nodes });
+        self.numbers.insert(selector, number);
+        number
+    }
+
+    /// Nodes among which are all that a term matches.
+    fn candidates(&mut self, term: &'a NodeTerm) -> Vec<u32> {
+        let is_in = |expression: &&Expression| expression.operator == "In";
+        if let Some(named) = term.match_fields.iter().find(is_in) {
+            return named.values.iter().filter_map(|name| self.by_name.get(&**name).copied()).collect();
+        }
+        let Some(labelled) = term.match_expressions.iter().find(is_in) else {
+            return (0..self.nodes.len() as u32).collect();
+        };
+        let by_value = self.by_label.entry(&labelled.key).or_insert_with(|| {
+            let mut by_value: HashMap<_, Vec<_>> = HashMap::new();
+            for ((_, labels), node) in self.nodes.iter().zip(0..) {
+                if let Some(value) = labels.get(&labelled.key) {
+                    by_value.entry(&**value).or_default().push(node);
+                }
+            }
+            by_value
+        });
+        labelled.values.iter().filter_map(|value| by_value.get(&**value)).flatten().copied().collect()
+    }
+}
+
+/// An empty term matches no node (`component-helpers/scheduling/corev1/nodeaffinity`).
+fn matches(term: &NodeTerm, (name, labels): Node<'_>) -> bool {
+    *term != NodeTerm::default()
+        && term.match_fields.iter().all(|field| holds(field, (field.key == "metadata.name").then_some(name)))
+        && term.match_expressions.iter().all(|label| holds(label, labels.get(&label.key).map(String::as_str)))
+}
+
+fn holds(expression: &Expression, value: Option<&str>) -> bool {
+    let is_listed = || expression.values.iter().any(|listed| Some(&**listed) == value);
+    let numbers = || value?.parse::<i64>().ok().zip(expression.values.first()?.parse::<i64>().ok());
+    match &*expression.operator {
+        "In" => is_listed(),
+        "NotIn" => !is_listed(),
+        "Exists" => value.is_some(),
+        "DoesNotExist" => value.is_none(),
+        "Gt" => numbers().is_some_and(|(value, bound)| value > bound),
+        "Lt" => numbers().is_some_and(|(value, bound)| value < bound),
+        _ => false,
+    }
+}

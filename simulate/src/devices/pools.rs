@@ -1,0 +1,275 @@
+//! Slices become an inventory: which generation counts, which pools can be used, and which node sees what.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::inventory::{Counter, Device, Pool, View};
+use super::places::{Place, Places};
+use super::{Catalog, DeviceId, Inventory};
+use crate::Quantity;
+use crate::objects::{self, DeviceCapacity, DeviceTaint, DeviceTaintSelector, ResourceSliceSpec};
+
+/// Why no device of a pool is given out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unusable {
+    /// Its newest generation has not as many slices as they say.
+    Incomplete {
+        /// How many it has.
+        slices: usize,
+        /// Their `resourceSliceCount`.
+        expected: Option<i64>,
+    },
+    /// Its slices cannot be made sense of; the text says why.
+    Invalid(String),
+}
+
+impl fmt::Display for Unusable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Incomplete { slices, expected } => {
+                write!(f, "incomplete: it has {slices} ResourceSlice{}, and ", if *slices == 1 { "" } else { "s" })?;
+                match expected {
+                    Some(expected) => write!(f, "its resourceSliceCount is {expected}"),
+                    None => f.write_str("no resourceSliceCount"),
+                }
+            }
+            Self::Invalid(why) => write!(f, "invalid: {why}"),
+        }
+    }
+}
+
+impl Inventory {
+    /// The devices of these slices for these nodes, which are numbered by their places.
+    ///
+    /// The slices of a pool are tried in the order given. kube-scheduler's is that of their names.
+    pub fn new(
+        catalog: &mut Catalog,
+        slices: &[&ResourceSliceSpec],
+        nodes: &[(&str, &BTreeMap<String, String>)],
+    ) -> Self {
+        let mut slices = slices.to_vec();
+        slices.sort_by_key(|slice| (&slice.driver, &slice.pool.name, std::cmp::Reverse(slice.pool.generation)));
+        let has_shares = catalog.features.consumable_capacity;
+        let mut builder = Builder {
+            catalog,
+            inventory: Self { nodes: vec![View::default(); nodes.len()], has_shares, ..Self::default() },
+            places: Places::new(nodes),
+            last_runs: vec![Vec::new(); nodes.len()],
+            is_last: vec![None; nodes.len()],
+            capacities: HashMap::new(),
+        };
+        builder.inventory.devices.reserve(slices.iter().map(|slice| slice.devices.len()).sum());
+        for pool in slices.chunk_by(|one, other| one.driver == other.driver && one.pool.name == other.pool.name) {
+            let newest = pool.partition_point(|slice| slice.pool.generation == pool[0].pool.generation);
+            builder.pool(&pool[..newest]);
+        }
+        let Builder { mut inventory, places, last_runs, .. } = builder;
+        for (view, last) in inventory.nodes.iter_mut().zip(last_runs) {
+            view.runs.extend(last);
+        }
+        inventory.selections = places.selections;
+        catalog.selectors.grow();
+        inventory
+    }
+}
+
+type Capacities = Arc<[(String, DeviceCapacity)]>;
+
+struct Builder<'a> {
+    catalog: &'a mut Catalog,
+    inventory: Inventory,
+    places: Places<'a>,
+    /// For each node the devices of pools with binding conditions, which are tried after all others.
+    last_runs: Vec<Vec<Range<u32>>>,
+    /// For each node the latest pool that was found to be one of those.
+    is_last: Vec<Option<u32>>,
+    capacities: HashMap<&'a BTreeMap<String, DeviceCapacity>, Capacities>,
+}
+
+/// What is known of the pool that is being read.
+struct Reading<'a> {
+    number: u32,
+    driver: Arc<str>,
+    /// The numbers of its counters, by set and name.
+    counters: BTreeMap<&'a str, BTreeMap<&'a str, u32>>,
+    /// The rules that may taint its devices.
+    rules: Vec<(Option<String>, DeviceTaint)>,
+    /// The first thing that is wrong with it.
+    invalid: Option<String>,
+}
+
+impl<'a> Builder<'a> {
+    /// Takes the slices of a pool's newest generation.
+    fn pool(&mut self, slices: &[&'a ResourceSliceSpec]) {
+        let Some(first) = slices.first() else { return };
+        let known = self.inventory.pools.last().map(|pool| &pool.driver).filter(|driver| ***driver == *first.driver);
+        let mut pool = Reading {
+            number: self.inventory.pools.len() as u32,
+            driver: known.map_or_else(|| first.driver.as_str().into(), Arc::clone),
+            counters: BTreeMap::new(),
+            rules: self.rules(first),
+            invalid: None,
+        };
+        self.counters(&mut pool, slices);
+        let start = self.inventory.devices.len() as u32;
+        let runs: Vec<_> = slices.iter().map(|slice| self.slice(&mut pool, slice)).collect();
+        let devices = start..self.inventory.devices.len() as u32;
+        self.index(&mut pool, devices.clone());
+        let expected = first.pool.resource_slice_count;
+        let unusable = if expected == Some(slices.len() as i64) {
+            pool.invalid.map(Unusable::Invalid)
+        } else {
+            Some(Unusable::Incomplete { slices: slices.len(), expected })
+        };
+        self.show(pool.number, slices, &runs, unusable.is_none());
+        self.inventory.pools.push(Pool { driver: pool.driver, name: first.pool.name.clone(), devices, unusable });
+    }
+
+    fn rules(&self, slice: &ResourceSliceSpec) -> Vec<(Option<String>, DeviceTaint)> {
+        let is = |asked: &Option<String>, has: &str| asked.as_ref().is_none_or(|asked| asked == has);
+        let rules = self.catalog.rules.iter().filter_map(|rule| {
+            let DeviceTaintSelector { driver, pool, device } = rule.device_selector.as_ref()?;
+            (is(driver, &slice.driver) && is(pool, &slice.pool.name)).then(|| (device.clone(), rule.taint.clone()))
+        });
+        rules.collect()
+    }
+
+    fn counters(&mut self, pool: &mut Reading<'a>, slices: &[&'a ResourceSliceSpec]) {
+        let is_on = self.catalog.features.partitionable_devices;
+        for set in slices.iter().filter(|_| is_on).flat_map(|slice| &slice.shared_counters) {
+            let all = &mut self.inventory.counters;
+            let numbers = set.counters.keys().map(String::as_str).zip(all.len() as u32..).collect();
+            let set_name: Arc<str> = set.name.as_str().into();
+            for (name, counter) in &set.counters {
+                all.push(Counter { set: Arc::clone(&set_name), name: name.clone(), value: counter.value });
+            }
+            if pool.counters.insert(&set.name, numbers).is_some() {
+                pool.invalid.get_or_insert_with(|| format!("it has two counter sets called {}", set.name));
+            }
+        }
+    }
+
+    /// Adds a slice's devices; they and the places from which the slice is seen.
+    fn slice(&mut self, pool: &mut Reading<'a>, slice: &'a ResourceSliceSpec) -> (Range<u32>, Vec<Place>) {
+        let start = self.inventory.devices.len() as u32;
+        let of_slice = self.places.find(&slice.node_name, slice.all_nodes, slice.node_selector.as_ref());
+        let mut places = vec![of_slice];
+        for device in &slice.devices {
+            let place = if slice.per_device_node_selection {
+                self.places.find(&device.node_name, device.all_nodes, device.node_selector.as_ref())
+            } else {
+                of_slice
+            };
+            if !places.contains(&place) {
+                places.push(place);
+            }
+            self.device(pool, device, place);
+        }
+        let needs_gate = slice.per_device_node_selection || !slice.shared_counters.is_empty();
+        if needs_gate && !self.catalog.features.partitionable_devices {
+            places.clear();
+        }
+        (start..self.inventory.devices.len() as u32, places)
+    }
+
+    fn device(&mut self, pool: &mut Reading<'a>, device: &'a objects::Device, place: Place) {
+        let features = self.catalog.features;
+        let of_rules = pool.rules.iter().filter(|(name, _)| name.as_ref().is_none_or(|name| *name == device.name));
+        let taints = device.taints.iter().chain(of_rules.map(|(_, taint)| taint));
+        let taints =
+            taints.filter(|taint| features.device_taints && matches!(&*taint.effect, "NoSchedule" | "NoExecute"));
+        let taints = taints.cloned().collect();
+        let capacity = self.capacities.entry(&device.capacity).or_insert_with(|| {
+            let all = device.capacity.iter().filter(|_| features.consumable_capacity);
+            all.map(|(name, capacity)| (name.clone(), capacity.clone())).collect()
+        });
+        self.inventory.devices.push(Device {
+            name: device.name.as_str().into(),
+            pool: pool.number,
+            kind: self.catalog.selectors.kinds.intern(&pool.driver, device),
+            place,
+            binds_to_node: device.binds_to_node,
+            is_shared: device.allow_multiple_allocations && features.consumable_capacity,
+            is_hidden: !device.binding_conditions.is_empty() && !features.binding_conditions,
+            is_barred: !device.consumes_counters.is_empty() && !features.partitionable_devices,
+            taints,
+            counters: if features.partitionable_devices { pool.consumption(device) } else { Box::default() },
+            capacity: Arc::clone(capacity),
+            first_capacity: self.inventory.capacities,
+        });
+        self.inventory.capacities += capacity.len();
+    }
+
+    /// Makes a pool's devices known by name.
+    fn index(&mut self, pool: &mut Reading<'a>, devices: Range<u32>) {
+        let name = |id: &DeviceId| &self.inventory.get(*id).name;
+        let mut by_name: Vec<_> = devices.map(DeviceId).collect();
+        by_name.sort_by_key(name);
+        if let Some([twice, _]) = by_name.windows(2).find(|pair| name(&pair[0]) == name(&pair[1])) {
+            pool.invalid.get_or_insert_with(|| format!("it has two devices called {}", name(twice)));
+        }
+        self.inventory.by_name.append(&mut by_name);
+    }
+
+    /// Tells the nodes of a pool what they see of it.
+    fn show(&mut self, pool: u32, slices: &[&ResourceSliceSpec], runs: &[(Range<u32>, Vec<Place>)], is_usable: bool) {
+        let nodes_of = |places: &[Place]| {
+            let mut nodes = Vec::new();
+            for place in places {
+                self.places.list(*place, &mut nodes);
+            }
+            nodes.sort_unstable();
+            nodes.dedup();
+            nodes.into_iter().map(|node| node as usize)
+        };
+        for (slice, (_, places)) in slices.iter().zip(runs) {
+            if slice.devices.iter().any(|device| !device.binding_conditions.is_empty()) {
+                nodes_of(places).for_each(|node| self.is_last[node] = Some(pool));
+            }
+        }
+        for (run, places) in runs {
+            for node in nodes_of(places) {
+                let view = &mut self.inventory.nodes[node];
+                if !is_usable {
+                    view.unusable.get_or_insert(pool);
+                    continue;
+                }
+                let runs = if self.is_last[node] == Some(pool) { &mut self.last_runs[node] } else { &mut view.runs };
+                match runs.last_mut() {
+                    Some(last) if last.end == run.start => last.end = run.end,
+                    _ if run.is_empty() => {}
+                    _ => runs.push(run.clone()),
+                }
+            }
+        }
+    }
+}
+
+impl Reading<'_> {
+    /// What a device takes of which counter.
+    fn consumption(&mut self, device: &objects::Device) -> Box<[(u32, Quantity)]> {
+        let mut taken: BTreeMap<u32, Quantity> = BTreeMap::new();
+        let mut wrong = |what: String| {
+            self.invalid.get_or_insert_with(|| format!("the device {} {what}", device.name));
+        };
+        for consumption in &device.consumes_counters {
+            let set = &consumption.counter_set;
+            if !consumption.compatibility_groups.is_empty() {
+                wrong("has compatibilityGroups, which Belay does not simulate".to_owned());
+            }
+            let Some(numbers) = self.counters.get(&**set) else {
+                wrong(format!("consumes of the counter set {set}, which the pool does not have"));
+                continue;
+            };
+            for (name, counter) in &consumption.counters {
+                match numbers.get(&**name) {
+                    Some(number) => *taken.entry(*number).or_default() += counter.value.max(Quantity::ZERO),
+                    None => wrong(format!("consumes the counter {name}, which the set {set} does not have")),
+                }
+            }
+        }
+        taken.into_iter().collect()
+    }
+}

@@ -1,0 +1,259 @@
+//! The first way to serve all requests of a pod, in kube-scheduler's order: claims, requests, alternatives, devices.
+//!
+//! Mostly the first device that fits is right each time. Where it is not, the search begins again and leaves out what cannot
+//! succeed (`prune.rs`), which changes how soon the answer comes but not the answer.
+
+mod picks;
+mod prune;
+
+use std::ops::Range;
+
+use self::picks::{Fit, Picks};
+use self::prune::Pruning;
+use super::allocate::{Cause, Question};
+use super::claim::{Alternative, Constraint, MAX_RESULTS};
+use super::selectors::Verdict;
+use super::{Allocation, DeviceId, Refusal};
+
+/// How often a search may look at a device: some hundredths of a second. kube-scheduler stops after ten seconds, in which it
+/// does about as much.
+pub(super) const MAX_STEPS: usize = 2_000_000;
+
+/// The most devices for one pod, since the search goes one call deeper for each: 16 claims of the largest size.
+pub(super) const MAX_DEVICES: usize = 512;
+
+/// A request of one of the pod's claims.
+struct Demand {
+    claim: usize,
+    request: usize,
+    /// Its places among [`Search::choices`].
+    choices: Range<usize>,
+}
+
+/// One way to serve a request.
+struct Choice<'a> {
+    asked: &'a Alternative,
+    claim: usize,
+    /// Those of its claim.
+    constraints: &'a [Constraint],
+    count: usize,
+    /// Its places among [`Search::candidates`].
+    candidates: Range<usize>,
+}
+
+#[derive(Clone, Copy)]
+struct Candidate {
+    device: DeviceId,
+    standing: Standing,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Available,
+    /// One of `All` that cannot be had.
+    Unavailable,
+    /// A selector fails on it, which ends the search if it gets there.
+    Fails,
+}
+
+/// Why a branch gave no allocation.
+enum Stop {
+    DeadEnd,
+    /// The claim has too many devices, whichever its requests pick: only another alternative helps.
+    TooManyResults,
+    /// A pick would have to be taken back, which the first attempt does not do.
+    FirstAttempt,
+    Refused(Refusal),
+}
+
+/// Where the search stands: so many devices are picked for this choice, and the next is looked for from this candidate on.
+#[derive(Clone, Copy)]
+struct Position {
+    demand: usize,
+    choice: usize,
+    picked: usize,
+    from: usize,
+}
+
+pub(super) struct Search<'a> {
+    question: Question<'a>,
+    demands: Vec<Demand>,
+    choices: Vec<Choice<'a>>,
+    candidates: Vec<Candidate>,
+    picks: Picks<'a>,
+    is_first_attempt: bool,
+    pruning: Option<Pruning>,
+    /// The last request that was come to: the one that is blamed.
+    furthest: usize,
+    steps: usize,
+}
+
+impl<'a> Search<'a> {
+    /// `waived` are the constraints of a claim that do not count, to tell whether they are what stands in the way.
+    pub(super) fn new(question: Question<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
+        let (mut demands, mut choices, mut candidates) = (Vec::new(), Vec::new(), Vec::with_capacity(16));
+        for (claim, spec) in question.claims.iter().enumerate() {
+            let of_claim = question.catalog.get(*spec);
+            // One more than can be served is enough to come to the limit.
+            for (request, asked) in of_claim.requests.iter().enumerate().take(MAX_DEVICES + 1 - demands.len()) {
+                let first_choice = choices.len();
+                for asked in &asked.alternatives {
+                    let first = candidates.len();
+                    list(&question, asked, &mut candidates);
+                    let count = asked.count.unwrap_or(candidates.len() - first);
+                    let constraints = &of_claim.constraints;
+                    choices.push(Choice { asked, claim, constraints, count, candidates: first..candidates.len() });
+                }
+                demands.push(Demand { claim, request, choices: first_choice..choices.len() });
+                if candidates.len() > MAX_STEPS {
+                    break;
+                }
+            }
+            if candidates.len() > MAX_STEPS {
+                break;
+            }
+        }
+        let (picks, steps) = (Picks::new(question, waived), candidates.len());
+        Self {
+            question,
+            demands,
+            choices,
+            candidates,
+            picks,
+            is_first_attempt: true,
+            pruning: None,
+            furthest: 0,
+            steps,
+        }
+    }
+
+    pub(super) fn run(mut self) -> Result<Vec<Allocation>, Refusal> {
+        let mut outcome = self.serve(0);
+        if matches!(outcome, Err(Stop::FirstAttempt)) {
+            self.is_first_attempt = false;
+            self.picks.clear();
+            // An error counts only if kube-scheduler gets to it, so that where one may lie no branch is left out.
+            self.pruning = (!self.may_meet_error()).then(|| Pruning::new(&self));
+            outcome = self.serve(0);
+        }
+        match outcome {
+            Ok(()) => Ok(self.picks.allocations()),
+            Err(Stop::Refused(refusal)) => Err(refusal),
+            Err(_) => Err(self.refusal(self.furthest, Cause::NoCombination)),
+        }
+    }
+
+    fn may_meet_error(&self) -> bool {
+        self.candidates.iter().any(|candidate| candidate.standing == Standing::Fails)
+            || self.choices.iter().any(|choice| choice.asked.count.is_none() && !choice.asked.constraints.is_empty())
+    }
+
+    fn refusal(&self, demand: usize, cause: Cause) -> Refusal {
+        let (claim, request) = self.demands.get(demand).map_or((0, 0), |demand| (demand.claim, demand.request));
+        Refusal::new(claim, request, cause)
+    }
+
+    fn refuse(&self, demand: usize, cause: Cause) -> Result<(), Stop> {
+        Err(Stop::Refused(self.refusal(demand, cause)))
+    }
+
+    /// Serves a request and all after it.
+    fn serve(&mut self, demand: usize) -> Result<(), Stop> {
+        if self.steps > MAX_STEPS {
+            return self.refuse(self.furthest, Cause::TooManySteps);
+        }
+        let Some(Demand { claim, choices, .. }) = self.demands.get(demand) else { return Ok(()) };
+        let (claim, choices) = (*claim, choices.clone());
+        self.furthest = self.furthest.max(demand);
+        let situation = self.situation(demand);
+        if self.has_failed(situation.as_ref()) {
+            return Err(Stop::DeadEnd);
+        }
+        let mut stop = Stop::TooManyResults;
+        for choice in choices {
+            let Choice { count, ref candidates, .. } = self.choices[choice];
+            let outcome = match count {
+                // `All` of none is not served.
+                0 => Err(Stop::DeadEnd),
+                _ if count > MAX_RESULTS - self.picks.of_claim(claim).count() => continue,
+                _ => self.pick(Position { demand, choice, picked: 0, from: candidates.start }),
+            };
+            match outcome {
+                Err(Stop::DeadEnd) => stop = Stop::DeadEnd,
+                Err(Stop::TooManyResults) => {}
+                done => return done,
+            }
+        }
+        self.note_failure(situation);
+        let begins_claim = self.demands[demand].request == 0;
+        Err(if begins_claim { Stop::DeadEnd } else { stop })
+    }
+
+    /// Picks the further devices of a choice, then serves the requests after it.
+    fn pick(&mut self, at: Position) -> Result<(), Stop> {
+        let Choice { asked, count, ref candidates, .. } = self.choices[at.choice];
+        if at.picked == count {
+            return self.serve(at.demand + 1);
+        }
+        if self.picks.len() == MAX_DEVICES {
+            return self.refuse(at.demand, Cause::TooManyDevices);
+        }
+        let is_for_all = asked.count.is_none();
+        let end = if is_for_all { at.from + 1 } else { candidates.end };
+        if !self.is_promising(at) {
+            return Err(Stop::DeadEnd);
+        }
+        let mut tried = Vec::new();
+        for place in at.from..end {
+            self.steps += 1;
+            if self.steps > MAX_STEPS {
+                return self.refuse(self.furthest, Cause::TooManySteps);
+            }
+            let Candidate { device, standing } = self.candidates[place];
+            let choice = &self.choices[at.choice];
+            match (standing, self.picks.fit(choice, device)) {
+                (Standing::Unavailable, _) | (_, Fit::InUse) => continue,
+                (Standing::Fails, _) => {
+                    return self.refuse(at.demand, Cause::SelectorFails { filter: asked.filter, device });
+                }
+                (_, Fit::BreaksConstraint) if is_for_all => {
+                    return self.refuse(at.demand, Cause::AllBreakConstraint(device));
+                }
+                (_, Fit::BreaksConstraint | Fit::TooLittleLeft) => continue,
+                (_, Fit::Fits) => {}
+            }
+            let likeness = self.likeness(device);
+            if likeness.is_some_and(|likeness| tried.contains(&likeness)) {
+                continue;
+            }
+            self.picks.push(choice, at.choice, device);
+            match self.pick(Position { picked: at.picked + 1, from: place + 1, ..at }) {
+                Err(Stop::DeadEnd) if self.is_first_attempt => return Err(Stop::FirstAttempt),
+                Err(Stop::DeadEnd) => self.picks.pop(),
+                Err(Stop::TooManyResults) => {
+                    self.picks.pop();
+                    return Err(Stop::TooManyResults);
+                }
+                done => return done,
+            }
+            tried.extend(likeness);
+        }
+        Err(Stop::DeadEnd)
+    }
+}
+
+/// Adds the candidates of a choice.
+fn list(question: &Question<'_>, asked: &Alternative, candidates: &mut Vec<Candidate>) {
+    if asked.count.is_some() {
+        question.candidates(asked, |device, verdict| {
+            let standing = if verdict == Verdict::Fails { Standing::Fails } else { Standing::Available };
+            candidates.push(Candidate { device, standing });
+        });
+    } else {
+        candidates.extend(question.all(asked).map(|device| {
+            let standing =
+                if question.is_available(asked, device) { Standing::Available } else { Standing::Unavailable };
+            Candidate { device, standing }
+        }));
+    }
+}

@@ -1,0 +1,191 @@
+//! The devices that a search has picked so far, and whether one more goes with them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::Choice;
+use crate::Quantity;
+use crate::devices::allocate::Question;
+use crate::devices::allocation::Hold;
+use crate::devices::claim::{Alternative, Constraint};
+use crate::devices::kinds::{Field, Table};
+use crate::devices::usage::{amounts, wide};
+use crate::devices::{Allocation, DeviceId};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fit {
+    Fits,
+    /// Another request of the pod has it.
+    InUse,
+    /// Of its capacity or of a counter.
+    TooLittleLeft,
+    BreaksConstraint,
+}
+
+pub(super) struct Pick<'a> {
+    pub(super) device: DeviceId,
+    pub(super) claim: usize,
+    /// By its number in the search.
+    pub(super) choice: usize,
+    pub(super) asked: &'a Alternative,
+    /// What it takes of each capacity of a shared device.
+    share: Option<Box<[Quantity]>>,
+    /// It has taken the device's counters.
+    has_paid: bool,
+    /// The device's attribute for each of the request's constraints.
+    attributes: Vec<(usize, &'a Field)>,
+}
+
+pub(super) struct Picks<'a> {
+    question: Question<'a>,
+    pub(super) all: Vec<Pick<'a>>,
+    /// What they take of counters.
+    counters: BTreeMap<u32, i128>,
+    /// How many of them have a device of each remainder: for most devices that tells at once that none has it.
+    by_remainder: [u16; REMAINDERS],
+    waived: Option<(usize, Range<usize>)>,
+}
+
+/// As many as a slice has devices at most, which are numbered one after the other.
+const REMAINDERS: usize = 128;
+
+impl<'a> Picks<'a> {
+    pub(super) fn new(question: Question<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
+        Self { question, all: Vec::new(), counters: BTreeMap::new(), by_remainder: [0; REMAINDERS], waived }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    /// Those of the claim that is being served; none of a later one.
+    pub(super) fn of_claim(&self, claim: usize) -> impl Iterator<Item = &Pick<'a>> + Clone {
+        self.all.iter().rev().take_while(move |pick| pick.claim == claim)
+    }
+
+    pub(super) fn of_device(&self, device: DeviceId) -> impl Iterator<Item = &Pick<'a>> {
+        let among = if self.by_remainder[device.0 as usize % REMAINDERS] == 0 { &[] } else { &*self.all };
+        among.iter().filter(move |pick| pick.device == device)
+    }
+
+    /// For a device that the request could have if it were alone.
+    pub(super) fn fit(&self, choice: &Choice<'a>, id: DeviceId) -> Fit {
+        let (asked, device) = (choice.asked, self.question.inventory.get(id));
+        if device.is_shared {
+            let lacks =
+                |(place, amount): (usize, Option<Quantity>)| amount.map(wide) > Some(self.capacity_left(id, place));
+            if self.of_device(id).next().is_some()
+                && amounts(self.question.catalog, asked, device).enumerate().any(lacks)
+            {
+                return Fit::TooLittleLeft;
+            }
+        // Admin access may have the device of another claim, but no later request of the pod may have that of admin access.
+        } else if self.of_device(id).any(|pick| !asked.admin_access || pick.claim == choice.claim) {
+            return Fit::InUse;
+        }
+        if self.must_pay(asked, id)
+            && device.counters.iter().any(|(counter, amount)| wide(*amount) > self.counter_left(*counter))
+        {
+            return Fit::TooLittleLeft;
+        }
+        if self.constraints(choice).all(|place| self.keeps(choice, place, id)) {
+            Fit::Fits
+        } else {
+            Fit::BreaksConstraint
+        }
+    }
+
+    pub(super) fn capacity_left(&self, id: DeviceId, place: usize) -> i128 {
+        let picked: i128 = self.of_device(id).filter_map(|pick| Some(wide(pick.share.as_ref()?[place]))).sum();
+        self.question.usage.capacity_left(self.question.inventory.get(id), place) - picked
+    }
+
+    pub(super) fn counter_left(&self, counter: u32) -> i128 {
+        self.question.usage.counter_left(counter) - self.counters.get(&counter).unwrap_or(&0)
+    }
+
+    /// Picking it takes counters.
+    fn must_pay(&self, asked: &Alternative, id: DeviceId) -> bool {
+        let device = self.question.inventory.get(id);
+        !device.counters.is_empty()
+            && !asked.admin_access
+            && !self.question.usage.has_paid(device, id)
+            && !self.of_device(id).any(|pick| pick.has_paid)
+    }
+
+    /// The places of the constraints that hold for a choice.
+    pub(super) fn constraints(&self, choice: &Choice<'a>) -> impl Iterator<Item = usize> {
+        let waived = self.waived.as_ref().filter(|(claim, _)| *claim == choice.claim);
+        choice.asked.constraints.iter().copied().filter(move |place| waived.is_none_or(|(_, all)| !all.contains(place)))
+    }
+
+    pub(super) fn attribute(&self, constraint: &Constraint, id: DeviceId) -> Option<&'a Field> {
+        let kind = &self.question.catalog.selectors.kinds.all[self.question.inventory.get(id).kind as usize];
+        kind.field(Table::Attributes, &constraint.domain, &constraint.id)
+    }
+
+    /// The values that a constraint compares. Without their gate, lists have none.
+    pub(super) fn members(&self, field: &'a Field) -> &'a [u32] {
+        if field.is_list && !self.question.catalog.features.list_type_attributes { &[] } else { &field.members }
+    }
+
+    /// With this device a constraint still holds: one value is common to all, or none to any two.
+    fn keeps(&self, choice: &Choice<'a>, place: usize, id: DeviceId) -> bool {
+        let constraint = &choice.constraints[place];
+        let Some(own) = self.attribute(constraint, id).map(|field| self.members(field)) else { return false };
+        let others = self.of_claim(choice.claim).flat_map(|pick| &pick.attributes).filter(|(of, _)| *of == place);
+        let others = others.map(|(_, field)| self.members(field));
+        if others.clone().next().is_none() {
+            true
+        } else if constraint.is_distinct {
+            !own.is_empty() && !others.flatten().any(|value| own.contains(value))
+        } else {
+            own.iter().any(|value| others.clone().all(|other| other.contains(value)))
+        }
+    }
+
+    pub(super) fn push(&mut self, choice: &Choice<'a>, number: usize, id: DeviceId) {
+        let (asked, device) = (choice.asked, self.question.inventory.get(id));
+        let share = device
+            .is_shared
+            .then(|| amounts(self.question.catalog, asked, device).map(Option::unwrap_or_default).collect());
+        let attributes =
+            self.constraints(choice).filter_map(|place| Some((place, self.attribute(&choice.constraints[place], id)?)));
+        let (attributes, has_paid) = (attributes.collect(), self.must_pay(asked, id));
+        if has_paid {
+            self.pay(id, 1);
+        }
+        self.by_remainder[id.0 as usize % REMAINDERS] += 1;
+        self.all.push(Pick { device: id, claim: choice.claim, choice: number, asked, share, has_paid, attributes });
+    }
+
+    pub(super) fn pop(&mut self) {
+        let Some(pick) = self.all.pop() else { return };
+        self.by_remainder[pick.device.0 as usize % REMAINDERS] -= 1;
+        if pick.has_paid {
+            self.pay(pick.device, -1);
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Self::new(self.question, self.waived.take());
+    }
+
+    fn pay(&mut self, id: DeviceId, times: i128) {
+        for (counter, amount) in &self.question.inventory.get(id).counters {
+            *self.counters.entry(*counter).or_default() += times * wide(*amount);
+        }
+    }
+
+    /// One for each claim.
+    pub(super) fn allocations(self) -> Vec<Allocation> {
+        let empty = Allocation { holds: Vec::new(), node: Some(self.question.node) };
+        let mut allocations = vec![empty; self.question.claims.len()];
+        for Pick { device, claim, asked, share, .. } in self.all {
+            let hold = Hold { request: Arc::clone(&asked.name), device, admin_access: asked.admin_access, share };
+            allocations[claim].holds.push(hold);
+        }
+        allocations
+    }
+}

@@ -1,0 +1,208 @@
+//! Branches that cannot succeed. Three things tell them:
+//!
+//! - a device is not tried where one just like it has failed;
+//! - a request is not tried again after like devices were picked in another order;
+//! - the devices that still fit are counted, generously, against those that are still needed.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use super::picks::Fit;
+use super::{Choice, Position, Search, Standing};
+use crate::devices::DeviceId;
+use crate::devices::usage::{amounts, wide};
+
+pub(super) struct Pruning {
+    /// The same number for devices that no request of the pod can tell apart.
+    likeness: BTreeMap<DeviceId, u32>,
+    failed: HashSet<Situation>,
+}
+
+/// A request, and all that matters of the picks before it: for each device its likeness, and who has it.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) struct Situation(usize, Vec<(u32, Vec<usize>)>);
+
+/// Stands for whichever request of an earlier claim has a device whole.
+const EARLIER: usize = usize::MAX;
+
+/// Likewise, with admin access.
+const EARLIER_ADMIN: usize = usize::MAX - 1;
+
+impl Pruning {
+    pub(super) fn new(search: &Search<'_>) -> Self {
+        let question = search.question;
+        // Each list of numbers says its own length, so that two devices have the same only if they are alike.
+        let mut traits: BTreeMap<DeviceId, Vec<i128>> = BTreeMap::new();
+        for (number, choice) in search.choices.iter().enumerate() {
+            for candidate in &search.candidates[choice.candidates.clone()] {
+                let (id, device) = (candidate.device, question.inventory.get(candidate.device));
+                let traits = traits.entry(id).or_insert_with(|| {
+                    let shared = if device.is_shared { device.capacity.len() } else { 0 };
+                    let mut traits = vec![device.is_shared.into(), question.usage.has_paid(device, id).into()];
+                    traits.extend([shared as i128, device.counters.len() as i128]);
+                    traits.extend((0..shared).map(|place| question.usage.capacity_left(device, place)));
+                    traits.extend(
+                        device.counters.iter().flat_map(|(counter, amount)| [(*counter).into(), wide(*amount)]),
+                    );
+                    traits
+                });
+                traits.extend([number as i128, (candidate.standing == Standing::Available).into()]);
+                let attributes = search
+                    .picks
+                    .constraints(choice)
+                    .map(|place| search.picks.attribute(&choice.constraints[place], id));
+                traits.extend(attributes.map(|field| field.map_or(0, |field| i128::from(field.number))));
+                if device.is_shared {
+                    traits
+                        .extend(amounts(question.catalog, choice.asked, device).map(|amount| amount.map_or(-1, wide)));
+                }
+            }
+        }
+        let mut numbers = HashMap::new();
+        let likeness = traits.into_iter().map(|(device, traits)| {
+            let next = numbers.len() as u32;
+            (device, *numbers.entry(traits).or_insert(next))
+        });
+        Self { likeness: likeness.collect(), failed: HashSet::new() }
+    }
+}
+
+impl<'a> Search<'a> {
+    /// Absent for a device of which something is picked already: no other is like it.
+    pub(super) fn likeness(&self, device: DeviceId) -> Option<u32> {
+        let likeness = self.pruning.as_ref()?.likeness.get(&device).copied();
+        likeness.filter(|_| self.picks.of_device(device).next().is_none())
+    }
+
+    pub(super) fn situation(&mut self, demand: usize) -> Option<Situation> {
+        let likeness = &self.pruning.as_ref()?.likeness;
+        self.steps += self.picks.len();
+        let mut holders: BTreeMap<DeviceId, Vec<usize>> = BTreeMap::new();
+        for pick in &self.picks.all {
+            let still_matters =
+                pick.claim == self.demands[demand].claim || self.question.inventory.get(pick.device).is_shared;
+            let earlier = if pick.asked.admin_access { EARLIER_ADMIN } else { EARLIER };
+            holders.entry(pick.device).or_default().push(if still_matters { pick.choice } else { earlier });
+        }
+        let mut devices: Vec<_> = holders
+            .into_iter()
+            .map(|(device, holders)| Some((*likeness.get(&device)?, holders)))
+            .collect::<Option<_>>()?;
+        devices.sort_unstable();
+        Some(Situation(demand, devices))
+    }
+
+    pub(super) fn has_failed(&self, situation: Option<&Situation>) -> bool {
+        self.pruning.as_ref().zip(situation).is_some_and(|(pruning, situation)| pruning.failed.contains(situation))
+    }
+
+    pub(super) fn note_failure(&mut self, situation: Option<Situation>) {
+        if let Some((pruning, situation)) = self.pruning.as_mut().zip(situation) {
+            pruning.failed.insert(situation);
+        }
+    }
+
+    /// False only where the requests from here on cannot all be served: one has too few devices, or all together have.
+    pub(super) fn is_promising(&mut self, at: Position) -> bool {
+        if self.pruning.is_none() {
+            return true;
+        }
+        // Of those that take a device from others: how many they need, and which choice could have which.
+        let (mut needed, mut wanted) = (0, Vec::new());
+        for demand in at.demand..self.demands.len() {
+            let is_begun = demand == at.demand;
+            let mut least: Option<usize> = None;
+            for number in if is_begun { at.choice..at.choice + 1 } else { self.demands[demand].choices.clone() } {
+                let choice = &self.choices[number];
+                let (count, from) = if is_begun {
+                    (choice.count - at.picked, at.from)
+                } else {
+                    (choice.count, choice.candidates.start)
+                };
+                self.steps += choice.candidates.end - from;
+                let candidates = self.candidates[from..choice.candidates.end].iter();
+                let fitting = candidates.filter(|one| {
+                    one.standing == Standing::Available && self.picks.fit(choice, one.device) == Fit::Fits
+                });
+                let fitting: Vec<_> = fitting.map(|one| (one.device, number)).collect();
+                if count == 0 || !self.may_serve(choice, count, &fitting) {
+                    continue;
+                }
+                let taken = if choice.asked.admin_access { 0 } else { count };
+                least = Some(least.map_or(taken, |least| least.min(taken)));
+                wanted.extend(fitting.into_iter().filter(|_| taken > 0));
+            }
+            let Some(least) = least else { return false };
+            needed += least;
+        }
+        wanted.sort_unstable();
+        self.room(&wanted) >= needed
+    }
+
+    /// Whether so many of these devices may go together.
+    fn may_serve(&self, choice: &Choice<'a>, count: usize, fitting: &[(DeviceId, usize)]) -> bool {
+        if count == 1 || fitting.len() < count {
+            return fitting.len() >= count;
+        }
+        // Without their gate a list passes as the first device and is compared with none, like a value of its own.
+        let values = |field| match self.picks.members(field) {
+            [] => &[u32::MAX],
+            members => members,
+        };
+        let keeps = |place: usize| {
+            let constraint = &choice.constraints[place];
+            let fields = fitting.iter().filter_map(|(device, _)| self.picks.attribute(constraint, *device));
+            let mut values: Vec<_> = fields.flat_map(values).collect();
+            values.sort_unstable();
+            let mut alike = values.chunk_by(|one, other| one == other);
+            if constraint.is_distinct { alike.count() >= count } else { alike.any(|devices| devices.len() >= count) }
+        };
+        self.picks.constraints(choice).all(keeps) && (choice.asked.admin_access || self.room(fitting) >= count)
+    }
+
+    /// At most how many picks these devices can serve. Each comes with the choices that could have it, one after the other.
+    fn room(&self, wanted: &[(DeviceId, usize)]) -> usize {
+        let mut room = 0;
+        // Each partition is counted against its scarcest counter alone: how many they are, and the least that one takes.
+        let mut by_counter: BTreeMap<u32, (usize, i128)> = BTreeMap::new();
+        for wanted in wanted.chunk_by(|one, other| one.0 == other.0) {
+            let device = self.question.inventory.get(wanted[0].0);
+            let counters = device.counters.iter().map(|(counter, amount)| (*counter, wide(*amount)));
+            let scarcest = counters
+                .filter(|(_, amount)| *amount > 0)
+                .min_by_key(|(counter, amount)| self.picks.counter_left(*counter) / amount);
+            match scarcest {
+                _ if device.is_shared => room += self.shares(wanted),
+                Some((counter, amount)) => {
+                    let (devices, least) = by_counter.entry(counter).or_insert((0, amount));
+                    (*devices, *least) = (*devices + 1, amount.min(*least));
+                }
+                None => room += 1,
+            }
+        }
+        let partitions = by_counter
+            .into_iter()
+            .map(|(counter, (devices, least))| times(self.picks.counter_left(counter), least).min(devices));
+        room + partitions.sum::<usize>()
+    }
+
+    /// At most how many of these choices can have a share of their one device.
+    fn shares(&self, wanted: &[(DeviceId, usize)]) -> usize {
+        let (id, question) = (wanted[0].0, self.question);
+        let device = question.inventory.get(id);
+        let mut least = vec![i128::MAX; device.capacity.len()];
+        for (_, choice) in wanted {
+            for (least, amount) in least.iter_mut().zip(amounts(question.catalog, self.choices[*choice].asked, device))
+            {
+                *least = amount.map_or(0, wide).min(*least);
+            }
+        }
+        let each =
+            least.into_iter().enumerate().map(|(place, least)| times(self.picks.capacity_left(id, place), least));
+        each.fold(wanted.len(), usize::min)
+    }
+}
+
+/// How often an amount goes into what is left.
+fn times(left: i128, amount: i128) -> usize {
+    left.max(0).checked_div(amount).and_then(|times| usize::try_from(times).ok()).unwrap_or(usize::MAX)
+}
