@@ -134,7 +134,11 @@ impl fmt::Display for Quantity {
 /// An amount of a resource for a sentence: many bytes in whole Mi, so that two amounts can be compared.
 pub(crate) fn for_people(resource: &str, milli: i64) -> String {
     let quantity = Quantity::from_milli(milli);
-    if is_in_bytes(resource) && quantity.units() >= 1 << 20 { format!("{}Mi", quantity.units() >> 20) } else { quantity.to_string() }
+    if is_in_bytes(resource) && quantity.units() >= 1 << 20 {
+        format!("{}Mi", quantity.units() >> 20)
+    } else {
+        quantity.to_string()
+    }
 }
 
 /// An amount of a resource as Kubernetes writes it: bytes in the largest unit that keeps them whole.

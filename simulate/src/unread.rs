@@ -27,7 +27,9 @@ pub(crate) fn unread(cluster: &Cluster, needs: Needs) -> Vec<Unread> {
         Kind::Namespace => 2,
         _ => 0,
     });
-    rows.into_iter().map(|(kind, _, message)| Unread { kind: kind.name().to_owned(), message: message.to_owned() }).collect()
+    rows.into_iter()
+        .map(|(kind, _, message)| Unread { kind: kind.name().to_owned(), message: message.to_owned() })
+        .collect()
 }
 
 /// That nothing says which machines a NodePool launches.
@@ -63,9 +65,17 @@ fn of_fresh_nodes(cluster: &Cluster) -> Vec<Row> {
     vec![
         (Kind::Node, true, "without nodes only NodePools tell what a fresh one is like"),
         (Kind::Pod, true, "without pods every node looks empty"),
-        (Kind::NodePool, has_karpenter, "the next node of a NodePool is taken to be like its newest, and to have no limits"),
+        (
+            Kind::NodePool,
+            has_karpenter,
+            "the next node of a NodePool is taken to be like its newest, and to have no limits",
+        ),
         (Kind::NodeClaim, has_karpenter, "which nodes have drifted, and which are on their way, is not known"),
-        (Kind::DaemonSet, true, "a fresh node gets the DaemonSet pods that its model has, and none that is still missing"),
+        (
+            Kind::DaemonSet,
+            true,
+            "a fresh node gets the DaemonSet pods that its model has, and none that is still missing",
+        ),
         admitted(Kind::LimitRange, "what new pods ask for by default is not known"),
         admitted(Kind::RuntimeClass, "the overhead of new pods is not known, nor on which nodes their runtime is"),
         admitted(Kind::PriorityClass, "the priority of new pods is not known"),
@@ -79,10 +89,11 @@ fn of_placements(cluster: &Cluster, needs: Needs) -> Vec<Row> {
         Needs::Template => false,
     };
     let has_volumes = cluster.pods.iter().filter(is_placed).any(|pod| pod.volumes.is_some());
-    let has_selectors = needs != Needs::Template && cluster.shapes.iter().any(|shape| {
-        let terms = shape.affinity.iter().chain(&shape.anti_affinity);
-        terms.into_iter().any(|term| term.selector.namespace_selector.is_some())
-    });
+    let has_selectors = needs != Needs::Template
+        && cluster.shapes.iter().any(|shape| {
+            let terms = shape.affinity.iter().chain(&shape.anti_affinity);
+            terms.into_iter().any(|term| term.selector.namespace_selector.is_some())
+        });
     let without_volumes = match needs {
         Needs::Plan => "pods with volumes stay, since nobody knows where these can be had",
         _ => "pods with volumes have no place, since nobody knows where these can be had",
@@ -106,7 +117,11 @@ fn of_devices(cluster: &Cluster, needs: Needs) -> Vec<Row> {
     let has_claims = !named.is_empty() || !cluster.devices.of_pods.is_empty();
     let has_classes = cluster.seen.contains(&Kind::DeviceClass);
     vec![
-        (Kind::ResourceSlice, has_claims || (needs == Needs::Template && has_classes), "no node is known to have any device"),
+        (
+            Kind::ResourceSlice,
+            has_claims || (needs == Needs::Template && has_classes),
+            "no node is known to have any device",
+        ),
         (Kind::DeviceClass, has_claims, "no claim can be allocated without its classes"),
         (Kind::ResourceClaim, named.iter().any(|one| one.claim.is_some()), "which devices are taken is not known"),
         (

@@ -252,7 +252,8 @@ impl Devices {
 
     /// The term of an allocation that was made here.
     pub(crate) fn term(&self, term: &objects::NodeTerm) -> NodeTerm {
-        let known = |all: &[objects::Expression]| all.iter().filter_map(|one| self.expressions.get(one)).cloned().collect();
+        let known =
+            |all: &[objects::Expression]| all.iter().filter_map(|one| self.expressions.get(one)).cloned().collect();
         NodeTerm { expressions: known(&term.match_expressions), fields: known(&term.match_fields) }
     }
 }

@@ -61,7 +61,13 @@ enum StandIn {
 
 impl<'a> Maker<'a> {
     /// Also gives each pod and daemon the number of its claims.
-    pub(super) fn make(mut self, options: &Options, sources: &[Source], pods: &mut [Pod], daemons: &mut [Daemon]) -> Devices {
+    pub(super) fn make(
+        mut self,
+        options: &Options,
+        sources: &[Source],
+        pods: &mut [Pod],
+        daemons: &mut [Daemon],
+    ) -> Devices {
         let mut devices = self.published(options, sources);
         let mut known = self.live_claims(&mut devices);
         let mut holders = vec![0; devices.claims.len()];
@@ -113,8 +119,10 @@ impl<'a> Maker<'a> {
         let terms = selectors.flat_map(|selector| &selector.node_selector_terms);
         let expressions = terms.flat_map(|term| term.match_expressions.iter().chain(&term.match_fields));
         let expressions = expressions.map(|one| (one.clone(), Expression::of(self.names, one))).collect();
-        let is_backed = |name: Name| features.extended_resources && catalog.extended_resource(self.names.text(name)).is_some();
-        let backed = (0..).zip(self.resources).filter(|(_, name)| is_backed(**name)).map(|(number, _)| Resource(number));
+        let is_backed =
+            |name: Name| features.extended_resources && catalog.extended_resource(self.names.text(name)).is_some();
+        let backed =
+            (0..).zip(self.resources).filter(|(_, name)| is_backed(**name)).map(|(number, _)| Resource(number));
         let mut nodes = self.selection.none();
         inventory.devices().filter_map(|device| inventory.device(device).node).for_each(|node| nodes.insert(node));
         Devices {
@@ -167,7 +175,10 @@ impl<'a> Maker<'a> {
                     all.push(PodClaim { name: one.name, spec, kind });
                 }
                 Ok(_) => {}
-                Err(what) => missing = missing.or(Some((one.name, format!("claim {}: {what}", self.names.text(one.name)).into()))),
+                Err(what) => {
+                    missing =
+                        missing.or(Some((one.name, format!("claim {}: {what}", self.names.text(one.name)).into())))
+                }
             }
         }
         for (resource, amount) in &self.shapes[shape as usize].requests {

@@ -17,8 +17,8 @@ use super::pod_budgets::{Blocking, PodBudgets};
 use super::source::Source;
 use super::volumes::Finder;
 use super::{
-    Builder, Cluster, DeviceObjects, claims_maker, Node, Options, Pod, PodVolumes, Pool, PoolKind, Resource, Selection, Taint, known_types, node,
-    topology,
+    Builder, Cluster, DeviceObjects, Node, Options, Pod, PodVolumes, Pool, PoolKind, Resource, Selection, Taint,
+    claims_maker, known_types, node, topology,
 };
 use crate::fresh::carried::Predictor;
 use crate::fresh::published::Published;
@@ -73,7 +73,8 @@ impl Builder {
         let amounts = |of: fn(&objects::NodeStatus) -> &objects::Resources| -> Vec<Box<[i64]>> {
             sources.iter().map(|source| self.amounts(source, of)).collect()
         };
-        let (capacities, mut allocatables) = (amounts(|status| &status.capacity), amounts(|status| &status.allocatable));
+        let (capacities, mut allocatables) =
+            (amounts(|status| &status.capacity), amounts(|status| &status.allocatable));
         let Self { mut names, resources, shapes, seen, .. } = self;
         let maker = claims_maker::Maker {
             objects: &self.devices,
@@ -397,8 +398,10 @@ impl Cluster {
 
     fn know_offers(&mut self, purpose: Purpose, rest: &Rest) {
         let knows_pools = self.seen.contains(&objects::Kind::NodePool);
-        let is_told_by_nodes = |pool: &Pool| purpose == Purpose::Fit && (pool.kind == PoolKind::NodeGroup || !knows_pools);
-        let groups: Vec<u32> = (0..).zip(&self.pools).filter(|(_, pool)| is_told_by_nodes(pool)).map(|(number, _)| number).collect();
+        let is_told_by_nodes =
+            |pool: &Pool| purpose == Purpose::Fit && (pool.kind == PoolKind::NodeGroup || !knows_pools);
+        let groups: Vec<u32> =
+            (0..).zip(&self.pools).filter(|(_, pool)| is_told_by_nodes(pool)).map(|(number, _)| number).collect();
         self.offers = self.predictor(rest).offers(&groups);
     }
 
@@ -412,6 +415,7 @@ impl Cluster {
             offers: &self.offers,
         };
         let is_leaving = |pod: &Pod| pod.node.is_some_and(|node| self.nodes[node as usize].is_deleting);
-        self.topology = maker.make(&self.shapes, &self.pods, |pod| purpose == Purpose::Plan && pod.moves_anyway && is_leaving(pod));
+        self.topology =
+            maker.make(&self.shapes, &self.pods, |pod| purpose == Purpose::Plan && pod.moves_anyway && is_leaving(pod));
     }
 }

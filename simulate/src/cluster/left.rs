@@ -22,7 +22,8 @@ impl Cluster {
         let expected: Vec<(NodeSet, &Daemon)> =
             expected.map(|daemon| (daemon.nodes(&self.names, &self.shapes, &self.selection), &**daemon)).collect();
         self.free = self.left_beside(&expected);
-        self.overcommitted = NodeSet::of(self.nodes.len(), |node| self.free_of(node as u32).iter().any(|left| *left < 0));
+        self.overcommitted =
+            NodeSet::of(self.nodes.len(), |node| self.free_of(node as u32).iter().any(|left| *left < 0));
         expected.iter().for_each(|(nodes, daemon)| self.keep_devices(nodes, daemon));
     }
 

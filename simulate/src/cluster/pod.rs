@@ -125,10 +125,29 @@ impl Entry {
     /// A pod of which nothing else is known.
     pub(super) fn pending(namespace: Name, name: Name, shape: u32, kind: Kind) -> Self {
         Self {
-            namespace, name, uid: Name::NONE, node: Name::NONE, shape, created: None, started: None, kind, owner: Name::NONE,
-            is_terminating: false, is_pending: true, is_waiting: false, is_unready: false, do_not_disrupt: Name::NONE,
-            not_safe_to_evict: None, cost: 0.0, priority: 0, gate: Name::NONE, asked: Asked::No, only_on: None,
-            claim_names: Box::default(), claims: Box::default(), is_gone: false,
+            namespace,
+            name,
+            uid: Name::NONE,
+            node: Name::NONE,
+            shape,
+            created: None,
+            started: None,
+            kind,
+            owner: Name::NONE,
+            is_terminating: false,
+            is_pending: true,
+            is_waiting: false,
+            is_unready: false,
+            do_not_disrupt: Name::NONE,
+            not_safe_to_evict: None,
+            cost: 0.0,
+            priority: 0,
+            gate: Name::NONE,
+            asked: Asked::No,
+            only_on: None,
+            claim_names: Box::default(),
+            claims: Box::default(),
+            is_gone: false,
         }
     }
 

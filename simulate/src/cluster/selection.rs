@@ -4,9 +4,9 @@
 
 use std::collections::HashMap;
 
+use super::Taint;
 use super::expression::{Expression, Operator};
 use super::shape::{NodeTerm, Shape, Toleration};
-use super::Taint;
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 

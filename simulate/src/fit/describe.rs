@@ -24,7 +24,12 @@ struct Named<'a> {
     told: FreshNode,
 }
 
-pub(super) fn describe(cluster: &Cluster, scheduler: &Scheduler<'_>, queue: &[u32], answers: &HashMap<u32, Answer>) -> FitReport {
+pub(super) fn describe(
+    cluster: &Cluster,
+    scheduler: &Scheduler<'_>,
+    queue: &[u32],
+    answers: &HashMap<u32, Answer>,
+) -> FitReport {
     let mut counts: HashMap<u32, usize> = HashMap::new();
     let fresh: Vec<Named<'_>> = scheduler.fresh.iter().map(|node| name(cluster, node, &mut counts)).collect();
     let grants: HashMap<u32, &Grant> = scheduler.grants().iter().map(|(pod, grant)| (*pod, grant)).collect();
@@ -78,9 +83,12 @@ fn name<'a>(cluster: &'a Cluster, node: &'a NewNode, counts: &mut HashMap<u32, u
         instance_types.push(cluster.text(one.name).to_owned());
         let Some(key) = cluster.names.find(ZONE) else { continue };
         let of_offers = one.offers_for(cluster, &node.requirements).map(|offer| offer.requirements.get(key));
-        let possible = of_offers.filter_map(|zones| zones.or(one.requirements.get(key))).flat_map(|zones| zones.values());
+        let possible =
+            of_offers.filter_map(|zones| zones.or(one.requirements.get(key))).flat_map(|zones| zones.values());
         let allowed = node.requirements.of(key);
-        zones.extend(possible.filter(|zone| allowed.has(&cluster.names, **zone)).map(|zone| cluster.text(*zone).to_owned()));
+        zones.extend(
+            possible.filter(|zone| allowed.has(&cluster.names, **zone)).map(|zone| cluster.text(*zone).to_owned()),
+        );
     }
     // A node group has one for each zone, and that has no name where its nodes do not tell it.
     instance_types.dedup();
@@ -109,13 +117,20 @@ fn by_pool(fresh: Vec<Named<'_>>) -> Vec<FreshNodes> {
 
 /// What cannot be told of the pods and devices that come with fresh nodes: with those that are launched, and with those of pools
 /// that lack devices for a pod.
-fn of_daemons(cluster: &Cluster, scheduler: &Scheduler<'_>, fresh: &[Named<'_>], answers: &HashMap<u32, Answer>) -> BTreeSet<Unpredictable> {
+fn of_daemons(
+    cluster: &Cluster,
+    scheduler: &Scheduler<'_>,
+    fresh: &[Named<'_>],
+    answers: &HashMap<u32, Answer>,
+) -> BTreeSet<Unpredictable> {
     let mut carried: BTreeSet<(u32, u32)> =
         fresh.iter().filter_map(|named| Some((named.node.template, named.kind?.1))).collect();
     let lacks_devices = |off: &OffPool| !matches!(off, OffPool::Sure(why) if why.reason != Reason::Devices);
     let off_pools = answers.values().flat_map(|answer| &*answer.off_pools);
     let lacking: BTreeSet<u32> = off_pools.filter(|(_, off)| lacks_devices(off)).map(|(pool, _)| *pool).collect();
-    for (number, template) in (0..).zip(&cluster.offers.templates).filter(|(_, template)| lacking.contains(&template.pool)) {
+    for (number, template) in
+        (0..).zip(&cluster.offers.templates).filter(|(_, template)| lacking.contains(&template.pool))
+    {
         let has_devices = |(_, carried): &&(u32, u32)| !template.carried[*carried as usize].machine.slices.is_empty();
         carried.extend(template.types.iter().filter(has_devices).map(|(_, carried)| (number, *carried)));
     }
@@ -130,14 +145,24 @@ fn of_daemons(cluster: &Cluster, scheduler: &Scheduler<'_>, fresh: &[Named<'_>],
         claim: Some(cluster.text(*claim).to_owned()),
         node_pool: Some(pool(*template).to_owned()),
         reason: Reason::SharedClaim,
-        message: format!("claim {}: its {MOST_RESERVATIONS} reservations are too few for a pod on each fresh node", cluster.text(*claim)),
+        message: format!(
+            "claim {}: its {MOST_RESERVATIONS} reservations are too few for a pod on each fresh node",
+            cluster.text(*claim)
+        ),
     }));
     all
 }
 
 /// The devices that a pod was given.
-fn granted(cluster: &Cluster, pod: u32, grant: &Grant, fresh: &[Named<'_>], answers: &HashMap<u32, Answer>) -> Vec<AllocatedDevice> {
-    let claims = cluster.pods[pod as usize].devices.iter().flat_map(|number| &cluster.devices.of_pods[*number as usize].all);
+fn granted(
+    cluster: &Cluster,
+    pod: u32,
+    grant: &Grant,
+    fresh: &[Named<'_>],
+    answers: &HashMap<u32, Answer>,
+) -> Vec<AllocatedDevice> {
+    let claims =
+        cluster.pods[pod as usize].devices.iter().flat_map(|number| &cluster.devices.of_pods[*number as usize].all);
     let of_claims = claims.zip(grant).filter_map(|(claim, held)| match &held.as_ref()?.devices {
         HeldDevices::Live(allocation) => Some(allocated(cluster, claim.name, allocation, None)),
         HeldDevices::Fresh { pod, place } => {
@@ -156,7 +181,9 @@ fn held(cluster: &Cluster, pod: u32) -> Vec<AllocatedDevice> {
     let of_claims = pod.holds.iter().filter_map(|number| {
         let name = devices.claim_names[*number as usize];
         let named = pod.claim_names.iter().find(|named| named.claim == name && named.name.is_some());
-        let HeldDevices::Live(allocation) = &devices.claims[*number as usize].held.as_ref()?.devices else { return None };
+        let HeldDevices::Live(allocation) = &devices.claims[*number as usize].held.as_ref()?.devices else {
+            return None;
+        };
         Some(allocated(cluster, named.map_or(name, |named| named.name), allocation, None))
     });
     of_claims.flatten().collect()

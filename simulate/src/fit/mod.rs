@@ -61,7 +61,8 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: Que
     let queue = queue(&cluster);
     let mut run = Run { cluster: &cluster, scheduler: Scheduler::new(&cluster), known: HashMap::new() };
     // The pods of DaemonSets have their room kept, whatever their priority.
-    let (mut waiting, others): (Vec<u32>, Vec<u32>) = queue.iter().partition(|pod| cluster.pods[**pod as usize].is_daemon());
+    let (mut waiting, others): (Vec<u32>, Vec<u32>) =
+        queue.iter().partition(|pod| cluster.pods[**pod as usize].is_daemon());
     waiting.extend(others);
     let mut answers = HashMap::new();
     loop {
@@ -91,7 +92,14 @@ fn queue(cluster: &Cluster) -> Vec<u32> {
         let pod = &cluster.pods[*pod as usize];
         let name = cluster.text(pod.name);
         let stem = if pod.created.is_some() { name } else { name.trim_end_matches(|one: char| one.is_ascii_digit()) };
-        (Reverse(pod.priority), pod.created.unwrap_or(Timestamp::MAX), cluster.text(pod.namespace), stem, name.len(), name)
+        (
+            Reverse(pod.priority),
+            pod.created.unwrap_or(Timestamp::MAX),
+            cluster.text(pod.namespace),
+            stem,
+            name.len(),
+            name,
+        )
     });
     queue
 }
@@ -111,7 +119,8 @@ impl Run<'_> {
             return Answer { seat: Some(Seat::Node(node)), ..Answer::default() };
         }
         if let Some(why) = scheduler.held_back(number) {
-            let because = Because { reason: why.reason, nodes: None, example: None, node_pool: None, message: why.message };
+            let because =
+                Because { reason: why.reason, nodes: None, example: None, node_pool: None, message: why.message };
             return Answer { off_nodes: [because].into(), ..Answer::default() };
         }
         if pod.is_daemon() {

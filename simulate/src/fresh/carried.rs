@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use super::InstanceType;
 use super::machine::{Machine, Origin};
 use super::model::Model;
 use super::published::Published;
 use super::unpredictable::{Doubt, Judge};
-use super::InstanceType;
 use crate::Reason;
 use crate::cluster::claims::{Devices, PodClaims, Reachable, Unallocated};
 use crate::cluster::daemons::Daemon;
@@ -103,7 +103,9 @@ impl Predictor<'_> {
     pub(crate) fn daemon_sets(&self, likeness: &Likeness, model: Option<&Model>) -> Vec<bool> {
         let selection = Selection::new([(likeness.name, &*likeness.labels, &*likeness.taints)].into_iter());
         let wants = |daemon: &Arc<Daemon>| match model.filter(|_| daemon.is_inferred) {
-            Some(model) => self.nodes[model.node as usize].pods.iter().any(|pod| daemon.owns(&self.pods[*pod as usize])),
+            Some(model) => {
+                self.nodes[model.node as usize].pods.iter().any(|pod| daemon.owns(&self.pods[*pod as usize]))
+            }
             None => daemon.nodes(self.names, self.shapes, &selection).contains(0),
         };
         self.daemons.iter().map(wants).collect()
@@ -170,7 +172,9 @@ impl Predictor<'_> {
             let shape = &self.shapes[daemon.shape as usize];
             let outcome = match (self.lacks(empty, &carried, shape), daemon.claims) {
                 (Some(why), _) => Outcome::NoRoom(why),
-                (None, Some(claims)) => self.allocate(empty, &mut carried.usage, &self.devices.of_pods[claims as usize]),
+                (None, Some(claims)) => {
+                    self.allocate(empty, &mut carried.usage, &self.devices.of_pods[claims as usize])
+                }
                 (None, None) => self.static_claim(daemon).map_or(Outcome::Runs(Vec::new()), Outcome::Unpredictable),
             };
             if outcome.takes_room() {
@@ -182,14 +186,16 @@ impl Predictor<'_> {
     }
 
     fn lacks(&self, empty: &Empty<'_>, carried: &Carried, shape: &Shape) -> Option<Why> {
-        if let Some(port) = shape.ports.iter().find(|port| carried.ports.iter().any(|other| port.conflicts_with(other))) {
+        if let Some(port) = shape.ports.iter().find(|port| carried.ports.iter().any(|other| port.conflicts_with(other)))
+        {
             return Some(Why { reason: Reason::HostPorts, message: format!("its host port {} is taken", port.port) });
         }
         shape.requests.iter().find_map(|(resource, amount)| {
             let place = resource.0 as usize;
             let left = empty.allocatable[place].saturating_sub(carried.requests[place]);
             let name = self.names.text(self.resources[place]);
-            let words = || format!("it asks for {} {name}, and {} is left", for_people(name, *amount), for_people(name, left));
+            let words =
+                || format!("it asks for {} {name}, and {} is left", for_people(name, *amount), for_people(name, left));
             (*amount > left).then(|| Why { reason: Reason::Resources, message: words() })
         })
     }
@@ -197,7 +203,8 @@ impl Predictor<'_> {
     /// The kubelet and the API server both refuse it (kubernetes/kubernetes#131844).
     fn static_claim(&self, daemon: &Daemon) -> Option<Doubt> {
         let claim = daemon.claim_names.first().filter(|_| daemon.source == PodSource::Static)?.name;
-        let message = format!("claim {}: a static pod cannot have claims, and its are left out", self.names.text(claim));
+        let message =
+            format!("claim {}: a static pod cannot have claims, and its are left out", self.names.text(claim));
         Some(Doubt { claim, why: Why { reason: Reason::StaticPodClaim, message } })
     }
 
@@ -222,13 +229,16 @@ impl Predictor<'_> {
                 allocations.iter().for_each(|allocation| usage.take(inventory, allocation));
                 Outcome::Runs(unallocated.places.into_iter().zip(allocations).collect())
             }
-            Err(refusal) => match (Judge { names, devices, machine: &empty.machine }).doubt(claims, &unallocated, refusal) {
-                Some(doubt) => Outcome::Unpredictable(doubt),
-                None => {
-                    let message = devices.explain(names, (inventory, usage, Machine::NODE), (claims, &unallocated), refusal);
-                    Outcome::NoRoom(Why { reason: Reason::Devices, message })
+            Err(refusal) => {
+                match (Judge { names, devices, machine: &empty.machine }).doubt(claims, &unallocated, refusal) {
+                    Some(doubt) => Outcome::Unpredictable(doubt),
+                    None => {
+                        let message =
+                            devices.explain(names, (inventory, usage, Machine::NODE), (claims, &unallocated), refusal);
+                        Outcome::NoRoom(Why { reason: Reason::Devices, message })
+                    }
                 }
-            },
+            }
         }
     }
 }

@@ -45,7 +45,8 @@ impl Machine {
 
     /// Like a live node, which has the first slices; the others are those of its peers.
     pub(crate) fn like(catalog: &mut Catalog, origin: Origin, nodes: &[Vec<ResourceSliceSpec>]) -> Self {
-        let (mut slices, peers) = nodes.split_first().map_or((Vec::new(), &[][..]), |(own, peers)| (own.clone(), peers));
+        let (mut slices, peers) =
+            nodes.split_first().map_or((Vec::new(), &[][..]), |(own, peers)| (own.clone(), peers));
         let mut places: HashMap<String, usize> = HashMap::new();
         for slice in &mut slices {
             for device in &mut slice.devices {
@@ -69,14 +70,20 @@ impl Machine {
     pub(crate) fn of_type(catalog: &mut Catalog, given: &[ResourceSliceSpec]) -> Self {
         let mut slices = given.to_vec();
         for slice in &mut slices {
-            let of_pool = given.iter().filter(|other| (&other.driver, &other.pool.name) == (&slice.driver, &slice.pool.name));
+            let of_pool =
+                given.iter().filter(|other| (&other.driver, &other.pool.name) == (&slice.driver, &slice.pool.name));
             slice.pool.resource_slice_count.get_or_insert(of_pool.count() as i64);
         }
         let identifying = identifying(std::slice::from_ref(&slices));
         Self::new(catalog, Origin::InstanceType, slices, identifying)
     }
 
-    fn new(catalog: &mut Catalog, origin: Origin, mut slices: Vec<ResourceSliceSpec>, identifying: BTreeSet<String>) -> Self {
+    fn new(
+        catalog: &mut Catalog,
+        origin: Origin,
+        mut slices: Vec<ResourceSliceSpec>,
+        identifying: BTreeSet<String>,
+    ) -> Self {
         for slice in &mut slices {
             FRESH.clone_into(&mut slice.node_name);
             (slice.node_selector, slice.all_nodes, slice.per_device_node_selection) = (None, false, false);

@@ -64,7 +64,11 @@ impl Model {
 
     /// That of a pool.
     pub(crate) fn of_pool(names: &Names, nodes: &[Node], pool: u32) -> Option<Self> {
-        Self::among(names, nodes, (0..).zip(nodes).filter(|(_, node)| node.pool == Some(pool)).map(|(number, _)| number))
+        Self::among(
+            names,
+            nodes,
+            (0..).zip(nodes).filter(|(_, node)| node.pool == Some(pool)).map(|(number, _)| number),
+        )
     }
 
     /// Its labels, on a node of this name.
@@ -90,7 +94,8 @@ impl Model {
             }
         }
         found.retain(|_, (pod, count)| pod.node == Some(self.node) || *count + 1 == self.peers.len());
-        let found: Vec<(String, &Pod)> = found.into_iter().map(|((_, name), (pod, _))| (name.to_owned(), pod)).collect();
+        let found: Vec<(String, &Pod)> =
+            found.into_iter().map(|((_, name), (pod, _))| (name.to_owned(), pod)).collect();
         let daemon = |(name, pod): (String, &Pod)| Daemon {
             namespace: pod.namespace,
             name: names.intern(&name),

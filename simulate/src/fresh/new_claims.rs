@@ -33,7 +33,10 @@ impl NewNode {
         for kind in self.kinds() {
             if let (unallocated, Ok(allocations)) = self.allocate(cluster, claiming, kind) {
                 let carried = self.carried(cluster, kind);
-                let mut all = self.given(kind.1).cloned().unwrap_or_else(|| Given { usage: carried.usage.clone(), allocations: Vec::new() });
+                let mut all = self
+                    .given(kind.1)
+                    .cloned()
+                    .unwrap_or_else(|| Given { usage: carried.usage.clone(), allocations: Vec::new() });
                 for (place, allocation) in unallocated.places.into_iter().zip(allocations) {
                     all.usage.take(&carried.machine.inventory, &allocation);
                     all.allocations.push((claiming.pod, place, Arc::new(allocation)));
@@ -56,7 +59,8 @@ impl NewNode {
         let mut kinds = self.kinds();
         kinds.sort_by_key(|kind| std::cmp::Reverse(self.carried(cluster, *kind).machine.inventory.devices().count()));
         // Where some of a pool's types are known, the others are those that it has never needed.
-        let is_known = |kind: &(u32, u32)| self.carried(cluster, *kind).machine.origin != super::machine::Origin::Unknown;
+        let is_known =
+            |kind: &(u32, u32)| self.carried(cluster, *kind).machine.origin != super::machine::Origin::Unknown;
         if kinds.iter().any(is_known) {
             kinds.retain(is_known);
         }

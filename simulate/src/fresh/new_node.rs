@@ -92,7 +92,13 @@ pub(crate) struct Asked<'a> {
 
 impl NewNode {
     /// The next node of a pool, while the nodes of `removed` are gone, whose capacity its limits get back.
-    pub(crate) fn open(cluster: &Cluster, template: u32, removed: &[u32], launched: &Launched, name: Name) -> Result<Self, Refusal> {
+    pub(crate) fn open(
+        cluster: &Cluster,
+        template: u32,
+        removed: &[u32],
+        launched: &Launched,
+        name: Name,
+    ) -> Result<Self, Refusal> {
         let of = &cluster.offers.templates[template as usize];
         let its: Vec<u32> =
             removed.iter().copied().filter(|node| cluster.nodes[*node as usize].pool == Some(of.pool)).collect();

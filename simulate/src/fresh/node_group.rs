@@ -27,7 +27,8 @@ impl Predictor<'_> {
         let zones: BTreeSet<_> = its().map(|(_, node)| (node.zone.map(|zone| names.text(zone)), node.zone)).collect();
         let mut values: BTreeMap<Name, Vec<Name>> = offers.well_known.iter().map(|key| (*key, Vec::new())).collect();
         for (_, zone) in zones.into_iter().filter(|(_, zone)| zone.is_some() == node.zone.is_some()) {
-            let there = Model::among(names, nodes, its().filter(|(_, node)| node.zone == zone).map(|(number, _)| number));
+            let there =
+                Model::among(names, nodes, its().filter(|(_, node)| node.zone == zone).map(|(number, _)| number));
             let Some(there) = there.map(|there| &nodes[there.node as usize]) else { continue };
             let labels = in_zone(names, &model.labels(names, nodes, host_name(0)), &there.labels);
             let mut requirements = Requirements::default();
@@ -68,5 +69,8 @@ impl Likeness {
 /// The labels of the model, in the zone of another node. Providers and CSI drivers each have their own for it.
 fn in_zone(names: &Names, model: &[(Name, Name)], other: &[(Name, Name)]) -> Labels {
     let is_zonal = |key: Name| names.text(key) == ZONE || super::machine::id(names.text(key)).starts_with("zone");
-    model.iter().map(|(key, value)| (*key, value_of(other, *key).filter(|_| is_zonal(*key)).unwrap_or(*value))).collect()
+    model
+        .iter()
+        .map(|(key, value)| (*key, value_of(other, *key).filter(|_| is_zonal(*key)).unwrap_or(*value)))
+        .collect()
 }

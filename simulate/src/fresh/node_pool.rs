@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::carried::{Carried, Empty, Likeness, Predictor, Outcome};
+use super::carried::{Carried, Empty, Likeness, Outcome, Predictor};
 use super::model::Model;
 use super::offers::Template;
 use super::{Offer, Offers, Requirement, Requirements, Type};
@@ -28,9 +28,11 @@ impl Predictor<'_> {
         let taints = spec.taints.iter().map(|taint| Taint::of(self.names, taint)).collect();
         let mut template = Template::new(number, self.pool_requirements(pool), taints);
         let (names, nodes) = (&*self.names, self.nodes);
-        let its: Vec<u32> = (0..).zip(nodes).filter(|(_, node)| node.pool == Some(number)).map(|(node, _)| node).collect();
+        let its: Vec<u32> =
+            (0..).zip(nodes).filter(|(_, node)| node.pool == Some(number)).map(|(node, _)| node).collect();
         let model = Model::among(names, nodes, its.iter().copied());
         let static_pods = model.map(|model| self.static_pods(&model)).unwrap_or_default();
+        let mut all: Vec<Carried> = Vec::new();
         let mut known: HashMap<CarriedKey, u32> = HashMap::new();
         for (number, one) in (0..).zip(&offers.types) {
             if !self.can_be(offers, &template, one) {
@@ -45,15 +47,16 @@ impl Predictor<'_> {
             let by_class = self.devices.by_class.iter().map(|resource| is_by_class(&one.allocatable, *resource));
             let mut key = (wanted, Arc::as_ptr(&empty.machine), by_class.collect(), None);
             let holds = |carried: &Carried| carried.fits_into(&one.allocatable);
-            let place = known.get(&key).copied().filter(|place| holds(&template.carried[*place as usize]));
+            let place = known.get(&key).copied().filter(|place| holds(&all[*place as usize]));
             let place = place.unwrap_or_else(|| {
                 let carried = self.as_karpenter_counts(self.carry(&empty, &static_pods, &key.0));
                 key.3 = (!holds(&carried)).then_some(one.name);
-                template.carried.push(carried);
-                *known.entry(key).or_insert(template.carried.len() as u32 - 1)
+                all.push(carried);
+                *known.entry(key).or_insert(all.len() as u32 - 1)
             });
             template.types.push((number, place));
         }
+        template.carried = all;
         self.limit(&mut template, pool, &its);
         template
     }
@@ -104,18 +107,26 @@ impl Predictor<'_> {
 
     fn can_be(&self, offers: &Offers, template: &Template, one: &Type) -> bool {
         let names = &*self.names;
-        let is_allowed =
-            |offer: &Offer| template.requirements.allow(names, &offer.requirements, |key| offers.well_known.contains(&key));
+        let is_allowed = |offer: &Offer| {
+            template.requirements.allow(names, &offer.requirements, |key| offers.well_known.contains(&key))
+        };
         template.requirements.meet(names, &one.requirements) && one.offers.iter().any(is_allowed)
     }
 
     /// The DaemonSets whose pods a node of this type could get (`scheduler.go`, `isDaemonPodCompatible`), and those that want a
     /// node like its model: by labels that it gets after its start, of which the NodePool says nothing.
-    fn possible_daemon_sets(&self, offers: &Offers, template: &Template, one: &Type, model: Option<&Model>) -> Vec<bool> {
-                let (names, nodes) = (&*self.names, self.nodes);
+    fn possible_daemon_sets(
+        &self,
+        offers: &Offers,
+        template: &Template,
+        one: &Type,
+        model: Option<&Model>,
+    ) -> Vec<bool> {
+        let (names, nodes) = (&*self.names, self.nodes);
         let could_get = |daemon: &Shape| {
             let tolerates = |taint: &Taint| taint.is_wish(names) || taint.is_tolerated(names, &daemon.tolerations);
-            let fits = |term: &[Expression]| offers.can_match(names, template, one, &[&daemon.node_selector, term].concat());
+            let fits =
+                |term: &[Expression]| offers.can_match(names, template, one, &[&daemon.node_selector, term].concat());
             let is_placed = match daemon.required_terms.as_deref() {
                 None | Some([]) => fits(&[]),
                 Some(terms) => terms.iter().any(|term| term.allows_fresh_nodes(names) && fits(&term.expressions)),

@@ -181,7 +181,8 @@ impl Predictor<'_> {
             offers.has_taints_that_are_wishes |= template.taints.iter().any(|taint| taint.is_wish(self.names));
             if template.types.is_empty() { &mut offers.without_types } else { &mut offers.templates }.push(template);
         }
-        let mut groups: Vec<Template> = groups.iter().filter_map(|pool| self.of_node_group(&mut offers, *pool)).collect();
+        let mut groups: Vec<Template> =
+            groups.iter().filter_map(|pool| self.of_node_group(&mut offers, *pool)).collect();
         // Of the groups that would do the one wastes least that has no devices, then the cheapest, then the smallest.
         let waste = |template: &Template| {
             let one = template.types.first().map(|(number, _)| &offers.types[*number as usize]);

@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use crate::cluster::DeviceObjects;
-use crate::objects::{
-    Device, DeviceRequestAllocationResult, ResourceClaim, ResourcePool, ResourceSliceSpec,
-};
+use crate::objects::{Device, DeviceRequestAllocationResult, ResourceClaim, ResourcePool, ResourceSliceSpec};
 
 /// A pool of devices: its driver and its name.
 type PoolKey<'a> = (&'a str, &'a str);

@@ -38,10 +38,15 @@ impl Judge<'_> {
         for (number, (spec, place)) in unallocated.specs.iter().zip(&unallocated.places).enumerate() {
             let claim = &claims.all[*place];
             let findings = match self.devices.catalog.fault(*spec) {
-                Some(fault @ Fault::InvalidSelector { .. }) => vec![Finding::Doubt(Reason::InvalidSelector, fault.to_string())],
+                Some(fault @ Fault::InvalidSelector { .. }) => {
+                    vec![Finding::Doubt(Reason::InvalidSelector, fault.to_string())]
+                }
                 Some(_) => vec![Finding::Nothing],
                 None if refusal.is_given_up() && refusal.claim() == number => {
-                    vec![Finding::Doubt(Reason::SearchLimit, "there are more ways to give out the devices than are tried".into())]
+                    vec![Finding::Doubt(
+                        Reason::SearchLimit,
+                        "there are more ways to give out the devices than are tried".into(),
+                    )]
                 }
                 None if refusal.is_for_all_nodes() => continue,
                 None => self.findings(*spec),
@@ -63,7 +68,8 @@ impl Judge<'_> {
 
     fn findings(&self, spec: Spec) -> Vec<Finding> {
         let catalog = &self.devices.catalog;
-        let (own, live) = (self.machine.inventory.selected(catalog, spec), self.devices.inventory.selected(catalog, spec));
+        let (own, live) =
+            (self.machine.inventory.selected(catalog, spec), self.devices.inventory.selected(catalog, spec));
         own.iter().zip(&live).map(|(own, live)| self.finding(spec, own.request, &own.devices, &live.devices)).collect()
     }
 
@@ -72,7 +78,8 @@ impl Judge<'_> {
         let own_drivers = own.iter().map(|device| self.machine.inventory.device(*device).driver);
         // In the slices that are missing there may be what other nodes have of that driver.
         let drivers = || own_drivers.clone().chain(live().map(|device| device.driver));
-        let unusable = self.machine.inventory.unusable_pools().find(|pool| drivers().any(|driver| driver == pool.driver));
+        let unusable =
+            self.machine.inventory.unusable_pools().find(|pool| drivers().any(|driver| driver == pool.driver));
         if let Some(pool) = unusable {
             return Finding::Doubt(Reason::IncompletePool, incomplete(pool.driver, pool.pool, pool.why));
         }
@@ -88,7 +95,8 @@ impl Judge<'_> {
             Origin::Node(_, peers) => live().any(|device| device.node.is_some_and(|node| peers.contains(&node))),
             Origin::InstanceType => true,
             Origin::Unknown => {
-                let what = "no node tells which devices such a machine brings; give its resourceSlices in --instance-types";
+                let what =
+                    "no node tells which devices such a machine brings; give its resourceSlices in --instance-types";
                 return Finding::Doubt(Reason::UnknownDevices, what.to_owned());
             }
         };
@@ -106,7 +114,7 @@ impl Judge<'_> {
 /// Says what is wrong with a pool of a fresh node.
 pub(crate) fn incomplete(driver: &str, pool: &str, why: impl std::fmt::Display) -> String {
     match pool_of_model(pool) {
-        "" => format!("the pool of {driver} {why}"),
-        pool => format!("the pool {pool} of {driver} {why}"),
+        "" => format!("the pool of {driver} is {why}"),
+        pool => format!("the pool {pool} of {driver} is {why}"),
     }
 }

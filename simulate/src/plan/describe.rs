@@ -10,12 +10,12 @@ use super::report::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport,
 };
 use super::{Command, Ground, Lane, diagnosis};
-use crate::template::words::fresh_name;
-use crate::unread::{Needs, unread};
 use crate::Reason;
 use crate::fresh::Requirement;
 use crate::fresh::price::{NoReplacement, Replacement};
 use crate::simulation::{Cause, Place, Simulator};
+use crate::template::words::fresh_name;
+use crate::unread::{Needs, unread};
 
 pub(super) fn describe(
     ground: &Ground<'_>,
@@ -77,9 +77,7 @@ fn command_report(ground: &Ground<'_>, command: &Command) -> CommandReport {
             from: cluster.pods[*pod as usize].node.map_or(String::new(), |node| cluster.node_name(node).to_owned()),
             to: match place {
                 Place::Node(node) => cluster.node_name(*node).to_owned(),
-                Place::NewNode => {
-                    fresh_name(replacement.as_ref().map_or("", |replacement| &replacement.node_pool), 1)
-                }
+                Place::NewNode => fresh_name(replacement.as_ref().map_or("", |replacement| &replacement.node_pool), 1),
             },
         })
         .collect();

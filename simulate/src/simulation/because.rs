@@ -64,7 +64,8 @@ impl Scheduler<'_> {
             // Of the terms of its node affinity the one says most with which it gets farthest.
             let tried = self.as_autoscaler(|this| {
                 let tried = levels.by_terms().iter().map(|level| {
-                    let why = this.on_next(template as u32, |simulator, node| Ok(simulator.off_fresh(node, pod, level)));
+                    let why =
+                        this.on_next(template as u32, |simulator, node| Ok(simulator.off_fresh(node, pod, level)));
                     why.unwrap_or_else(|_| Some(OffPool::Sure(over_limits())))
                 });
                 tried.flatten().max_by_key(|off| match off {
@@ -74,11 +75,17 @@ impl Scheduler<'_> {
             });
             let tried = match tried {
                 // The limits are the news only where they are all that is in the way.
-                Some(OffPool::Sure(why)) if matches!(why.reason, Reason::PoolLimits | Reason::NoInstanceType | Reason::Devices) => {
-                    let unlimited = NewNode::unlimited(cluster, template as u32, crate::fresh::host_name(self.fresh.len() as u32));
+                Some(OffPool::Sure(why))
+                    if matches!(why.reason, Reason::PoolLimits | Reason::NoInstanceType | Reason::Devices) =>
+                {
+                    let unlimited =
+                        NewNode::unlimited(cluster, template as u32, crate::fresh::host_name(self.fresh.len() as u32));
                     self.as_autoscaler(|this| {
-                        let off: Option<Vec<OffPool>> =
-                            levels.by_terms().iter().map(|level| this.simulator.off_fresh(&unlimited, pod, level)).collect();
+                        let off: Option<Vec<OffPool>> = levels
+                            .by_terms()
+                            .iter()
+                            .map(|level| this.simulator.off_fresh(&unlimited, pod, level))
+                            .collect();
                         match off {
                             None => Some(OffPool::Sure(over_limits())),
                             Some(off) if why.reason == Reason::PoolLimits => off.into_iter().next(),
@@ -110,7 +117,9 @@ fn without_template(cluster: &Cluster, pod: u32, number: u32, pool: &Pool) -> Wh
         }
         _ if pool.is_static() => (Reason::PoolLimits, "it has a fixed number of nodes (replicas)"),
         PoolKind::NodePool if pool.object.is_none() => (Reason::NoInstanceType, "the NodePool is gone"),
-        _ => (Reason::NoInstanceType, "Karpenter launches nothing for a NodePool that is not Ready or is being deleted"),
+        _ => {
+            (Reason::NoInstanceType, "Karpenter launches nothing for a NodePool that is not Ready or is being deleted")
+        }
     };
     Why { reason, message: message.to_owned() }
 }
@@ -125,9 +134,15 @@ impl Simulator<'_> {
     fn off_fresh(&self, node: &NewNode, pod: u32, level: &Level) -> Option<OffPool> {
         let cluster = self.cluster;
         let (reason, message) = match self.with(node, pod, level).err()? {
-            Refusal::Taints => return untolerated(cluster, &cluster.offers.templates[node.template as usize], pod).map(OffPool::Sure),
-            Refusal::NodeAffinity => (Reason::NodeAffinity, "its node selector or affinity allows no fresh node".to_owned()),
-            Refusal::VolumeAffinity => (Reason::VolumeAffinity, "its volume cannot be reached from a fresh node".to_owned()),
+            Refusal::Taints => {
+                return untolerated(cluster, &cluster.offers.templates[node.template as usize], pod).map(OffPool::Sure);
+            }
+            Refusal::NodeAffinity => {
+                (Reason::NodeAffinity, "its node selector or affinity allows no fresh node".to_owned())
+            }
+            Refusal::VolumeAffinity => {
+                (Reason::VolumeAffinity, "its volume cannot be reached from a fresh node".to_owned())
+            }
             Refusal::HostPorts => (Reason::HostPorts, "a pod that comes with each node has its host port".to_owned()),
             Refusal::Topology => self.broken_rule(node, pod, level),
             Refusal::PoolLimits | Refusal::Isolation => return Some(OffPool::Sure(over_limits())),

@@ -122,7 +122,8 @@ impl Claims {
 
     /// What a pod has before anything is allocated for it.
     fn allocated(&self, claims: &PodClaims) -> Grant {
-        let held = |kind| if let ClaimKind::Shared(number) = kind { self.states[number as usize].held.clone() } else { None };
+        let held =
+            |kind| if let ClaimKind::Shared(number) = kind { self.states[number as usize].held.clone() } else { None };
         claims.all.iter().map(|claim| held(claim.kind)).collect()
     }
 }

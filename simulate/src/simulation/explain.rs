@@ -2,14 +2,14 @@
 
 use super::refusals::ORDER;
 use super::{Level, Place, Simulator};
-use crate::quantity::for_people;
-use crate::reason::Why;
-use crate::cluster::claims::Unallocated;
 use crate::Reason;
+use crate::cluster::claims::Unallocated;
 use crate::cluster::topology::GroupKind;
 use crate::cluster::{Node, Pod, Resource, Taint, UNSCHEDULABLE};
 use crate::fresh::Refusal;
 use crate::node_set::NodeSet;
+use crate::quantity::for_people;
+use crate::reason::Why;
 
 impl Simulator<'_> {
     /// Why a pod has no place as things stand now. What alone keeps it off a node says more than what keeps it off most.

@@ -37,7 +37,11 @@ impl Simulator<'_> {
         let (mut unallocated, mut is_hopeless) = (Unallocated::default(), false);
         let mut has_devices = |node| {
             let Some(claims) = claims else { return true };
-            let refusal = if is_hopeless { return false } else { self.claims.allocate(self.cluster, claims, node, &mut unallocated).err() };
+            let refusal = if is_hopeless {
+                return false;
+            } else {
+                self.claims.allocate(self.cluster, claims, node, &mut unallocated).err()
+            };
             // Where a selector fails on one node, kube-scheduler gives the pod up on all.
             is_hopeless = refusal.is_some_and(|refusal| refusal.is_for_all_nodes());
             lacking.iter_mut().filter(|_| refusal.is_some() && !is_hopeless).for_each(|lacking| lacking.insert(node));
@@ -53,7 +57,8 @@ impl Simulator<'_> {
 
     /// The nodes that are known to lack a pod's devices, where that stays so. A claim that is shared may be allocated meanwhile.
     pub(super) fn take_lacking(&mut self, pod: &Pod) -> Option<NodeSet> {
-        let own = pod.devices.filter(|number| self.cluster.devices.of_pods[*number as usize].shared().next().is_none())?;
+        let own =
+            pod.devices.filter(|number| self.cluster.devices.of_pods[*number as usize].shared().next().is_none())?;
         Some(self.lacks_devices.as_mut()?.remove(&own).unwrap_or_else(|| self.cluster.selection.none()))
     }
 

@@ -94,7 +94,9 @@ pub(super) fn by_terms(cluster: &Cluster, shape: u32) -> Vec<Level> {
 /// The levels of a shape that hold a wish, the strictest first.
 pub(super) fn wishful(cluster: &Cluster, shape: u32) -> Vec<Level> {
     let words = Words::of(cluster, shape, cluster.options.preferences == Preferences::Respect);
-    let has_wishes = !(words.preferred.is_empty() && words.preferred_affinity.is_empty() && words.preferred_anti_affinity.is_empty())
+    let has_wishes = !(words.preferred.is_empty()
+        && words.preferred_affinity.is_empty()
+        && words.preferred_anti_affinity.is_empty())
         || words.spread.iter().any(|(_, is_required)| !is_required)
         || cluster.offers.has_taints_that_are_wishes
         || cluster.selection.has_wishes(&cluster.names);
@@ -109,7 +111,12 @@ pub(crate) fn levels(cluster: &Cluster, shape: u32, is_karpenters: bool) -> Vec<
     } else {
         cluster.selection.has_wishes(&cluster.names)
     };
-    relaxed(cluster, shape, Words::of(cluster, shape, cluster.options.preferences == Preferences::Respect), are_taints_wishes)
+    relaxed(
+        cluster,
+        shape,
+        Words::of(cluster, shape, cluster.options.preferences == Preferences::Respect),
+        are_taints_wishes,
+    )
 }
 
 fn relaxed(cluster: &Cluster, shape: u32, mut words: Words<'_>, are_taints_wishes: bool) -> Vec<Level> {
@@ -153,9 +160,6 @@ fn level(
         requirements: cluster.offers.requirements(names, &all),
         strict: cluster.offers.requirements(names, &strict),
         tolerates_wishes: words.tolerates_wishes,
-        allows_new_nodes: words
-            .required
-            .first()
-            .is_none_or(|term| term.allows_fresh_nodes(names)),
+        allows_new_nodes: words.required.first().is_none_or(|term| term.allows_fresh_nodes(names)),
     }
 }

@@ -22,19 +22,18 @@ use std::rc::Rc;
 pub(crate) use because::OffPool;
 use claims::Claims;
 pub(crate) use claims::Grant;
-pub(crate) use pending::{Alike, Scheduler, Seat};
 use free::Free;
 use level::Level;
+pub(crate) use pending::{Alike, Scheduler, Seat};
 
+use crate::Reason;
 use crate::cluster::topology::Counts;
 use crate::cluster::{Cluster, Pod, PoolKind};
 use crate::fresh::NewNode;
 use crate::names::Name;
 use crate::node_set::NodeSet;
 use crate::plan::{Destinations, Isolation, PlanOptions, Search};
-use crate::Reason;
 use crate::reason::Why;
-
 
 /// Where a pod goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -47,7 +47,8 @@ impl Simulator<'_> {
     /// The next node of a pool with the pod on it.
     pub(super) fn on_fresh(&self, template: u32, pod: u32, level: &Level) -> Result<NewNode, Refusal> {
         let name = host_name(self.launched + u32::from(self.new_node.is_some()));
-        let mut node = NewNode::open(self.cluster, template, &[&*self.gone, &*self.removed].concat(), &Launched::default(), name)?;
+        let mut node =
+            NewNode::open(self.cluster, template, &[&*self.gone, &*self.removed].concat(), &Launched::default(), name)?;
         if self.bounds.isolation != Isolation::None && !self.removed.is_empty() {
             let pool = self.cluster.offers.templates[template as usize].pool;
             let removed = self.removed.iter().map(|node| &self.cluster.nodes[*node as usize]);

@@ -156,7 +156,12 @@ impl<'a> Scheduler<'a> {
         result
     }
 
-    fn on_launched(&mut self, pod: u32, (number, level): (usize, &Level), takes_groups: bool) -> Option<(usize, NewNode)> {
+    fn on_launched(
+        &mut self,
+        pod: u32,
+        (number, level): (usize, &Level),
+        takes_groups: bool,
+    ) -> Option<(usize, NewNode)> {
         let cluster = self.simulator.cluster;
         let of = &cluster.pods[pod as usize];
         let (requests, width) = (&cluster.shape(of).requests, cluster.resources.len());
@@ -182,8 +187,11 @@ impl<'a> Scheduler<'a> {
 
     fn launch(&mut self, pod: u32, level: &Level, takes_groups: bool) -> Option<(usize, NewNode)> {
         let cluster = self.simulator.cluster;
-        let templates = (0..).zip(&cluster.offers.templates).filter(|(_, template)| takes_groups || !template.is_of_group);
-        let node = templates.into_iter().find_map(|(template, _)| self.on_next(template, |this, node| this.with(node, pod, level)).ok())?;
+        let templates =
+            (0..).zip(&cluster.offers.templates).filter(|(_, template)| takes_groups || !template.is_of_group);
+        let node = templates
+            .into_iter()
+            .find_map(|(template, _)| self.on_next(template, |this, node| this.with(node, pod, level)).ok())?;
         self.count_daemons(node.template, node.name, 1);
         self.launched[node.template as usize].add(cluster, &node);
         self.reserve_for_daemons(&node);

@@ -1,14 +1,14 @@
 //! Which nodes refuse a pod for which reason, and the same in words.
 
 use super::{Level, Place, Simulator};
-use crate::quantity::for_people;
-use crate::reason::Why;
-use crate::cluster::claims::Unallocated;
 use crate::Reason;
+use crate::cluster::claims::Unallocated;
 use crate::cluster::topology::GroupKind;
 use crate::cluster::{Node, Pod, Resource, Taint, UNSCHEDULABLE};
 use crate::fresh::Refusal;
 use crate::node_set::NodeSet;
+use crate::quantity::for_people;
+use crate::reason::Why;
 
 /// In the order in which kube-scheduler asks its plugins.
 pub(super) const ORDER: [Reason; 11] = [
@@ -36,7 +36,8 @@ impl Simulator<'_> {
         let is_cordon = |taint: &&Taint| cluster.text(taint.key) == UNSCHEDULABLE;
         let cordoned = NodeSet::of(nodes, |node| {
             let Node { is_cordoned, taints, .. } = &cluster.nodes[node];
-            !is_cordoned || taints.iter().filter(is_cordon).all(|taint| taint.is_tolerated(&cluster.names, &shape.tolerations))
+            !is_cordoned
+                || taints.iter().filter(is_cordon).all(|taint| taint.is_tolerated(&cluster.names, &shape.tolerations))
         });
         let mut tolerated = cluster.selection.by_taints(&cluster.names, &shape.tolerations, !level.tolerates_wishes);
         // A cordon is a taint too, and counts once.
@@ -125,14 +126,20 @@ impl Simulator<'_> {
         let (devices, claims) = (&self.cluster.devices, self.claims_of(pod)?);
         let mut unallocated = Unallocated::default();
         let mut refusal = |node: u32| self.claims.allocate(self.cluster, claims, node, &mut unallocated).err();
-        nodes.iter().copied().find(|node| refusal(*node).is_some_and(|refusal| refusal.is_for_all_nodes())).or_else(|| {
-            let (unused, mut unallocated) = (&devices.unused, Unallocated::default());
-            let would_do = |node: &u32| {
-                unallocated.collect(claims, &self.claims.states, &self.cluster.allocatables[*node as usize]);
-                devices.inventory.allocate(&devices.catalog, unused, *node, &unallocated.specs).is_ok()
-            };
-            nodes.iter().copied().find(would_do).or_else(|| nodes.iter().copied().find(|node| devices.nodes.contains(*node)))
-        })
+        nodes.iter().copied().find(|node| refusal(*node).is_some_and(|refusal| refusal.is_for_all_nodes())).or_else(
+            || {
+                let (unused, mut unallocated) = (&devices.unused, Unallocated::default());
+                let would_do = |node: &u32| {
+                    unallocated.collect(claims, &self.claims.states, &self.cluster.allocatables[*node as usize]);
+                    devices.inventory.allocate(&devices.catalog, unused, *node, &unallocated.specs).is_ok()
+                };
+                nodes
+                    .iter()
+                    .copied()
+                    .find(would_do)
+                    .or_else(|| nodes.iter().copied().find(|node| devices.nodes.contains(*node)))
+            },
+        )
     }
 
     /// Why a node has no devices for a pod.
@@ -141,7 +148,12 @@ impl Simulator<'_> {
         devices.kept_off(names, claims, &self.claims.states, |reach| reach.nodes.contains(node)).or_else(|| {
             let mut unallocated = Unallocated::default();
             let refusal = self.claims.allocate(self.cluster, claims, node, &mut unallocated).err()?;
-            Some(devices.explain(names, (&devices.inventory, &self.claims.usage, node), (claims, &unallocated), refusal))
+            Some(devices.explain(
+                names,
+                (&devices.inventory, &self.claims.usage, node),
+                (claims, &unallocated),
+                refusal,
+            ))
         })
     }
 
@@ -150,9 +162,12 @@ impl Simulator<'_> {
         let shape = cluster.shape(&cluster.pods[pod as usize]);
         let Some(node) = self.example(pod, reason, nodes) else { return "no other node is open to it".to_owned() };
         let example = cluster.node_name(node);
-        let such = if nodes.len() == 1 { example.to_owned() } else { format!("{} nodes, {example} among them", nodes.len()) };
+        let such =
+            if nodes.len() == 1 { example.to_owned() } else { format!("{} nodes, {example} among them", nodes.len()) };
         match reason {
-            Reason::Resources => self.missing(shape, nodes).map_or_else(|| format!("there is no room on {such}"), |(_, words)| words),
+            Reason::Resources => {
+                self.missing(shape, nodes).map_or_else(|| format!("there is no room on {such}"), |(_, words)| words)
+            }
             Reason::Devices => self.no_devices(pod, node).unwrap_or_else(|| format!("its devices are not on {such}")),
             Reason::Unschedulable => format!("a cordon keeps it off {such}"),
             Reason::Taints => {

@@ -31,7 +31,8 @@ pub(super) fn differences(cluster: &Cluster, published: &Published<'_>, one: &Pr
     let own = facts(cluster, published, one, model.node, true);
     let mut others: BTreeMap<(u8, String), BTreeMap<String, Vec<u32>>> = BTreeMap::new();
     let of_pool = (0..).zip(&cluster.nodes).filter(|(_, node)| node.pool.is_some() && node.pool == one.pool);
-    for (number, node) in of_pool.filter(|(number, node)| *number != model.node && node.is_there && node.is_initialized) {
+    for (number, node) in of_pool.filter(|(number, node)| *number != model.node && node.is_there && node.is_initialized)
+    {
         // Machines of another type differ in all that comes with it, which says nothing more.
         let is_alike = node.instance_type == one.instance_type;
         let its = facts(cluster, published, one, number, is_alike);
@@ -72,7 +73,8 @@ fn facts(cluster: &Cluster, published: &Published<'_>, one: &Predicted, number: 
         if pod.is_static() {
             facts.insert((2, format!("static pod {namespace}/{}", static_name(names, pod, node))), "one".to_owned());
         } else if pod.is_daemon() && is_alike {
-            facts.insert((6, format!("pod of the DaemonSet {namespace}/{}", cluster.text(pod.owner))), "one".to_owned());
+            facts
+                .insert((6, format!("pod of the DaemonSet {namespace}/{}", cluster.text(pod.owner))), "one".to_owned());
         }
     }
     if !is_alike {
@@ -99,19 +101,27 @@ fn devices(facts: &mut Facts, published: &Published<'_>, one: &Predicted, node: 
     let slices = published.of(node);
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     let mut values: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for (driver, device) in slices.iter().flat_map(|slice| slice.devices.iter().map(|device| (&*slice.driver, device))) {
+    for (driver, device) in slices.iter().flat_map(|slice| slice.devices.iter().map(|device| (&*slice.driver, device)))
+    {
         *counts.entry(driver).or_default() += 1;
-        for (name, value) in device.attributes.iter().filter(|(name, _)| !one.carried.machine.identifying.contains(id(name))) {
+        for (name, value) in
+            device.attributes.iter().filter(|(name, _)| !one.carried.machine.identifying.contains(id(name)))
+        {
             values.entry(format!("attribute {name} of {driver}")).or_default().insert(attribute(value));
         }
         for (name, capacity) in &device.capacity {
-            values.entry(format!("capacity {name} of {driver}")).or_default().insert(for_people(name, capacity.value.milli()));
+            values
+                .entry(format!("capacity {name} of {driver}"))
+                .or_default()
+                .insert(for_people(name, capacity.value.milli()));
         }
         for taint in &device.taints {
             values.entry(format!("device taint {} of {driver}", taint.key)).or_default().insert(device.name.clone());
         }
     }
-    facts.extend(counts.into_iter().map(|(driver, count)| ((OF_TYPE, format!("devices of {driver}")), count.to_string())));
+    facts.extend(
+        counts.into_iter().map(|(driver, count)| ((OF_TYPE, format!("devices of {driver}")), count.to_string())),
+    );
     facts.extend(values.into_iter().map(|(topic, values)| ((4, topic), Vec::from_iter(values).join(" and "))));
 }
 

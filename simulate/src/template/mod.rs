@@ -49,7 +49,12 @@ struct Predicted {
 }
 
 /// What fresh nodes of these pools, or like these nodes, will carry; without names, those of all pools.
-pub fn templates(builder: Builder, now: Timestamp, options: Options, names: &[String]) -> Result<TemplateReport, NotFound> {
+pub fn templates(
+    builder: Builder,
+    now: Timestamp,
+    options: Options,
+    names: &[String],
+) -> Result<TemplateReport, NotFound> {
     let (mut cluster, rest) = builder.finish_for(Purpose::Fit, now, options);
     let subjects: Vec<Subject> = match names {
         [] => (0..cluster.pools.len() as u32).map(Subject::Pool).collect(),
@@ -99,7 +104,8 @@ fn predict(cluster: &mut Cluster, rest: &Rest, subjects: &[Subject]) -> Vec<Pred
         let name = predictor.names.intern(&name);
         let (names, nodes) = (&mut *predictor.names, predictor.nodes);
         let of_object = pool.and_then(|pool| predictor.pools[pool as usize].object.as_ref());
-        let taints = of_object.map(|pool| pool.spec.template.spec.taints.iter().map(|taint| Taint::of(names, taint)).collect());
+        let taints =
+            of_object.map(|pool| pool.spec.template.spec.taints.iter().map(|taint| Taint::of(names, taint)).collect());
         let taints = taints.or_else(|| Some(model.as_ref()?.taints(names, nodes))).unwrap_or_default();
         let static_pods = model.as_ref().map(|model| predictor.static_pods(model)).unwrap_or_default();
         let (model, mut labels, instance_type, allocatable) = match (of_pool, model) {
@@ -169,19 +175,23 @@ fn first_launched(cluster: &Cluster, template: &Template) -> OfPool {
     price::by_price(cluster, &template.requirements, &mut types);
     let holds = |number: &&u32| {
         let carried = template.types.iter().filter(|(other, _)| other == *number);
-        carried.into_iter().all(|(_, carried)| template.carried[*carried as usize].fits_into(&one(**number).allocatable))
+        carried
+            .into_iter()
+            .all(|(_, carried)| template.carried[*carried as usize].fits_into(&one(**number).allocatable))
     };
     let chosen = types.iter().find(holds).or(types.first()).map(|number| one(*number));
     let mut all: Requirements = template.requirements.clone();
     if let Some(chosen) = chosen {
         let price = |offer: &&crate::fresh::Offer| offer.price.unwrap_or(f64::MAX);
-        let offer = chosen.offers_for(cluster, &template.requirements).min_by(|one, other| price(one).total_cmp(&price(other)));
+        let offer =
+            chosen.offers_for(cluster, &template.requirements).min_by(|one, other| price(one).total_cmp(&price(other)));
         all.add_all(&cluster.names, &chosen.requirements);
         offer.iter().for_each(|offer| all.add_all(&cluster.names, &offer.requirements));
     }
     let listed = all.iter().filter(|(_, requirement)| requirement.is_listed());
     let first = |values: &[Name]| values.iter().copied().min_by_key(|value| cluster.text(*value));
-    let mut labels: Vec<_> = listed.filter_map(|(key, requirement)| Some((key, first(requirement.values())?))).collect();
+    let mut labels: Vec<_> =
+        listed.filter_map(|(key, requirement)| Some((key, first(requirement.values())?))).collect();
     // Every kubelet says its system, and DaemonSets select by it; that of a pool that is silent is the usual one.
     let os = cluster.names.find("kubernetes.io/os").zip(cluster.names.find("linux"));
     labels.extend(os.filter(|(key, _)| all.get(*key).is_none()));

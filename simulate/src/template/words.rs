@@ -15,7 +15,12 @@ pub(crate) fn fresh_name(pool: &str, number: usize) -> String {
 }
 
 /// The devices of a claim: live ones, or those of the fresh node of this name.
-pub(crate) fn allocated(cluster: &Cluster, claim: Name, allocation: &Allocation, fresh: Option<(&Machine, &str)>) -> Vec<AllocatedDevice> {
+pub(crate) fn allocated(
+    cluster: &Cluster,
+    claim: Name,
+    allocation: &Allocation,
+    fresh: Option<(&Machine, &str)>,
+) -> Vec<AllocatedDevice> {
     let inventory = fresh.map_or(&cluster.devices.inventory, |(machine, _)| &machine.inventory);
     let named = allocation.results().map(|result| {
         let device = inventory.device(result.device);
