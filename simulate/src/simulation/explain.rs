@@ -3,12 +3,9 @@
 use super::refusals::ORDER;
 use super::{Level, Place, Simulator};
 use crate::Reason;
-use crate::cluster::claims::Unallocated;
-use crate::cluster::topology::GroupKind;
-use crate::cluster::{Node, Pod, Resource, Taint, UNSCHEDULABLE};
+use crate::cluster::Pod;
 use crate::fresh::Refusal;
 use crate::node_set::NodeSet;
-use crate::quantity::for_people;
 use crate::reason::Why;
 
 impl Simulator<'_> {

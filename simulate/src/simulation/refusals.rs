@@ -1,14 +1,12 @@
 //! Which nodes refuse a pod for which reason, and the same in words.
 
-use super::{Level, Place, Simulator};
+use super::{Level, Simulator};
 use crate::Reason;
 use crate::cluster::claims::Unallocated;
 use crate::cluster::topology::GroupKind;
-use crate::cluster::{Node, Pod, Resource, Taint, UNSCHEDULABLE};
-use crate::fresh::Refusal;
+use crate::cluster::{Node, Resource, Taint, UNSCHEDULABLE};
 use crate::node_set::NodeSet;
 use crate::quantity::for_people;
-use crate::reason::Why;
 
 /// In the order in which kube-scheduler asks its plugins.
 pub(super) const ORDER: [Reason; 11] = [
