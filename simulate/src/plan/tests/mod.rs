@@ -2,6 +2,7 @@ use serde_json::json;
 
 mod candidates;
 mod deadline;
+mod devices;
 mod diagnosis;
 mod instance_types;
 mod lanes;

@@ -1,13 +1,18 @@
 //! Small clusters for tests.
 
+pub(crate) mod devices;
+
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use proptest::test_runner::{Config, RngSeed};
+use serde::de::DeserializeSeed as _;
 use serde_json::{Value, json};
 
-use crate::objects::Object;
+use crate::fit::{FitReport, Question, fit};
+use crate::objects::{Kind, Object};
 use crate::plan::{Plan, PlanOptions, plan};
+use crate::template::{TemplateReport, templates};
 use crate::{Builder, Cluster, InstanceType, Offering, Options};
 
 /// How properties are tried: the same cases every time. Those who look for more ask for other ones, as
@@ -18,6 +23,11 @@ pub(crate) fn runner(cases: u32) -> Config {
 
 /// The tests' moment.
 pub(crate) const NOW: &str = "2026-12-24T12:00:00Z";
+
+/// The same as a time.
+pub(crate) fn now() -> Timestamp {
+    NOW.parse().unwrap()
+}
 
 /// A cluster of Karpenter's nodes with four cores each, in one zone, unless it is said otherwise.
 #[derive(Clone, Debug, Default)]
@@ -123,6 +133,31 @@ impl Scene {
         self.with(pod)
     }
 
+    /// With so many pending pods, `NAME-1` and so on.
+    pub(crate) fn pending(self, name: &str, count: usize, cpu: &str, over: &Value) -> Self {
+        let unscheduled = json!({"status": {"phase": "Pending", "startTime": null,
+            "conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}]}});
+        (1..=count).fold(self, |scene, number| {
+            let name = format!("{name}-{number}");
+            scene.pod(&name, "", cpu, over).change(&name, &unscheduled)
+        })
+    }
+
+    /// With a DaemonSet whose pods have this over their spec.
+    pub(crate) fn daemon_set(self, name: &str, cpu: &str, over: &Value) -> Self {
+        let mut spec = json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]});
+        merge(&mut spec, over);
+        self.with(json!({"kind": "DaemonSet", "metadata": {"name": name, "namespace": "shop"},
+            "spec": {"template": {"metadata": {"labels": {"app": name}}, "spec": spec}}}))
+    }
+
+    /// With the pod of a DaemonSet on a node, `SET-NODE`.
+    pub(crate) fn daemon_pod(self, set: &str, node: &str, cpu: &str, over: &Value) -> Self {
+        let (name, owner) =
+            (format!("{set}-{node}"), json!([{"apiVersion": "apps/v1", "kind": "DaemonSet", "name": set}]));
+        self.pod(&name, node, cpu, over).change(&name, &json!({"metadata": {"ownerReferences": owner}}))
+    }
+
     /// With a type that can be launched on demand in the zones.
     pub(crate) fn offer(mut self, name: &str, cpu: i64, price: f64, zones: &[&str]) -> Self {
         let is = |key: &str, values: &[&str]| crate::objects::Requirement::one_of(key, values.iter().copied());
@@ -168,14 +203,32 @@ impl Scene {
         shuffled
     }
 
-    pub(crate) fn cluster(&self) -> Cluster {
+    pub(crate) fn builder(&self) -> Builder {
         let mut builder = Builder::default();
         builder.instance_types(self.types.clone());
         builder.karpenter_metrics(self.metrics.clone());
         for object in &self.objects {
             builder.take(object_of(object));
         }
-        builder.finish(NOW.parse::<Timestamp>().unwrap(), self.options.clone())
+        builder
+    }
+
+    pub(crate) fn cluster(&self) -> Cluster {
+        self.builder().finish(now(), self.options.clone())
+    }
+
+    /// Of all pending pods.
+    pub(crate) fn fit(&self) -> FitReport {
+        self.ask(Question::default())
+    }
+
+    pub(crate) fn ask(&self, question: Question) -> FitReport {
+        fit(self.builder(), now(), self.options.clone(), question).unwrap()
+    }
+
+    /// Of all pools.
+    pub(crate) fn templates(&self) -> TemplateReport {
+        templates(self.builder(), now(), self.options.clone(), &[]).unwrap()
     }
 
     pub(crate) fn plan(&self, options: &PlanOptions) -> Plan {
@@ -185,23 +238,6 @@ impl Scene {
 
 /// An object by its kind.
 pub(crate) fn object_of(value: &Value) -> Object {
-    fn read<T: serde::de::DeserializeOwned + Into<Object>>(value: &Value) -> Object {
-        serde_json::from_value::<T>(value.clone()).unwrap().into()
-    }
-    use crate::objects as o;
-    match value["kind"].as_str().unwrap() {
-        "Node" => read::<o::Node>(value),
-        "Pod" => read::<o::Pod>(value),
-        "Namespace" => read::<o::Namespace>(value),
-        "NodePool" => read::<o::NodePool>(value),
-        "NodeClaim" => read::<o::NodeClaim>(value),
-        "PodDisruptionBudget" => read::<o::PodDisruptionBudget>(value),
-        "DaemonSet" => read::<o::DaemonSet>(value),
-        "PersistentVolumeClaim" => read::<o::PersistentVolumeClaim>(value),
-        "PersistentVolume" => read::<o::PersistentVolume>(value),
-        "StorageClass" => read::<o::StorageClass>(value),
-        "CSINode" => read::<o::CsiNode>(value),
-        "Event" => read::<o::Event>(value),
-        other => panic!("no test needs a {other}"),
-    }
+    let kind = Kind::ALL.iter().find(|kind| value["kind"] == kind.name()).unwrap();
+    kind.deserialize(value).unwrap()
 }

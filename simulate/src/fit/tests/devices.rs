@@ -1,0 +1,237 @@
+//! Pods with claims.
+
+use super::*;
+use crate::testing::devices::{gpus, own, request, selecting, shared};
+
+/// A group whose one node has no GPU left.
+fn used_up(count: usize) -> Scene {
+    Scene::with_classes().gpu_node("a", count).taken("a", count)
+}
+
+fn doubts(report: &FitReport) -> Vec<(&str, Reason)> {
+    report.unpredictable.iter().map(|one| (one.pod.as_deref().unwrap_or("-"), one.reason)).collect()
+}
+
+fn devices(pod: &PodFit) -> Vec<String> {
+    pod.devices.iter().map(|one| format!("{} {} {}/{}", one.claim, one.request, one.pool, one.device)).collect()
+}
+
+#[test]
+fn a_missing_daemon_set_that_claims_one_of_two_gpus_makes_two_pods_need_two_nodes() {
+    let pending = |scene: Scene| scene.pending("train", 2, "1", &spec(own("one"))).fit();
+    assert_eq!(fresh(&pending(used_up(2))), [("gpu", 1)]);
+    let report = pending(used_up(2).daemon_set("monitor", "100m", &own("one")));
+    assert_eq!(fresh(&report), [("gpu", 2)]);
+    assert_eq!(devices(&report.pods[1]), ["one gpu gpu (new 2)/gpu-1"]);
+}
+
+#[test]
+fn daemons_that_hold_two_of_three_devices_make_three_pods_need_three_nodes() {
+    let scene =
+        ["log", "monitor"].into_iter().zip(0..).fold(used_up(3).without(&["ResourceClaim"]), |scene, (set, number)| {
+            let scene = scene.daemon_set(set, "0", &own("one")).daemon_pod(set, "a", "0", &json!({}));
+            scene.holding(&format!("{set}-a"), "a", &format!("gpu-{number}"))
+        });
+    let scene = scene.allocated("other", "a", "gpu-2", 1).pending("train", 3, "1", &spec(own("one")));
+    assert_eq!(fresh(&scene.fit()), [("gpu", 3)]);
+    assert_eq!(fresh(&scene.without(&["DaemonSet", "ResourceClaimTemplate"]).fit()), [("gpu", 3)]);
+}
+
+#[test]
+fn a_claim_for_a_local_and_a_global_device_leaves_only_its_pod_unpredictable() {
+    let mixed = |scene: Scene| {
+        let scene = scene.fabric(1).claim_template("mixed", &[request("gpu", 1), request("nic", 1)]);
+        scene.group_node("plain", "plain", &json!({})).pending("mixed", 1, "1", &spec(own("mixed"))).pending(
+            "train",
+            1,
+            "1",
+            &spec(own("one")),
+        )
+    };
+    let report = mixed(used_up(1)).fit();
+    assert_eq!(places(&report), ["-", "gpu (new 1)"]);
+    assert_eq!(doubts(&report), [("shop/mixed-1", Reason::NonLocalDevice)]);
+    assert_eq!(report.unpredictable[0].claim.as_deref(), Some("mixed"));
+    // On a node that exists it is given both.
+    let report = mixed(Scene::with_classes().gpu_node("a", 2)).fit();
+    assert_eq!(devices(&report.pods[0]), ["mixed gpu a/gpu-0", "mixed nic fabric/nic-0"]);
+    assert_eq!(doubts(&report), []);
+}
+
+#[test]
+fn a_daemon_set_with_such_a_claim_is_named_and_takes_its_cpu_all_the_same() {
+    let scene = used_up(4).fabric(1).claim_template("net", &[request("nic", 1)]).daemon_set("agent", "2", &own("net"));
+    let report = scene.pending("train", 2, "2", &spec(own("one"))).fit();
+    assert_eq!(fresh(&report), [("gpu", 2)]);
+    assert_eq!(doubts(&report), [("shop/agent", Reason::NonLocalDevice)]);
+}
+
+#[test]
+fn slices_of_a_type_that_count_none_are_incomplete_and_fit_where_they_count_one_or_leave_it_out() {
+    for (count, fits) in [(json!(0), false), (json!(2), false), (json!(1), true), (Value::Null, true)] {
+        let slice =
+            json!({"driver": "gpu.example.com", "pool": {"resourceSliceCount": count}, "devices": [{"name": "gpu-0"}]});
+        let scene =
+            Scene::with_classes().pool("gpu", &json!({})).offer("m4", 4, 0.1, &["a"]).offer("g4", 4, 1.0, &["a"]);
+        let report = scene.bringing(slice).pending("train", 1, "1", &spec(own("one"))).fit();
+        if fits {
+            assert_eq!(report.fresh_nodes[0].instance_types, ["g4"], "{count}");
+            assert_eq!(devices(&report.pods[0]), ["one gpu gpu (new 1)/gpu-0"]);
+        } else {
+            assert_eq!(
+                doubts(&report),
+                [("-", Reason::IncompletePool), ("shop/train-1", Reason::IncompletePool)],
+                "{count}"
+            );
+            assert!(report.pods[0].because[0].message.contains("incomplete"), "{:?}", report.pods);
+        }
+    }
+}
+
+#[test]
+fn what_cannot_be_told_of_a_selector_stays_with_its_pod() {
+    let table = [
+        ("device.attributes['gpu.example.com'].uuid == 'GPU-a-0'", Some(Reason::PinnedDevice), "-"),
+        ("device.attributes['gpu.example.com'].uuid != 'GPU-a-0'", None, "gpu (new 1)"),
+        ("device.attributes['gpu.example.com'].uuid.startsWith('GPU-')", None, "gpu (new 1)"),
+        ("device.attributes['gpu.example.com'].model == 'h100'", None, "-"),
+        ("device.attributes['gpu.example.com'].unknown == 1", None, "-"),
+        ("device.attributes[", Some(Reason::InvalidSelector), "-"),
+    ];
+    for (expression, doubt, place) in table {
+        let scene =
+            used_up(2).claim_template("odd", &[selecting(expression)]).pending("odd", 1, "1", &spec(own("odd")));
+        let report = scene.pending("train", 1, "1", &spec(own("one"))).fit();
+        assert_eq!(places(&report), [place, "gpu (new 1)"], "{expression}");
+        assert_eq!(doubts(&report), Vec::from_iter(doubt.map(|reason| ("shop/odd-1", reason))), "{expression}");
+    }
+}
+
+#[test]
+fn an_attribute_that_differs_on_all_devices_of_several_nodes_pins_whatever_its_name() {
+    let numbered = |node: &str| {
+        spec(json!({"devices": [0, 1].map(|number| json!({"name": format!("gpu-{number}"),
+        "attributes": {"board": {"string": format!("{node}{number}")}, "index": {"int": number}}}))}))
+    };
+    let scene =
+        used_up(2).gpu_node("b", 2).taken("b", 2).change("a-gpus", &numbered("a")).change("b-gpus", &numbered("b"));
+    let of = |expression: &str| {
+        let template = [selecting(&format!("device.attributes['gpu.example.com'].{expression}"))];
+        scene.clone().claim_template("odd", &template).pending("odd", 1, "1", &spec(own("odd"))).fit()
+    };
+    assert_eq!(doubts(&of("board == 'a1'")), [("shop/odd-1", Reason::PinnedDevice)]);
+    assert_eq!(doubts(&of("board == 'b1'")), [("shop/odd-1", Reason::PinnedDevice)]);
+    assert_eq!(places(&of("index == 1")), ["gpu (new 1)"]);
+}
+
+#[test]
+fn a_selector_that_fails_on_one_node_keeps_the_pod_off_all() {
+    let without = spec(json!({"devices": [{"name": "gpu-0"}]}));
+    let template = [selecting("device.attributes['gpu.example.com'].model == 'a100'")];
+    for failing in ["a-gpus", "b-gpus"] {
+        let scene = Scene::with_classes().gpu_node("a", 1).gpu_node("b", 1).change(failing, &without);
+        let report = scene.claim_template("odd", &template).pending("odd", 1, "1", &spec(own("odd"))).fit();
+        assert_eq!(because(&report)[0], "Devices 2", "{failing}");
+        assert!(report.pods[0].because[0].message.contains("model"), "{:?}", report.pods);
+    }
+}
+
+#[test]
+fn the_node_that_is_named_for_too_few_devices_is_one_that_has_some() {
+    let scene = Scene::with_classes()
+        .group_node("a", "", &json!({}))
+        .group_node("b", "", &json!({}))
+        .gpus("b", 2)
+        .taken("b", 1);
+    let report = scene.claim_template("two", &[request("gpu", 2)]).pending("train", 1, "1", &spec(own("two"))).fit();
+    let because = &report.pods[0].because[0];
+    assert_eq!((because.nodes, because.example.as_deref()), (Some(2), Some("b")));
+    assert_eq!(because.message, "claim two: 1 of 2 devices is free, 2 are needed");
+}
+
+#[test]
+fn pods_that_share_a_claim_go_where_the_first_has_bound_it() {
+    let sharing = |scene: Scene| scene.claim("team", "gpu").pending("train", 3, "2", &spec(shared("team"))).fit();
+    assert_eq!(places(&sharing(Scene::with_classes().gpu_node("a", 2).gpu_node("b", 2))), ["a", "a", "-"]);
+    let report = sharing(used_up(2));
+    assert_eq!(places(&report), ["gpu (new 1)", "gpu (new 1)", "-"]);
+    assert_eq!(devices(&report.pods[1]), ["team gpu gpu (new 1)/gpu-0"]);
+    assert_eq!(because(&report), ["Devices 1", "Devices gpu"]);
+}
+
+#[test]
+fn a_shared_claim_that_all_nodes_reach_takes_pods_until_its_reservations_are_gone() {
+    let scene = |reserved| used_up(1).fabric(1).allocated("net", "fabric", "nic-0", reserved);
+    let report = scene(254).pending("web", 3, "3", &spec(shared("net"))).fit();
+    assert_eq!(places(&report), ["a", "gpu (new 1)", "-"]);
+    assert!(report.pods[2].because[1].message.contains("256"), "{:?}", report.pods[2]);
+    let report = scene(254).daemon_set("agent", "0", &shared("net")).pending("web", 3, "3", &json!({})).fit();
+    assert_eq!(doubts(&report), [("shop/agent", Reason::SharedClaim)]);
+    assert_eq!(
+        doubts(&scene(253).daemon_set("agent", "0", &shared("net")).pending("web", 3, "3", &json!({})).fit()),
+        []
+    );
+}
+
+#[test]
+fn a_daemon_set_that_watches_all_devices_takes_none() {
+    let all =
+        json!({"name": "all", "exactly": {"deviceClassName": "gpu", "allocationMode": "All", "adminAccess": true}});
+    let scene =
+        Scene::with_classes().gpu_node("a", 2).claim_template("all", &[all]).daemon_set("monitor", "0", &own("all"));
+    assert_eq!(
+        places(&scene.pending("train", 4, "1", &spec(own("one"))).fit()),
+        ["a", "a", "gpu (new 1)", "gpu (new 1)"]
+    );
+}
+
+#[test]
+fn the_alternative_that_was_taken_is_named() {
+    let of = |name: &str, count: i64| json!({"name": name, "deviceClassName": "gpu", "count": count});
+    let either = json!({"name": "main", "firstAvailable": [of("large", 4), of("medium", 1)]});
+    let scene = Scene::with_classes().gpu_node("a", 2).claim_template("any", &[either]);
+    assert_eq!(devices(&scene.pending("train", 1, "1", &spec(own("any"))).fit().pods[0]), ["any main/medium a/gpu-0"]);
+}
+
+#[test]
+fn an_extended_resource_comes_from_a_plugin_where_a_node_has_one_and_else_from_its_class() {
+    let asks = spec(json!({"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "1"}}}]}));
+    let mut scene = Scene::with_classes()
+        .change("gpu", &spec(json!({"extendedResourceName": "example.com/gpu"})))
+        .gpu_node("a", 1)
+        .group_node("b", "", &json!({"status": {"allocatable": {"example.com/gpu": "1"}}}))
+        .pending("train", 4, "0", &asks);
+    let report = scene.fit();
+    assert_eq!(places(&report), ["a", "b", "gpu (new 1)", "gpu (new 2)"]);
+    assert_eq!(report.pods.iter().map(|pod| pod.devices.len()).collect::<Vec<_>>(), [1, 0, 1, 1]);
+    scene.options.kubernetes_version = "1.35".parse().ok();
+    assert_eq!(places(&scene.fit()), ["b", "-", "-", "-"]);
+    scene.options.feature_gates.push(("DRAExtendedResource".to_owned(), true));
+    assert_eq!(places(&scene.fit())[0], "a");
+}
+
+#[test]
+fn a_pool_of_whose_machines_nothing_tells_is_unpredictable_and_one_that_is_known_to_have_none_is_not() {
+    let scene = Scene::with_classes().pool("gpu", &json!({})).offer("m4", 4, 0.1, &["a"]).pending(
+        "train",
+        1,
+        "1",
+        &spec(own("one")),
+    );
+    assert_eq!(doubts(&scene.fit()), [("shop/train-1", Reason::UnknownDevices)]);
+    let known = scene.clone().node("a", "gpu", &json!({})).offer("m8", 8, 0.2, &["a"]).fit();
+    assert_eq!((doubts(&known), because(&known)), (vec![], vec!["Devices 1".to_owned(), "Devices gpu".to_owned()]));
+    assert_eq!(fresh(&scene.bringing(gpus("", 1)).fit()), [("gpu", 1)]);
+}
+
+#[test]
+fn a_device_that_its_driver_hides_while_it_is_allocated_is_on_a_fresh_node() {
+    let template = [selecting("device.attributes['gpu.example.com'].model == 'a100'")];
+    let scene = Scene::with_classes()
+        .gpu_node("a", 0)
+        .taken("a", 1)
+        .change("a-0", &spec(json!({"devices": {"requests": template}})));
+    let scene = scene.claim_template("a100", &template).pending("train", 2, "1", &spec(own("a100")));
+    assert_eq!(fresh(&scene.fit()), [("gpu", 2)]);
+    assert_eq!(fresh(&scene.without(&["ResourceSlice"]).fit()), [("gpu", 2)]);
+}

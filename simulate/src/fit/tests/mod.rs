@@ -1,0 +1,229 @@
+mod devices;
+mod fresh;
+mod properties;
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::Reason;
+use crate::testing::devices::spec;
+use crate::testing::{Scene, now};
+
+/// Where each pod goes: `-` for nowhere.
+fn places(report: &FitReport) -> Vec<&str> {
+    report.pods.iter().map(|pod| pod.on.as_deref().unwrap_or("-")).collect()
+}
+
+/// How many fresh nodes of each pool.
+fn fresh(report: &FitReport) -> Vec<(&str, usize)> {
+    report.fresh_nodes.iter().map(|nodes| (&*nodes.node_pool, nodes.count)).collect()
+}
+
+/// What keeps the last pod off: the reason, with how many nodes or which pool.
+fn because(report: &FitReport) -> Vec<String> {
+    let word = |one: &Because| match (&one.node_pool, one.nodes) {
+        (Some(pool), _) => format!("{} {pool}", one.reason.as_str()),
+        (None, Some(nodes)) => format!("{} {nodes}", one.reason.as_str()),
+        (None, None) => one.reason.as_str().to_owned(),
+    };
+    report.pods.last().unwrap().because.iter().map(word).collect()
+}
+
+/// Nodes of no pool, so that none comes.
+fn fixed(names: &[&str]) -> Scene {
+    names.iter().fold(Scene::default(), |scene, name| scene.group_node(name, "", &json!({})))
+}
+
+fn manifest(name: &str, spec: &Value) -> Pod {
+    serde_json::from_value(json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec})).unwrap()
+}
+
+fn asking(pods: Vec<Pod>) -> Question {
+    Question { pods, has_manifests: true, ..Question::default() }
+}
+
+fn away_from(app: &str, kind: &str, key: &str) -> Value {
+    let term = json!({"topologyKey": key, "labelSelector": {"matchLabels": {"app": app}}});
+    spec(json!({"affinity": {kind: {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}}))
+}
+
+#[test]
+fn pods_are_taken_by_priority_then_by_age_then_by_name() {
+    let scene = fixed(&["a"])
+        .pending("young", 2, "2", &json!({}))
+        .pending("old", 1, "1", &json!({"metadata": {"creationTimestamp": "2026-01-01T00:00:00Z"}}))
+        .pending("urgent", 1, "1", &spec(json!({"priority": 7})));
+    let report = scene.fit();
+    let order: Vec<&str> = report.pods.iter().map(|pod| &*pod.pod).collect();
+    assert_eq!(order, ["shop/urgent-1", "shop/old-1", "shop/young-1", "shop/young-2"]);
+    assert_eq!(places(&report), ["a", "a", "a", "-"]);
+}
+
+#[test]
+fn each_node_counts_once_for_the_first_plugin_that_refuses_and_the_commonest_reason_comes_first() {
+    let tainted = spec(json!({"taints": [{"key": "team", "value": "x", "effect": "NoSchedule"}]}));
+    let scene = fixed(&["cordoned", "full-1", "full-2", "tainted"])
+        .change("cordoned", &spec(json!({"unschedulable": true})))
+        .change("cordoned", &tainted)
+        .change("tainted", &tainted)
+        .pod("some-1", "full-1", "3", &json!({}))
+        .pod("some-2", "full-2", "2500m", &json!({}))
+        .pending("web", 1, "2", &json!({}));
+    let report = scene.fit();
+    assert_eq!(because(&report), ["Resources 2", "Unschedulable 1", "Taints 1"]);
+    let first = &report.pods[0].because[0];
+    assert_eq!(first.example.as_deref(), Some("full-2"));
+    assert_eq!(first.message, "it asks for 2 cpu, and the most that is left on a node is 1500m (full-2)");
+}
+
+#[test]
+fn a_pod_that_can_be_nowhere_yet_says_for_what_it_waits_and_takes_no_room() {
+    let table = [
+        (json!({"schedulingGates": [{"name": "kueue"}]}), "SchedulingGates"),
+        (json!({"resourceClaims": [{"name": "gpu", "resourceClaimName": "gone"}]}), "ClaimNotFound"),
+        (json!({"resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": "gone"}]}), "ClaimNotFound"),
+        (json!({"resourceClaims": [{"name": "gpu"}]}), "ClaimNotFound"),
+        (json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "gone"}}]}), "VolumeNotFound"),
+    ];
+    for (over, reason) in table {
+        let scene = Scene::default().group_node("a", "general", &json!({})).pending("web", 1, "4", &spec(over.clone()));
+        assert_eq!(because(&scene.fit()), [reason], "{over}");
+        assert_eq!(places(&scene.pending("worker", 1, "4", &json!({})).fit()), ["-", "a"], "{over}");
+    }
+}
+
+#[test]
+fn a_named_pod_is_asked_alone_and_one_that_is_bound_is_where_it_is() {
+    let scene = fixed(&["a"]).pod("db-0", "a", "1", &json!({})).pending("web", 2, "3", &json!({}));
+    let named = |name: &str| Question { named: vec![("shop".into(), name.into())], ..Question::default() };
+    assert_eq!(places(&scene.fit()), ["a", "-"]);
+    assert_eq!(places(&scene.ask(named("web-2"))), ["a"]);
+    let bound = scene.ask(named("db-0"));
+    assert!(bound.pods[0].bound && places(&bound) == ["a"]);
+    let unknown = fit(scene.builder(), now(), Options::default(), named("web-3")).unwrap_err();
+    assert!(unknown.0.contains("shop/web-3"), "{unknown}");
+}
+
+#[test]
+fn a_pod_of_a_manifest_leaves_its_namesake_where_it_is_and_replicas_are_counted_as_numbers() {
+    let scene = fixed(&["a"]).pod("web-1", "a", "3", &json!({}));
+    let small = json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": "100m"}}}]});
+    let report = scene.ask(asking((1..=11).map(|number| manifest(&format!("web-{number}"), &small)).collect()));
+    let unplaced: Vec<&str> = report.pods.iter().filter(|pod| !pod.fits).map(|pod| &*pod.pod).collect();
+    assert_eq!(unplaced, ["shop/web-11"]);
+}
+
+#[test]
+fn a_pod_of_a_manifest_takes_what_admission_gives_it() {
+    let range = |item: Value| json!({"kind": "LimitRange", "metadata": {"name": "r", "namespace": "shop"}, "spec": {"limits": [item]}});
+    let class = json!({"kind": "RuntimeClass", "metadata": {"name": "kata"}, "overhead": {"podFixed": {"cpu": "5"}}});
+    let bare = json!({"containers": [{"name": "main"}]});
+    let table = [
+        (range(json!({"type": "Container", "defaultRequest": {"cpu": "5"}})), bare.clone(), false),
+        (range(json!({"type": "Container", "default": {"cpu": "5"}})), bare.clone(), false),
+        (
+            range(json!({"type": "Container", "default": {"cpu": "5"}, "defaultRequest": {"cpu": "1"}})),
+            bare.clone(),
+            true,
+        ),
+        (range(json!({"type": "Pod", "max": {"cpu": "5"}})), bare.clone(), true),
+        (
+            range(json!({"type": "Container", "defaultRequest": {"cpu": "1"}})),
+            json!({"containers": [{"name": "main", "resources": {"limits": {"cpu": "5"}}}]}),
+            false,
+        ),
+        (class.clone(), json!({"runtimeClassName": "kata"}), false),
+        (class.clone(), json!({"resources": {"limits": {"cpu": "5"}}}), false),
+        (class.clone(), json!({"nodeName": "b"}), false),
+        (class, json!({"nodeName": "a"}), true),
+    ];
+    for (object, spec, fits) in table {
+        let report = fixed(&["a"]).with(object.clone()).ask(asking(vec![manifest("web-1", &spec)]));
+        assert_eq!(report.pods[0].fits, fits, "{spec} with {object}");
+    }
+}
+
+#[test]
+fn the_priority_of_a_manifest_is_that_of_its_class() {
+    let scene = fixed(&["a"]).with(json!({"kind": "PriorityClass", "metadata": {"name": "high"}, "value": 10}));
+    let report =
+        scene.ask(asking(vec![manifest("a-1", &json!({})), manifest("b-1", &json!({"priorityClassName": "high"}))]));
+    assert_eq!(report.pods[0].pod, "shop/b-1");
+}
+
+#[test]
+fn a_daemon_set_pod_that_is_missing_or_pending_has_its_room_kept_once_and_only_where_it_fits() {
+    let its_node = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["a"]}]});
+    let pinned = spec(json!({"nodeName": "", "affinity": {"nodeAffinity":
+        {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [its_node]}}}}));
+    let scene =
+        |cpu| fixed(&["a"]).daemon_set("agent", cpu, &json!({})).pending("web", 3, "1", &spec(json!({"priority": 9})));
+    assert_eq!(places(&scene("2").fit()), ["a", "a", "-"]);
+    assert_eq!(places(&scene("2").daemon_pod("agent", "a", "2", &pinned).fit()), ["a", "a", "-", "a"]);
+    assert_eq!(places(&scene("5").fit()), ["a", "a", "a"]);
+}
+
+#[test]
+fn a_daemon_set_of_a_manifest_has_a_pod_for_each_node_that_it_wants_in_place_of_its_old_one() {
+    let scene = fixed(&["a", "b", "c"])
+        .change("c", &spec(json!({"taints": [{"key": "team", "effect": "NoSchedule"}]})))
+        .daemon_set("agent", "2", &json!({}))
+        .daemon_pod("agent", "a", "2", &json!({}))
+        .pod("web-1", "b", "2", &json!({}));
+    let larger = Scene::default().daemon_set("agent", "3", &json!({})).objects.remove(0);
+    let daemon_sets = vec![serde_json::from_value(larger).unwrap()];
+    let report = scene.ask(Question { daemon_sets, ..asking(Vec::new()) });
+    assert_eq!(places(&report), ["a", "-"]);
+    assert_eq!(because(&report), ["NodeAffinity 2", "Resources 1"]);
+}
+
+#[test]
+fn on_nodes_that_exist_a_wish_is_heeded_where_it_can_be_and_keeps_no_pod_off() {
+    let wish =
+        |key: &str, value: &str| json!({"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]});
+    let affinity = |wished: &str| {
+        spec(json!({"affinity": {"nodeAffinity": {
+            "requiredDuringSchedulingIgnoredDuringExecution":
+                {"nodeSelectorTerms": [wish("topology.kubernetes.io/zone", "a"), wish("other", "x")]},
+            "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "preference": wish("kubernetes.io/hostname", wished)}],
+        }}}))
+    };
+    assert_eq!(places(&fixed(&["a", "b"]).pending("web", 1, "1", &affinity("b")).fit()), ["b"]);
+    assert_eq!(places(&fixed(&["a", "b"]).pending("web", 1, "1", &affinity("c")).fit()), ["a"]);
+}
+
+#[test]
+fn a_pod_that_waits_for_a_later_one_is_tried_again() {
+    let scene = fixed(&["a"])
+        .pending("app", 1, "1", &away_from("cache", "podAffinity", "kubernetes.io/hostname"))
+        .pending("cache", 1, "1", &json!({}));
+    assert_eq!(places(&scene.fit()), ["a", "a"]);
+}
+
+#[test]
+fn a_node_that_is_too_full_of_one_resource_takes_a_pod_that_asks_for_others() {
+    let memory = spec(json!({"containers": [{"name": "main", "resources": {"requests": {"memory": "1Gi"}}}]}));
+    let scene = fixed(&["a"]).pod("large-1", "a", "5", &json!({})).pending("web", 1, "0", &memory);
+    assert_eq!(places(&scene.fit()), ["a"]);
+}
+
+#[test]
+fn a_cordon_keeps_off_only_who_does_not_tolerate_it() {
+    let scene = fixed(&["a"]).change("a", &spec(json!({"unschedulable": true})));
+    let tolerant = spec(json!({"tolerations": [{"operator": "Exists"}]}));
+    assert_eq!(because(&scene.clone().pending("web", 1, "5", &tolerant).fit()), ["Resources 1"]);
+    assert_eq!(scene.pending("web", 1, "1", &json!({})).fit().pods[0].because[0].reason, Reason::Unschedulable);
+}
+
+#[test]
+fn a_new_volume_claim_gets_the_default_class_and_says_nothing_of_what_was_read() {
+    let class = json!({"kind": "StorageClass", "provisioner": "disk.example.com", "volumeBindingMode": "Immediate",
+        "metadata": {"name": "standard", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}});
+    let mut builder = fixed(&["a"]).with(class).builder();
+    let claim = json!({"kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "shop"}});
+    builder.take_new(crate::testing::object_of(&claim));
+    let pod = manifest("db-1", &json!({"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}));
+    let report = fit(builder, now(), Options::default(), asking(vec![pod])).unwrap();
+    assert_eq!(places(&report), ["a"]);
+    assert!(report.unread.iter().any(|unread| unread.kind == "PersistentVolumeClaim"));
+}

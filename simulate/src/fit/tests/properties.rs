@@ -1,0 +1,62 @@
+//! What holds for any cluster.
+
+use std::collections::{HashMap, HashSet};
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use super::*;
+use crate::testing::devices::{own, request};
+use crate::testing::runner;
+
+/// Nodes by their GPUs and how many of them are taken, the GPUs of a DaemonSet, and pods by their cores and GPUs.
+type Case = (Vec<(usize, usize)>, usize, Vec<(usize, usize)>);
+
+fn cases() -> impl Strategy<Value = Case> {
+    (vec((1_usize..5, 0_usize..5), 1..5), 0_usize..2, vec((0_usize..4, 0_usize..4), 1..14))
+}
+
+fn scene((nodes, of_daemon, pods): &Case) -> Scene {
+    let claims = |count: usize| if count == 0 { json!({}) } else { own(&format!("gpus-{count}")) };
+    let mut scene = Scene::with_classes().daemon_set("agent", "1", &claims(*of_daemon));
+    for count in 1..4 {
+        scene = scene.claim_template(&format!("gpus-{count}"), &[request("gpu", count)]);
+    }
+    for (number, (count, taken)) in nodes.iter().enumerate() {
+        scene = scene.gpu_node(&format!("n{number}"), *count).taken(&format!("n{number}"), *taken.min(count));
+    }
+    (0..).zip(pods).fold(scene, |scene, (number, (cpu, gpus))| {
+        scene.pending(&format!("p{number:02}"), 1, &cpu.to_string(), &spec(claims(*gpus)))
+    })
+}
+
+proptest! {
+    #![proptest_config(runner(128))]
+
+    #[test]
+    fn no_device_is_given_twice_no_node_is_overfull_and_a_pod_that_an_empty_fresh_node_holds_fits(case in cases()) {
+        let ((nodes, of_daemon, pods), report) = (&case, scene(&case).fit());
+        let taken = nodes.iter().enumerate().flat_map(|(node, (_, taken))| (0..*taken).map(move |gpu| format!("n{node}/gpu-{gpu}")));
+        let mut given: HashSet<String> = taken.collect();
+        let mut used: HashMap<&str, (usize, usize)> = HashMap::new();
+        for (answer, (cpu, gpus)) in report.pods.iter().zip(pods) {
+            prop_assert!(answer.fits || gpus + of_daemon > nodes[0].0, "{answer:?}");
+            let Some(node) = answer.on.as_deref() else { continue };
+            prop_assert_eq!(answer.devices.len(), *gpus);
+            for device in &answer.devices {
+                let is_new = given.insert(format!("{}/{}", device.pool, device.device));
+                prop_assert!(device.pool == node && is_new, "{answer:?}");
+            }
+            let (cores, devices) = used.entry(node).or_default();
+            (*cores, *devices) = (*cores + cpu, *devices + gpus);
+            prop_assert!(!node.contains("new") || (*cores <= 3 && *devices + of_daemon <= nodes[0].0), "{answer:?}");
+            prop_assert!(*cores <= 4, "{answer:?}");
+        }
+    }
+
+    #[test]
+    fn the_order_in_which_a_cluster_is_told_changes_no_answer(case in cases(), seed: u64) {
+        let told = |scene: &Scene| json!([scene.fit(), scene.templates()]).to_string();
+        prop_assert_eq!(told(&scene(&case)), told(&scene(&case).shuffled(seed)));
+    }
+}

@@ -1,0 +1,92 @@
+//! Plans for pods with claims.
+
+use serde_json::json;
+
+use crate::Reason;
+use crate::plan::{Plan, PlanOptions, Search};
+use crate::testing::Scene;
+use crate::testing::devices::{gpus, own, request, shared, spec};
+
+/// Node `a` has a pod with its one GPU; `b` stays, and has so many.
+fn scene(of_b: usize) -> Scene {
+    let kept = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
+    let scene = Scene::with_classes().pool("gpu", &json!({})).node("a", "gpu", &json!({})).gpus("a", 1);
+    scene.node("b", "gpu", &kept).gpus("b", of_b).pod("train-1", "a", "1", &json!({})).holding("train-1", "a", "gpu-0")
+}
+
+fn moves(plan: &Plan) -> Vec<&str> {
+    plan.command.iter().chain(&plan.further).flat_map(|command| &command.moves).map(|one| &*one.to).collect()
+}
+
+fn planned(scene: &Scene) -> Plan {
+    scene.plan(&PlanOptions::default())
+}
+
+#[test]
+fn a_pod_with_a_claim_moves_to_a_node_that_has_a_device_free_for_it() {
+    assert_eq!(moves(&planned(&scene(1))), ["b"]);
+    assert_eq!(moves(&planned(&scene(2).taken("b", 1))), ["b"]);
+    let agent = |scene: Scene| scene.daemon_set("agent", "0", &own("one"));
+    assert_eq!(moves(&planned(&agent(scene(2)))), ["b"]);
+    for scene in [scene(1).taken("b", 1), agent(scene(1))] {
+        assert_eq!(moves(&planned(&scene)), [""; 0]);
+    }
+}
+
+#[test]
+fn with_prefixes_it_stays_as_with_karpenter() {
+    let plan = scene(1).plan(&PlanOptions { search: Search::Prefixes, ..PlanOptions::default() });
+    assert_eq!((moves(&plan), plan.lanes[0].obstacles[0].reason), (vec![], Reason::Devices));
+}
+
+#[test]
+fn it_stays_where_its_template_is_gone_and_its_own_claim_stands_in_where_none_was_read() {
+    let unread = scene(1).without(&["ResourceClaimTemplate"]);
+    assert_eq!(moves(&planned(&unread)), ["b"]);
+    let gone = planned(&unread.claim_template("other", &[request("gpu", 1)]));
+    assert_eq!(gone.lanes[0].obstacles[0].reason, Reason::ClaimNotFound);
+}
+
+#[test]
+fn a_replacement_has_the_devices_for_its_daemon_sets_and_the_pod() {
+    let offers = |scene: Scene| {
+        let small = scene
+            .offer("m4", 4, 0.1, &["a"])
+            .offer("plain", 2, 0.01, &["a"])
+            .offer("g1", 2, 0.02, &["a"])
+            .bringing(gpus("", 1));
+        small.offer("g2", 2, 0.03, &["a"]).bringing(gpus("", 2))
+    };
+    let types = |scene: Scene| planned(&offers(scene)).command.unwrap().replacement.unwrap().instance_types;
+    assert_eq!(types(scene(0)), ["g1", "g2"]);
+    assert_eq!(types(scene(0).daemon_set("agent", "0", &own("one"))), ["g2"]);
+}
+
+#[test]
+fn later_commands_count_on_the_devices_that_earlier_ones_left() {
+    let two = |of_b| {
+        let scene = scene(of_b).pool("other", &json!({})).node("c", "other", &json!({})).gpus("c", 1);
+        let one = spec(json!({"disruption": {"budgets": [{"nodes": "1"}]}}));
+        let scene = scene.pod("train-2", "c", "1", &json!({})).holding("train-2", "c", "gpu-0").change("other", &one);
+        scene.plan(&PlanOptions { coverage: crate::plan::Coverage::NodePool, ..PlanOptions::default() })
+    };
+    assert_eq!(moves(&two(2)), ["b", "b"]);
+    assert_eq!(moves(&two(1)), ["b"]);
+}
+
+#[test]
+fn a_device_that_all_nodes_reach_goes_with_its_pod() {
+    let scene =
+        scene(0).without(&["ResourceClaim", "ResourceClaimTemplate"]).claim_template("one", &[request("nic", 1)]);
+    assert_eq!(moves(&planned(&scene.fabric(1).holding("train-1", "fabric", "nic-0"))), ["b"]);
+}
+
+#[test]
+fn a_shared_claim_moves_only_with_all_who_have_it() {
+    let sharing = |reserved| {
+        let scene = scene(1).without(&["Pod", "ResourceClaim"]).allocated("team", "a", "gpu-0", reserved);
+        planned(&scene.pod("train-1", "a", "1", &spec(shared("team"))).pod("train-2", "a", "1", &spec(shared("team"))))
+    };
+    assert_eq!(moves(&sharing(2)), ["b", "b"]);
+    assert_eq!(sharing(3).lanes[0].obstacles[0].reason, Reason::Devices);
+}
