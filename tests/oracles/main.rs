@@ -8,6 +8,7 @@
 mod ask;
 mod chance;
 mod consolidation;
+mod devices;
 mod files;
 mod filters;
 mod karpenter;

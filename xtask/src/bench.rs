@@ -14,25 +14,26 @@ const MARKS: [&str; 2] = ["<!-- figures: cargo xtask bench --write -->\n", "<!--
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct BenchArgs {
-    /// Only these figures: load, ready, memory, costs, waits, plan.
+    /// Only these figures: load, ready, memory, costs, waits, plan, devices.
     parts: Vec<String>,
     /// Put the table into docs/measurements.md. On a machine that does nothing else meanwhile.
     #[arg(long, conflicts_with = "parts")]
     write: bool,
 }
 
-/// The part that is measured beside Karpenter's own code, by a program of its own.
-const PLAN: &str = "plan";
+/// The parts that are measured beside upstream's own code, each by a program of its own.
+const BESIDE_UPSTREAM: [&str; 2] = ["plan", "devices"];
 
 /// Builds and runs it.
 pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
-    let (plan, others): (Vec<&str>, Vec<&str>) = args.parts.iter().map(String::as_str).partition(|part| *part == PLAN);
+    let (beside, others): (Vec<&str>, Vec<&str>) =
+        args.parts.iter().map(String::as_str).partition(|part| BESIDE_UPSTREAM.contains(part));
     let mut table = String::new();
-    if !others.is_empty() || plan.is_empty() {
+    if !others.is_empty() || beside.is_empty() {
         table.push_str(&measure("belay", "figures", &others)?);
     }
-    if !plan.is_empty() || others.is_empty() {
-        let lines = measure("belay-e2e", PLAN, &[])?;
+    for part in BESIDE_UPSTREAM.iter().filter(|part| args.parts.is_empty() || beside.contains(part)) {
+        let lines = measure("belay-e2e", part, &[])?;
         // Its head is there already.
         let head = if table.is_empty() { 0 } else { 2 };
         table.extend(lines.split_inclusive('\n').skip(head));

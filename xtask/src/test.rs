@@ -299,6 +299,7 @@ fn programs() -> anyhow::Result<String> {
     Programs::ensure()?;
     programs::removal_order()?;
     programs::scheduler_filters()?;
+    programs::device_allocator()?;
     programs::consolidation()?;
     programs::promql()?;
     programs::schemas()?;

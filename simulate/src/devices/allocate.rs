@@ -143,7 +143,7 @@ impl Question<'_> {
     }
 
     #[inline]
-    pub(super) fn is_available(&self, asked: &Alternative, device: DeviceId) -> bool {
+    fn is_available(&self, asked: &Alternative, device: DeviceId) -> bool {
         self.usage.obstacle(self.inventory, self.catalog, asked, device).is_none()
     }
 
@@ -180,13 +180,12 @@ impl Question<'_> {
                         available += 1;
                         may_fail |= verdict == Verdict::Fails;
                     });
-                    if available == 0 {
-                        continue;
-                    }
-                    if may_fail || (alternative.count.is_none() && !alternative.constraints.is_empty()) {
+                    if may_fail || (alternative.is_for_all_under_constraint() && self.all(alternative).next().is_some())
+                    {
                         return Ok(());
                     }
-                    has_enough |= available >= alternative.count.unwrap_or_else(|| self.all(alternative).count());
+                    has_enough |= available > 0
+                        && available >= alternative.count.unwrap_or_else(|| self.all(alternative).count());
                 }
                 if !has_enough {
                     return Err(Refusal::new(claim, request, Cause::TooFew));

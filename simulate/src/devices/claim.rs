@@ -98,6 +98,11 @@ pub(super) struct Constraint {
 }
 
 impl Alternative {
+    /// A device that breaks the constraint is then an error, and not passed over.
+    pub(super) fn is_for_all_under_constraint(&self) -> bool {
+        self.count.is_none() && !self.constraints.is_empty()
+    }
+
     /// As `resourceclaim.ToleratesTaint` has it.
     pub(super) fn tolerates(&self, taint: &DeviceTaint) -> bool {
         let is_for = |asked: &str, has: &str| asked.is_empty() || asked == has;

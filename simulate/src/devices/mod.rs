@@ -36,3 +36,6 @@ pub use features::Features;
 pub use inventory::{DeviceId, DeviceInfo, Inventory, Selected, UnusablePool};
 pub use pools::Unusable;
 pub use usage::Usage;
+
+#[cfg(test)]
+mod tests;

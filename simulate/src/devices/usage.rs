@@ -160,20 +160,22 @@ impl Usage {
         if let Some(taint) = device.taints.iter().position(|taint| !asked.tolerates(taint)) {
             return Some(Obstacle::Taint(taint));
         }
-        if (device.is_shared || !asked.capacity.is_empty() || !self.is_free(id))
-            && let Some(lack) = lack(catalog, asked, device, |place| self.capacity_left(device, place))
-        {
-            return Some(lack);
-        }
         if device.is_barred {
             return Some(Obstacle::Barred);
         }
-        if device.counters.is_empty() || asked.admin_access || self.has_paid(device, id) {
+        if !device.counters.is_empty() && !asked.admin_access && !self.has_paid(device, id) {
+            let is_short = |(counter, amount): &&(u32, Quantity)| self.counter_left(*counter) < wide(*amount);
+            if let Some((counter, _)) = device.counters.iter().find(is_short) {
+                return Some(Obstacle::Counter(*counter));
+            }
+            if self.overdrawn[device.pool as usize] > 0 {
+                return Some(Obstacle::Overdrawn);
+            }
+        }
+        if !device.is_shared && asked.capacity.is_empty() && self.is_free(id) {
             return None;
         }
-        let short = device.counters.iter().find(|(counter, amount)| self.counter_left(*counter) < wide(*amount));
-        let short = short.map(|(counter, _)| Obstacle::Counter(*counter));
-        short.or((self.overdrawn[device.pool as usize] > 0).then_some(Obstacle::Overdrawn))
+        lack(catalog, asked, device, |place| self.capacity_left(device, place))
     }
 }
 

@@ -89,6 +89,20 @@ static SCHEDULER_FILTERS: Own = Own {
     ],
 };
 
+/// See [`device_allocator`].
+static DEVICE_ALLOCATOR: Own = Own {
+    source: Source { program: "device-allocator", package: "./device-allocator", module: KUBERNETES },
+    folder: "oracles",
+    go_mod: GO_MOD,
+    files: &[
+        GO_MOD,
+        "go.sum",
+        "device-allocator/allocate.go",
+        "device-allocator/main.go",
+        "device-allocator/selectors.go",
+    ],
+};
+
 /// See [`karpenter`].
 static KARPENTER_KWOK: Own = Own {
     source: Source { program: "karpenter-kwok", package: "./kwok", module: KARPENTER },
@@ -171,6 +185,15 @@ pub fn removal_order() -> anyhow::Result<PathBuf> {
 /// As [`removal_order`].
 pub fn scheduler_filters() -> anyhow::Result<PathBuf> {
     SCHEDULER_FILTERS.ensure()
+}
+
+/// The path of the program that answers which devices kube-scheduler gives to claims, built where it is missing. Blocks,
+/// as [`Programs::ensure`] does.
+///
+/// # Errors
+/// As [`removal_order`].
+pub fn device_allocator() -> anyhow::Result<PathBuf> {
+    DEVICE_ALLOCATOR.ensure()
 }
 
 /// The path of Karpenter with its kwok provider, built where it is missing. Blocks, as [`Programs::ensure`] does.

@@ -150,7 +150,11 @@ impl<'a> Evaluation<'a> {
                 let found = inner.as_ref().map(|inner| self.find(inner, &key)).transpose()?.flatten();
                 (if access == Access::Test { access } else { Access::Optional }, found)
             }
-            _ => (access, self.find(of, &key)?),
+            Value::Device | Value::Domains(_) | Value::Domain(..) | Value::Map(_) | Value::List(_) => {
+                (access, self.find(of, &key)?)
+            }
+            _ if access == Access::Required => return Err(Failure::Types("a field or an index")),
+            _ => (access, None),
         };
         match access {
             Access::Required if matches!(of, Value::List(_)) => {

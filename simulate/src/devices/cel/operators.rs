@@ -44,7 +44,11 @@ fn equality(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcom
 }
 
 fn membership(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
+    let is_version = |value: &Value| matches!(value, Value::Version(_));
     let place = match values {
+        // In Kubernetes too a version cannot be looked for among texts.
+        [Value::Version(_), Value::List(items)] if !items.iter().all(is_version) => return Err(Failure::Types(name)),
+        [Value::Version(_), Value::Map(_)] => return Err(Failure::Types(name)),
         [one, Value::List(items)] => one.position(items.iter(), budget)?,
         [one, Value::Map(entries)] => one.position(entries.iter().map(|(key, _)| key), budget)?,
         _ => return Err(Failure::Types(name)),

@@ -70,7 +70,11 @@ pub(super) fn index_of(name: &'static str, text: &str, part: &str, rest: &[Value
                 0
             }
         }
-        [Int(from)] => byte(text, *from)?,
+        [Int(from @ 0..)] => match byte(text, *from) {
+            Ok(from) => from,
+            Err(_) => return Ok(Int(-1)),
+        },
+        [Int(_)] => return Err(OUTSIDE),
         _ => return Err(Failure::Types(name)),
     };
     let found = if is_last {

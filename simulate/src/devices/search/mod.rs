@@ -13,10 +13,10 @@ use self::prune::Pruning;
 use super::allocate::{Cause, Question};
 use super::claim::{Alternative, Constraint, MAX_RESULTS};
 use super::selectors::Verdict;
+use super::usage::Obstacle;
 use super::{Allocation, DeviceId, Refusal};
 
-/// How often a search may look at a device: some hundredths of a second. kube-scheduler stops after ten seconds, in which it
-/// does about as much.
+/// How often a search may look at a device: a fraction of a second, where kube-scheduler stops after ten seconds.
 pub(super) const MAX_STEPS: usize = 2_000_000;
 
 /// The most devices for one pod, since the search goes one call deeper for each: 16 claims of the largest size.
@@ -52,6 +52,8 @@ enum Standing {
     Available,
     /// One of `All` that cannot be had.
     Unavailable,
+    /// Likewise, for its capacity alone, which kube-scheduler looks at after the constraints.
+    Full,
     /// A selector fails on it, which ends the search if it gets there.
     Fails,
 }
@@ -145,7 +147,7 @@ impl<'a> Search<'a> {
 
     fn may_meet_error(&self) -> bool {
         self.candidates.iter().any(|candidate| candidate.standing == Standing::Fails)
-            || self.choices.iter().any(|choice| choice.asked.count.is_none() && !choice.asked.constraints.is_empty())
+            || self.choices.iter().any(|choice| choice.asked.is_for_all_under_constraint())
     }
 
     fn refusal(&self, demand: usize, cause: Cause) -> Refusal {
@@ -219,7 +221,7 @@ impl<'a> Search<'a> {
                 (_, Fit::BreaksConstraint) if is_for_all => {
                     return self.refuse(at.demand, Cause::AllBreakConstraint(device));
                 }
-                (_, Fit::BreaksConstraint | Fit::TooLittleLeft) => continue,
+                (Standing::Full, _) | (_, Fit::BreaksConstraint | Fit::TooLittleLeft) => continue,
                 (_, Fit::Fits) => {}
             }
             let likeness = self.likeness(device);
@@ -251,8 +253,11 @@ fn list(question: &Question<'_>, asked: &Alternative, candidates: &mut Vec<Candi
         });
     } else {
         candidates.extend(question.all(asked).map(|device| {
-            let standing =
-                if question.is_available(asked, device) { Standing::Available } else { Standing::Unavailable };
+            let standing = match question.usage.obstacle(question.inventory, question.catalog, asked, device) {
+                None => Standing::Available,
+                Some(Obstacle::Capacity(_)) => Standing::Full,
+                Some(_) => Standing::Unavailable,
+            };
             Candidate { device, standing }
         }));
     }

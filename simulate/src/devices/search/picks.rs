@@ -10,7 +10,7 @@ use crate::devices::allocate::Question;
 use crate::devices::allocation::Hold;
 use crate::devices::claim::{Alternative, Constraint};
 use crate::devices::kinds::{Field, Table};
-use crate::devices::usage::{amounts, wide};
+use crate::devices::usage::{amounts, lack, wide};
 use crate::devices::{Allocation, DeviceId};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,28 +72,24 @@ impl<'a> Picks<'a> {
     /// For a device that the request could have if it were alone.
     pub(super) fn fit(&self, choice: &Choice<'a>, id: DeviceId) -> Fit {
         let (asked, device) = (choice.asked, self.question.inventory.get(id));
-        if device.is_shared {
-            let lacks =
-                |(place, amount): (usize, Option<Quantity>)| amount.map(wide) > Some(self.capacity_left(id, place));
-            if self.of_device(id).next().is_some()
-                && amounts(self.question.catalog, asked, device).enumerate().any(lacks)
-            {
-                return Fit::TooLittleLeft;
-            }
         // Admin access may have the device of another claim, but no later request of the pod may have that of admin access.
-        } else if self.of_device(id).any(|pick| !asked.admin_access || pick.claim == choice.claim) {
+        if !device.is_shared && self.of_device(id).any(|pick| !asked.admin_access || pick.claim == choice.claim) {
             return Fit::InUse;
         }
-        if self.must_pay(asked, id)
-            && device.counters.iter().any(|(counter, amount)| wide(*amount) > self.counter_left(*counter))
+        let is_short = |(counter, amount): &(u32, Quantity)| wide(*amount) > self.counter_left(*counter);
+        if self.must_pay(asked, id) && device.counters.iter().any(is_short) {
+            return Fit::TooLittleLeft;
+        }
+        if !self.constraints(choice).all(|place| self.keeps(choice, place, id)) {
+            return Fit::BreaksConstraint;
+        }
+        let is_shared_already = device.is_shared && self.of_device(id).next().is_some();
+        if is_shared_already
+            && lack(self.question.catalog, asked, device, |place| self.capacity_left(id, place)).is_some()
         {
             return Fit::TooLittleLeft;
         }
-        if self.constraints(choice).all(|place| self.keeps(choice, place, id)) {
-            Fit::Fits
-        } else {
-            Fit::BreaksConstraint
-        }
+        Fit::Fits
     }
 
     pub(super) fn capacity_left(&self, id: DeviceId, place: usize) -> i128 {

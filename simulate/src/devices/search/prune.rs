@@ -21,6 +21,9 @@ pub(super) struct Pruning {
 #[derive(PartialEq, Eq, Hash)]
 pub(super) struct Situation(usize, Vec<(u32, Vec<usize>)>);
 
+/// A pick in a [`Situation`] takes some 64 bytes: at this price a search that is given up has kept 32 MB at most.
+const STEPS_OF_REMEMBERED_PICK: usize = 4;
+
 /// Stands for whichever request of an earlier claim has a device whole.
 const EARLIER: usize = usize::MAX;
 
@@ -75,7 +78,7 @@ impl<'a> Search<'a> {
 
     pub(super) fn situation(&mut self, demand: usize) -> Option<Situation> {
         let likeness = &self.pruning.as_ref()?.likeness;
-        self.steps += self.picks.len();
+        self.steps += STEPS_OF_REMEMBERED_PICK * self.picks.len();
         let mut holders: BTreeMap<DeviceId, Vec<usize>> = BTreeMap::new();
         for pick in &self.picks.all {
             let still_matters =

@@ -1,0 +1,99 @@
+use super::*;
+
+#[test]
+fn a_selector_beyond_a_limit_is_told_which() {
+    let doubled = |first: &str, twice: &str, end: &str| {
+        format!("cel.bind(a, {first}, {}{end}{}", format!("cel.bind(a, {twice}, ").repeat(40), ")".repeat(41))
+    };
+    let steps = "more than the limit of 20000 steps";
+    let table = [
+        (format!("{}true", " ".repeat(10_240)), "the limit is 10240"),
+        (format!("{}true{}", "(".repeat(5000), ")".repeat(5000)), "deeper than the limit of 64"),
+        (format!("{}1 > 0", "1+".repeat(5000)), "deeper than the limit of 64"),
+        (format!("device{}", ".a".repeat(5000)), "deeper than the limit of 64"),
+        (format!("{}true{}", "[1, 2, 3, 4].all(a, ".repeat(12), ")".repeat(12)), steps),
+        (format!("{}true{} || true", "device.attributes['gpu.io'].all(a, ".repeat(20), ")".repeat(20)), steps),
+        ("lists.range(9223372036854775807).size() > 0".to_owned(), steps),
+        (doubled("'text'", "a + a", "a != ''"), steps),
+        (doubled("'text'", "a.replace('', a)", "a != ''"), steps),
+        (doubled("[1]", "[a, a]", "a == a"), steps),
+        (doubled("[1]", "[a, a]", "a.flatten(99) == []"), steps),
+        ("'a'.matches('((a{999}){999}){999}')".to_owned(), "the limit of 256 KiB"),
+        (vec!["'a'.matches('a')"; 65].join(" && "), "more regular expressions than the limit of 64"),
+    ];
+    for (expression, expected) in table {
+        let said = World::of(slice(0, plain(1))).ask(&[selecting(&expression)]);
+        assert!(said.contains(expected), "{expression:.60}: {said}");
+    }
+}
+
+#[test]
+fn a_long_list_of_serial_numbers_is_within_the_limits() {
+    let each: Vec<_> = (1..200).map(|index| format!("device.attributes['gpu.io'].index == {index}")).collect();
+    assert_eq!(World::of(slice(0, plain(2))).ask(&[selecting(&each.join(" || "))]), "gpu-1");
+}
+
+#[test]
+fn ordinary_pods_that_do_not_fit_are_refused_without_trying_every_combination() {
+    let aligned = |devices| constrained(count(devices), "matchAttribute", "numa");
+    let pairs = slice(0, gpus(60, |index| json!({"attributes": {"pair": {"int": index / 2}}})));
+    let first = selecting("device.attributes['gpu.io'].index == 0");
+    let table = [
+        ("7 of 8 on one NUMA node", slice(0, plain(8)), vec![aligned(7)]),
+        ("32 of 62 on one NUMA node", slice(0, plain(62)), vec![aligned(32)]),
+        ("32 claims on 31 devices", slice(0, plain(31)), vec![count(1); 32]),
+        ("21 aligned threes on twice 32", slice(0, plain(64)), vec![aligned(3); 21]),
+        ("31 of 30 different values", pairs, vec![constrained(count(31), "distinctAttribute", "pair")]),
+        ("25 partitions of 8 times 3", partitioned(8, 8, 3), vec![count(25)]),
+        ("25 claims of a partition", partitioned(8, 8, 3), vec![count(1); 25]),
+        ("25 shares of 8 times 3", shared(8), vec![share(3); 25]),
+        ("30 of any, and one twice", slice(0, plain(64)), vec![count(30), first.clone(), first]),
+    ];
+    for (what, slice, claims) in table {
+        let (refusal, why) = World::of(slice).allocate(&claims).unwrap_err();
+        assert!(!refusal.is_given_up(), "{what}: {why}");
+    }
+}
+
+#[test]
+fn the_device_that_the_last_claim_needs_is_left_to_it() {
+    let mut claims = vec![count(1); 31];
+    claims.push(selecting("device.attributes['gpu.io'].index == 0"));
+    let said = World::of(slice(0, plain(32))).ask(&claims);
+    assert!(said.starts_with("gpu-1 gpu-2 ") && said.ends_with(" gpu-31 gpu-0"), "{said}");
+}
+
+#[test]
+fn a_search_that_nothing_shortens_is_given_up() {
+    // On each NUMA node one of 21 stays over, which no count tells, and by its index no device is like another.
+    let mut world = World::of(slice(0, plain(42)));
+    let constraints =
+        json!({"constraints": [{"matchAttribute": "gpu.io/numa"}, {"distinctAttribute": "gpu.io/index"}]});
+    let (refusal, why) = world.allocate(&vec![with(count(2), constraints); 21]).unwrap_err();
+    assert!(refusal.is_given_up() && why.contains("limit of 2000000 steps"), "{why}");
+}
+
+#[test]
+fn a_pod_may_have_512_devices_and_no_more() {
+    let mut world = World::of(slice(0, plain(600)));
+    assert_eq!(world.allocate(&vec![count(1); 512]).unwrap().len(), 512);
+    for claims in [vec![count(1); 5000], vec![count(32); 17]] {
+        let (refusal, why) = world.allocate(&claims).unwrap_err();
+        assert!(refusal.is_given_up() && why.contains("limit of 512 devices"), "{why}");
+    }
+}
+
+#[test]
+fn thousands_of_slices_take_a_node_no_more_room_than_one() {
+    const NODES: usize = 3000;
+    let slices = (0..NODES).flat_map(|node| {
+        let host = json!({"key": "host", "operator": "In", "values": [format!("node-{node}")]});
+        let own = json!({"nodeName": null, "nodeSelector": {"nodeSelectorTerms": [{"matchExpressions": [host]}]}});
+        let common = json!({"nodeName": null, "allNodes": true, "driver": "fabric.io", "pool": {"name": "all", "resourceSliceCount": NODES}});
+        let link = json!([{"name": format!("link-{node}")}]);
+        [with(slice(node, plain(1)), own), with(slice(node, link), common)]
+    });
+    let mut world = World::new(NODES, &slices.map(read).collect::<Vec<_>>());
+    assert!(world.inventory.nodes.iter().all(|view| view.runs.len() <= 2));
+    assert_eq!(world.ask(&[selecting("device.driver == 'gpu.io'"), count(1)]), "gpu-0 link-0");
+}

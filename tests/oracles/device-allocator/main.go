@@ -1,0 +1,62 @@
+// Command device-allocator answers which devices kube-scheduler's allocator gives to claims, what selectors say of
+// devices, and how long either takes.
+//
+// It reads one question a line from standard input, as JSON, and writes one line for each. No API server runs. Tests hold
+// Belay's allocator against it.
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/go-logr/logr"
+	"k8s.io/klog/v2"
+)
+
+// Question has one of its fields set.
+type Question struct {
+	Cluster   *Cluster   `json:"cluster"`
+	Selectors *Selectors `json:"selectors"`
+}
+
+func main() {
+	klog.SetLogger(logr.Discard())
+	decoder, encoder := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	for {
+		err := answer(decoder, encoder)
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		if err != nil {
+			fmt.Fprintln(os.Stderr, "device-allocator:", err)
+			os.Exit(1)
+		}
+	}
+}
+
+func answer(decoder *json.Decoder, encoder *json.Encoder) error {
+	var question Question
+	if err := decoder.Decode(&question); err != nil {
+		return err
+	}
+	if question.Selectors != nil {
+		return encoder.Encode(question.Selectors.evaluate())
+	}
+	placements, err := question.Cluster.place()
+	if err != nil {
+		return err
+	}
+	return encoder.Encode(placements)
+}
+
+// processorTime is what the process has used so far, its collector of garbage included.
+func processorTime() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+
+	resourceapi "k8s.io/api/resource/v1"
+	"k8s.io/dynamic-resource-allocation/cel"
+)
+
+// Selectors asks what each expression says of each device of a slice.
+type Selectors struct {
+	Expressions []string                      `json:"expressions"`
+	Slice       resourceapi.ResourceSliceSpec `json:"slice"`
+}
+
+// Verdicts has a text for each expression, with a letter for each device: t, f, or e where it fails. That of an expression
+// that does not compile is "invalid".
+type Verdicts struct {
+	Verdicts []string `json:"verdicts"`
+	// Seconds of the evaluations, without compiling.
+	Seconds float64 `json:"seconds"`
+}
+
+func (s *Selectors) evaluate() (answer Verdicts) {
+	cache := celCache(cel.Features{EnableConsumableCapacity: true, EnableListTypeAttributes: true})
+	for _, expression := range s.Expressions {
+		compiled := cache.GetOrCompile(expression)
+		if compiled.Error != nil {
+			answer.Verdicts = append(answer.Verdicts, "invalid")
+			continue
+		}
+		var letters []byte
+		began := processorTime()
+		for _, device := range s.Slice.Devices {
+			matches, _, err := compiled.DeviceMatches(context.Background(), cel.Device{
+				Driver:                   s.Slice.Driver,
+				AllowMultipleAllocations: device.AllowMultipleAllocations,
+				Attributes:               device.Attributes,
+				Capacity:                 device.Capacity,
+			})
+			switch {
+			case err != nil:
+				letters = append(letters, 'e')
+			case matches:
+				letters = append(letters, 't')
+			default:
+				letters = append(letters, 'f')
+			}
+		}
+		answer.Seconds += (processorTime() - began).Seconds()
+		answer.Verdicts = append(answer.Verdicts, string(letters))
+	}
+	return answer
+}
+
+var caches = map[cel.Features]*cel.Cache{}
+
+// celCache lasts as long as the process, and is larger than kube-scheduler's: nothing is compiled twice.
+func celCache(features cel.Features) *cel.Cache {
+	if caches[features] == nil {
+		caches[features] = cel.NewCache(10000, features)
+	}
+	return caches[features]
+}

@@ -1,0 +1,216 @@
+//! The two allocators, asked the same: pods go one after the other to the first of their nodes that has devices for them.
+
+use std::collections::BTreeMap;
+
+use belay_e2e::programs;
+use belay_simulate::devices::{Allocation, Catalog, Features, Inventory, Reach, Spec, Usage};
+use belay_simulate::objects::{
+    AllocationResult, DeviceClass, DeviceTaintRule, Expression, Node, NodeSelector, NodeTerm,
+    ResourceClaimTemplateSpec, ResourceSlice,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::upstream::Upstream;
+
+/// How many steps upstream may take for a pod, unless the case says it: some hundredths of a second.
+const PATIENCE: u32 = 20_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+pub(crate) enum Outcome {
+    Allocated,
+    Refused,
+    /// With an error, for all nodes.
+    Aborted,
+    GivenUp,
+}
+
+/// What became of a pod.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Placement {
+    pub(crate) outcome: Outcome,
+    node: u32,
+    #[serde(rename = "error")]
+    _why: String,
+    #[serde(default)]
+    allocations: Vec<AllocationResult>,
+}
+
+impl Placement {
+    /// For each device its claim, request, driver, pool, name and admin access.
+    pub(crate) fn devices(&self) -> impl Iterator<Item = (usize, [&String; 4], bool)> {
+        self.allocations.iter().enumerate().flat_map(|(claim, allocation)| {
+            let results = allocation.devices.results.iter();
+            results.map(move |one| (claim, [&one.request, &one.driver, &one.pool, &one.device], one.admin_access))
+        })
+    }
+
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        let reach =
+            |placement: &Self| placement.allocations.iter().map(|one| one.node_selector.clone()).collect::<Vec<_>>();
+        (self.outcome, self.node) == (other.outcome, other.node)
+            && self.devices().eq(other.devices())
+            && reach(self) == reach(other)
+    }
+}
+
+/// The program `device-allocator`.
+pub(crate) struct Kubernetes(Upstream);
+
+impl Kubernetes {
+    pub(crate) fn start() -> Self {
+        Self(Upstream::start(&programs::device_allocator().expect("the program can be built")))
+    }
+
+    /// With the seconds of processor time that it took.
+    pub(crate) fn place(&mut self, case: &Value) -> (Vec<Placement>, f64) {
+        #[derive(Deserialize)]
+        struct Answer {
+            pods: Vec<Placement>,
+            seconds: f64,
+        }
+        let mut case = case.clone();
+        if case["patience"].is_null() {
+            case["patience"] = PATIENCE.into();
+        }
+        let answer: Answer = self.0.ask(&json!({"cluster": case}));
+        (answer.pods, answer.seconds)
+    }
+
+    /// For each expression `invalid`, or for each device `t`, `f` or `e`; and the seconds of the evaluations.
+    pub(crate) fn evaluate(&mut self, expressions: &[String], slice: &Value) -> (Vec<String>, f64) {
+        #[derive(Deserialize)]
+        struct Answer {
+            verdicts: Vec<String>,
+            seconds: f64,
+        }
+        let answer: Answer = self.0.ask(&json!({"selectors": {"expressions": expressions, "slice": slice}}));
+        (answer.verdicts, answer.seconds)
+    }
+}
+
+/// The question, as Belay reads it.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Case {
+    gates: BTreeMap<String, bool>,
+    nodes: Vec<Node>,
+    classes: Vec<DeviceClass>,
+    rules: Vec<DeviceTaintRule>,
+    slices: Vec<ResourceSlice>,
+    held: Vec<AllocationResult>,
+    pub(crate) pods: Vec<Pod>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Pod {
+    nodes: Vec<u32>,
+    claims: Vec<ResourceClaimTemplateSpec>,
+}
+
+/// Belay's allocator on a case.
+pub(crate) struct Belay {
+    pub(crate) catalog: Catalog,
+    pub(crate) inventory: Inventory,
+    pub(crate) usage: Usage,
+}
+
+impl Case {
+    pub(crate) fn of(case: &Value) -> Self {
+        let mut case = Self::deserialize(case).expect("a case");
+        case.slices.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
+        case
+    }
+
+    pub(crate) fn prepare(&self) -> Belay {
+        let mut features = Features::default();
+        for (gate, on) in &self.gates {
+            assert!(features.set(gate, *on), "{gate}");
+        }
+        let mut catalog = Catalog::new(features, &self.classes, &self.rules);
+        let slices: Vec<_> = self.slices.iter().map(|slice| &slice.spec).collect();
+        let nodes: Vec<_> = self.nodes.iter().map(|node| (&*node.metadata.name, &node.metadata.labels)).collect();
+        let inventory = Inventory::new(&mut catalog, &slices, &nodes);
+        let mut usage = Usage::new(&inventory);
+        for held in &self.held {
+            usage.take(&inventory, &inventory.allocation(held));
+        }
+        Belay { catalog, inventory, usage }
+    }
+
+    pub(crate) fn place(&self) -> Vec<Placement> {
+        let mut belay = self.prepare();
+        let before = belay.usage.clone();
+        let mut all = Vec::new();
+        let placements = self.pods.iter().map(|pod| match belay.place(pod) {
+            Ok((node, allocations)) => {
+                let results = allocations.iter().map(|allocation| self.result(&belay.inventory, allocation)).collect();
+                all.extend(allocations);
+                Placement { outcome: Outcome::Allocated, node, _why: String::new(), allocations: results }
+            }
+            Err(outcome) => Placement { outcome, node: 0, _why: belay.explain(pod), allocations: Vec::new() },
+        });
+        let placements = placements.collect();
+        for allocation in &all {
+            belay.usage.release(&belay.inventory, allocation);
+        }
+        assert_eq!(belay.usage, before, "what is given back is not what was taken");
+        placements
+    }
+
+    fn result(&self, inventory: &Inventory, allocation: &Allocation) -> AllocationResult {
+        let node_selector = match inventory.reach(allocation) {
+            Reach::Everywhere => None,
+            Reach::Selector(selector) => Some(selector),
+            Reach::Node(node) => {
+                let values = vec![self.nodes[node as usize].metadata.name.clone()];
+                let match_fields = vec![Expression { key: "metadata.name".into(), operator: "In".into(), values }];
+                Some(NodeSelector { node_selector_terms: vec![NodeTerm { match_fields, ..NodeTerm::default() }] })
+            }
+        };
+        let results = allocation.results().map(|result| {
+            let device = inventory.device(result.device);
+            json!({"request": result.request, "driver": device.driver, "pool": device.pool, "device": device.name,
+                "adminAccess": result.admin_access})
+        });
+        let result = json!({"devices": {"results": results.collect::<Vec<_>>()}, "nodeSelector": node_selector});
+        serde_json::from_value(result).expect("an allocation")
+    }
+}
+
+impl Belay {
+    pub(crate) fn specs(&mut self, pod: &Pod) -> Vec<Spec> {
+        pod.claims.iter().map(|claim| self.catalog.claim(&claim.spec)).collect()
+    }
+
+    pub(crate) fn place(&mut self, pod: &Pod) -> Result<(u32, Vec<Allocation>), Outcome> {
+        let claims = self.specs(pod);
+        for node in &pod.nodes {
+            match self.inventory.allocate(&self.catalog, &self.usage, *node, &claims) {
+                Ok(allocations) => {
+                    for allocation in &allocations {
+                        self.usage.take(&self.inventory, allocation);
+                    }
+                    return Ok((*node, allocations));
+                }
+                Err(refusal) if refusal.is_given_up() => return Err(Outcome::GivenUp),
+                Err(refusal) if refusal.is_error() => return Err(Outcome::Aborted),
+                Err(_) => {}
+            }
+        }
+        Err(Outcome::Refused)
+    }
+
+    /// What the nodes that refuse a pod say. Each has to have a whole sentence for it.
+    fn explain(&mut self, pod: &Pod) -> String {
+        let claims = self.specs(pod);
+        let Self { catalog, inventory, usage } = self;
+        let reasons = pod.nodes.iter().filter_map(|node| {
+            let refusal = inventory.allocate(catalog, usage, *node, &claims).err()?;
+            let reason = inventory.explain(catalog, usage, *node, &claims, refusal);
+            assert!(!reason.is_empty() && !reason.ends_with(' '), "{refusal:?}: {reason:?}");
+            Some(reason)
+        });
+        reasons.collect::<Vec<_>>().join(" | ")
+    }
+}

@@ -1,0 +1,118 @@
+//! Selectors against Kubernetes' CEL: each of `expressions.txt` on attributes of every type, alone and joined at random.
+
+use std::collections::BTreeMap;
+
+use belay_simulate::devices::{Catalog, Features, Inventory, Usage};
+use belay_simulate::objects::{DeviceClass, ResourceSliceSpec};
+use serde_json::{Value, json};
+
+use super::allocators::Kubernetes;
+use crate::chance::chance;
+
+/// What `%` stands for in the file.
+const VALUE: &str = "device.attributes['gpu.example.com'].value";
+
+/// How many are joined at random.
+const JOINED: usize = 300;
+
+fn slice() -> Value {
+    let values = [
+        json!(null),
+        json!({"int": 0}),
+        json!({"int": 1}),
+        json!({"int": 2}),
+        json!({"bool": true}),
+        json!({"bool": false}),
+        json!({"string": "A100"}),
+        json!({"string": " a100 "}),
+        json!({"string": "H1ö0"}),
+        json!({"string": "1"}),
+        json!({"string": "1.2.3"}),
+        json!({"string": ""}),
+        json!({"version": "1.2.3"}),
+        json!({"version": "1.2.3+build"}),
+        json!({"version": "1.2.3-rc.10"}),
+        json!({"version": "1.10.0"}),
+        json!({"ints": [1, 2]}),
+        json!({"ints": [2, 2, 1]}),
+        json!({"strings": ["a", "b"]}),
+        json!({"versions": ["1.2.3", "2.0.0", "3.0.0", "4.0.0"]}),
+    ];
+    let devices = values.iter().enumerate().map(|(index, value)| {
+        let mut device = json!({"name": format!("device-{index}"), "nodeName": index.to_string(),
+            "attributes": {"index": {"int": index}}, "allowMultipleAllocations": index % 2 == 0});
+        if !value.is_null() {
+            device["attributes"]["value"] = value.clone();
+            device["capacity"] = json!({"memory": {"value": (["40Gi", "80Gi", "1500m"][index % 3])}});
+        }
+        if index % 3 == 1 {
+            device["attributes"]["gpu.example.com/model"] = json!({"string": "A100"});
+            device["attributes"]["pci.example.com/root"] = json!({"string": "pci0"});
+        }
+        device
+    });
+    json!({"driver": "gpu.example.com", "devices": devices.collect::<Vec<_>>()})
+}
+
+/// As [`Kubernetes::evaluate`]. Each device has a node of its own, which is asked for one.
+fn ours(expressions: &[String], slice: &Value) -> Vec<String> {
+    let whole: ResourceSliceSpec = serde_json::from_value(slice.clone()).expect("a slice");
+    let slices = whole.devices.iter().map(|device| {
+        let pool = json!({"name": device.name, "resourceSliceCount": 1});
+        serde_json::from_value(
+            json!({"driver": whole.driver, "nodeName": device.node_name, "pool": pool, "devices": [device]}),
+        )
+    });
+    let slices: Vec<ResourceSliceSpec> = slices.collect::<Result<_, _>>().expect("slices");
+    let labels = BTreeMap::new();
+    let nodes: Vec<_> = slices.iter().map(|slice| (&*slice.node_name, &labels)).collect();
+    let class: DeviceClass = serde_json::from_value(json!({"metadata": {"name": "any"}})).expect("a class");
+    let mut catalog = Catalog::new(Features::default(), &[class], &[]);
+    let inventory = Inventory::new(&mut catalog, &slices.iter().collect::<Vec<_>>(), &nodes);
+    let usage = Usage::new(&inventory);
+    let verdicts = expressions.iter().map(|expression| {
+        let request = json!({"name": "one", "exactly": {"deviceClassName": "any", "selectors": [{"cel": {"expression": expression}}]}});
+        let spec = catalog.claim(&serde_json::from_value(json!({"devices": {"requests": [request]}})).expect("a claim"));
+        if catalog.fault(spec).is_some() {
+            return "invalid".to_owned();
+        }
+        let letters = (0..nodes.len() as u32).map(|node| match inventory.allocate(&catalog, &usage, node, &[spec]) {
+            Ok(_) => 't',
+            Err(refusal) if refusal.is_for_all_nodes() => 'e',
+            Err(_) => 'f',
+        });
+        letters.collect()
+    });
+    verdicts.collect()
+}
+
+#[test]
+fn selectors_say_what_they_say_in_kubernetes() {
+    let mut expressions: Vec<_> =
+        include_str!("expressions.txt").lines().map(|line| line.replace('%', VALUE)).collect();
+    // Where Kubernetes looks for a version among constants, it fails in a way that not even `|| true` hides.
+    let joinable: Vec<_> = expressions.iter().filter(|one| !one.contains(".value in ")).cloned().collect();
+    let mut chance = chance();
+    for _ in 0..JOINED {
+        let [one, other, third] = [(); 3].map(|()| &joinable[chance.below(joinable.len())]);
+        expressions.push(match chance.below(4) {
+            0 => format!("({one}) && ({other}) || ({third})"),
+            1 => format!("({one}) || !({other})"),
+            2 => format!("({one}) ? ({other}) : ({third})"),
+            _ => format!("[0, 1].exists(n, n == 0 ? ({one}) : ({other}))"),
+        });
+    }
+    let slice = slice();
+    let (ours, (theirs, _)) = (ours(&expressions, &slice), Kubernetes::start().evaluate(&expressions, &slice));
+    let all = expressions.iter().zip(ours.iter().zip(&theirs));
+    let different: Vec<_> = all
+        .filter(|(_, (ours, theirs))| ours != theirs)
+        .map(|(expression, (ours, theirs))| {
+            format!("{}\n  ours   {ours}\n  theirs {theirs}", expression.replace(VALUE, "%"))
+        })
+        .collect();
+    assert!(different.is_empty(), "{} differ:\n{}", different.len(), different.join("\n"));
+    let invalid = theirs.iter().filter(|verdicts| *verdicts == "invalid").count();
+    println!("{} expressions, of which {invalid} do not compile", expressions.len());
+    assert!((1..expressions.len() / 10).contains(&invalid), "{invalid}");
+}

@@ -1,0 +1,122 @@
+//! Belay's allocator of devices against kube-scheduler's (`k8s.io/dynamic-resource-allocation`).
+
+mod allocators;
+mod cases;
+mod expressions;
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use self::allocators::{Case, Kubernetes, Outcome, Placement};
+use crate::chance::chance;
+
+/// How many clusters are generated, unless `BELAY_ORACLE_DEVICES` says it. Each has some ten pods.
+const CASES: usize = 300;
+
+/// How often each feature has to occur in a pod that gets its devices, and in one that does not.
+const ENOUGH: usize = 10;
+
+/// What a claim asks for, by a text in its JSON.
+const OF_CLAIMS: [&str; 8] = [
+    "\"All\"",
+    "adminAccess",
+    "capacity\":",
+    "distinctAttribute",
+    "firstAvailable",
+    "matchAttribute",
+    "selectors",
+    "tolerations",
+];
+
+/// What a cluster has, likewise.
+const OF_CLUSTERS: [&str; 16] = [
+    "allNodes",
+    "allowMultipleAllocations",
+    "bindingConditions",
+    "bindsToNode",
+    "consumesCounters",
+    "deviceSelector",
+    "generation\":0",
+    "ints",
+    "nodeSelector",
+    "perDeviceNodeSelection",
+    "resourceSliceCount\":0",
+    "shareID",
+    "taints",
+    "validRange",
+    "validValues",
+    "version",
+];
+
+fn features(case: &Value, cluster: &str, pod: &Value) -> Vec<String> {
+    let claims = pod["claims"].to_string();
+    let named = OF_CLAIMS.iter().filter(|text| claims.contains(**text));
+    let named =
+        named.chain(OF_CLUSTERS.iter().filter(|text| cluster.contains(**text))).map(|text| text.replace('"', ""));
+    let gates = case["gates"].as_object().expect("gates").iter().map(|(gate, on)| format!("{gate}={on}"));
+    named.chain(gates).chain(pod["claims"].get(1).map(|_| "several claims".to_owned())).collect()
+}
+
+#[test]
+fn pods_get_the_very_devices_that_kube_scheduler_gives_them() {
+    let cases = std::env::var("BELAY_ORACLE_DEVICES").map_or(CASES, |cases| cases.parse().expect("a number"));
+    let (mut chance, mut kubernetes) = (chance(), Kubernetes::start());
+    let mut outcomes: BTreeMap<Outcome, usize> = BTreeMap::new();
+    let mut outcomes_of_hard = outcomes.clone();
+    let mut met: BTreeMap<String, [usize; 2]> = BTreeMap::new();
+    for number in 0..cases {
+        let case = cases::case(&mut chance);
+        let (ours, (theirs, _)) = (Case::of(&case).place(), kubernetes.place(&case));
+
+        let cluster = format!("{}{}{}", case["slices"], case["rules"], case["held"]);
+        for (place, (ours, theirs)) in ours.iter().zip(&theirs).enumerate() {
+            *outcomes.entry(theirs.outcome).or_default() += 1;
+            if theirs.outcome == Outcome::GivenUp {
+                *outcomes_of_hard.entry(ours.outcome).or_default() += 1;
+                break;
+            }
+            assert!(ours.is_like(theirs), "pod {place} of case {number}:\n{case}\nours: {ours:?}\ntheirs: {theirs:?}");
+            for feature in features(&case, &cluster, &case["pods"][place]) {
+                met.entry(feature).or_default()[usize::from(ours.outcome != Outcome::Allocated)] += 1;
+            }
+        }
+    }
+    println!("{cases} clusters, their pods: {outcomes:?}; ours of those given up: {outcomes_of_hard:?}");
+    println!("allocated and not: {met:?}");
+    assert_eq!(met.len(), OF_CLAIMS.len() + OF_CLUSTERS.len() + 2 * belay_simulate::devices::Features::GATES.len() + 1);
+    for (feature, times) in met {
+        assert!(times.iter().all(|times| *times >= ENOUGH), "{feature} is met too seldom: {times:?}");
+    }
+    assert!(outcomes.get(&Outcome::GivenUp).is_none_or(|pods| pods * 10 < cases), "{outcomes:?}");
+}
+
+/// One node, whose two partitions each take all of one counter, and a pod with these claims.
+fn partitions(requests: &[Value]) -> Value {
+    let all = json!({"memory": {"value": "8"}});
+    let devices =
+        ["a", "b"].map(|name| json!({"name": name, "consumesCounters": [{"counterSet": "gpu", "counters": all}]}));
+    let slice = |name: &str, key: &str, value: Value| {
+        let pool = json!({"name": "node-0", "resourceSliceCount": 2});
+        json!({"metadata": {"name": name}, "spec": {"driver": "gpu.example.com", "nodeName": "node-0", "pool": pool, key: value}})
+    };
+    let claims = requests
+        .iter()
+        .map(|request| json!({"spec": {"devices": {"requests": [{"name": "gpu", "exactly": request}]}}}));
+    json!({
+        "gates": {"DRAAdminAccess": true, "DRAPartitionableDevices": true},
+        "nodes": [{"metadata": {"name": "node-0"}}],
+        "classes": [{"metadata": {"name": "any"}}],
+        "slices": [slice("a", "sharedCounters", json!([{"name": "gpu", "counters": all}])), slice("b", "devices", json!(devices))],
+        "pods": [{"nodes": [0], "claims": claims.collect::<Vec<_>>()}],
+    })
+}
+
+#[test]
+fn admin_access_takes_no_counters_which_it_does_in_kubernetes_140729() {
+    let monitor = json!({"deviceClassName": "any", "allocationMode": "All", "adminAccess": true});
+    let case = partitions(&[monitor]);
+    let outcome = |placements: &[Placement]| (placements[0].outcome, placements[0].devices().count());
+    assert_eq!(outcome(&Case::of(&case).place()), (Outcome::Allocated, 2));
+    assert_eq!(outcome(&Kubernetes::start().place(&case).0), (Outcome::Refused, 0), "upstream has mended it");
+}
