@@ -1,11 +1,11 @@
 //! The devices that pods claim, and those that live claims hold.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use super::Resource;
 use super::expression::Expression;
 use super::shape::NodeTerm;
+use super::{Resource, Selection};
 use crate::Reason;
 use crate::devices::{Allocation, Catalog, Inventory, Refusal, Spec, Usage};
 use crate::names::{Name, Names};
@@ -156,6 +156,8 @@ pub(crate) struct Devices {
     pub(crate) claim_names: Vec<Name>,
     /// What pods claim, each once.
     pub(crate) of_pods: Vec<PodClaims>,
+    /// For each of these the nodes on which a selector may fail, once that is asked.
+    pub(super) failing: Vec<OnceLock<NodeSet>>,
     /// Extended resources that a class backs.
     pub(crate) by_class: Vec<Resource>,
     /// The expressions of the slices' node selectors, of which that of an allocation is made.
@@ -214,6 +216,19 @@ impl PodClaim {
 }
 
 impl Devices {
+    /// The nodes on which a selector of the claims of this number may fail.
+    pub(crate) fn failing(&self, claims: u32, selection: &Selection) -> &NodeSet {
+        self.failing[claims as usize].get_or_init(|| {
+            let mut nodes = selection.none();
+            let all = self.of_pods[claims as usize].all.iter();
+            for device in all.flat_map(|claim| self.inventory.failing(&self.catalog, claim.spec)) {
+                let Some(node) = self.inventory.device(device).node else { return selection.all() };
+                nodes.insert(node);
+            }
+            nodes
+        })
+    }
+
     /// Why a claim that is allocated keeps a pod off a node, where it does.
     pub(crate) fn kept_off(
         &self,

@@ -1,7 +1,7 @@
 //! Makes [`Devices`] of the objects of `resource.k8s.io`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::claims::{ClaimKind, ClaimName, ClaimState, Devices, Held, HeldDevices, PodClaim, PodClaims, Reachable};
 use super::daemons::Daemon;
@@ -135,6 +135,7 @@ impl<'a> Maker<'a> {
             claims: Vec::new(),
             claim_names: Vec::new(),
             of_pods: Vec::new(),
+            failing: Vec::new(),
             expressions,
         }
     }
@@ -192,6 +193,7 @@ impl<'a> Maker<'a> {
         (claims != PodClaims::default()).then(|| {
             *known.numbers.entry(claims).or_insert_with_key(|claims| {
                 devices.of_pods.push(claims.clone());
+                devices.failing.push(OnceLock::new());
                 devices.of_pods.len() as u32 - 1
             })
         })

@@ -19,6 +19,7 @@ mod catalog;
 mod cel;
 mod claim;
 mod explain;
+mod failing;
 mod features;
 mod inventory;
 mod kinds;

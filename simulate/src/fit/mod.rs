@@ -130,14 +130,11 @@ impl Run<'_> {
             return Answer { seat, off_nodes, ..Answer::default() };
         }
         let (known, may_heal) = (self.known.get(&pod.alike()), scheduler.may_heal(number));
-        match known {
-            Some(known) if known.seat.is_none() && !may_heal => return known.clone(),
-            Some(_) if !may_heal => {}
-            _ => {
-                if let Some(seat) = scheduler.place_on_node(number) {
-                    return Answer { seat: Some(seat), ..Answer::default() };
-                }
-            }
+        if let Some(known) = known.filter(|known| known.seat.is_none() && !may_heal) {
+            return known.clone();
+        }
+        if let Some(seat) = scheduler.place_on_node(number) {
+            return Answer { seat: Some(seat), ..Answer::default() };
         }
         let off_nodes = match known {
             Some(known) => Rc::clone(&known.off_nodes),

@@ -4,6 +4,7 @@ use super::{Level, Simulator};
 use crate::cluster::Pod;
 use crate::cluster::claims::Unallocated;
 use crate::cluster::shape::Shape;
+use crate::devices::Refusal;
 use crate::names::Name;
 use crate::node_set::NodeSet;
 
@@ -33,22 +34,28 @@ impl Simulator<'_> {
         claims.into_iter().for_each(|claims| self.claims.keep_reachable(&mut open, claims));
         let mut lacking = self.take_lacking(of);
         lacking.iter().for_each(|lacking| open.take_out(lacking));
+        let failing = of.devices.map(|claims| self.cluster.devices.failing(claims, &self.cluster.selection));
         let mut free = std::mem::take(&mut self.free);
-        let (mut unallocated, mut is_hopeless) = (Unallocated::default(), false);
+        let mut unallocated = Unallocated::default();
+        let takes = |node| self.has_ports(node, shape) && self.can_attach(node, of);
+        let mut refusal = |node| self.claims.allocate(self.cluster, claims?, node, &mut unallocated).err();
+        // Where a selector fails on one node that kube-scheduler asks, it gives the pod up on all.
+        let mut asked = failing.into_iter().flat_map(NodeSet::iter).filter(|node| open.contains(*node));
+        let is_given_up = asked.any(|node| {
+            free.has(node, &shape.requests) && takes(node) && refusal(node).is_some_and(Refusal::is_for_all_nodes)
+        });
+        drop(asked);
         let mut has_devices = |node| {
-            let Some(claims) = claims else { return true };
-            let refusal = if is_hopeless {
-                return false;
-            } else {
-                self.claims.allocate(self.cluster, claims, node, &mut unallocated).err()
-            };
-            // Where a selector fails on one node, kube-scheduler gives the pod up on all.
-            is_hopeless = refusal.is_some_and(|refusal| refusal.is_for_all_nodes());
-            lacking.iter_mut().filter(|_| refusal.is_some() && !is_hopeless).for_each(|lacking| lacking.insert(node));
-            refusal.is_none()
+            let is_refused = refusal(node).is_some();
+            lacking.iter_mut().filter(|_| is_refused).for_each(|lacking| lacking.insert(node));
+            !is_refused
         };
-        let takes = |node| self.has_ports(node, shape) && self.can_attach(node, of) && has_devices(node);
-        let found = free.first(open.words(), &shape.requests, takes);
+        let found = if is_given_up {
+            None
+        } else {
+            free.first(open.words(), &shape.requests, |node| takes(node) && has_devices(node))
+        };
+        self.is_given_up = is_given_up;
         self.keep_lacking(of, lacking);
         self.free = free;
         self.open = open;

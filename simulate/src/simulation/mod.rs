@@ -107,6 +107,8 @@ pub(crate) struct Simulator<'a> {
     claims: Claims,
     /// Where nothing is ever taken back: for the number of what pods claim, the nodes that were found to lack it.
     lacks_devices: Option<HashMap<u32, NodeSet>>,
+    /// A selector of the pod failed for which a node was looked for last: no new node helps it.
+    is_given_up: bool,
     /// Nodes that were removed for good.
     gone: Vec<u32>,
     /// How many new nodes came for them.
@@ -162,6 +164,7 @@ impl<'a> Simulator<'a> {
             with_ports: HashMap::new(),
             claims: Claims::new(cluster),
             lacks_devices: None,
+            is_given_up: false,
             grants: Vec::new(),
             new_node: None,
             open: NodeSet::default(),
@@ -337,7 +340,7 @@ impl<'a> Simulator<'a> {
                 self.claim_on(pod, node);
                 return Ok(());
             }
-            if may_launch && self.put_on_new_node(pod, level)? {
+            if may_launch && !self.is_given_up && self.put_on_new_node(pod, level)? {
                 return Ok(());
             }
         }

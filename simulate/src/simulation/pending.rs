@@ -124,8 +124,11 @@ impl<'a> Scheduler<'a> {
         Some(Seat::Node(node))
     }
 
-    /// Puts a pod on the first fresh node that takes it, else on one more.
+    /// Puts a pod on the first fresh node that takes it, else on one more; but none for which kube-scheduler has just given up.
     pub(crate) fn place_on_fresh(&mut self, pod: u32) -> Option<Seat> {
+        if std::mem::take(&mut self.simulator.is_given_up) {
+            return None;
+        }
         let levels = self.levels(pod);
         let found = self.as_autoscaler(|this| {
             levels.fresh.iter().enumerate().find_map(|(number, level)| {

@@ -110,8 +110,8 @@ fn what_cannot_be_told_of_a_selector_stays_with_its_pod() {
 #[test]
 fn an_attribute_that_differs_on_all_devices_of_several_nodes_pins_whatever_its_name() {
     let numbered = |node: &str| {
-        spec(json!({"devices": [0, 1].map(|number| json!({"name": format!("gpu-{number}"),
-        "attributes": {"board": {"string": format!("{node}{number}")}, "index": {"int": number}}}))}))
+        spec(json!({"devices": Vec::from_iter((0..2).map(|number| json!({"name": format!("gpu-{number}"),
+        "attributes": {"board": {"string": format!("{node}{number}")}, "index": {"int": number}}})))}))
     };
     let scene =
         used_up(2).gpu_node("b", 2).taken("b", 2).change("a-gpus", &numbered("a")).change("b-gpus", &numbered("b"));

@@ -174,7 +174,7 @@ fn a_daemon_set_of_a_manifest_has_a_pod_for_each_node_that_it_wants_in_place_of_
     let daemon_sets = vec![serde_json::from_value(larger).unwrap()];
     let report = scene.ask(Question { daemon_sets, ..asking(Vec::new()) });
     assert_eq!(places(&report), ["a", "-"]);
-    assert_eq!(because(&report), ["NodeAffinity 2", "Resources 1"]);
+    assert_eq!(because(&report), ["Taints 1", "NodeAffinity 1", "Resources 1"]);
 }
 
 #[test]

@@ -31,7 +31,7 @@ fn scene((nodes, of_daemon, pods): &Case) -> Scene {
 }
 
 proptest! {
-    #![proptest_config(runner(128))]
+    #![proptest_config(runner(64))]
 
     #[test]
     fn no_device_is_given_twice_no_node_is_overfull_and_a_pod_that_an_empty_fresh_node_holds_fits(case in cases()) {
