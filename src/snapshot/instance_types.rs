@@ -4,7 +4,7 @@ use std::path::Path;
 
 use belay_core::labels::INSTANCE_TYPE;
 use belay_simulate::Quantity;
-use belay_simulate::objects::{Expression, Requirement, Resources};
+use belay_simulate::objects::{Expression, Requirement, ResourceSliceSpec, Resources};
 use serde::Deserialize;
 
 use super::decode::{Syntax, read};
@@ -36,6 +36,9 @@ pub struct InstanceType {
     /// What pods can have of it, where the file says so.
     #[serde(default)]
     pub allocatable: Option<Resources>,
+    /// The devices that a machine brings. Node, pool, generation and count may be left out.
+    #[serde(default)]
+    pub resource_slices: Vec<ResourceSliceSpec>,
 }
 
 /// Where and how a type can be had. Its fields are written with capitals, which Go reads in small letters, too.
@@ -84,6 +87,9 @@ pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, Trouble> {
         if let Some(other) = asked.into_iter().find(|one| one.operator != "In") {
             return Err(wrong(&format!("has an offering with the operator {:?}, and not In", other.operator)));
         }
+        if type_.resource_slices.iter().flat_map(|slice| &slice.devices).any(|device| device.name.is_empty()) {
+            return Err(wrong("has a device without a name in its resourceSlices"));
+        }
         type_.resources.entry("pods".to_owned()).or_insert(Quantity::from_units(PODS));
     }
     if types.is_empty() {
@@ -129,6 +135,7 @@ impl From<InstanceType> for belay_simulate::InstanceType {
             capacity: of.resources,
             allocatable: of.allocatable,
             offerings: of.offerings.into_iter().map(offering).collect(),
+            resource_slices: of.resource_slices,
         }
     }
 }
@@ -148,7 +155,7 @@ mod tests {
         ],
         "architecture": "amd64", "operatingSystems": ["linux"],
         "resources": {"cpu": "2", "memory": "8Gi"}, "allocatable": {"cpu": "1930m"},
-        "resourceSlices": [{"driver": "gpu.example.com", "devices": []}]
+        "resourceSlices": [{"driver": "gpu.example.com", "devices": [{"name": "gpu-0"}]}]
     }, {"name": "m5.xlarge", "resources": {"pods": "58"}, "offerings": [{"Price": 0.192}]}]"#;
 
     #[test]
@@ -167,6 +174,8 @@ mod tests {
             (large.resources["pods"], xlarge.resources["pods"]),
             (Quantity::from_units(110), Quantity::from_units(58))
         );
+        let slices = belay_simulate::InstanceType::from(large.clone()).resource_slices;
+        assert_eq!((&*slices[0].driver, &*slices[0].devices[0].name), ("gpu.example.com", "gpu-0"));
     }
 
     #[test]
@@ -184,6 +193,11 @@ mod tests {
                 r#"[{"name": "a", "offerings": [{"Price": 1, "Requirements": [{"key": "b", "operator": "NotIn"}]}]}]"#,
                 "with the operator \"NotIn\", and not In",
             ),
+            (
+                r#"[{"name": "a", "offerings": [{"Price": 1}], "resourceSlices": [{"driver": "b", "devices": [{}]}]}]"#,
+                "instance type \"a\" has a device without a name",
+            ),
+            (r#"[{"name": "a", "resourceSlices": [{"spec": {"driver": "b"}}]}]"#, "line 1: missing field `driver`"),
         ];
         for (text, words) in table {
             let error = load(&Folder::new().write("types.json", text)).unwrap_err().to_string();

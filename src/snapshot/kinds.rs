@@ -48,6 +48,8 @@ impl TypeMeta {
             (header::GROUP, header::KIND) => As::Header,
             // Where DaemonSets were before apps/v1.
             ("extensions", "DaemonSet") => As::Object(Kind::DaemonSet, None),
+            // Before structured parameters these kinds were others by the same names.
+            _ if matches!(&*self.api_version, "resource.k8s.io/v1alpha1" | "resource.k8s.io/v1alpha2") => As::Other,
             (group, name) => match Kind::ALL.iter().find(|kind| kind.name() == name && kind.group() == group) {
                 Some(kind) => As::Object(*kind, mend(&self.api_version, *kind)),
                 None if name.ends_with("List") => As::List,

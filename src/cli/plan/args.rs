@@ -152,6 +152,7 @@ impl InputArgs {
                 .is_some_and(|(_, is_on)| *is_on),
             kubernetes_version: self.kubernetes_version.or_else(|| server_version?.parse().ok()),
             group_label: self.group_label.clone(),
+            feature_gates: self.feature_gates.clone(),
         }
     }
 }

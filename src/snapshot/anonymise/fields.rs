@@ -46,13 +46,48 @@ const WORDS: [&str; 34] = [
 ];
 
 /// Fields that hold keys of labels, taints or gates.
-const KEYS: [&str; 5] = ["key", "topologyKey", "matchLabelKeys", "mismatchLabelKeys", "schedulingGates"];
+const KEYS: [&str; 6] =
+    ["key", "topologyKey", "matchLabelKeys", "mismatchLabelKeys", "schedulingGates", "extendedResourceName"];
 
 /// Maps of labels.
 const LABELS: [&str; 4] = ["annotations", "labels", "matchLabels", "nodeSelector"];
 
 /// Maps of amounts, by the names of resources.
-const AMOUNTS: [&str; 6] = ["allocatable", "allocatedResources", "capacity", "limits", "overhead", "requests"];
+const AMOUNTS: [&str; 11] = [
+    "allocatable",
+    "allocatedResources",
+    "capacity",
+    "default",
+    "defaultRequest",
+    "limits",
+    "max",
+    "min",
+    "overhead",
+    "podFixed",
+    "requests",
+];
+
+/// Fields of `resource.k8s.io` that stay with all that is in them: selectors in CEL are not rewritten, so that what they can
+/// ask a device for has to stay, too. The others are words of the API.
+const OF_DEVICES: [&str; 11] = [
+    "allocationMode",
+    "apiGroup",
+    "attributes",
+    "capacity",
+    "cel",
+    "consumedCapacity",
+    "counters",
+    "derivedAttributes",
+    "distinctAttribute",
+    "matchAttribute",
+    "resource",
+];
+
+/// By this and a DeviceClass's name a container asks for a device of that class.
+const OF_DEVICE_CLASS: &str = "deviceclass.resource.kubernetes.io/";
+
+/// The PriorityClasses that every cluster has.
+const SYSTEM_PRIORITIES: [&str; 2] = ["system-cluster-critical", "system-node-critical"];
 
 /// Domains of public projects, of which keys are no secret.
 const PUBLIC: [&str; 22] = [
@@ -121,31 +156,51 @@ const NAMING: [&str; 4] = [HOSTNAME, node_pool::KARPENTER, "kubernetes.io/metada
 /// Renames an object in all its fields.
 pub(super) fn rename(kind: Kind, object: &mut Value, names: &mut dyn Rename) {
     // Volumes name their driver, which is a program that everybody knows.
-    let driver = (kind == Kind::CsiDriver).then(|| object["metadata"]["name"].clone());
-    value(object, "", names);
-    if let Some(driver) = driver {
-        object["metadata"]["name"] = driver;
+    let name = match kind {
+        Kind::CsiDriver => Some(object["metadata"]["name"].clone()),
+        Kind::Pod => static_pod(object, names).map(Value::from),
+        _ => None,
+    };
+    let kept: &[&str] = if kind.group() == Kind::ResourceSlice.group() { &OF_DEVICES } else { &[] };
+    value(object, "", kept, names);
+    if let Some(name) = name {
+        object["metadata"]["name"] = name;
     }
 }
 
-/// Renames the value of this field.
-fn value(value: &mut Value, field: &str, names: &mut dyn Rename) {
+/// The name of a static pod ends in that of its node, and by the rest it is known for the same one on other nodes.
+fn static_pod(pod: &Value, names: &mut dyn Rename) -> Option<String> {
+    pod["metadata"]["annotations"].get("kubernetes.io/config.mirror")?;
+    let node = pod["spec"]["nodeName"].as_str()?;
+    let own = pod["metadata"]["name"].as_str()?.strip_suffix(node)?.strip_suffix('-')?;
+    Some(format!("{}-{}", names.name(own), names.name(node)))
+}
+
+/// Renames the value of this field, unless it is one of those that are `kept`.
+fn value(value: &mut Value, field: &str, kept: &[&str], names: &mut dyn Rename) {
     match value {
+        _ if kept.contains(&field) => {}
+        Value::String(text) if SYSTEM_PRIORITIES.contains(&&**text) => {}
+        // An alternative is called by its request's name and its own.
+        Value::String(text) if matches!(field, "request" | "requests") => {
+            *text = text.split('/').map(|name| names.name(name)).collect::<Vec<_>>().join("/");
+        }
         Value::String(text) if field == "hostIP" && matches!(&**text, "0.0.0.0" | "::") => {}
         Value::String(text) if field == "message" => *text = message(text, names),
         Value::String(text) if field == "apiVersion" || KEYS.contains(&field) => *text = key(text, names),
         Value::String(text) if !WORDS.contains(&field) && !text.is_empty() => *text = names.name(text),
-        Value::Array(items) => items.iter_mut().for_each(|item| self::value(item, field, names)),
-        Value::Object(map) if LABELS.contains(&field) => labels(map, names),
+        Value::Array(items) => items.iter_mut().for_each(|item| self::value(item, field, kept, names)),
+        // A pod's `nodeSelector` holds labels, that of a device terms.
+        Value::Object(map) if LABELS.contains(&field) && map.values().all(Value::is_string) => labels(map, names),
         Value::Object(map) if AMOUNTS.contains(&field) => {
             *map = std::mem::take(map).into_iter().map(|(name, amount)| (key(&name, names), amount)).collect();
         }
-        Value::Object(map) => entries(map, field, names),
+        Value::Object(map) => entries(map, field, kept, names),
         _ => {}
     }
 }
 
-fn entries(map: &mut Map<String, Value>, field: &str, names: &mut dyn Rename) {
+fn entries(map: &mut Map<String, Value>, field: &str, kept: &[&str], names: &mut dyn Rename) {
     let about = map.get("key").and_then(Value::as_str).map(str::to_owned);
     for (name, value) in map {
         match (about.as_deref(), name.as_str(), value) {
@@ -159,7 +214,7 @@ fn entries(map: &mut Map<String, Value>, field: &str, names: &mut dyn Rename) {
             }
             (_, "name", _) if field == "drivers" => {}
             (_, "name", Value::String(text)) if field == "schedulingGates" => *text = key(text, names),
-            (_, name, value) => self::value(value, name, names),
+            (_, name, value) => self::value(value, name, kept, names),
         }
     }
 }
@@ -174,6 +229,9 @@ fn labels(map: &mut Map<String, Value>, names: &mut dyn Rename) {
 
 /// A key of a label, a taint or a resource, which begins with whose it is.
 fn key(key: &str, names: &mut dyn Rename) -> String {
+    if let Some(class) = key.strip_prefix(OF_DEVICE_CLASS) {
+        return format!("{OF_DEVICE_CLASS}{}", names.name(class));
+    }
     let is_public = |domain: &str| {
         PUBLIC
             .iter()
