@@ -14,11 +14,12 @@ mod fill;
 mod seeds;
 mod stage;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use belay::config::Config;
 use belay::settings::Settings;
-use belay::snapshot::Cluster;
+use belay::snapshot::{Cluster, Manifests};
 use belay::webhook::review::{Answer, Eviction, Review};
 use belay_decide::busy::expression::{Expression, Inputs};
 use jiff::Timestamp;
@@ -106,6 +107,23 @@ pub fn snapshot(data: &[u8]) {
             let has_configuration = !cluster.about.configurations.is_empty();
             assert!(cluster.anonymised().is_ok() || has_configuration);
         }
+        Err(error) => {
+            let error = error.to_string();
+            assert!(error.starts_with("cannot read a file") && !error.contains('\n'), "{error}");
+        }
+    }
+}
+
+/// Manifests: each pod that they make has a namespace, and a name that no other has; what is not read says in one line why.
+pub fn manifests(data: &[u8]) {
+    match Manifests::of_text("a file", data).map(|manifests| manifests.apply("default")) {
+        Ok(Ok(applied)) => {
+            let names: BTreeSet<_> =
+                applied.pods.iter().map(|pod| (&pod.metadata.namespace, &pod.metadata.name)).collect();
+            assert_eq!(names.len(), applied.pods.len());
+            assert!(names.iter().all(|(namespace, name)| !namespace.is_empty() && !name.is_empty()));
+        }
+        Ok(Err(too_much)) => assert!(too_much.to_string().ends_with("ask about fewer replicas")),
         Err(error) => {
             let error = error.to_string();
             assert!(error.starts_with("cannot read a file") && !error.contains('\n'), "{error}");

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The targets.
-pub const TARGETS: [&str; 5] = ["review", "answer", "config", "expression", "snapshot"];
+pub const TARGETS: [&str; 6] = ["review", "answer", "config", "expression", "snapshot", "manifests"];
 
 /// Reviews that an API server sent.
 const REVIEWS: &str = "tests/fixtures/admission-reviews";
@@ -23,7 +23,7 @@ pub fn seeds(repository: &Path, target: &str) -> io::Result<Vec<(String, Vec<u8>
         "review" | "answer" => reviews(repository),
         "config" => configurations(repository),
         "expression" => expressions(repository),
-        "snapshot" => clusters(repository),
+        "snapshot" | "manifests" => clusters(repository),
         _ => Ok(Vec::new()),
     }
 }

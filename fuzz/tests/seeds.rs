@@ -21,6 +21,7 @@ fn of(target: &str) -> Option<fn(&[u8])> {
         "config" => Some(fuzz::config),
         "expression" => Some(fuzz::expression),
         "snapshot" => Some(fuzz::snapshot),
+        "manifests" => Some(fuzz::manifests),
         _ => None,
     }
 }

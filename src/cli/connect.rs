@@ -64,6 +64,11 @@ impl ConnectArgs {
         Ok(client::of(self.config().await?)?)
     }
 
+    /// The context's namespace; `default` where there is no context, as files can be read without one.
+    pub(super) async fn namespace(&self) -> String {
+        self.config().await.map_or_else(|_| "default".to_owned(), |config| config.default_namespace)
+    }
+
     async fn config(&self) -> anyhow::Result<Config> {
         let mut config = match (&self.kubeconfig, &self.context) {
             (None, None) => client::infer().await.map_err(|error| match error {

@@ -9,6 +9,8 @@ mod controller;
 mod crds;
 mod explain;
 mod fill;
+mod fit;
+mod input;
 mod output;
 mod page;
 mod plan;
@@ -16,7 +18,9 @@ mod probe;
 mod process;
 mod snapshot;
 mod source;
+mod template;
 mod webhook;
+mod words;
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -67,6 +71,12 @@ enum Command {
     /// Say which nodes could go now, pool by pool, and why not the others.
     #[command(after_help = plan::HELP)]
     Plan(plan::PlanArgs),
+    /// Say whether pods would fit: on which nodes that exist, on how many fresh ones, and why not on the others.
+    #[command(after_help = fit::HELP)]
+    Fit(fit::FitArgs),
+    /// Say what a fresh node of a pool will carry, with its devices, and what it leaves for others.
+    #[command(after_help = template::HELP)]
+    Template(template::TemplateArgs),
     /// Say whether evictions come to Belay: whether the API server reaches the webhook now.
     #[command(after_help = probe::HELP)]
     Probe(probe::ProbeArgs),
@@ -184,6 +194,12 @@ impl Cli {
             }
             Command::Plan(args) => {
                 process::start_logging(&args.log).and_then(|()| process::block_on(plan::run(args))).map(done)
+            }
+            Command::Fit(args) => {
+                process::start_logging(&args.log).and_then(|()| process::block_on(fit::run(args))).map(done)
+            }
+            Command::Template(args) => {
+                process::start_logging(&args.log).and_then(|()| process::block_on(template::run(args))).map(done)
             }
             Command::Probe(args) => {
                 process::start_logging(&args.log).and_then(|()| process::block_on(probe::run(args)))

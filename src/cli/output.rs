@@ -8,7 +8,7 @@ use clap::{Args, ColorChoice, ValueEnum};
 use serde::Serialize;
 use terminal_size::{Width, terminal_size_of};
 
-use super::page::{ForPeople, Page};
+use super::page::{ForPeople, Page, plain};
 
 /// Narrower terminals are written on as if they were so wide: below, a table is a column of broken words.
 const NARROWEST: usize = 40;
@@ -103,8 +103,10 @@ pub(super) fn write_out(text: &[u8]) -> anyhow::Result<()> {
 
 /// Writes a line on standard error. `eprintln!` panics where that is closed, as behind `2>&1 | head`.
 pub(super) fn write_err(line: impl std::fmt::Display) {
+    // Names out of files and arguments stand in it.
+    let lines: Vec<String> = line.to_string().split('\n').map(plain).collect();
     // There is nowhere left to say that it failed.
-    let _ = writeln!(std::io::stderr(), "{line}");
+    let _ = writeln!(std::io::stderr(), "{}", lines.join("\n"));
 }
 
 #[cfg(test)]

@@ -176,7 +176,7 @@ impl Page {
 
 /// A text whose control characters are shown instead of obeyed: values of annotations and the like are their owners',
 /// and the terminal is an administrator's (kubectl had CVE-2021-25743 for it).
-fn plain(text: &str) -> String {
+pub(super) fn plain(text: &str) -> String {
     let shown = |letter: char| match letter {
         _ if is_unseen(letter) => letter.escape_default().collect(),
         _ => String::from(letter),

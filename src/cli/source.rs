@@ -1,9 +1,10 @@
-//! Where `belay plan` and `belay snapshot` take a cluster from.
+//! Where the commands that simulate, and `belay snapshot`, take a cluster from.
 
 use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::{Args, ValueHint};
+use kube::Client;
 
 use super::connect::{BelayNamespace, ConnectArgs, told};
 use crate::cluster::clock::Clock;
@@ -26,11 +27,7 @@ impl SourceArgs {
         let metrics = self.karpenter_metrics.as_deref().map(karpenter_metrics::load).transpose()?;
         let mut cluster = if self.from.is_empty() {
             let client = connect.connect().await?;
-            let read = Cluster::live(&client, &belay.belay_namespace, Clock::wall()).await;
-            let mut cluster = read.map_err(|error| told(&error)).context("cannot read the cluster")?;
-            if let Some(why) = ["Node", "Pod"].iter().find_map(|kind| cluster.about.why_unread(kind)) {
-                anyhow::bail!("nothing can be told without the nodes and the pods of all namespaces: {why}");
-            }
+            let mut cluster = live(&client, &belay.belay_namespace).await?;
             if metrics.is_none() {
                 cluster.scrape_karpenter(&client).await;
             }
@@ -44,4 +41,19 @@ impl SourceArgs {
         cluster.about.doubts().for_each(super::output::write_err);
         Ok(cluster)
     }
+
+    /// One of the files is standard input.
+    pub(super) fn reads_stdin(&self) -> bool {
+        self.from.iter().any(|path| Source::from(path.clone()) == Source::Stdin)
+    }
+}
+
+/// The cluster itself, of which at least the nodes and the pods can be read.
+pub(super) async fn live(client: &Client, belay_namespace: &str) -> anyhow::Result<Cluster> {
+    let read = Cluster::live(client, belay_namespace, Clock::wall()).await;
+    let cluster = read.map_err(|error| told(&error)).context("cannot read the cluster")?;
+    if let Some(why) = ["Node", "Pod"].iter().find_map(|kind| cluster.about.why_unread(kind)) {
+        anyhow::bail!("nothing can be told without the nodes and the pods of all namespaces: {why}");
+    }
+    Ok(cluster)
 }

@@ -131,6 +131,8 @@ fn every_field_of_json_is_explained_and_no_other() {
         ("(`BELAY_INSTALLED`). |\n", fields::<cli::reports::Checked>()),
         ("looks after. |\n", fields::<cli::reports::Cleanup>()),
         ("JSON of a plan:\n", fields::<cli::reports::Plan<'_>>()),
+        ("JSON of `fit`:\n", fields::<belay_simulate::fit::FitReport>()),
+        ("JSON of `template`:\n", fields::<belay_simulate::template::TemplateReport>()),
     ];
     let pod = part(&page, table[0].0);
     for (line, fields) in table {

@@ -7,6 +7,7 @@ use std::thread;
 use super::decode::{Syntax, decode};
 use super::error::Trouble;
 use super::kinds::As;
+use super::manifests::Manifest;
 use super::store::Entry;
 use super::{Configuration, Header};
 
@@ -17,6 +18,7 @@ const FULL: usize = 8 << 20;
 #[derive(Debug)]
 pub(super) enum Kept {
     Object(Entry),
+    Manifest(Manifest),
     Configuration(Configuration),
     Header(Header),
 }
@@ -85,7 +87,7 @@ fn read_part(text: &str, items: &[Item]) -> Result<Vec<Kept>, Trouble> {
 
 /// Reads an object; nothing where it is none that is read.
 pub(super) fn keep(text: &str, syntax: Syntax, read_as: As, line: u64) -> Result<Option<Kept>, Trouble> {
-    use super::decode::Found::{Configuration, Header, Object};
+    use super::decode::Found::{Configuration, Header, Manifest, Object};
     let found = decode(text, syntax, read_as).map_err(|(inner, cause)| Trouble::at(line + inner - 1, cause))?;
     Ok(match found {
         Some(Object(object)) => {
@@ -93,6 +95,7 @@ pub(super) fn keep(text: &str, syntax: Syntax, read_as: As, line: u64) -> Result
             Some(Kept::Object(entry))
         }
         Some(Configuration(configuration)) => Some(Kept::Configuration(configuration)),
+        Some(Manifest(manifest)) => Some(Kept::Manifest(manifest)),
         Some(Header(header)) => Some(Kept::Header(header)),
         None => None,
     })

@@ -11,6 +11,7 @@ use serde_json::error::Category;
 use super::error::Cause;
 use super::header::{FORMAT, Header};
 use super::kinds::{As, TypeMeta};
+use super::manifests::{Manifest, Workload};
 use super::plain;
 use super::slow;
 
@@ -38,6 +39,8 @@ pub(super) enum Syntax {
 pub(super) enum Found {
     /// One for the planner.
     Object(Object),
+    /// One of a manifest.
+    Manifest(Manifest),
     /// Belay's own configuration.
     Configuration(Configuration),
     /// What a snapshot says of itself.
@@ -86,13 +89,21 @@ pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Wrong> {
 pub(super) fn decode(text: &str, syntax: Syntax, read_as: As) -> Result<Option<Found>, (u64, Cause)> {
     let wrong = |wrong: Wrong| (wrong.line, Cause::Wrong(wrong.message));
     match read_as {
-        As::Object(kind, mend) => {
+        As::Object(kind, mend) | As::Manifest(kind, mend) => {
             let mut object = read(text, syntax, kind).map_err(wrong)?;
             if let Some(mend) = mend {
                 mend(&mut object);
             }
+            if matches!(read_as, As::Manifest(..)) {
+                // Nothing can refer to one whose name is yet to be generated.
+                return Ok((!object.metadata().name.is_empty()).then_some(Found::Manifest(Manifest::Object(object))));
+            }
             let counts = !matches!(&object, Object::Event(event) if event.reason != NOMINATED);
             Ok(counts.then_some(Found::Object(object)))
+        }
+        As::Workload(kind) => {
+            let workload = Workload::read(kind, text, syntax).map_err(wrong)?;
+            Ok(Some(Found::Manifest(Manifest::Workload(Box::new(workload)))))
         }
         As::ConfigMap => Ok(configuration(text, syntax).map_err(wrong)?.map(Found::Configuration)),
         As::Header => {

@@ -73,7 +73,7 @@ fn begin(text: &mut Text<'_>) -> Result<Option<Begin>, Trouble> {
 /// Reads a document part by part. Where its parts do not stand for themselves, as aliases do not, it is read as a whole.
 fn document(text: &mut Text<'_>, gathering: &mut Gathering, syntax: Syntax) -> Result<(), Trouble> {
     text.keep();
-    let (length, objects) = (gathering.store.len(), gathering.objects);
+    let (length, manifests, objects) = (gathering.store.len(), gathering.manifests.len(), gathering.objects);
     let read = match syntax {
         Syntax::Flow => flow::document(text, gathering),
         Syntax::Block => block::document(text, gathering),
@@ -89,6 +89,7 @@ fn document(text: &mut Text<'_>, gathering: &mut Gathering, syntax: Syntax) -> R
         return Err(trouble);
     }
     gathering.store.truncate(length);
+    gathering.manifests.truncate(manifests);
     gathering.objects = objects;
     match whole(text, gathering, syntax) {
         Err(Trouble { cause: Cause::Wrong(message), .. }) if message != slow::TOO_LONG => Err(trouble),

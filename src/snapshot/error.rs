@@ -93,6 +93,9 @@ pub enum Cause {
     /// More objects than are kept.
     #[error("there is more than {} MiB of objects; leave out kinds that the planner does not read", limits::KEPT >> 20)]
     TooMany,
+    /// More objects than manifests may have.
+    #[error("the manifests have more than {} objects; if this is a cluster, give it to --from", limits::MANIFESTS)]
+    TooManyManifests,
     /// A long list of which the items do not say what they are, nor does it before them.
     #[error(
         "only behind its items this list says what they are, and they are many; write it with `kubectl get … -o yaml`"

@@ -11,6 +11,7 @@ use super::error::{Cause, Trouble};
 use super::header::Header;
 use super::kinds::{As, TypeMeta};
 use super::limits;
+use super::manifests::Manifest;
 use super::store::Store;
 use super::text::Text;
 
@@ -28,17 +29,29 @@ pub(super) struct Gathering {
     pub(super) objects: usize,
     /// An object in YAML ended in the middle of a line. Nothing else tells that such a text breaks off.
     pub(super) may_be_cut: bool,
+    /// What was found instead of all that, where the files are manifests.
+    pub(super) manifests: Vec<Manifest>,
+    is_of_manifests: bool,
     /// In how many lists reading stands.
     lists: u8,
 }
 
 impl Gathering {
+    /// For files that are manifests.
+    pub(super) fn of_manifests() -> Self {
+        Self { is_of_manifests: true, ..Self::default() }
+    }
+
+    fn read_as(&self, type_: &TypeMeta) -> As {
+        if self.is_of_manifests { type_.read_in_manifest_as() } else { type_.read_as() }
+    }
+
     /// Reads a document that is one object.
     pub(super) fn one(&mut self, text: &[u8], syntax: Syntax, line: u64) -> Result<(), Trouble> {
         let text = utf8(text, line)?;
         let type_ = type_of(text, syntax);
         let type_ = type_.map_err(|wrong| Trouble::at(line + wrong.line - 1, Cause::Wrong(wrong.message)))?;
-        match type_.read_as() {
+        match self.read_as(&type_) {
             _ if type_.kind.is_empty() => Ok(()),
             // Its items may still be there, in a form in which they are not found one by one.
             As::List => Err(Trouble::at(line, Cause::Wrong(UNDIVIDED.to_owned()))),
@@ -57,6 +70,10 @@ impl Gathering {
                 self.kinds.insert(entry.kind());
                 self.store.add(entry)?;
             }
+            Kept::Manifest(_) if self.manifests.len() >= limits::MANIFESTS => {
+                return Err(Cause::TooManyManifests.into());
+            }
+            Kept::Manifest(manifest) => self.manifests.push(manifest),
             Kept::Configuration(configuration) => {
                 if !self.configurations.contains(&configuration) {
                     self.configurations.push(configuration);
@@ -94,7 +111,7 @@ pub(super) struct List<'a> {
 
 impl<'a> List<'a> {
     pub(super) fn new(gathering: &'a mut Gathering, syntax: Syntax, line: u64, type_: &TypeMeta) -> Self {
-        let items = type_.items().map(|items| items.read_as());
+        let items = type_.items().map(|items| gathering.read_as(&items));
         Self { gathering, syntax, line, items, batch: Batch::default(), held: Vec::new(), bytes: 0 }
     }
 
@@ -114,7 +131,7 @@ impl<'a> List<'a> {
             self.held.push((line, whole.into()));
             return Ok(());
         }
-        match type_.read_as() {
+        match self.gathering.read_as(&type_) {
             As::List => self.list(text, line),
             read_as => self.add(text, read_as, line),
         }
@@ -150,7 +167,7 @@ impl<'a> List<'a> {
         if !type_.kind.is_empty() {
             self.gathering.objects += 1;
         }
-        if let Some(read_as) = type_.items().map(|items| items.read_as()) {
+        if let Some(read_as) = type_.items().map(|items| self.gathering.read_as(&items)) {
             for (line, text) in std::mem::take(&mut self.held) {
                 self.add(text.as_bytes(), read_as, line)?;
             }

@@ -3,6 +3,7 @@
 use belay_simulate::objects::{Kind, Object};
 
 use super::header;
+use super::manifests::WorkloadKind;
 
 /// `apiVersion` and `kind`; what is not said is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,6 +17,10 @@ pub(super) struct TypeMeta {
 pub(super) enum As {
     /// As one of the planner's, and with this done to it, where an older version means something else by the same words.
     Object(Kind, Option<fn(&mut Object)>),
+    /// As one of those in a manifest.
+    Manifest(Kind, Option<fn(&mut Object)>),
+    /// As a pod in a manifest, or what makes some.
+    Workload(WorkloadKind),
     /// As a ConfigMap, which may be Belay's own.
     ConfigMap,
     /// As what a snapshot says of itself.
@@ -39,10 +44,23 @@ impl TypeMeta {
         self.kind.is_empty() && !self.api_version.is_empty()
     }
 
+    fn group(&self) -> &str {
+        self.api_version.split_once('/').map_or("", |(group, _)| group)
+    }
+
+    /// As what an object of this type is read in a manifest.
+    pub(super) fn read_in_manifest_as(&self) -> As {
+        match (WorkloadKind::of(self.group(), &self.kind), self.read_as()) {
+            (Some(kind), _) => As::Workload(kind),
+            (None, As::Object(kind, mend)) => As::Manifest(kind, mend),
+            (None, As::ConfigMap | As::Header) => As::Other,
+            (None, other) => other,
+        }
+    }
+
     /// As what an object of this type is read.
     pub(super) fn read_as(&self) -> As {
-        let group = self.api_version.split_once('/').map_or("", |(group, _)| group);
-        match (group, self.kind.as_str()) {
+        match (self.group(), self.kind.as_str()) {
             ("", "ConfigMap") => As::ConfigMap,
             ("", "Status") => As::Status,
             (header::GROUP, header::KIND) => As::Header,

@@ -26,3 +26,12 @@ pub(super) const KEPT: usize = 1 << 30;
 
 /// Lists in lists.
 pub(super) const LISTS: u8 = 4;
+
+/// Pods that manifests may make together: twice the 10,000 for which `belay fit` answers within seconds.
+pub(super) const REPLICAS: u64 = 20_000;
+
+/// Bytes of those pods, each as short as a snapshot has it: some ten times what so many usually are.
+pub(super) const OF_REPLICAS: u64 = 256 << 20;
+
+/// Objects of manifests that are kept: as many pods as may be asked about, and a few claims for each.
+pub(super) const MANIFESTS: usize = 5 * REPLICAS as usize;

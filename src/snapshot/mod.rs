@@ -19,6 +19,7 @@ pub mod karpenter_metrics;
 mod kinds;
 mod limits;
 mod live;
+mod manifests;
 mod plain;
 mod slow;
 mod source;
@@ -39,6 +40,7 @@ use belay_simulate::objects::{Kind, Object};
 pub use self::decode::Configuration;
 pub use self::error::{Cause, ReadError};
 pub use self::header::{FORMAT, Header, Unread};
+pub use self::manifests::{Applied, Manifests, NewObjects, TooMuch};
 pub use self::source::Source;
 pub use self::store::Contradiction;
 
@@ -123,9 +125,7 @@ impl Cluster {
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
         let mut gathering = Gathering::default();
         let mut oddities = Vec::new();
-        if sources.iter().filter(|source| **source == Source::Stdin).count() > 1 {
-            return Err(Trouble::from(Cause::Twice).of("standard input"));
-        }
+        Source::once_stdin(sources)?;
         for source in sources {
             for file in source.files()? {
                 let text = file.open().map_err(Trouble::from);

@@ -22,6 +22,9 @@ const GZIP: [u8; 2] = [0x1f, 0x8b];
 /// Bytes of a file that are read at once where it is compressed.
 const PACKED: usize = 64 << 10;
 
+/// What people know `-` by.
+const STDIN: &str = "standard input";
+
 /// Where objects come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
@@ -48,6 +51,25 @@ pub(super) struct Found {
 }
 
 impl Source {
+    /// Refuses to read standard input twice.
+    pub(super) fn once_stdin(sources: &[Self]) -> Result<(), ReadError> {
+        let is_twice = sources.iter().filter(|source| **source == Self::Stdin).count() > 1;
+        if is_twice { Err(Trouble::from(Cause::Twice).of(STDIN)) } else { Ok(()) }
+    }
+
+    /// There is a file at this path, and in a folder it would count.
+    pub fn is_file_of_objects(path: &Path) -> bool {
+        counts(&path.to_string_lossy().to_lowercase()) && path.is_file()
+    }
+
+    /// What people know it by.
+    pub(super) fn name(&self) -> String {
+        match self {
+            Self::Path(path) => path.display().to_string(),
+            Self::Stdin => STDIN.to_owned(),
+        }
+    }
+
     /// The text of a source that is no folder.
     pub(super) fn open(self) -> Result<Text<'static>, Cause> {
         match self {
@@ -101,7 +123,7 @@ fn counts(name: &str) -> bool {
 impl Found {
     /// What people know it by.
     pub(super) fn name(&self) -> String {
-        self.path.as_ref().map_or_else(|| "standard input".to_owned(), |path| path.display().to_string())
+        self.path.as_ref().map_or_else(|| STDIN.to_owned(), |path| path.display().to_string())
     }
 
     /// Its text.

@@ -1,3 +1,4 @@
+mod devices;
 mod forms;
 mod found;
 mod refused;

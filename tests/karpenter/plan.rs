@@ -21,13 +21,19 @@ const NODES: usize = 4;
 const READER: &str = "reader";
 
 /// What a plan is made of, by API group.
-const READ: [(&str, &[&str]); 6] = [
+const READ: [(&str, &[&str]); 9] = [
     ("", &["pods/proxy", "configmaps"]),
-    ("", &["nodes", "pods", "namespaces", "persistentvolumeclaims", "persistentvolumes", "events"]),
+    ("", &["nodes", "pods", "namespaces", "persistentvolumeclaims", "persistentvolumes", "events", "limitranges"]),
     ("apps", &["daemonsets"]),
     ("policy", &["poddisruptionbudgets"]),
     ("storage.k8s.io", &["storageclasses", "csinodes", "csidrivers", "volumeattachments"]),
     ("karpenter.sh", &["nodepools", "nodeclaims"]),
+    ("node.k8s.io", &["runtimeclasses"]),
+    ("scheduling.k8s.io", &["priorityclasses"]),
+    (
+        "resource.k8s.io",
+        &["resourceslices", "resourceclaims", "resourceclaimtemplates", "deviceclasses", "devicetaintrules"],
+    ),
 ];
 
 /// The program as kubectl's plugin.

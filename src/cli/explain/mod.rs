@@ -29,7 +29,8 @@ pub(crate) use self::{node::Report as Node, pod::Report as Pod, workload::Report
 pub(super) const HELP: &str = "Types:
   pod (pods, po)
       what it is doing and why, whose each hint is, whether its eviction would
-      be held, and what each remover would do with it now
+      be held, and what each remover would do with it now; of one that is
+      pending also where it would fit, as `belay fit` says it
   node (nodes, no)
       how soon it ought to empty and why, its neighbours in that order, and
       what the next scale-down of each workload there would take
@@ -82,7 +83,9 @@ pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
     match args.subject.kind {
         Kind::Pod => {
             let seen = gather::pod(&client, &config, belay_namespace, namespace, name).await?;
-            args.output.print(&pod::explain(&seen, Clock::wall()))
+            let mut report = pod::explain(&seen, Clock::wall());
+            report.add_fit(&seen, &client, belay_namespace).await;
+            args.output.print(&report)
         }
         Kind::Node => {
             let now = Clock::wall();

@@ -9,13 +9,15 @@ use belay_decide::busy::{Because, Found, eviction as busy_eviction, hints, judge
 use belay_decide::hold::{self, Allowed, Answer, HoldView, Moment};
 use belay_decide::ownership::{Holder, Key, Record, holder};
 use belay_decide::removers::{Budgets, LocalVolume, LocalVolumeKind, Outlook, PodFacts, Verdict, must_stay, outlooks};
+use belay_simulate::fit::FitReport;
 use jiff::{SignedDuration, Timestamp};
-use kube::ResourceExt as _;
+use kube::{Client, ResourceExt as _};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::gather::SeenPod;
 use super::node::why_it_stays;
+use crate::cli::fit;
 use crate::cli::page::{ForPeople, Page, Row, Tone};
 use crate::cluster::{project_busy, project_removers};
 use crate::webhook::eviction::{facts, left_to_policies};
@@ -30,6 +32,10 @@ pub(crate) struct Report {
     uid: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<String>,
+    /// What `belay fit` says of it; absent unless it is pending.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<()>"))]
+    fit: Option<FitReport>,
     /// By a busy rule; absent where none governs it.
     #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<StateReport>,
@@ -108,6 +114,7 @@ pub(super) fn explain(pod: &SeenPod, now: Timestamp) -> Report {
         name: object.name_any(),
         uid: object.uid().unwrap_or_default(),
         node: object.data["spec"]["nodeName"].as_str().map(str::to_owned),
+        fit: None,
         state: state(pod, now),
         hints: hints_of(pod, now),
         must_stay: must_stay(&project_removers::pod(&pod.subset, now), now).map(|stay| why_it_stays(stay.hold)),
@@ -115,6 +122,20 @@ pub(super) fn explain(pod: &SeenPod, now: Timestamp) -> Report {
         eviction,
         holds: pod.holds.iter().map(HoldReport::of).collect(),
         unread: pod.unread.clone(),
+    }
+}
+
+impl Report {
+    /// Adds what `belay fit` says of a pod that is pending, or why that cannot be told.
+    pub(super) async fn add_fit(&mut self, pod: &SeenPod, client: &Client, belay_namespace: &str) {
+        let is_pending =
+            serde_json::to_value(&pod.object).and_then(serde_json::from_value).is_ok_and(|pod| fit::is_pending(&pod));
+        if is_pending {
+            match fit::of_pod(client, belay_namespace, &self.namespace, &self.name).await {
+                Ok(report) => self.fit = Some(report),
+                Err(error) => self.unread.push(format!("where the pod would fit: {error:#}")),
+            }
+        }
     }
 }
 
@@ -306,6 +327,10 @@ impl ForPeople for Report {
         let node = self.node.as_deref().unwrap_or("no node yet");
         page.heading(&format!("Pod {}/{}", self.namespace, self.name), &format!(" on {node}"));
         page.gap();
+        if let Some(fit) = &self.fit {
+            fit.write(page);
+            page.gap();
+        }
         match &self.state {
             None => page.heading("State:", " no busy rule selects it"),
             Some(state) => state.write(page),

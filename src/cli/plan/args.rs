@@ -4,22 +4,20 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use belay_simulate::plan::{PlanOptions, Search};
-use belay_simulate::{KubernetesVersion, Options, Preferences};
 use clap::{Args, ColorChoice, ValueEnum, ValueHint};
-use jiff::Timestamp;
 
 use crate::cli::LogArgs;
 use crate::cli::connect::{BelayNamespace, ConnectArgs};
-use crate::cli::source::SourceArgs;
+use crate::cli::input::InputArgs;
 use crate::config::{Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, parse_duration};
-
-/// Karpenter's feature gate by which it replaces spot nodes by others.
-const SPOT_TO_SPOT: &str = "SpotToSpotConsolidation";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct PlanArgs {
     #[command(flatten)]
     pub(super) input: InputArgs,
+    /// Belay's configuration file; by default the one in the cluster or in the input is read.
+    #[arg(long, value_name = "FILE", env = "BELAY_CONFIG", value_hint = ValueHint::FilePath, help_heading = "Input")]
+    pub(super) config: Option<PathBuf>,
     #[command(flatten)]
     pub(super) search: SearchArgs,
     /// How to print it.
@@ -45,34 +43,6 @@ pub(super) enum Form {
     Json,
     /// For people, as a page that needs no network.
     Html,
-}
-
-/// What is planned for.
-#[derive(Debug, Args)]
-pub(super) struct InputArgs {
-    #[command(flatten)]
-    pub(super) source: SourceArgs,
-    /// Plan for this moment, as in 2026-12-24T12:00:00Z; by default a snapshot's own, else now.
-    #[arg(long, value_name = "TIME", help_heading = "Input")]
-    pub(super) at: Option<Timestamp>,
-    /// What could be launched, and for how much, in the format of Karpenter's kwok provider (instance_types.json).
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Input")]
-    pub(super) instance_types: Option<PathBuf>,
-    /// Belay's configuration file; by default the one in the cluster or in the input is read.
-    #[arg(long, value_name = "FILE", env = "BELAY_CONFIG", value_hint = ValueHint::FilePath, help_heading = "Input")]
-    pub(super) config: Option<PathBuf>,
-    /// The label that names a node's group, where Karpenter did not make the node.
-    #[arg(long, value_name = "KEY", help_heading = "Input")]
-    group_label: Option<String>,
-    /// What wishes of pods count for, as Karpenter's PREFERENCE_POLICY.
-    #[arg(long, value_name = "POLICY", default_value = "Respect", help_heading = "Input")]
-    preferences: PreferencesArg,
-    /// Feature gates as Karpenter or Kubernetes have them; what counts for a plan is SpotToSpotConsolidation=true.
-    #[arg(long, value_name = "NAME=BOOL", value_delimiter = ',', value_parser = gate, help_heading = "Input")]
-    feature_gates: Vec<(String, bool)>,
-    /// The release that the cluster runs, as in 1.36; by default the API server's, else that of the newest kubelet.
-    #[arg(long, value_name = "VERSION", help_heading = "Input")]
-    kubernetes_version: Option<KubernetesVersion>,
 }
 
 /// How it is searched.
@@ -107,54 +77,11 @@ fn deadline(text: &str) -> Result<Duration, String> {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 #[value(rename_all = "PascalCase")]
-enum PreferencesArg {
-    /// As a rule, as long as a new node could fulfil them.
-    Respect,
-    /// For nothing.
-    Ignore,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-#[value(rename_all = "PascalCase")]
 enum SearchArg {
     /// Go on.
     Full,
     /// Try what Karpenter tries, and nothing else.
     Prefixes,
-}
-
-fn gate(text: &str) -> Result<(String, bool), String> {
-    let (name, value) = text.split_once('=').ok_or_else(|| format!("write it like {SPOT_TO_SPOT}=true"))?;
-    let is_on = value.trim().to_lowercase().parse().map_err(|_| format!("{value:?} is neither true nor false"))?;
-    Ok((name.trim().to_owned(), is_on))
-}
-
-impl InputArgs {
-    /// Names the gates that change nothing: a whole list may be pasted, and a slip of the pen is still seen.
-    pub(super) fn idle_gates(&self) -> Option<String> {
-        let names = self.feature_gates.iter().map(|(name, _)| &**name);
-        let idle: Vec<&str> = names.filter(|name| *name != SPOT_TO_SPOT).collect();
-        (!idle.is_empty())
-            .then(|| format!("--feature-gates: no plan hangs on {}, only on {SPOT_TO_SPOT}", idle.join(", ")))
-    }
-
-    /// By whose rules a cluster is judged whose API server has this version.
-    pub(super) fn options(&self, server_version: Option<&str>) -> Options {
-        Options {
-            preferences: match self.preferences {
-                PreferencesArg::Respect => Preferences::Respect,
-                PreferencesArg::Ignore => Preferences::Ignore,
-            },
-            spot_to_spot: self
-                .feature_gates
-                .iter()
-                .rfind(|(name, _)| name == SPOT_TO_SPOT)
-                .is_some_and(|(_, is_on)| *is_on),
-            kubernetes_version: self.kubernetes_version.or_else(|| server_version?.parse().ok()),
-            group_label: self.group_label.clone(),
-            feature_gates: self.feature_gates.clone(),
-        }
-    }
 }
 
 impl SearchArgs {

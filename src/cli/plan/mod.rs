@@ -3,8 +3,8 @@
 //! It reads the cluster, or what others wrote of it, and changes nothing.
 
 mod args;
+mod configuration;
 mod html;
-mod input;
 mod text;
 
 use std::time::{Duration, Instant};
@@ -12,10 +12,23 @@ use std::time::{Duration, Instant};
 use belay_simulate::plan::{Plan, plan};
 use serde::Serialize;
 
+use super::input::{Input, tell_why};
 use super::output::{OutputArgs, write_out};
+use crate::snapshot::karpenter_metrics;
 use args::Form;
 pub(super) use args::PlanArgs;
-use input::Input;
+
+/// What is read for a plan besides objects, and what cannot be told without it.
+const BESIDES: [(&str, &str); 2] = [
+    (
+        karpenter_metrics::KIND,
+        "Karpenter's prices and its own failures are not known, unless --karpenter-metrics has them",
+    ),
+    (
+        "ConfigMap",
+        "Belay's configuration in the cluster is not known, its zoneBudgets included, unless --config has it",
+    ),
+];
 
 pub(super) const HELP: &str = "Examples:
   belay plan
@@ -36,23 +49,29 @@ pub(crate) struct Report<'a> {
 }
 
 pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
-    let input = Input::read(&args).await?;
-    let options = args.search.options(&input.consolidation);
-    let pools = input.cluster.pool_names();
+    let configured = args.config.as_deref().map(configuration::load).transpose()?;
+    let Input { builder, now, options, about } = args.input.read(&args.connect, &args.belay, &mut |_| {}).await?;
+    let consolidation = match configured {
+        Some(configured) => configured,
+        None => configuration::found(&about.configurations, &args.belay.belay_namespace)?.unwrap_or_default(),
+    };
+    let cluster = builder.finish(now, options);
+    let options = args.search.options(&consolidation);
+    let pools = cluster.pool_names();
     if let Some(unknown) = options.node_pools.iter().find(|name| !pools.contains(&name.as_str())) {
         anyhow::bail!("--node-pool: there is no pool {unknown}; the pools are {pools:?}");
     }
-    let deadline = args.search.deadline(&input.consolidation);
+    let deadline = args.search.deadline(&consolidation);
     let begun = Instant::now();
-    let mut plan = plan(&input.cluster, &options, &mut || begun.elapsed() < deadline);
-    input.tell_why(&mut plan);
+    let mut plan = plan(&cluster, &options, &mut || begun.elapsed() < deadline);
+    tell_why(&about, &BESIDES, &mut plan.unread);
     plan.diagnosis.extend(time_was_up(&plan, deadline));
     let output = |is_json| OutputArgs::new(is_json, args.color);
     let report = Report { api_version: "belay.dev/v1alpha1", kind: "ConsolidationPlan", status: &plan };
     match args.output {
         Form::Text => output(false).print(&report),
         Form::Json => output(true).print(&report),
-        Form::Html => write_out(html::page(&plan, &input.cluster.picture()).as_bytes()),
+        Form::Html => write_out(html::page(&plan, &cluster.picture()).as_bytes()),
     }
 }
 

@@ -7,15 +7,10 @@ use belay_simulate::plan::{CommandReport, Excluded, LaneReport, LaneResult, Plan
 
 use super::Report;
 use crate::cli::page::{ForPeople, Page, Row, Tone};
+use crate::cli::words::{counted, few, unread};
 
 /// So many obstacles of a lane are told; the first are those of the smallest sets.
 const OBSTACLES: usize = 5;
-
-/// Of a longer list of nodes so many are named.
-const NAMED: usize = 3;
-
-/// And fewer where they are longer than this together: one of EKS has 40 letters.
-const NAMES_WIDTH: usize = 48;
 
 impl ForPeople for Report<'_> {
     fn write(&self, page: &mut Page) {
@@ -32,25 +27,12 @@ impl ForPeople for Report<'_> {
         }
         lanes(page, plan);
         excluded(page, &plan.excluded);
-        if !plan.unread.is_empty() {
-            page.gap();
-            page.heading("Not in the input", "");
-            let rows: Vec<Row> = plan.unread.iter().map(|one| Row::of([&one.kind]).note(&one.message)).collect();
-            page.table(&["KIND"], "WHAT CANNOT BE TOLD", &rows);
-        }
+        unread(page, &plan.unread);
     }
 }
 
 fn nodes(count: usize) -> String {
-    if count == 1 { "1 node".to_owned() } else { format!("{count} nodes") }
-}
-
-fn few(mut names: Vec<&str>) -> String {
-    let shown = (NAMES_WIDTH / names.first().map_or(1, |name| name.len().max(1))).clamp(1, NAMED);
-    let more = names.len().saturating_sub(shown);
-    names.truncate(shown);
-    let names = names.join(", ");
-    if more == 0 { names } else { format!("{names} and {more} more") }
+    counted(count, "node")
 }
 
 fn savings(command: &CommandReport) -> String {

@@ -112,3 +112,29 @@ async fn who_may_read_nothing_is_told_why() {
     let (cluster, _) = read(|_| Reply::Status(401, "Unauthorized")).await;
     assert_eq!(describe(&cluster.unwrap_err()), "Unauthorized");
 }
+
+#[tokio::test]
+async fn each_kind_of_devices_is_read_in_the_version_that_serves_it() {
+    const DEVICES: [Served; 3] = [
+        Served::of_cluster(["resource.k8s.io", "v1beta1", "ResourceSlice", "resourceslices"]),
+        Served::in_namespaces(["resource.k8s.io", "v1beta1", "ResourceClaim", "resourceclaims"]),
+        Served::of_cluster(["resource.k8s.io", "v1alpha3", "DeviceTaintRule", "devicetaintrules"]),
+    ];
+    let one = |version: &str, kind: &str, name: &str| {
+        Reply::Json(json!({"kind": format!("{kind}List"), "apiVersion": format!("resource.k8s.io/{version}"),
+            "items": [{"metadata": {"name": name}}]}))
+    };
+    let api = ApiServer::serving(&DEVICES, move |asked: &Asked| match &*asked.what {
+        "GET /version" => version(),
+        "GET /apis/resource.k8s.io/v1beta1/resourceslices" => one("v1beta1", "ResourceSlice", "slice"),
+        "GET /apis/resource.k8s.io/v1alpha3/devicetaintrules" => one("v1alpha3", "DeviceTaintRule", "rule"),
+        "GET /apis/resource.k8s.io/v1beta1/resourceclaims" => Reply::Status(403, "resourceclaims is forbidden"),
+        _ => empty(),
+    })
+    .await;
+    let cluster = Cluster::live(&api.client, "belay-system", NOW).await.unwrap();
+    assert!(cluster.about.has_read(Kind::DeviceClass), "a kind that is not served has no objects");
+    assert!(!cluster.about.has_read(Kind::ResourceClaim));
+    assert_eq!(cluster.about.why_unread("ResourceClaim"), Some("resourceclaims is forbidden"));
+    assert_eq!(names(cluster), ["slice", "rule"]);
+}

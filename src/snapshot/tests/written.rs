@@ -6,20 +6,20 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn cluster(text: &str) -> (Folder, Cluster) {
+pub(super) fn cluster(text: &str) -> (Folder, Cluster) {
     let folder = Folder::new();
     let file = folder.write("cluster.yaml", text);
     let cluster = Cluster::read(&[Source::from(file)]).unwrap();
     (folder, cluster)
 }
 
-fn written(cluster: &Cluster) -> String {
+pub(super) fn written(cluster: &Cluster) -> String {
     let mut text = Vec::new();
     cluster.write(&mut text).unwrap();
     String::from_utf8(text).unwrap()
 }
 
-fn objects(cluster: Cluster) -> Vec<Object> {
+pub(super) fn objects(cluster: Cluster) -> Vec<Object> {
     let mut objects = Vec::new();
     cluster.give(&mut |object| objects.push(object)).unwrap();
     objects

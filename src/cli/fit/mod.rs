@@ -1,0 +1,129 @@
+//! `belay fit`: would these pods fit, on which nodes that exist, on how many fresh ones, and what keeps them off the others?
+//!
+//! It reads the cluster, or what others wrote of it, and changes nothing.
+
+#[cfg(test)]
+mod tests;
+mod text;
+
+use std::path::{Path, PathBuf};
+
+use belay_core::PodPhase;
+use belay_simulate::fit::{FitReport, Question, fit};
+use belay_simulate::objects::{Object, Pod};
+use clap::{Args, ValueHint};
+use kube::Client;
+
+use super::connect::{BelayNamespace, ConnectArgs};
+use super::input::{Input, InputArgs, WITHOUT_TYPES, tell_why};
+use super::output::{OutputArgs, write_err};
+use super::{LogArgs, UsageError, source};
+use crate::snapshot::{Applied, Manifests, Source};
+
+pub(super) const HELP: &str = "Examples:
+  belay fit
+  belay fit ml/train-0 ml/train-1
+  belay fit -f job.yaml -n ml
+  helm template shop ./chart | belay fit -f - -o json
+  belay fit --from cluster.json.gz --instance-types instance_types.json
+
+Exit codes: 0 answered (also where a pod does not fit), 1 a pod is not there or something cannot be read, 2 the command
+line is not understood.";
+
+#[derive(Debug, Args)]
+pub(super) struct FitArgs {
+    /// Pods of the cluster, as NAMESPACE/POD or POD; without these and without manifests, all that are pending.
+    #[arg(value_name = "NAMESPACE/POD")]
+    pods: Vec<String>,
+    /// Manifests of anything that makes pods, and of what these need: a file, a folder, or - for standard input. May be
+    /// given several times.
+    #[arg(short = 'f', long = "filename", value_name = "MANIFEST", value_hint = ValueHint::AnyPath)]
+    manifests: Vec<PathBuf>,
+    /// The namespace of pods and manifests that name none, by default the context's; without either, only its pending pods
+    /// are asked about.
+    #[arg(short, long)]
+    namespace: Option<String>,
+    #[command(flatten)]
+    input: InputArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    connect: ConnectArgs,
+    #[command(flatten)]
+    belay: BelayNamespace,
+    #[command(flatten)]
+    pub(super) log: LogArgs,
+}
+
+pub(super) async fn run(args: FitArgs) -> anyhow::Result<()> {
+    args.output.print(&args.answer().await?)
+}
+
+impl FitArgs {
+    async fn answer(&self) -> anyhow::Result<FitReport> {
+        // The shell makes `-f a.yaml b.yaml` of `-f *.yaml`.
+        let is_manifest = |word: &&String| !self.manifests.is_empty() && Source::is_file_of_objects(Path::new(word));
+        let (files, pods): (Vec<&String>, Vec<&String>) = self.pods.iter().partition(is_manifest);
+        let files = self.manifests.iter().cloned().chain(files.into_iter().map(PathBuf::from));
+        let sources: Vec<Source> = files.map(Source::from).collect();
+        if sources.contains(&Source::Stdin) && self.input.source.reads_stdin() {
+            return Err(UsageError("standard input can be read only once: give - to -f or to --from".into()).into());
+        }
+        let is_about_pending = pods.is_empty() && sources.is_empty();
+        let namespace = match &self.namespace {
+            Some(namespace) => namespace.clone(),
+            None if is_about_pending => String::new(),
+            None => self.connect.namespace().await,
+        };
+        let mut named = pods.into_iter().map(|word| pod_name(word, &namespace)).collect::<Result<Vec<_>, _>>()?;
+        let Applied { pods, daemon_sets, mut objects, remarks } = Manifests::read(&sources)?.apply(&namespace)?;
+        remarks.into_iter().for_each(write_err);
+
+        let is_about_namespace = is_about_pending && self.namespace.is_some();
+        let mut see = |object: &Object| match object {
+            Object::Pod(pod) if is_about_namespace && pod.metadata.namespace == namespace && is_pending(pod) => {
+                named.push((namespace.clone(), pod.metadata.name.clone()));
+            }
+            other => objects.meet(other),
+        };
+        let mut input = self.input.read(&self.connect, &self.belay, &mut see).await?;
+        objects.into_each().for_each(|object| input.builder.take(object));
+        // A namespace without pending pods is no question about those of all others.
+        let has_manifests = !sources.is_empty() || is_about_namespace && named.is_empty();
+        ask(input, Question { named, pods, daemon_sets, has_manifests })
+    }
+}
+
+/// What `belay fit` says of this pod of the cluster.
+pub(super) async fn of_pod(
+    client: &Client,
+    belay_namespace: &str,
+    namespace: &str,
+    name: &str,
+) -> anyhow::Result<FitReport> {
+    let mut cluster = source::live(client, belay_namespace).await?;
+    cluster.scrape_karpenter(client).await;
+    let named = vec![(namespace.to_owned(), name.to_owned())];
+    ask(Input::of(cluster, &mut |_| {})?, Question { named, ..Question::default() })
+}
+
+fn ask(Input { builder, now, options, about }: Input, question: Question) -> anyhow::Result<FitReport> {
+    let mut report = fit(builder, now, options, question)?;
+    tell_why(&about, &[WITHOUT_TYPES], &mut report.unread);
+    Ok(report)
+}
+
+/// It waits for a node.
+pub(super) fn is_pending(pod: &Pod) -> bool {
+    let is_over = pod.metadata.deletion_timestamp.is_some() || PodPhase::parse(Some(&pod.status.phase)).is_finished();
+    pod.spec.node_name.is_empty() && !is_over
+}
+
+/// The namespace and the name of a pod.
+fn pod_name(word: &str, namespace: &str) -> Result<(String, String), UsageError> {
+    let (namespace, name) = word.split_once('/').unwrap_or((namespace, word));
+    if namespace.is_empty() || name.is_empty() || name.contains('/') {
+        return Err(UsageError(format!("{word:?} names no pod: write NAMESPACE/POD, or -f before a manifest")));
+    }
+    Ok((namespace.to_owned(), name.to_owned()))
+}

@@ -1,0 +1,169 @@
+//! Where pods would run, for people: the answer first, and like pods with like answers together.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use belay_simulate::fit::{Because, FitReport, FreshNodes, PodFit};
+
+use crate::cli::page::{ForPeople, Page, Row, Tone};
+use crate::cli::words::{self, ROWS, counted, few, first_of, grouped, more, without_name};
+
+/// So many groups of pods are told with their reasons, each of which takes some lines.
+const GROUPS: usize = 8;
+
+/// The pools of fresh nodes, by the names that these have in `on`.
+type Pools<'a> = HashMap<&'a str, &'a str>;
+
+impl ForPeople for FitReport {
+    fn write(&self, page: &mut Page) {
+        let pools: Pools<'_> = self
+            .fresh_nodes
+            .iter()
+            .flat_map(|fresh| fresh.nodes.iter().map(|node| (&*node.name, &*fresh.node_pool)))
+            .collect();
+        verdict(page, self, &pools);
+        let (placed, left): (Vec<&PodFit>, Vec<&PodFit>) = self.pods.iter().partition(|pod| pod.fits);
+        let is_alone = self.pods.len() == 1;
+        reasons(page, "No place", &left, is_alone, |pod| &pod.because);
+        fresh_nodes(page, &self.fresh_nodes);
+        if !is_alone {
+            places(page, &placed, &pools);
+        }
+        reasons(page, "No node that exists", &placed, is_alone, |pod| &pod.pending_because);
+        words::unpredictable(page, &self.unpredictable);
+        words::unread(page, &self.unread);
+    }
+}
+
+fn pool_of<'a>(pod: &PodFit, pools: &Pools<'a>) -> Option<&'a str> {
+    pools.get(pod.on.as_deref()?).copied()
+}
+
+fn verdict(page: &mut Page, report: &FitReport, pools: &Pools<'_>) {
+    let (all, placed) = (report.pods.len(), report.pods.iter().filter(|pod| pod.fits).count());
+    let on_fresh = report.pods.iter().filter(|pod| pool_of(pod, pools).is_some()).count();
+    let fresh = counted(report.fresh_nodes.iter().map(|fresh| fresh.count).sum(), "fresh node");
+    let tone = match (placed < all, on_fresh) {
+        (true, _) => Tone::Bad,
+        (false, 0) => Tone::Good,
+        (false, _) => Tone::Waiting,
+    };
+    match report.pods.as_slice() {
+        [] => page.heading("No pod needs a place", ""),
+        [pod] => {
+            let place = match (pool_of(pod, pools), &pod.on) {
+                (Some(pool), _) => format!(" on a fresh node of {pool}"),
+                (None, Some(node)) => format!(" on {node}"),
+                (None, None) => String::new(),
+            };
+            let verdict = match (pod.fits, pod.bound) {
+                (false, _) => "does not fit",
+                (true, false) => "fits",
+                (true, true) => "is already",
+            };
+            page.verdict(&pod.pod, verdict, tone, &place);
+            if !pod.devices.is_empty() {
+                page.line(2, &words::devices(&pod.devices));
+            }
+        }
+        _ if placed == 0 => page.verdict(&format!("None of {all} pods"), "fits", tone, ""),
+        _ => {
+            let how_many = if placed == all { format!("All {all} pods") } else { format!("{placed} of {all} pods") };
+            let places = match (placed - on_fresh, on_fresh) {
+                (_, 0) => " on nodes that exist".to_owned(),
+                (0, _) => format!(" on {fresh}"),
+                (existing, _) => format!(": {existing} on nodes that exist, {on_fresh} on {fresh}"),
+            };
+            page.verdict(&how_many, if placed == 1 { "fits" } else { "fit" }, tone, &places);
+        }
+    }
+}
+
+/// What keeps pods off nodes, for the largest groups of those for which that is the same.
+fn reasons(page: &mut Page, title: &str, pods: &[&PodFit], is_alone: bool, of: fn(&PodFit) -> &[Because]) {
+    let alike = |pod: &&PodFit| -> Vec<_> {
+        let words = |one: &Because| (one.reason, one.node_pool.clone(), without_name(&one.message, &pod.pod));
+        of(pod).iter().map(words).collect()
+    };
+    let mut groups = grouped(pods.iter().copied().filter(|pod| !pod.fits || !of(pod).is_empty()), alike);
+    groups.sort_by_key(|(_, group)| Reverse(group.len()));
+    for (_, group) in groups.iter().take(GROUPS) {
+        let Some(first) = group.first() else { continue };
+        page.gap();
+        let whom = if is_alone { "it".to_owned() } else { first_of(&first.pod, group.len()) };
+        page.heading(&format!("{title} for {whom}"), "");
+        let rows = of(first).iter().map(|one| {
+            let nodes = match (&one.node_pool, one.nodes, &one.example) {
+                (Some(pool), ..) => format!("fresh ones of {pool}"),
+                (None, Some(count), Some(example)) => first_of(example, count),
+                (None, Some(count), None) => count.to_string(),
+                (None, None, _) => "all".to_owned(),
+            };
+            Row::of([one.reason.as_str(), &nodes]).note(&one.message)
+        });
+        page.table(&["REASON", "NODES"], "BECAUSE", &rows.collect::<Vec<_>>());
+        if of(first).is_empty() {
+            page.line(2, "there is no node, and no pool of which it can be told that a fresh one would do");
+        }
+    }
+    let left_out: usize = groups.iter().skip(GROUPS).map(|(_, group)| group.len()).sum();
+    if left_out > 0 {
+        page.gap();
+        page.heading(&format!("{title} for {}", counted(left_out, "more pod")), " (see -o json)");
+    }
+}
+
+fn fresh_nodes(page: &mut Page, all: &[FreshNodes]) {
+    if all.is_empty() {
+        return;
+    }
+    page.gap();
+    page.heading("Fresh nodes", "");
+    let listed = |names: &[String]| match names {
+        [] => "-".to_owned(),
+        _ => few(names.iter().map(String::as_str).collect()),
+    };
+    let rows = all.iter().map(|fresh| {
+        Row::of([fresh.node_pool.clone(), fresh.count.to_string(), listed(&fresh.zones)])
+            .note(listed(&fresh.instance_types))
+    });
+    page.table(&["POOL", "NODES", "ZONES"], "INSTANCE TYPES", &rows.collect::<Vec<_>>());
+}
+
+/// Where pods go: each by itself while they are few, else workload by workload.
+fn places(page: &mut Page, pods: &[&PodFit], pools: &Pools<'_>) {
+    if pods.is_empty() {
+        return;
+    }
+    page.gap();
+    page.heading("Places", "");
+    if pods.len() <= ROWS {
+        let rows = pods.iter().map(|pod| {
+            let on = format!("{}{}", pod.on.as_deref().unwrap_or("-"), if pod.bound { " (already)" } else { "" });
+            Row::of([&pod.pod, &on]).note(words::devices(&pod.devices))
+        });
+        let has_devices = pods.iter().any(|pod| !pod.devices.is_empty());
+        page.table(&["POD", "NODE"], if has_devices { "DEVICES" } else { "" }, &rows.collect::<Vec<_>>());
+        return;
+    }
+    let mut groups = grouped(pods.iter().copied(), |pod| (workload(&pod.pod), pool_of(pod, pools)));
+    groups.sort_by_key(|(_, group)| Reverse(group.len()));
+    let rows = groups.iter().take(ROWS).filter_map(|((_, pool), group)| {
+        let first = group.first()?;
+        let nodes = grouped(group, |pod| &pod.on).len();
+        let on = match pool {
+            Some(pool) => format!("{} of {pool}", counted(nodes, "fresh node")),
+            None => first_of(first.on.as_deref()?, nodes),
+        };
+        Some(Row::of([first_of(&first.pod, group.len()), on]))
+    });
+    page.table(&["PODS", "NODES"], "", &rows.collect::<Vec<_>>());
+    more(page, groups.iter().skip(ROWS).map(|(_, group)| group.len()).sum(), "pod");
+}
+
+/// What the names of one workload's pods have in common: all before their last part, and before the index that the pods of
+/// some Jobs have there.
+fn workload(pod: &str) -> &str {
+    let stem = pod.rsplit_once('-').filter(|(_, last)| !last.contains('/')).map_or(pod, |(stem, _)| stem);
+    stem.rsplit_once('-').filter(|(_, index)| index.parse::<u32>().is_ok()).map_or(stem, |(stem, _)| stem)
+}

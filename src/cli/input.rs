@@ -1,0 +1,169 @@
+//! What `plan`, `fit` and `template` simulate: the cluster or what was written of it, what could be launched, and by whose
+//! rules.
+
+use std::path::PathBuf;
+
+use belay_simulate::objects::{Kind, Object};
+use belay_simulate::plan::Unread;
+use belay_simulate::{Builder, KubernetesVersion, Options, Preferences};
+use clap::{Args, ValueEnum, ValueHint};
+use jiff::Timestamp;
+
+use super::connect::{BelayNamespace, ConnectArgs};
+use super::output::write_err;
+use super::source::SourceArgs;
+use crate::cluster::clock::Clock;
+use crate::snapshot::{Cluster, Read, instance_types, karpenter_metrics};
+
+/// Karpenter's feature gate by which it replaces spot nodes by others.
+const SPOT_TO_SPOT: &str = "SpotToSpotConsolidation";
+
+const GATES: [&str; 1] = ["DRAAdminAccess"];
+
+/// What is simulated.
+#[derive(Debug, Args)]
+pub(super) struct InputArgs {
+    #[command(flatten)]
+    pub(super) source: SourceArgs,
+    /// Answer for this moment, as in 2026-12-24T12:00:00Z; by default a snapshot's own, else now.
+    #[arg(long, value_name = "TIME", help_heading = "Input")]
+    at: Option<Timestamp>,
+    /// What could be launched, and for how much, in the format of Karpenter's kwok provider (instance_types.json).
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Input")]
+    instance_types: Option<PathBuf>,
+    /// The label that names a node's group, where Karpenter did not make the node.
+    #[arg(long, value_name = "KEY", help_heading = "Input")]
+    group_label: Option<String>,
+    /// What wishes of pods count for, as Karpenter's PREFERENCE_POLICY.
+    #[arg(long, value_name = "POLICY", default_value = "Respect", help_heading = "Input")]
+    preferences: PreferencesArg,
+    /// Feature gates that are not as the release has them: Kubernetes' for devices, as in DRADeviceTaints=true, and
+    /// Karpenter's SpotToSpotConsolidation.
+    #[arg(long, value_name = "NAME=BOOL", value_delimiter = ',', value_parser = gate, help_heading = "Input")]
+    feature_gates: Vec<(String, bool)>,
+    /// The release that the cluster runs, as in 1.36; by default the API server's, else that of the newest kubelet.
+    #[arg(long, value_name = "VERSION", help_heading = "Input")]
+    kubernetes_version: Option<KubernetesVersion>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+#[value(rename_all = "PascalCase")]
+enum PreferencesArg {
+    /// As a rule, as long as a new node could fulfil them.
+    Respect,
+    /// For nothing.
+    Ignore,
+}
+
+fn gate(text: &str) -> Result<(String, bool), String> {
+    let (name, value) = text.split_once('=').ok_or_else(|| format!("write it like {SPOT_TO_SPOT}=true"))?;
+    let is_on = value.trim().to_lowercase().parse().map_err(|_| format!("{value:?} is neither true nor false"))?;
+    Ok((name.trim().to_owned(), is_on))
+}
+
+/// A cluster that is ready to be simulated.
+pub(super) struct Input {
+    pub(super) builder: Builder,
+    pub(super) now: Timestamp,
+    pub(super) options: Options,
+    pub(super) about: Read,
+}
+
+impl InputArgs {
+    /// Reads all that the flags name. `see` is shown each object of the cluster.
+    pub(super) async fn read(
+        &self,
+        connect: &ConnectArgs,
+        belay: &BelayNamespace,
+        see: &mut dyn FnMut(&Object),
+    ) -> anyhow::Result<Input> {
+        let types = self.instance_types.as_deref().map(instance_types::load).transpose()?;
+        if let Some(warning) = self.idle_gates() {
+            write_err(warning);
+        }
+        let mut input = Input::of(self.source.read(connect, belay).await?, see)?;
+        input.builder.instance_types(types.unwrap_or_default().into_iter().map(Into::into).collect());
+        input.now = self.at.unwrap_or(input.now);
+        input.options = Options {
+            preferences: match self.preferences {
+                PreferencesArg::Respect => Preferences::Respect,
+                PreferencesArg::Ignore => Preferences::Ignore,
+            },
+            spot_to_spot: self.feature_gates.iter().rfind(|(name, _)| name == SPOT_TO_SPOT).is_some_and(|gate| gate.1),
+            kubernetes_version: self.kubernetes_version.or(input.options.kubernetes_version),
+            group_label: self.group_label.clone(),
+            feature_gates: self.feature_gates.clone(),
+        };
+        Ok(input)
+    }
+
+    /// Names the gates that change nothing: a whole list may be pasted, and a slip of the pen is still seen.
+    fn idle_gates(&self) -> Option<String> {
+        let names = self.feature_gates.iter().map(|(name, _)| &**name);
+        let idle: Vec<&str> = names.filter(|name| *name != SPOT_TO_SPOT && !GATES.contains(name)).collect();
+        (!idle.is_empty()).then(|| {
+            let (idle, heeded) = (idle.join(", "), GATES.join(", "));
+            format!("--feature-gates: no answer hangs on {idle}, only on {SPOT_TO_SPOT}, {heeded}")
+        })
+    }
+}
+
+impl Input {
+    /// A cluster at its own time and by its own release's rules. `see` is shown each object.
+    pub(super) fn of(cluster: Cluster, see: &mut dyn FnMut(&Object)) -> anyhow::Result<Self> {
+        let about = cluster.about.clone();
+        let mut builder = Builder::default();
+        cluster.give(&mut |object| {
+            see(&object);
+            builder.take(object);
+        })?;
+        Kind::ALL.iter().filter(|kind| about.has_read(**kind)).for_each(|kind| builder.has_read(*kind));
+        let header = about.header.as_ref();
+        builder.karpenter_metrics(header.and_then(|header| header.karpenter_metrics.clone()).unwrap_or_default());
+        let kubernetes_version = header.and_then(|header| header.server_version.as_deref()?.parse().ok());
+        let now = header.and_then(|header| header.taken_at).unwrap_or_else(Clock::wall);
+        Ok(Self { builder, now, options: Options { kubernetes_version, ..Options::default() }, about })
+    }
+}
+
+/// What cannot be told of fresh nodes without Karpenter's metrics.
+pub(super) const WITHOUT_TYPES: (&str, &str) =
+    (karpenter_metrics::KIND, "Karpenter's instance types and prices are not known, unless --instance-types has them");
+
+/// Says of what is missing in the input also why, where that is known. `besides` are what is no kind of the planner's, and
+/// what cannot be told without each.
+pub(super) fn tell_why(about: &Read, besides: &[(&str, &str)], unread: &mut Vec<Unread>) {
+    let besides = besides.iter().filter(|(kind, _)| about.why_unread(kind).is_some());
+    unread.extend(besides.map(|&(kind, message)| Unread { kind: kind.to_owned(), message: message.to_owned() }));
+    for unread in unread {
+        if let Some(because) = about.why_unread(&unread.kind) {
+            unread.message = format!("{} ({because})", unread.message);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Program {
+        #[command(flatten)]
+        input: InputArgs,
+    }
+
+    #[test]
+    fn only_gates_that_change_nothing_are_warned_of() {
+        let table = [
+            ("SpotToSpotConsolidation=true,DRAAdminAccess=false", None),
+            ("DRAAdminAccess=true,DRAAdminAcess=true,NodeRepair=false", Some("on DRAAdminAcess, NodeRepair, only on")),
+        ];
+        for (gates, words) in table {
+            let warning = Program::parse_from(["belay", "--feature-gates", gates]).input.idle_gates();
+            assert_eq!(warning.is_some(), words.is_some(), "{warning:?}");
+            assert!(warning.unwrap_or_default().contains(words.unwrap_or_default()), "{gates}");
+        }
+    }
+}

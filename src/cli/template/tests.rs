@@ -1,0 +1,88 @@
+use std::collections::BTreeMap;
+
+use belay_simulate::Reason;
+use belay_simulate::template::{
+    AllocatedDevice, NoRoom, NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint,
+    Unpredictable,
+};
+
+use crate::cli::page::{ForPeople as _, Page};
+
+fn map(entries: &[(&str, &str)]) -> BTreeMap<String, String> {
+    entries.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()
+}
+
+fn text(report: &TemplateReport) -> String {
+    let mut page = Page::new(Some(80), false);
+    report.write(&mut page);
+    page.text().to_owned()
+}
+
+#[test]
+fn a_template_says_first_what_is_free_and_has_like_devices_in_one_row() {
+    let monitor = TemplatePod {
+        pod: "nvidia/monitor".into(),
+        source: PodSource::DaemonSet,
+        missing: true,
+        requests: map(&[("cpu", "590m")]),
+        devices: vec![AllocatedDevice { claim: "gpu".into(), device: "gpu-0".into(), ..AllocatedDevice::default() }],
+        because: None,
+    };
+    let because = Some(NoRoom { reason: Reason::HostPorts, message: "80".into() });
+    let proxy = TemplatePod { pod: "edge/proxy".into(), missing: false, because, ..monitor.clone() };
+    let device = |number: usize| TemplateDevice {
+        driver: "gpu.example.com".into(),
+        device: format!("gpu-{number}"),
+        free: number > 0,
+        taken_by: if number > 0 { Vec::new() } else { vec![monitor.pod.clone()] },
+        ..TemplateDevice::default()
+    };
+    let template = NodeTemplate {
+        node_pool: Some("gpu".into()),
+        from: "node-a".into(),
+        instance_type: Some("p5.48xlarge".into()),
+        labels: map(&[("team", "\u{1b}[2J")]),
+        taints: vec![TemplateTaint { key: "gpu".into(), value: String::new(), effect: "NoSchedule".into() }],
+        free: map(&[("cpu", "3410m"), ("pods", "51")]),
+        devices: (0..8).map(device).collect(),
+        pods: vec![monitor, proxy],
+        differences: vec!["node-b has 7 devices".into()],
+    };
+    let unknown = Unpredictable {
+        pod: Some("net/agent".into()),
+        claim: Some("nic".into()),
+        node_pool: Some("gpu".into()),
+        reason: Reason::NonLocalDevice,
+        message: "no node brings it".into(),
+    };
+    let expected = r"A fresh node of gpu (p5.48xlarge)
+  Free:   cpu 3410m, pods 51, 7 of 8 devices
+  From:   node-a
+  Taints: gpu:NoSchedule
+
+  POD             SOURCE              CPU   MEMORY  BESIDES
+  nvidia/monitor  DaemonSet, missing  590m  -       claim gpu: gpu-0
+  edge/proxy      DaemonSet           590m  -       no room (HostPorts): 80
+
+  DRIVER           DEVICES                         FREE
+  gpu.example.com  gpu-0                           no    taken by nvidia/monitor
+  gpu.example.com  gpu-1, gpu-2, gpu-3 and 4 more  yes
+
+  Its live nodes differ:
+    node-b has 7 devices
+
+  Labels:
+    team=\u{1b}[2J
+
+Cannot be told of fresh nodes
+  POD        POOL  REASON          BECAUSE
+  net/agent  gpu   NonLocalDevice  claim nic: no node brings it
+";
+    let report = TemplateReport { templates: vec![template], unpredictable: vec![unknown], unread: Vec::new() };
+    assert_eq!(text(&report), expected);
+}
+
+#[test]
+fn who_has_no_pools_is_told_what_to_ask_instead() {
+    assert!(text(&TemplateReport::default()).contains("Name a node, or with --group-label"));
+}

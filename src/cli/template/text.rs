@@ -1,0 +1,117 @@
+//! Fresh nodes for people: what each leaves for others first, then what takes the rest.
+
+use belay_simulate::template::{NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint};
+
+use crate::cli::page::{ForPeople, Page, Row, Tone};
+use crate::cli::words::{self, ROWS, counted, few, grouped, more};
+
+impl ForPeople for TemplateReport {
+    fn write(&self, page: &mut Page) {
+        if self.templates.is_empty() {
+            page.heading("There is no NodePool and no node group", "");
+            page.line(2, "Name a node, or with --group-label the label that names the groups of yours.");
+        }
+        for (number, one) in self.templates.iter().enumerate() {
+            if number > 0 {
+                page.gap();
+            }
+            template(page, one);
+        }
+        words::unpredictable(page, &self.unpredictable);
+        words::unread(page, &self.unread);
+    }
+}
+
+fn template(page: &mut Page, node: &NodeTemplate) {
+    let of = node.node_pool.as_ref().map(|pool| format!(" of {pool}")).unwrap_or_default();
+    let type_ = node.instance_type.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+    page.heading(&format!("A fresh node{of}"), &type_);
+    let mut free = vec![amounts(&node.free)];
+    if !node.devices.is_empty() {
+        let count = node.devices.iter().filter(|device| device.free).count();
+        free.push(format!("{count} of {}", counted(node.devices.len(), "device")));
+    }
+    free.retain(|words| !words.is_empty());
+    page.line(2, &format!("Free:   {}", if free.is_empty() { "not known".to_owned() } else { free.join(", ") }));
+    page.line(2, &format!("From:   {}", node.from));
+    if !node.taints.is_empty() {
+        page.line(2, &format!("Taints: {}", taints(&node.taints)));
+    }
+    pods(page, &node.pods);
+    devices(page, &node.devices);
+    if !node.differences.is_empty() {
+        page.gap();
+        page.line(2, "Its live nodes differ:");
+        node.differences.iter().take(ROWS).for_each(|difference| page.line(4, difference));
+        more(page, node.differences.len().saturating_sub(ROWS), "difference");
+    }
+    if !node.labels.is_empty() {
+        page.gap();
+        page.line(2, "Labels:");
+        node.labels.iter().take(ROWS).for_each(|(key, value)| page.line(4, &format!("{key}={value}")));
+        more(page, node.labels.len().saturating_sub(ROWS), "label");
+    }
+}
+
+fn amounts<'a>(all: impl IntoIterator<Item = (&'a String, &'a String)>) -> String {
+    all.into_iter().map(|(name, amount)| format!("{name} {amount}")).collect::<Vec<_>>().join(", ")
+}
+
+/// As `kubectl taint` takes them.
+fn taints(all: &[TemplateTaint]) -> String {
+    let written = all.iter().map(|TemplateTaint { key, value, effect }| match &**value {
+        "" => format!("{key}:{effect}"),
+        _ => format!("{key}={value}:{effect}"),
+    });
+    written.collect::<Vec<_>>().join(", ")
+}
+
+fn pods(page: &mut Page, pods: &[TemplatePod]) {
+    page.gap();
+    if pods.is_empty() {
+        page.line(2, "No DaemonSet or static pod comes with it.");
+    }
+    let rows = pods.iter().map(|pod| {
+        let asked = |name: &str| pod.requests.get(name).map_or("-", String::as_str);
+        let source = match (pod.source, pod.missing) {
+            (PodSource::Static, _) => "static",
+            (PodSource::DaemonSet, false) => "DaemonSet",
+            (PodSource::DaemonSet, true) => "DaemonSet, missing",
+        };
+        let row = Row::of([&pod.pod, source, asked("cpu"), asked("memory")]);
+        if let Some(no_room) = &pod.because {
+            return row.note(format!("no room ({}): {}", no_room.reason.as_str(), no_room.message)).toned(0, Tone::Bad);
+        }
+        let others = pod.requests.iter().filter(|(name, _)| !matches!(name.as_str(), "cpu" | "memory" | "pods"));
+        let besides = [amounts(others), words::devices(&pod.devices)];
+        row.note(besides.into_iter().filter(|words| !words.is_empty()).collect::<Vec<_>>().join("; "))
+    });
+    page.table(&["POD", "SOURCE", "CPU", "MEMORY"], "BESIDES", &rows.collect::<Vec<_>>());
+}
+
+/// Devices of which the same is to be said stand in one row.
+fn devices(page: &mut Page, devices: &[TemplateDevice]) {
+    if devices.is_empty() {
+        return;
+    }
+    page.gap();
+    let groups = grouped(devices, |device| (&device.driver, device.free, state(device)));
+    let rows = groups.iter().take(ROWS).map(|((driver, is_free, state), group)| {
+        let names = few(group.iter().map(|device| &*device.device).collect());
+        let (free, tone) = if *is_free { ("yes", Tone::Good) } else { ("no", Tone::Waiting) };
+        Row::of([driver, &*names, free]).note(state).toned(2, tone)
+    });
+    page.table(&["DRIVER", "DEVICES", "FREE"], "", &rows.collect::<Vec<_>>());
+    more(page, groups.iter().skip(ROWS).map(|(_, group)| group.len()).sum(), "device");
+}
+
+fn state(device: &TemplateDevice) -> String {
+    let parts = [
+        ("taken by", few(device.taken_by.iter().map(String::as_str).collect())),
+        ("left:", amounts(&device.left)),
+        ("tainted", taints(&device.taints)),
+        ("inferred", if device.inferred { "from an allocation".to_owned() } else { String::new() }),
+    ];
+    let parts = parts.into_iter().filter(|(_, words)| !words.is_empty());
+    parts.map(|(what, words)| format!("{what} {words}")).collect::<Vec<_>>().join("; ")
+}

@@ -1,0 +1,299 @@
+//! Manifests: what somebody is about to apply, and the pods that would come of it.
+//!
+//! They are read from files as a cluster is. But their objects may lack a namespace or a name, and what they say of a
+//! status does not count.
+
+mod replicas;
+#[cfg(test)]
+mod tests;
+mod workload;
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use belay_simulate::objects::{DaemonSet, Kind, Object, Pod};
+use thiserror::Error;
+
+use self::replicas::Maker;
+pub(super) use self::workload::{Workload, WorkloadKind};
+use super::error::Trouble;
+use super::gather::Gathering;
+use super::{ReadError, Source, limits, read_text, source};
+
+/// The label by which the API server tells a namespace's name to selectors.
+const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
+
+/// The kinds whose objects are in a namespace, of those that manifests may hold beside workloads.
+const NAMESPACED: [Kind; 7] = [
+    Kind::DaemonSet,
+    Kind::Event,
+    Kind::LimitRange,
+    Kind::PersistentVolumeClaim,
+    Kind::PodDisruptionBudget,
+    Kind::ResourceClaim,
+    Kind::ResourceClaimTemplate,
+];
+
+/// An object of a manifest.
+#[derive(Debug)]
+pub(super) enum Manifest {
+    /// A pod, or what makes some number of them.
+    Workload(Box<Workload>),
+    /// Another one that the planner reads.
+    Object(Object),
+}
+
+/// Manifests that were read.
+#[derive(Debug)]
+pub struct Manifests {
+    all: Vec<Manifest>,
+    /// The sources that hold no workload and no DaemonSet.
+    without_pods: Vec<String>,
+}
+
+/// What applying manifests would make.
+#[derive(Debug, Default)]
+pub struct Applied {
+    /// Pods, before admission.
+    pub pods: Vec<Pod>,
+    /// DaemonSets, whose pods hang on the nodes.
+    pub daemon_sets: Vec<DaemonSet>,
+    /// All else that the planner reads.
+    pub objects: NewObjects,
+    /// What makes no pod, in sentences.
+    pub remarks: Vec<String>,
+}
+
+/// Objects of manifests, and claims that controllers would make, by kind, namespace and name.
+#[derive(Debug, Default)]
+pub struct NewObjects(BTreeMap<(Kind, String, String), NewObject>);
+
+#[derive(Debug)]
+struct NewObject {
+    object: Object,
+    /// A controller makes it, and only where there is none of its name.
+    is_made: bool,
+}
+
+/// Manifests make more than is simulated.
+#[derive(Debug, Error)]
+pub enum TooMuch {
+    /// Too many pods.
+    #[error(
+        "with {workload} the manifests make {pods} pods, and at most {} are simulated; ask about fewer replicas",
+        limits::REPLICAS
+    )]
+    Pods {
+        /// With which it became so.
+        workload: String,
+        /// How many there are with it.
+        pods: u64,
+    },
+    /// Too large ones.
+    #[error(
+        "with {0} the pods of the manifests are more than {mebibytes} MiB together; ask about fewer replicas",
+        mebibytes = limits::OF_REPLICAS >> 20
+    )]
+    Bytes(String),
+}
+
+impl Manifests {
+    /// Reads all sources.
+    ///
+    /// # Errors
+    /// Where a source is no text with objects.
+    pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
+        Source::once_stdin(sources)?;
+        let mut gathering = Gathering::of_manifests();
+        let mut without_pods = Vec::new();
+        for source in sources {
+            let before = gathering.manifests.len();
+            for file in source.files()? {
+                let text = file.open().map_err(Trouble::from);
+                let read = text.and_then(|text| read_text(text, file.is_of_folder, &mut gathering));
+                read.map_err(|trouble| trouble.of(&file.name()))?;
+            }
+            if !gathering.manifests.iter().skip(before).any(Manifest::is_about_pods) {
+                without_pods.push(source.name());
+            }
+        }
+        Ok(Self { all: gathering.manifests, without_pods })
+    }
+
+    /// Reads what one text holds, by whatever name people know it.
+    ///
+    /// # Errors
+    /// Where it holds no objects.
+    pub fn of_text(name: &str, text: impl std::io::Read) -> Result<Self, ReadError> {
+        let mut gathering = Gathering::of_manifests();
+        let read = source::unpacked(text).map_err(Trouble::from);
+        read.and_then(|text| read_text(text, false, &mut gathering)).map_err(|trouble| trouble.of(name))?;
+        Ok(Self { all: gathering.manifests, without_pods: Vec::new() })
+    }
+
+    /// What they would make, those without a namespace in this one. Of an object that is there twice the last counts.
+    ///
+    /// # Errors
+    /// Where that is too much.
+    pub fn apply(self, namespace: &str) -> Result<Applied, TooMuch> {
+        let mut applied = Applied::default();
+        let mut workloads: Vec<Workload> = Vec::new();
+        let mut places = HashMap::new();
+        let mut daemon_sets = BTreeMap::new();
+        for manifest in self.all {
+            match manifest {
+                Manifest::Workload(mut workload) => {
+                    if workload.namespace.is_empty() {
+                        namespace.clone_into(&mut workload.namespace);
+                    }
+                    let key = (workload.kind, workload.namespace.clone(), workload.name.clone());
+                    let end = workloads.len();
+                    let place = if workload.is_generated { end } else { *places.entry(key).or_insert(end) };
+                    match workloads.get_mut(place) {
+                        Some(earlier) => *earlier = *workload,
+                        None => workloads.push(*workload),
+                    }
+                }
+                Manifest::Object(object) => match created(object, namespace) {
+                    Object::DaemonSet(set) => {
+                        daemon_sets.insert((set.metadata.namespace.clone(), set.metadata.name.clone()), *set);
+                    }
+                    object => drop(applied.objects.0.insert(key(&object), NewObject { object, is_made: false })),
+                },
+            }
+        }
+        applied.daemon_sets = daemon_sets.into_values().collect();
+        applied.remarks =
+            self.without_pods.iter().map(|name| format!("{name} holds nothing that makes pods")).collect();
+        applied.make(&workloads, &places)?;
+        Ok(applied)
+    }
+}
+
+impl Manifest {
+    fn is_about_pods(&self) -> bool {
+        matches!(self, Self::Workload(_) | Self::Object(Object::DaemonSet(_)))
+    }
+}
+
+fn key(object: &Object) -> (Kind, String, String) {
+    (object.kind(), object.metadata().namespace.clone(), object.metadata().name.clone())
+}
+
+/// An object as the API server would store it, also one that was saved from a cluster with all that it had there.
+fn created(mut object: Object, namespace: &str) -> Object {
+    let is_namespaced = NAMESPACED.contains(&object.kind());
+    let meta = object.metadata_mut();
+    meta.deletion_timestamp = None;
+    if !is_namespaced {
+        meta.namespace.clear();
+    } else if meta.namespace.is_empty() {
+        namespace.clone_into(&mut meta.namespace);
+    }
+    match &mut object {
+        Object::ResourceClaim(claim) => claim.status = <_>::default(),
+        Object::Namespace(one) => {
+            drop(one.metadata.labels.insert(NAMESPACE_NAME.to_owned(), one.metadata.name.clone()))
+        }
+        _ => {}
+    }
+    object
+}
+
+impl Applied {
+    /// Makes the pods of workloads, of which those with names have these places.
+    fn make(
+        &mut self,
+        workloads: &[Workload],
+        places: &HashMap<(WorkloadKind, String, String), usize>,
+    ) -> Result<(), TooMuch> {
+        let has_own_name = |workload: &Workload| workload.kind == WorkloadKind::Pod && !workload.is_generated;
+        let of_pods = workloads.iter().filter(|one| has_own_name(one));
+        let taken: HashSet<(&str, &str)> = of_pods.map(|pod| (&*pod.namespace, &*pod.name)).collect();
+        // Workloads of one name go on counting, so that no two entries are called the same.
+        let mut counts: HashMap<(&str, &str), u64> = HashMap::new();
+        let (mut pods, mut bytes) = (0, 0);
+        for (place, workload) in workloads.iter().enumerate() {
+            let Workload { kind, namespace, name, replicas, .. } = workload;
+            let called = format!("{kind:?} {namespace}/{name}");
+            let referred = |name: &String| {
+                let place = places.get(&(WorkloadKind::Deployment, namespace.clone(), name.clone()))?;
+                workloads.get(*place)?.template.as_ref()
+            };
+            let template = workload.template.as_ref().or_else(|| referred(workload.workload_ref.as_ref()?));
+            let Some(template) = template.filter(|_| *replicas > 0) else {
+                self.remarks.push(format!("{called} makes no pod: {}", why_none(workload)));
+                continue;
+            };
+            let maker = Maker::new(workload, template, place);
+            (pods, bytes) = (pods + replicas, bytes + replicas * maker.size);
+            if pods > limits::REPLICAS {
+                return Err(TooMuch::Pods { workload: called, pods });
+            }
+            if bytes > limits::OF_REPLICAS {
+                return Err(TooMuch::Bytes(called));
+            }
+            let count = counts.entry((namespace, name)).or_default();
+            let mut next_name = || loop {
+                *count += 1;
+                let numbered = format!("{name}-{count}");
+                if !taken.contains(&(namespace.as_str(), numbered.as_str())) {
+                    break numbered;
+                }
+            };
+            for number in 0..*replicas {
+                let entry = if has_own_name(workload) { name.clone() } else { next_name() };
+                let (pod, claims) = maker.replica(number, &entry);
+                self.pods.push(pod);
+                for object in claims.into_iter().map(Object::from) {
+                    self.objects.0.entry(key(&object)).or_insert(NewObject { object, is_made: true });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn why_none(workload: &Workload) -> String {
+    match (&workload.workload_ref, workload.kind) {
+        (_, WorkloadKind::Job | WorkloadKind::CronJob) if workload.replicas == 0 => {
+            "its parallelism or its completions are 0".to_owned()
+        }
+        _ if workload.replicas == 0 => "its replicas are 0".to_owned(),
+        (Some(name), _) => format!("its workloadRef, the Deployment {name}, is not among the manifests"),
+        (None, _) => "it names no containers; is its indentation right?".to_owned(),
+    }
+}
+
+impl NewObjects {
+    /// Heeds an object of the cluster: what is bound or allocated there stays so, whatever is applied.
+    pub fn meet(&mut self, existing: &Object) {
+        // Most are pods, for which no key is to be made.
+        if self.0.is_empty() || existing.kind() == Kind::Pod {
+            return;
+        }
+        let key = key(existing);
+        let Some(new) = self.0.get_mut(&key) else { return };
+        let is_in_use = match existing {
+            Object::PersistentVolumeClaim(claim) => !claim.spec.volume_name.is_empty(),
+            Object::PersistentVolume(volume) => volume.spec.claim_ref.is_some(),
+            Object::ResourceClaim(claim) => claim.status.allocation.is_some(),
+            _ => false,
+        };
+        if is_in_use || new.is_made {
+            self.0.remove(&key);
+            return;
+        }
+        // Applying leaves the labels that others set, and the object is the one that others refer to.
+        let (meta, old) = (new.object.metadata_mut(), existing.metadata());
+        for (key, value) in &old.labels {
+            meta.labels.entry(key.clone()).or_insert_with(|| value.clone());
+        }
+        meta.uid.clone_from(&old.uid);
+        meta.creation_timestamp = old.creation_timestamp;
+    }
+
+    /// Those that are left to be given after the cluster's.
+    pub fn into_each(self) -> impl Iterator<Item = Object> {
+        self.0.into_values().map(|new| new.object)
+    }
+}

@@ -1,0 +1,95 @@
+//! The pods of a workload, and the claims for their volumes, as Kubernetes' controllers would make them.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
+use belay_simulate::objects::{Claimed, Meta, PersistentVolumeClaim, Pod, Volume};
+
+use super::workload::{Template, Workload, WorkloadKind};
+
+/// A workload that has a template.
+pub(super) struct Maker<'a> {
+    workload: &'a Workload,
+    template: &'a Template,
+    /// Stands for what controllers tell a revision or a Job by. No pod that runs has it: spread constraints with
+    /// `matchLabelKeys` count the new pods among themselves.
+    revision: String,
+    /// Bytes of one pod with its claims, as JSON.
+    pub(super) size: u64,
+}
+
+impl<'a> Maker<'a> {
+    /// Of the workload that has this place among the manifests.
+    pub(super) fn new(workload: &'a Workload, template: &'a Template, place: usize) -> Self {
+        let all = (&template.labels, &template.spec, &template.ephemeral, &workload.volume_claim_templates);
+        let json = serde_json::to_vec(&all).unwrap_or_default();
+        let mut hasher = DefaultHasher::new();
+        (place, &json).hash(&mut hasher);
+        Self { workload, template, revision: format!("{:016x}", hasher.finish()), size: json.len() as u64 }
+    }
+
+    /// The replica of this number, from 0, under this name, and the claims that are made for it.
+    pub(super) fn replica(&self, number: u64, name: &str) -> (Pod, Vec<PersistentVolumeClaim>) {
+        let Self { workload, template, .. } = self;
+        let ordinal = workload.first_ordinal + number;
+        let metadata = Meta {
+            name: name.to_owned(),
+            namespace: workload.namespace.clone(),
+            labels: self.labels(ordinal),
+            annotations: template.annotations.clone(),
+            ..Meta::default()
+        };
+        let mut pod = Pod { metadata, spec: template.spec.clone(), ..Pod::default() };
+        let named = |of: &PersistentVolumeClaim, name: String| PersistentVolumeClaim {
+            metadata: Meta { name, namespace: workload.namespace.clone(), ..Meta::default() },
+            ..of.clone()
+        };
+        let mut claims: Vec<_> =
+            template.ephemeral.iter().map(|of| named(of, format!("{name}-{}", of.metadata.name))).collect();
+        // These are called by the ordinal, so that a claim which an earlier pod left is found (`pkg/controller/statefulset/
+        // stateful_set_utils.go` of Kubernetes, `updateStorage`).
+        for of in &workload.volume_claim_templates {
+            let claim_name = format!("{}-{}-{ordinal}", of.metadata.name, workload.name);
+            claims.push(named(of, claim_name.clone()));
+            pod.spec.volumes.retain(|volume| volume.name != of.metadata.name);
+            pod.spec.volumes.push(Volume {
+                name: of.metadata.name.clone(),
+                persistent_volume_claim: Some(Claimed { claim_name }),
+                ..Volume::default()
+            });
+        }
+        (pod, claims)
+    }
+
+    /// The template's labels, and those that the controller adds.
+    fn labels(&self, ordinal: u64) -> BTreeMap<String, String> {
+        let (name, revision) = (&self.workload.name, &self.revision);
+        let added = match self.workload.kind {
+            WorkloadKind::Pod | WorkloadKind::ReplicaSet | WorkloadKind::ReplicationController => Vec::new(),
+            WorkloadKind::Deployment => vec![("pod-template-hash", revision.clone())],
+            WorkloadKind::Rollout => vec![("rollouts-pod-template-hash", revision.clone())],
+            WorkloadKind::StatefulSet => vec![
+                ("controller-revision-hash", format!("{name}-{revision}")),
+                ("statefulset.kubernetes.io/pod-name", format!("{name}-{ordinal}")),
+                ("apps.kubernetes.io/pod-index", ordinal.to_string()),
+            ],
+            WorkloadKind::Job | WorkloadKind::CronJob => {
+                let is_named = self.workload.kind == WorkloadKind::Job && !self.workload.is_generated;
+                let job = if is_named { name.clone() } else { format!("{name}-{revision}") };
+                let mut added = vec![
+                    ("batch.kubernetes.io/job-name", job.clone()),
+                    ("job-name", job),
+                    ("batch.kubernetes.io/controller-uid", revision.clone()),
+                    ("controller-uid", revision.clone()),
+                ];
+                if self.workload.is_indexed {
+                    added.push(("batch.kubernetes.io/job-completion-index", ordinal.to_string()));
+                }
+                added
+            }
+        };
+        let mut labels = self.template.labels.clone();
+        labels.extend(added.into_iter().map(|(key, value)| (key.to_owned(), value)));
+        labels
+    }
+}

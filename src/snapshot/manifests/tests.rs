@@ -1,0 +1,229 @@
+use belay_simulate::objects::{PersistentVolumeClaim, ResourceClaim};
+use serde_json::{Value, json};
+
+use super::*;
+use crate::testing::Folder;
+
+const TEMPLATE: &str = "template: {metadata: {labels: {app: web}}, spec: {containers: [{name: main}]}}";
+
+fn object(type_: &str, spec: &str) -> String {
+    let (version, kind) = type_.split_once(' ').unwrap();
+    format!("---\napiVersion: {version}\nkind: {kind}\nmetadata: {{name: web}}\nspec: {{{spec}}}\n")
+}
+
+fn applied(text: &str) -> Result<Applied, String> {
+    let manifests = Manifests::of_text("web.yaml", text.as_bytes()).map_err(|error| error.to_string())?;
+    manifests.apply("shop").map_err(|error| error.to_string())
+}
+
+fn names(applied: &Applied) -> Vec<String> {
+    applied.pods.iter().map(|pod| format!("{}/{}", pod.metadata.namespace, pod.metadata.name)).collect()
+}
+
+#[test]
+fn each_kind_makes_as_many_pods_as_would_run_at_once_with_the_labels_of_its_controller() {
+    let job = "batch.kubernetes.io/controller-uid batch.kubernetes.io/job-name controller-uid job-name";
+    let of_set = "apps.kubernetes.io/pod-index controller-revision-hash statefulset.kubernetes.io/pod-name";
+    let table = [
+        ("apps/v1 Deployment", format!("replicas: 3, {TEMPLATE}"), 3, "pod-template-hash"),
+        ("apps/v1 Deployment", format!("replicas: null, {TEMPLATE}"), 1, "pod-template-hash"),
+        ("apps/v1 ReplicaSet", format!("replicas: 2, {TEMPLATE}"), 2, ""),
+        ("v1 ReplicationController", format!("replicas: 2, {TEMPLATE}"), 2, ""),
+        ("apps/v1 StatefulSet", format!("replicas: 2, {TEMPLATE}"), 2, of_set),
+        ("argoproj.io/v1alpha1 Rollout", format!("replicas: 4, {TEMPLATE}"), 4, "rollouts-pod-template-hash"),
+        ("batch/v1 Job", format!("completions: 9, {TEMPLATE}"), 1, job),
+        ("batch/v1 Job", format!("parallelism: 5, suspend: true, {TEMPLATE}"), 5, job),
+        ("batch/v1 Job", format!("parallelism: 5, completions: 2, {TEMPLATE}"), 2, job),
+        ("batch/v1 CronJob", format!("jobTemplate: {{spec: {{parallelism: 2, {TEMPLATE}}}}}"), 2, job),
+    ];
+    for (type_, spec, count, added) in table {
+        let applied = applied(&object(type_, &spec)).unwrap();
+        let expected: Vec<_> = (1..=count).map(|number| format!("shop/web-{number}")).collect();
+        assert_eq!(names(&applied), expected, "{type_} {spec}");
+        let keys: Vec<_> = applied.pods[0].metadata.labels.keys().map(String::as_str).collect();
+        assert_eq!(keys.join(" "), format!("app {added}").trim(), "{type_}");
+    }
+}
+
+#[test]
+fn no_two_pods_are_called_the_same_and_of_an_object_that_is_there_twice_the_last_counts() {
+    let pod = |meta: &str| {
+        format!("---\napiVersion: v1\nkind: Pod\nmetadata: {{{meta}}}\nspec: {{containers: [{{name: main}}]}}\n")
+    };
+    let text = [
+        object("apps/v1 Deployment", &format!("replicas: 9, {TEMPLATE}")),
+        object("apps/v1 Deployment", &format!("replicas: 2, {TEMPLATE}")),
+        pod("name: web-2"),
+        pod("generateName: web-"),
+        pod("generateName: web-"),
+        pod("generateName: web-, namespace: ci"),
+    ];
+    let expected = ["shop/web-1", "shop/web-3", "shop/web-2", "shop/web-4", "shop/web-5", "ci/web-1"];
+    assert_eq!(names(&applied(&text.concat()).unwrap()), expected);
+}
+
+#[test]
+fn the_pods_of_two_deployments_with_one_template_have_hashes_of_their_own() {
+    let one = object("apps/v1 Deployment", &format!("replicas: 2, {TEMPLATE}"));
+    let pods = applied(&format!("{one}{}", one.replace("name: web", "name: other"))).unwrap().pods;
+    let hashes: Vec<_> = pods.iter().map(|pod| pod.metadata.label("pod-template-hash").unwrap()).collect();
+    assert!(hashes[0] == hashes[1] && hashes[1] != hashes[2], "{hashes:?}");
+}
+
+#[test]
+fn a_rollout_has_the_template_of_the_deployment_that_it_refers_to() {
+    let rollout = object("argoproj.io/v1alpha1 Rollout", "replicas: 2, workloadRef: {kind: Deployment, name: web}");
+    let applied = applied(&(rollout + &object("apps/v1 Deployment", &format!("replicas: 0, {TEMPLATE}")))).unwrap();
+    assert_eq!(names(&applied), ["shop/web-1", "shop/web-2"]);
+}
+
+const SET: &str = "apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  replicas: 2
+  ordinals: {start: 5}
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {storageClassName: fast}}]
+  template:
+    spec:
+      containers: [{name: main}]
+      volumes:
+      - {name: data, emptyDir: {}}
+      - {name: scratch, ephemeral: {volumeClaimTemplate: {spec: {storageClassName: local}}}}
+";
+
+#[test]
+fn the_claims_of_a_stateful_set_are_called_by_its_ordinals_and_ephemeral_ones_by_their_pods() {
+    let applied = applied(SET).unwrap();
+    let second = &applied.pods[1];
+    assert_eq!(second.metadata.label("statefulset.kubernetes.io/pod-name"), Some("db-6"));
+    let volumes = json!([{"name": "scratch", "ephemeral": {}}, {"name": "data", "persistentVolumeClaim": {"claimName": "data-db-6"}}]);
+    assert_eq!(json!(second.spec.volumes), volumes);
+    let claims = applied.objects.into_each().map(|claim| json!(claim));
+    let claims: Vec<Value> = claims.map(|one| json!([one["metadata"], one["spec"]["storageClassName"]])).collect();
+    let expected = [("data-db-5", "fast"), ("data-db-6", "fast"), ("db-1-scratch", "local"), ("db-2-scratch", "local")];
+    assert_eq!(claims, expected.map(|(name, class)| json!([{"name": name, "namespace": "shop"}, class])));
+}
+
+#[test]
+fn what_is_bound_or_allocated_in_the_cluster_stays_so() {
+    let volume = |name: &str, spec: Value| -> Object {
+        let claim = json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec});
+        serde_json::from_value::<PersistentVolumeClaim>(claim).unwrap().into()
+    };
+    let devices = |status: Value| -> Object {
+        let claim = json!({"metadata": {"name": "web", "namespace": "shop"}, "status": status});
+        serde_json::from_value::<ResourceClaim>(claim).unwrap().into()
+    };
+    let text = [SET, &object("v1 PersistentVolumeClaim", ""), &object("resource.k8s.io/v1 ResourceClaim", "")].concat();
+    let table = [
+        (volume("web", json!({"volumeName": "pv-1"})), false),
+        (volume("web", json!({})), true),
+        (volume("data-db-5", json!({})), false),
+        (devices(json!({"allocation": {}})), false),
+        (devices(json!({})), true),
+    ];
+    for (existing, is_replaced) in table {
+        let mut objects = applied(&text).unwrap().objects;
+        objects.meet(&existing);
+        assert_eq!(objects.into_each().any(|new| key(&new) == key(&existing)), is_replaced, "{existing:?}");
+    }
+}
+
+#[test]
+fn what_helm_prints_is_read_and_what_a_cluster_wrote_into_it_does_not_count() {
+    let text = "---
+# Source: shop/templates/nothing.yaml
+---
+# Source: shop/templates/config.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: config, labels: {app.kubernetes.io/part-of: belay}}
+data: {port: 80}
+---
+apiVersion: resource.k8s.io/v1
+kind: DeviceClass
+metadata: {name: gpu, namespace: by-kustomize}
+---
+apiVersion: resource.k8s.io/v1
+kind: ResourceClaim
+metadata: {name: shared}
+status: {allocation: {}}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: agent
+  labels: &labels
+    app: agent
+  annotations:
+spec:
+  template:
+    metadata:
+      creationTimestamp: null
+      labels: *labels
+    spec:
+      containers:
+        - name: main
+          resources:
+            {}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: saved, uid: u, deletionTimestamp: '2026-01-01T00:00:00Z'}
+spec: {containers: [{name: main}]}
+status: {phase: Failed}";
+    let applied = applied(text).unwrap();
+    let pod = json!([{"metadata": {"name": "saved", "namespace": "shop"}, "spec": {"containers": [{"name": "main"}]}}]);
+    assert_eq!(json!(applied.pods), pod);
+    let [agent] = applied.daemon_sets.as_slice() else { panic!("{applied:?}") };
+    assert_eq!((&*agent.metadata.namespace, agent.spec.template.metadata.label("app")), ("shop", Some("agent")));
+    let others = json!([
+        {"metadata": {"name": "shared", "namespace": "shop"}, "spec": {"devices": {}}},
+        {"metadata": {"name": "gpu"}, "spec": {}},
+    ]);
+    assert_eq!(json!(applied.objects.into_each().collect::<Vec<_>>()), others);
+}
+
+#[test]
+fn what_makes_no_pod_is_said() {
+    let table = [
+        (
+            "apps/v1 Deployment",
+            format!("replicas: 0, {TEMPLATE}"),
+            "Deployment shop/web makes no pod: its replicas are 0",
+        ),
+        ("batch/v1 Job", format!("parallelism: 0, {TEMPLATE}"), "its parallelism or its completions are 0"),
+        ("apps/v1 Deployment", "containers: [{name: main}]".to_owned(), "it names no containers"),
+        ("argoproj.io/v1alpha1 Rollout", "workloadRef: {name: a}".to_owned(), "the Deployment a, is not among"),
+        ("v1 Service", String::new(), "web.yaml holds nothing that makes pods"),
+    ];
+    for (type_, spec, words) in table {
+        let folder = Folder::new();
+        let file = folder.write("web.yaml", &object(type_, &spec));
+        let applied = Manifests::read(&[Source::from(file)]).unwrap().apply("shop").unwrap();
+        assert!(applied.pods.is_empty() && applied.remarks.len() == 1, "{applied:?}");
+        assert!(applied.remarks[0].contains(words), "{applied:?}");
+    }
+}
+
+#[test]
+fn a_manifest_that_is_wrong_or_makes_too_much_is_refused() {
+    let deployment = |spec: &str| object("apps/v1 Deployment", spec);
+    let large = TEMPLATE.replace("web", &"w".repeat(1 << 20));
+    let table = [
+        (deployment("replicas: -1"), "cannot read web.yaml, line 5: invalid"),
+        (deployment("replicas: many"), "cannot read web.yaml, line 5: invalid"),
+        (deployment("").replace("name: web", ""), "this Deployment has neither name nor generateName"),
+        (
+            deployment(&format!("replicas: 20001, {TEMPLATE}")),
+            "shop/web the manifests make 20001 pods, and at most 20000",
+        ),
+        (deployment(&format!("replicas: 4294967295, {TEMPLATE}")), "make 4294967295 pods"),
+        (deployment(&format!("replicas: 300, {large}")), "are more than 256 MiB together"),
+    ];
+    for (text, words) in table {
+        let error = applied(&text).unwrap_err();
+        assert!(error.contains(words), "{error}");
+    }
+}

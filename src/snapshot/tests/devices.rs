@@ -1,0 +1,89 @@
+//! Devices and what admission reads, in snapshots and under other names.
+
+use std::collections::BTreeMap;
+
+use belay_simulate::fit::{Question, fit};
+use belay_simulate::plan::{PlanOptions, plan};
+use belay_simulate::template::templates;
+use belay_simulate::{Builder, Options};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::written::{cluster, objects, written};
+use super::*;
+
+const LAB: &str = include_str!("devices.yaml");
+
+/// What `fit`, `template` and `plan` say of a snapshot.
+fn answers(snapshot: &str) -> Value {
+    let builder = || {
+        let mut builder = Builder::default();
+        objects(cluster(snapshot).1).into_iter().for_each(|object| builder.take(object));
+        builder
+    };
+    let (now, options) = (Timestamp::from_second(1_800_000_000).unwrap(), Options::default);
+    json!({
+        "fit": fit(builder(), now, options(), Question::default()).unwrap(),
+        "template": templates(builder(), now, options(), &[]).unwrap(),
+        "plan": plan(&builder().finish(now, options()), &PlanOptions::default(), &mut || true),
+    })
+}
+
+/// An answer without its sentences, and with the number of its first place instead of each name.
+fn nameless(value: &mut Value, field: &str, numbers: &mut BTreeMap<String, usize>) {
+    const SENTENCES: [&str; 5] = ["message", "diagnosis", "differences", "labels", "because"];
+    const WORDS: [&str; 8] = ["reason", "cpu", "memory", "driver", "source", "decision", "result", "zones"];
+    match value {
+        Value::String(text) if SENTENCES.contains(&field) => text.clear(),
+        Value::String(text) if !WORDS.contains(&field) => {
+            let next = numbers.len();
+            *value = (*numbers.entry(text.clone()).or_insert(next)).into();
+        }
+        Value::Array(items) => items.iter_mut().for_each(|item| nameless(item, field, numbers)),
+        Value::Object(map) if field == "labels" => *value = map.len().into(),
+        Value::Object(map) => map.iter_mut().for_each(|(key, item)| nameless(item, key, numbers)),
+        _ => {}
+    }
+}
+
+#[test]
+fn devices_of_all_versions_are_written_as_those_of_v1() {
+    let (_folder, lab) = cluster(LAB);
+    let text = written(&lab);
+    assert!(!text.contains("v1beta") && !text.contains("basic"), "{text}");
+    let expected = objects(lab);
+    for kind in &Kind::ALL[Kind::ALL.iter().position(|kind| *kind == Kind::LimitRange).unwrap()..] {
+        assert!(expected.iter().any(|object| object.kind() == *kind), "no {kind:?}");
+    }
+    assert_eq!(objects(cluster(&text).1), expected);
+}
+
+#[test]
+fn under_other_names_the_same_pods_get_the_same_devices_on_the_same_nodes() {
+    let (_folder, lab) = cluster(LAB);
+    let before = written(&lab);
+    let after = written(&lab.anonymised().unwrap());
+    for secret in ["lab-", "\"lab\"", "acme", "research", "monitor", "proxy", "card-", "wanted", "modest", "uid-of"] {
+        assert!(before.contains(secret) && !after.contains(secret), "{secret}: {after}");
+    }
+    let (mut before, mut after) = (answers(&before), answers(&after));
+    assert_eq!(before["fit"]["freshNodes"][0]["count"], 2, "{before:#}");
+    assert_eq!(before["template"]["templates"][0]["free"]["cpu"], "6600m", "{before:#}");
+    nameless(&mut before, "", &mut BTreeMap::new());
+    nameless(&mut after, "", &mut BTreeMap::new());
+    assert_eq!(format!("{before:#}"), format!("{after:#}"));
+}
+
+#[test]
+fn a_snapshot_from_before_devices_were_read_has_them_unread() {
+    let header =
+        json!({"apiVersion": "belay.dev/v1alpha1", "kind": "ClusterSnapshot", "format": 1, "read": ["Node", "Pod"]});
+    let (_folder, old) = cluster(&json!({"apiVersion": "v1", "kind": "List", "items": [header]}).to_string());
+    assert!(old.about.has_read(Kind::Pod) && !old.about.has_read(Kind::ResourceSlice));
+}
+
+#[test]
+fn claims_from_before_structured_parameters_are_passed_over() {
+    let claim = "apiVersion: resource.k8s.io/v1alpha2\nkind: ResourceClaim\nmetadata: {name: a}\n";
+    assert_eq!(objects(cluster(claim).1), []);
+}

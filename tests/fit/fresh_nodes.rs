@@ -1,0 +1,139 @@
+//! DaemonSets hold two of a node's three GPUs, and one of them has no pod yet: three pending pods need three nodes.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::node_agent::IDLE_IMAGE;
+use belay_e2e::world::{Namespace, test_alone};
+use serde_json::{Value, json};
+
+use crate::scene::{
+    CPUS, GPU, GPUS, answer, belay, claim_template, documents, items, milli, node, prepare, settled, text, workload,
+};
+
+/// What a dump has to hold for the same answers.
+const KINDS: &str = "nodes,pods,namespaces,daemonsets,limitranges,runtimeclasses,priorityclasses,resourceslices,\
+    resourceclaims,resourceclaimtemplates,deviceclasses";
+
+/// What a pod takes of a node.
+#[derive(Debug, PartialEq, Eq)]
+struct Taken {
+    cpu: i64,
+    memory: i64,
+    /// Claim, request, driver, and whether it is admin access. Which of like devices it is hangs on which pod came first.
+    devices: Vec<(String, String, String, bool)>,
+}
+
+fn device(claim: &Value, of: &Value) -> (String, String, String, bool) {
+    (text(claim).into(), text(&of["request"]).into(), text(&of["driver"]).into(), of["adminAccess"] == true)
+}
+
+/// The pods of a template.
+fn predicted(template: &Value) -> BTreeMap<String, Taken> {
+    let pods = items(&template["pods"]).map(|pod| {
+        let devices = items(&pod["devices"]).map(|one| device(&one["claim"], one)).collect();
+        let (cpu, memory) = (milli(&pod["requests"]["cpu"]), milli(&pod["requests"]["memory"]));
+        (text(&pod["pod"]).to_owned(), Taken { cpu, memory, devices })
+    });
+    pods.collect()
+}
+
+/// The DaemonSet pods that are on a node.
+async fn carried(ns: &Namespace, node: &str) -> anyhow::Result<BTreeMap<String, Taken>> {
+    let (pods, claims) = (ns.list("pods").await?, ns.list("resourceclaims").await?);
+    let mut carried = BTreeMap::new();
+    for pod in pods.iter().filter(|pod| pod["spec"]["nodeName"] == node) {
+        let owner = &pod["metadata"]["ownerReferences"][0];
+        let asked = |name: &str| {
+            let containers = items(&pod["spec"]["containers"]).map(|one| milli(&one["resources"]["requests"][name]));
+            containers.sum::<i64>() + milli(&pod["spec"]["overhead"][name])
+        };
+        let mut devices = Vec::new();
+        for status in items(&pod["status"]["resourceClaimStatuses"]) {
+            let claim = claims.iter().find(|claim| claim["metadata"]["name"] == status["resourceClaimName"]);
+            let results = &claim.context("a claim is gone")?["status"]["allocation"]["devices"]["results"];
+            devices.extend(items(results).map(|result| device(&status["name"], result)));
+        }
+        if owner["kind"] == "DaemonSet" {
+            let taken = Taken { cpu: asked("cpu"), memory: asked("memory"), devices };
+            carried.insert(format!("{}/{}", ns.name(), text(&owner["name"])), taken);
+        }
+    }
+    Ok(carried)
+}
+
+/// One node that is full, and three pods that wait.
+async fn set(ns: &Namespace) -> anyhow::Result<()> {
+    prepare(ns).await?;
+    let large = "device.capacity['gpu.example.com'].memory.compareTo(quantity('40Gi')) >= 0";
+    let small =
+        json!({"containers": [{"name": "main", "image": IDLE_IMAGE, "resources": {"limits": {"cpu": "100m"}}}]});
+    let objects = [
+        claim_template("one", &json!({"selectors": [{"cel": {"expression": large}}]})),
+        claim_template("all", &json!({"allocationMode": "All", "adminAccess": true})),
+        workload("monitor", None, "one", &small),
+        workload("exporter", None, "all", &small),
+        workload("elsewhere", None, "one", &json!({"nodeSelector": {"kubernetes.io/os": "windows"}})),
+        // The API server refuses its pods until the account is there.
+        workload("late", None, "one", &json!({"serviceAccountName": "late", "runtimeClassName": "sandbox"})),
+    ];
+    ns.apply(&documents(&objects)).await?;
+    node(ns, 2).await?;
+    ns.apply(&workload("train", Some(5), "one", &json!({})).to_string()).await?;
+    for (app, pods) in [("train", (2, 3)), ("monitor", (1, 0)), ("exporter", (1, 0))] {
+        settled(ns, app, pods).await?;
+    }
+    Ok(())
+}
+
+/// What a command says of the cluster itself, after it has said the same of a snapshot and of what kubectl prints.
+async fn same_from_all(ns: &Namespace, command: &str) -> anyhow::Result<Value> {
+    let live = answer(ns, &[command], "").await?;
+    ensure!(live["unread"] == json!([]) && live["unpredictable"] == json!([]), "{live:#}");
+    let snapshot = belay(ns, &["snapshot"], "").await?.stdout();
+    let dump = ns.cluster().kubectl(["get", KINDS, "-A", "-o", "yaml"]).output().await?.stdout();
+    for (from, input) in [("a snapshot", snapshot), ("a dump", dump)] {
+        let mut same = answer(ns, &[command, "--from", "-"], &input).await?;
+        if from == "a dump" {
+            // It does not tell which kinds have no objects.
+            same["unread"] = json!([]);
+        }
+        ensure!(same == live, "from {from}: {same:#}\nfrom the cluster: {live:#}");
+    }
+    Ok(live)
+}
+
+#[test]
+fn the_nodes_that_come_carry_what_was_predicted_and_are_as_many_as_the_pods_need() {
+    test_alone("fresh", async |ns: &Namespace| {
+        set(ns).await?;
+        let templates = same_from_all(ns, "template").await?;
+        let template = &templates["templates"][0];
+        let missing: Vec<_> = items(&template["pods"]).filter(|pod| pod["missing"] == true).collect();
+        ensure!(matches!(*missing, [pod] if text(&pod["pod"]).ends_with("/late")), "{template:#}");
+        let expected = predicted(template);
+        let free = items(&template["devices"]).filter(|device| device["free"] == true).count();
+        ensure!(expected.len() == 3 && free == GPUS - 2, "{template:#}");
+
+        let fit = same_from_all(ns, "fit").await?;
+        let pods = items(&fit["pods"]).filter(|pod| text(&pod["pod"]).contains("/train-"));
+        let places: Vec<&str> = pods.map(|pod| text(&pod["on"])).collect();
+        ensure!(places == ["gpu (new 1)", "gpu (new 2)", "gpu (new 3)"], "{fit:#}");
+        ensure!(fit["freshNodes"][0]["nodePool"] == GPU && fit["freshNodes"][0]["count"] == 3, "{fit:#}");
+
+        ns.kubectl(["create", "serviceaccount", "late"]).ok().await?;
+        for come in 1..=3 {
+            let name = node(ns, expected.len()).await?;
+            let (nodes, _) = settled(ns, "train", (2 + come, 3 - come)).await?;
+            ensure!(nodes.get(&name) == Some(&1), "{nodes:?}");
+            let carried = carried(ns, &name).await?;
+            ensure!(carried == expected, "{name} carries {carried:#?}\nand not {expected:#?}");
+            let left = CPUS * 1000 - carried.values().map(|taken| taken.cpu).sum::<i64>();
+            ensure!(milli(&template["free"]["cpu"]) == left, "{left}m are left: {template:#}");
+            let fit = answer(ns, &["fit"], "").await?;
+            let lacking = fit["freshNodes"][0]["count"].as_u64().unwrap_or_default();
+            ensure!(lacking == 3 - come as u64, "with {come} of the nodes: {fit:#}");
+        }
+        Ok(())
+    });
+}

@@ -1,0 +1,95 @@
+//! A manifest is asked about and then applied; its pods that stay pending are explained, also to who may read little.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::world::{Namespace, test_alone};
+use serde_json::{Value, json};
+
+use crate::scene::{SOON, answer, belay, claim_template, documents, items, node, prepare, settled, text, workload};
+
+/// What a configuration cannot be without; Belay is not installed here.
+const CONFIG: &str = "certs: {secretName: ca, dnsNames: [b]}\nwebhookConfigurations: {validating: b, mutating: b}\n";
+
+/// `belay explain pod`, with these further arguments: for programs and for people.
+async fn explained(ns: &Namespace, pod: &str, more: &[&str]) -> anyhow::Result<(Value, String)> {
+    let config = ns.cluster().control_plane().folder().join("config.yaml");
+    std::fs::write(&config, CONFIG)?;
+    let config = config.display().to_string();
+    let args = [&["explain", "pod", pod, "--config", &config], more].concat();
+    Ok((answer(ns, &args, "").await?, belay(ns, &args, "").await?.stdout()))
+}
+
+async fn a_pending_pod_is_explained_by_what_fit_says(ns: &Namespace, pod: &str) -> anyhow::Result<()> {
+    let (json, words) = explained(ns, pod, &[]).await?;
+    let fit = answer(ns, &["fit", pod], "").await?;
+    ensure!(json["fit"] == fit && fit["pods"][0]["pendingBecause"][0]["reason"] == "Resources", "{json:#}\n{fit:#}");
+    ensure!(words.contains(&belay(ns, &["fit", pod], "").await?.stdout()), "{words}");
+    ensure!(words.contains("fits on a fresh node of gpu"), "{words}");
+    Ok(())
+}
+
+async fn who_may_read_less_is_told_what_is_missing(ns: &Namespace, pod: &str) -> anyhow::Result<()> {
+    let commands = [
+        "create role pods --verb=get,list --resource=pods",
+        "create rolebinding dev --role=pods --user=dev",
+        "create clusterrole little --verb=list --resource=pods,nodes",
+        "create clusterrolebinding operator --clusterrole=little --user=operator",
+    ];
+    for command in commands {
+        ns.kubectl(command.split(' ')).ok().await?;
+    }
+    let (json, words) =
+        ns.eventually("dev to be let in", SOON, async || explained(ns, pod, &["--as=dev"]).await).await?;
+    ensure!(json.get("fit").is_none() && items(&json["removers"]).count() > 0, "{json:#}");
+    let why: Vec<_> = words.lines().filter(|line| line.starts_with("Not read: where the pod would fit")).collect();
+    ensure!(matches!(*why, [line] if line.contains("nodes is forbidden")), "{words}");
+
+    let fit =
+        ns.eventually("operator to be let in", SOON, async || answer(ns, &["fit", "--as=operator"], "").await).await?;
+    let slices = items(&fit["unread"]).find(|unread| unread["kind"] == "ResourceSlice");
+    ensure!(slices.is_some_and(|unread| text(&unread["message"]).contains("is forbidden")), "{fit:#}");
+
+    let table: [(&[&str], &str); 4] = [
+        (&["fit", "--as=dev"], "nodes is forbidden"),
+        (&["template", "--as=dev"], "nodes is forbidden"),
+        (&["fit", "ml/nobody"], "ml/nobody"),
+        (&["template", "typo"], "typo"),
+    ];
+    for (args, words) in table {
+        let exit = belay(ns, args, "").await?;
+        ensure!(exit.code == Some(1) && exit.stdout().is_empty() && exit.text().contains(words), "{exit}");
+    }
+    Ok(())
+}
+
+#[test]
+fn the_pods_of_a_manifest_run_where_fit_said_and_those_that_wait_are_explained() {
+    test_alone("manifest", async |ns: &Namespace| {
+        prepare(ns).await?;
+        let first = node(ns, 0).await?;
+        // Only with what admission adds do two of them fill a node that has three GPUs.
+        let serve = workload("serve", Some(5), "one", &json!({"runtimeClassName": "sandbox"}));
+        let manifest = documents(&[claim_template("one", &json!({})), serve]);
+        let fit = answer(ns, &["fit", "-n", ns.name(), "-f", "-"], &manifest).await?;
+        let mut places: BTreeMap<&str, usize> = BTreeMap::new();
+        items(&fit["pods"]).for_each(|pod| *places.entry(text(&pod["on"])).or_default() += 1);
+        ensure!(places == [(&*first, 2), ("gpu (new 1)", 2), ("gpu (new 2)", 1)].into(), "{fit:#}");
+        ensure!(fit["pods"][0]["pod"] == format!("{}/serve-1", ns.name()), "{fit:#}");
+
+        ns.apply(&manifest).await?;
+        let (_, pending) = settled(ns, "serve", (2, 3)).await?;
+        let pod = format!("{}/{}", ns.name(), pending.first().context("no pod is pending")?);
+        a_pending_pod_is_explained_by_what_fit_says(ns, &pod).await?;
+        who_may_read_less_is_told_what_is_missing(ns, &pod).await?;
+
+        node(ns, 0).await?;
+        settled(ns, "serve", (4, 1)).await?;
+        node(ns, 0).await?;
+        let (nodes, _) = settled(ns, "serve", (5, 0)).await?;
+        ensure!(nodes.values().eq(&[2, 2, 1]), "{nodes:?}");
+        let (json, _) = explained(ns, &pod, &[]).await?;
+        ensure!(json.get("fit").is_none(), "of a pod that runs: {json:#}");
+        Ok(())
+    });
+}

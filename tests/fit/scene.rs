@@ -1,0 +1,156 @@
+//! The words of these tests: a node group with GPUs, whose driver is played, and the program at a keyboard.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::node_agent::IDLE_IMAGE;
+use belay_e2e::tools::{Exit, Tool};
+use belay_e2e::world::{Namespace, merge};
+use belay_simulate::Quantity;
+use serde_json::{Value, json};
+
+/// For controllers and the scheduler, on a machine that is busy.
+pub(crate) const SOON: Duration = Duration::from_mins(1);
+
+/// The node group, and the DeviceClass of its devices.
+pub(crate) const GPU: &str = "gpu";
+
+/// How many of them a node has.
+pub(crate) const GPUS: usize = 3;
+
+/// How many CPUs.
+pub(crate) const CPUS: i64 = 4;
+
+const DRIVER: &str = "gpu.example.com";
+
+/// Keeps all but DaemonSet pods off a new node until these have their devices, as a cluster's startup taints do.
+const STARTING: &str = "test.belay.dev/starting";
+
+/// The class of the GPUs, and what admission adds to pods: a CPU and memory to each container, half a CPU to a sandbox.
+pub(crate) async fn prepare(ns: &Namespace) -> anyhow::Result<()> {
+    let objects = [
+        json!({"apiVersion": "resource.k8s.io/v1", "kind": "DeviceClass", "metadata": {"name": GPU},
+            "spec": {"selectors": [{"cel": {"expression": format!("device.driver == {DRIVER:?}")}}]}}),
+        json!({"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": "sandbox"},
+            "handler": "sandbox", "overhead": {"podFixed": {"cpu": "500m", "memory": "128Mi"}}}),
+        json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "defaults"},
+            "spec": {"limits": [{"type": "Container", "defaultRequest": {"cpu": "1"}, "default": {"memory": "256Mi"}}]}}),
+    ];
+    ns.apply(&documents(&objects)).await?;
+    ns.kubectl(["label", "namespace", ns.name(), "resource.kubernetes.io/admin-access=true"]).ok().await.map(drop)
+}
+
+/// As one text.
+pub(crate) fn documents(objects: &[Value]) -> String {
+    objects.iter().map(Value::to_string).collect::<Vec<_>>().join("\n---\n")
+}
+
+/// A ResourceClaimTemplate for a GPU, with this merged into its request.
+pub(crate) fn claim_template(name: &str, more: &Value) -> Value {
+    let mut exactly = json!({"deviceClassName": GPU});
+    merge(&mut exactly, more);
+    json!({"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaimTemplate", "metadata": {"name": name},
+        "spec": {"spec": {"devices": {"requests": [{"name": "card", "exactly": exactly}]}}}})
+}
+
+/// A DaemonSet, or a Deployment of so many replicas, whose pods have a claim of this template and this merged into them.
+pub(crate) fn workload(name: &str, replicas: Option<usize>, claim: &str, more: &Value) -> Value {
+    let keys = ["test.belay.dev/namespace"].into_iter().chain(replicas.is_none().then_some(STARTING));
+    let mut pod = json!({
+        "containers": [{"name": "main", "image": IDLE_IMAGE}],
+        "tolerations": keys.map(|key| json!({"key": key, "operator": "Exists"})).collect::<Vec<_>>(),
+        "resourceClaims": [{"name": GPU, "resourceClaimTemplateName": claim}],
+    });
+    merge(&mut pod, more);
+    let mut object = json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": name}, "spec": {
+        "selector": {"matchLabels": {"app": name}}, "template": {"metadata": {"labels": {"app": name}}, "spec": pod}}});
+    if let Some(replicas) = replicas {
+        merge(&mut object, &json!({"kind": "Deployment", "spec": {"replicas": replicas}}));
+    }
+    object
+}
+
+/// Brings a node of the group up, and lets others on it once so many DaemonSet pods are there.
+pub(crate) async fn node(ns: &Namespace, daemons: usize) -> anyhow::Result<String> {
+    let taints = json!([
+        {"key": "test.belay.dev/namespace", "value": ns.name(), "effect": "NoSchedule"},
+        {"key": STARTING, "effect": "NoSchedule"},
+    ]);
+    let machine = json!({
+        "metadata": {"labels": {"eks.amazonaws.com/nodegroup": GPU, "node.kubernetes.io/instance-type": "g3"}},
+        "spec": {"taints": taints},
+        "status": {"capacity": {"cpu": CPUS.to_string(), "memory": "16Gi", "pods": "20"}},
+    });
+    let name = ns.nodes_with(1, &machine).await?.pop().context("no node came")?;
+    let device = |number| json!({"name": format!("gpu-{number}"), "capacity": {"memory": {"value": "80Gi"}}});
+    let slice = json!({"apiVersion": "resource.k8s.io/v1", "kind": "ResourceSlice", "metadata": {"name": name}, "spec": {
+        "driver": DRIVER, "nodeName": name, "pool": {"name": name, "generation": 1, "resourceSliceCount": 1},
+        "devices": (0..GPUS).map(device).collect::<Vec<_>>()}});
+    ns.apply(&slice.to_string()).await?;
+    ns.eventually(&format!("{daemons} DaemonSet pods on {name}"), SOON, async || {
+        let there = ns.pods("").await?.into_iter().filter(|pod| pod.node == name).count();
+        ensure!(there >= daemons, "there are {there}");
+        Ok(())
+    })
+    .await?;
+    ns.kubectl(["taint", "node", &name, &format!("{STARTING}-")]).ok().await?;
+    Ok(name)
+}
+
+/// Waits until so many pods of a workload run and so many were refused by the scheduler; the answer is the nodes of the
+/// former with how many each has, and the names of the latter.
+pub(crate) async fn settled(
+    ns: &Namespace,
+    app: &str,
+    (running, refused): (usize, usize),
+) -> anyhow::Result<(BTreeMap<String, usize>, Vec<String>)> {
+    ns.eventually(&format!("{running} pods of {app} to run and {refused} to be refused"), SOON, async || {
+        let (mut nodes, mut pending) = (BTreeMap::new(), Vec::new());
+        for pod in ns.pods(&format!("app={app}")).await? {
+            let mut conditions = pod.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+            if pod.ready {
+                *nodes.entry(pod.node).or_default() += 1;
+            } else if conditions.any(|one| one.reason.as_deref() == Some("Unschedulable")) && has_claims(&pod.pod) {
+                pending.push(pod.name);
+            }
+        }
+        ensure!((nodes.values().sum(), pending.len()) == (running, refused), "{nodes:?} and {pending:?}");
+        Ok((nodes, pending))
+    })
+    .await
+}
+
+/// Until its claims are made, a pod is refused for that.
+fn has_claims(pod: &k8s_openapi::api::core::v1::Pod) -> bool {
+    pod.status.as_ref().is_some_and(|status| status.resource_claim_statuses.is_some())
+}
+
+/// The items of a list.
+pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// A text.
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// Thousandths of an amount; 0 where there is none.
+pub(crate) fn milli(amount: &Value) -> i64 {
+    Quantity::parse(text(amount)).map_or(0, Quantity::milli)
+}
+
+/// Runs the program as cluster administrator, with this on its standard input.
+pub(crate) async fn belay(ns: &Namespace, args: &[&str], input: &str) -> anyhow::Result<Exit> {
+    let cluster = ns.cluster();
+    let tool = Tool::new(cluster.control_plane().spawner().clone(), &cluster.command_line().await?, args);
+    tool.env("KUBECONFIG", cluster.kubeconfig()).stdin(input).output().await
+}
+
+/// The same, and its answer as JSON.
+pub(crate) async fn answer(ns: &Namespace, args: &[&str], input: &str) -> anyhow::Result<Value> {
+    let exit = belay(ns, &[args, &["-o", "json"]].concat(), input).await?;
+    ensure!(exit.success(), "{exit}");
+    serde_json::from_str(&exit.stdout()).with_context(|| format!("no JSON: {exit}"))
+}
