@@ -193,7 +193,12 @@ fn discovery(what: &str, more: &[Kind]) -> Option<Value> {
             "verbs": ["get", "list", "watch", "delete"]})
     };
     let list = |group_version: &str, resources: Vec<Value>| json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": group_version, "resources": resources});
-    let of_one = |[group, v, ..]: &[&str; 4]| json!({"name": group, "versions": [version(group, v)], "preferredVersion": version(group, v)});
+    let of_one = |[group, v, ..]: &[&str; 4]| {
+        let others = more.iter().filter(|kind| kind.names[0] == *group && kind.names[1] != *v);
+        let versions: Vec<_> =
+            [*v].into_iter().chain(others.map(|kind| kind.names[1])).map(|v| version(group, v)).collect();
+        json!({"name": group, "versions": versions, "preferredVersion": version(group, v)})
+    };
     let of_group =
         |kind: &&Kind| what.strip_prefix("GET /apis/") == Some(&format!("{}/{}", kind.names[0], kind.names[1]));
     if let Some(Kind { names: [group, v, ..], .. }) = more.iter().find(of_group) {

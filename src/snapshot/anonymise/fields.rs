@@ -192,7 +192,8 @@ fn value(value: &mut Value, field: &str, kept: &[&str], names: &mut dyn Rename) 
         Value::Array(items) => items.iter_mut().for_each(|item| self::value(item, field, kept, names)),
         // A pod's `nodeSelector` holds labels, that of a device terms.
         Value::Object(map) if LABELS.contains(&field) && map.values().all(Value::is_string) => labels(map, names),
-        Value::Object(map) if AMOUNTS.contains(&field) => {
+        // A container's `requests` are amounts; those of a claim are objects, which have names.
+        Value::Object(map) if AMOUNTS.contains(&field) && !map.contains_key("name") => {
             *map = std::mem::take(map).into_iter().map(|(name, amount)| (key(&name, names), amount)).collect();
         }
         Value::Object(map) => entries(map, field, kept, names),
