@@ -69,12 +69,12 @@ fn verdict(page: &mut Page, report: &FitReport, pools: &Pools<'_>) {
         _ if placed == 0 => page.verdict(&format!("None of {all} pods"), "fits", tone, ""),
         _ => {
             let how_many = if placed == all { format!("All {all} pods") } else { format!("{placed} of {all} pods") };
-            let places = match (placed - on_fresh, on_fresh) {
+            let on_what = match (placed - on_fresh, on_fresh) {
                 (_, 0) => " on nodes that exist".to_owned(),
                 (0, _) => format!(" on {fresh}"),
                 (existing, _) => format!(": {existing} on nodes that exist, {on_fresh} on {fresh}"),
             };
-            page.verdict(&how_many, if placed == 1 { "fits" } else { "fit" }, tone, &places);
+            page.verdict(&how_many, if placed == 1 { "fits" } else { "fit" }, tone, &on_what);
         }
     }
 }

@@ -192,7 +192,7 @@ fn created(mut object: Object, namespace: &str) -> Object {
     match &mut object {
         Object::ResourceClaim(claim) => claim.status = <_>::default(),
         Object::Namespace(one) => {
-            drop(one.metadata.labels.insert(NAMESPACE_NAME.to_owned(), one.metadata.name.clone()))
+            one.metadata.labels.insert(NAMESPACE_NAME.to_owned(), one.metadata.name.clone());
         }
         _ => {}
     }
@@ -219,7 +219,7 @@ impl Applied {
                 let place = places.get(&(WorkloadKind::Deployment, namespace.clone(), name.clone()))?;
                 workloads.get(*place)?.template.as_ref()
             };
-            let template = workload.template.as_ref().or_else(|| referred(workload.workload_ref.as_ref()?));
+            let template = workload.template.as_ref().or_else(|| referred(workload.referred.as_ref()?));
             let Some(template) = template.filter(|_| *replicas > 0) else {
                 self.remarks.push(format!("{called} makes no pod: {}", why_none(workload)));
                 continue;
@@ -254,7 +254,7 @@ impl Applied {
 }
 
 fn why_none(workload: &Workload) -> String {
-    match (&workload.workload_ref, workload.kind) {
+    match (&workload.referred, workload.kind) {
         (_, WorkloadKind::Job | WorkloadKind::CronJob) if workload.replicas == 0 => {
             "its parallelism or its completions are 0".to_owned()
         }

@@ -53,8 +53,8 @@ pub(in crate::snapshot) struct Workload {
     pub(super) replicas: u64,
     /// Absent where the manifest has none.
     pub(super) template: Option<Template>,
-    /// The Deployment from which a Rollout has its template.
-    pub(super) workload_ref: Option<String>,
+    /// The Deployment from which a Rollout has its template (`workloadRef`).
+    pub(super) referred: Option<String>,
     /// A StatefulSet's `volumeClaimTemplates`, by their names.
     pub(super) volume_claim_templates: Vec<PersistentVolumeClaim>,
     /// The ordinal of a StatefulSet's first pod.
@@ -167,7 +167,7 @@ impl Workload {
             is_generated,
             replicas: 1,
             template: template.and_then(|template| Template::of(template, volumes.unwrap_or_default())),
-            workload_ref: None,
+            referred: None,
             volume_claim_templates: Vec::new(),
             first_ordinal: 0,
             is_indexed: false,
@@ -188,7 +188,7 @@ impl Workload {
         .into();
         self.is_indexed = spec.completion_mode.as_deref() == Some("Indexed");
         self.first_ordinal = spec.ordinals.and_then(|ordinals| ordinals.start).unwrap_or_default().into();
-        self.workload_ref = spec.workload_ref.and_then(|of| of.name);
+        self.referred = spec.workload_ref.and_then(|of| of.name);
         let claims = spec.volume_claim_templates.into_iter().flatten();
         self.volume_claim_templates = claims.filter_map(|one| Some(claim(one.metadata?.name?, one.spec))).collect();
     }

@@ -18,7 +18,7 @@ const LAB: &str = include_str!("devices.yaml");
 fn answers(snapshot: &str) -> Value {
     let builder = || {
         let mut builder = Builder::default();
-        objects(cluster(snapshot).1).into_iter().for_each(|object| builder.take(object));
+        cluster(snapshot).1.give(&mut |object| builder.take(object)).unwrap();
         builder
     };
     let (now, options) = (Timestamp::from_second(1_800_000_000).unwrap(), Options::default);
