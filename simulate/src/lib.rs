@@ -4,6 +4,7 @@
 //! pure: no client, no runtime, no clock, no randomness, and the same input gives the same output.
 
 mod cluster;
+pub mod devices;
 pub mod fit;
 mod fresh;
 mod karpenter_metrics;
@@ -17,6 +18,7 @@ mod reason;
 mod schedule;
 mod simulation;
 pub mod template;
+mod unread;
 mod version;
 
 #[cfg(test)]

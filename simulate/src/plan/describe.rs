@@ -9,11 +9,13 @@ use super::command::Refusal;
 use super::report::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport,
 };
-use super::{Command, Ground, Lane, diagnosis, unread};
+use super::{Command, Ground, Lane, diagnosis};
 use crate::Reason;
 use crate::fresh::Requirement;
 use crate::fresh::price::{NoReplacement, Replacement};
 use crate::simulation::{Cause, Place, Simulator};
+use crate::template::words::fresh_name;
+use crate::unread::{Needs, unread};
 
 pub(super) fn describe(
     ground: &Ground<'_>,
@@ -40,7 +42,7 @@ pub(super) fn describe(
         excluded: excluded.iter().map(|(node, kept)| excluded_report(ground, *node, kept)).collect(),
         exhausted,
         diagnosis,
-        unread: unread::unread(ground.cluster),
+        unread: unread(ground.cluster, Needs::Plan),
         next_lane,
     }
 }
@@ -75,9 +77,7 @@ fn command_report(ground: &Ground<'_>, command: &Command) -> CommandReport {
             from: cluster.pods[*pod as usize].node.map_or(String::new(), |node| cluster.node_name(node).to_owned()),
             to: match place {
                 Place::Node(node) => cluster.node_name(*node).to_owned(),
-                Place::NewNode => {
-                    format!("{} (new 1)", replacement.as_ref().map_or("", |replacement| &replacement.node_pool))
-                }
+                Place::NewNode => fresh_name(replacement.as_ref().map_or("", |replacement| &replacement.node_pool), 1),
             },
         })
         .collect();
