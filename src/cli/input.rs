@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use belay_simulate::devices::Features;
 use belay_simulate::objects::{Kind, Object};
 use belay_simulate::plan::Unread;
 use belay_simulate::{Builder, KubernetesVersion, Options, Preferences};
@@ -17,8 +18,6 @@ use crate::snapshot::{Cluster, Read, instance_types, karpenter_metrics};
 
 /// Karpenter's feature gate by which it replaces spot nodes by others.
 const SPOT_TO_SPOT: &str = "SpotToSpotConsolidation";
-
-const GATES: [&str; 1] = ["DRAAdminAccess"];
 
 /// What is simulated.
 #[derive(Debug, Args)]
@@ -100,9 +99,9 @@ impl InputArgs {
     /// Names the gates that change nothing: a whole list may be pasted, and a slip of the pen is still seen.
     fn idle_gates(&self) -> Option<String> {
         let names = self.feature_gates.iter().map(|(name, _)| &**name);
-        let idle: Vec<&str> = names.filter(|name| *name != SPOT_TO_SPOT && !GATES.contains(name)).collect();
+        let idle: Vec<&str> = names.filter(|name| *name != SPOT_TO_SPOT && !Features::GATES.contains(name)).collect();
         (!idle.is_empty()).then(|| {
-            let (idle, heeded) = (idle.join(", "), GATES.join(", "));
+            let (idle, heeded) = (idle.join(", "), Features::GATES.join(", "));
             format!("--feature-gates: no answer hangs on {idle}, only on {SPOT_TO_SPOT}, {heeded}")
         })
     }

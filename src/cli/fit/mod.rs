@@ -87,7 +87,7 @@ impl FitArgs {
             other => objects.meet(other),
         };
         let mut input = self.input.read(&self.connect, &self.belay, &mut see).await?;
-        objects.into_each().for_each(|object| input.builder.take(object));
+        objects.into_each().for_each(|object| input.builder.take_new(object));
         // A namespace without pending pods is no question about those of all others.
         let has_manifests = !sources.is_empty() || is_about_namespace && named.is_empty();
         ask(input, Question { named, pods, daemon_sets, has_manifests })
