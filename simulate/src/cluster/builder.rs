@@ -106,7 +106,7 @@ impl Builder {
             Object::VolumeAttachment(attachment) => self.storage.attachments.push(*attachment),
             Object::Event(event) => self.nominations.push(*event),
             Object::LimitRange(range) => {
-                drop(self.admission.limit_ranges.entry(of_namespace.0).or_default().insert(name, *range))
+                drop(self.admission.limit_ranges.entry(of_namespace.0).or_default().insert(name, *range));
             }
             Object::RuntimeClass(class) => drop(self.admission.runtime_classes.insert(name, *class)),
             Object::PriorityClass(class) => drop(self.admission.priority_classes.insert(name, *class)),

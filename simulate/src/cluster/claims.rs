@@ -57,14 +57,14 @@ impl ClaimName {
     pub(super) fn all(names: &mut Names, pod: &objects::Pod) -> Box<[Self]> {
         let mut all = Vec::new();
         for claim in &pod.spec.resource_claims {
-            let mut named = Self::of(names, claim);
+            let mut one = Self::of(names, claim);
             match pod.status.resource_claim_statuses.iter().find(|status| status.name == claim.name) {
                 // Its controller has found that none is needed.
                 Some(status) if status.resource_claim_name.is_empty() => continue,
-                Some(status) => named.claim = names.intern(&status.resource_claim_name),
+                Some(status) => one.claim = names.intern(&status.resource_claim_name),
                 None => {}
             }
-            all.push(named);
+            all.push(one);
         }
         let extended = names.intern_some(&pod.status.extended_resource_claim_status.resource_claim_name);
         all.extend(extended.is_some().then_some(Self { name: Name::NONE, claim: extended, template: Name::NONE }));

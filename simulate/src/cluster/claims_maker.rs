@@ -146,7 +146,9 @@ impl<'a> Maker<'a> {
             let name = self.names.intern(name);
             known.claims.insert((self.names.intern(namespace), name), (number, claim));
             let allocation = claim.status.allocation.as_ref().map(|result| devices.inventory.allocation(result));
-            allocation.iter().for_each(|allocation| devices.usage.take(&devices.inventory, allocation));
+            if let Some(allocation) = &allocation {
+                devices.usage.take(&devices.inventory, allocation);
+            }
             devices.claim_names.push(name);
             devices.claims.push(ClaimState {
                 held: allocation.map(|one| Arc::new(Held { devices: HeldDevices::Live(one), reach: None })),
@@ -178,7 +180,7 @@ impl<'a> Maker<'a> {
                 Ok(_) => {}
                 Err(what) => {
                     missing =
-                        missing.or(Some((one.name, format!("claim {}: {what}", self.names.text(one.name)).into())))
+                        missing.or(Some((one.name, format!("claim {}: {what}", self.names.text(one.name)).into())));
                 }
             }
         }
@@ -250,7 +252,9 @@ impl Reachable {
     /// The nodes that match one of these terms.
     pub(crate) fn of(names: &Names, selection: &Selection, terms: &[NodeTerm]) -> Self {
         let mut nodes = selection.none();
-        terms.iter().for_each(|term| nodes.add(&selection.of_term(names, term)));
+        for term in terms {
+            nodes.add(&selection.of_term(names, term));
+        }
         let for_fresh = terms.iter().filter(|term| term.allows_fresh_nodes(names));
         Self { nodes, terms: for_fresh.map(|term| term.expressions.clone()).collect() }
     }

@@ -31,9 +31,13 @@ impl Simulator<'_> {
             open.keep_only(node);
         }
         let (shape, claims) = (self.cluster.shape(of), self.claims_of(pod));
-        claims.into_iter().for_each(|claims| self.claims.keep_reachable(&mut open, claims));
+        if let Some(claims) = claims {
+            self.claims.keep_reachable(&mut open, claims);
+        }
         let mut lacking = self.take_lacking(of);
-        lacking.iter().for_each(|lacking| open.take_out(lacking));
+        if let Some(lacking) = &lacking {
+            open.take_out(lacking);
+        }
         let failing = of.devices.map(|claims| self.cluster.devices.failing(claims, &self.cluster.selection));
         let mut free = std::mem::take(&mut self.free);
         let mut unallocated = Unallocated::default();

@@ -25,7 +25,7 @@ fn created(day: u8) -> Value {
 }
 
 fn taints(keys: &[&str]) -> Value {
-    Value::from_iter(keys.iter().map(|key| json!({"key": key, "effect": "NoSchedule"})))
+    keys.iter().map(|key| json!({"key": key, "effect": "NoSchedule"})).collect()
 }
 
 #[test]
