@@ -14,6 +14,11 @@ macro_rules! reasons {
             /// All of them.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
+            /// It says what cannot be told of a fresh node, rather than why something does not go.
+            pub fn is_of_the_unpredictable(self) -> bool {
+                self >= Self::NonLocalDevice
+            }
+
             /// The word.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name),)* }

@@ -8,9 +8,11 @@
 mod ask;
 mod chance;
 mod consolidation;
+mod daemon_sets;
 mod devices;
 mod files;
 mod filters;
+mod fit;
 mod karpenter;
 mod multi_node;
 mod plan;

@@ -21,13 +21,18 @@ pub(crate) fn builder(snapshot: &Snapshot) -> Builder {
 
 /// The cluster of a snapshot, as the program reads it.
 pub(crate) fn cluster(snapshot: &Snapshot) -> Cluster {
+    finish(filled(snapshot), snapshot)
+}
+
+/// Has taken in all objects of a snapshot.
+pub(crate) fn filled(snapshot: &Snapshot) -> Builder {
     let mut builder = builder(snapshot);
     for object in &snapshot.objects {
         if let Some(kind) = Kind::ALL.iter().find(|kind| object["kind"] == kind.name()) {
             builder.take(kind.deserialize(object).expect("an object as the API server shows it"));
         }
     }
-    finish(builder, snapshot)
+    builder
 }
 
 /// The cluster at the moment of a snapshot, and by its rules.

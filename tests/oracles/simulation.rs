@@ -49,7 +49,9 @@ fn a_plan_by_prefixes_is_what_karpenter_does_and_kube_scheduler_takes_its_pods()
     assert!(disagreements.is_empty(), "{} disagreements, each printed above", disagreements.len());
     assert!(tally.commands * 3 > tally.snapshots, "something could go in {} of {}", tally.commands, tally.snapshots);
     let told: BTreeSet<&str> = tally.reasons.keys().map(String::as_str).collect();
-    let silent = |reason: &&Reason| !told.contains(reason.as_str()) && !OF_PENDING_PODS.contains(reason);
+    let silent = |reason: &&Reason| {
+        !told.contains(reason.as_str()) && !OF_PENDING_PODS.contains(reason) && !reason.is_of_the_unpredictable()
+    };
     let silent: Vec<&Reason> = Reason::ALL.iter().filter(silent).collect();
     assert!(silent.is_empty(), "no plan named {silent:?}");
 }

@@ -300,6 +300,7 @@ fn programs() -> anyhow::Result<String> {
     programs::removal_order()?;
     programs::scheduler_filters()?;
     programs::device_allocator()?;
+    programs::daemon_placement()?;
     programs::consolidation()?;
     programs::promql()?;
     programs::schemas()?;

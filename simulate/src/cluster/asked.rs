@@ -1,10 +1,11 @@
 //! The pods that `fit` is asked about, and those of DaemonSets that come before them.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use super::daemons::Daemon;
 use super::pod::{Entry, Kind};
-use super::{Builder, Node, Selection};
+use super::shape::Shape;
+use super::{Builder, Cluster, Node, Selection};
 use crate::fit::{NotFound, Question};
 use crate::names::Name;
 use crate::objects::{self, Expression, NodeTerm, PodSpec};
@@ -110,6 +111,18 @@ impl Builder {
     /// The pod is there, and has no node yet.
     pub(super) fn is_unbound(&self, namespace: &str, name: &str) -> bool {
         self.pod_number(namespace, name).is_some_and(|number| self.pods[number].node == Name::NONE)
+    }
+}
+
+impl Cluster {
+    /// Gives pods one shape that differ only in labels which no rule reads, as those of a StatefulSet or an indexed Job do.
+    pub(super) fn merge_asked_shapes(&mut self) {
+        let mut known = HashMap::new();
+        for pod in self.pods.iter_mut().filter(|pod| pod.asked != Asked::No && pod.only_on.is_none()) {
+            let (shape, rules) = (&*self.shapes[pod.shape as usize], &self.topology.rules[pod.shape as usize]);
+            let key = (Shape { labels: Box::default(), ..shape.clone() }, &rules.counted_in, &rules.repelled_by);
+            pod.shape = *known.entry(key).or_insert(pod.shape);
+        }
     }
 }
 

@@ -148,7 +148,7 @@ pub(crate) struct Devices {
     /// What live claims hold.
     pub(crate) usage: Usage,
     /// The same if nobody had any.
-    pub(crate) unused: Usage,
+    pub(super) unused: Usage,
     /// The nodes that have devices of their own.
     pub(crate) nodes: NodeSet,
     /// By the ResourceClaims' numbers.
@@ -158,6 +158,8 @@ pub(crate) struct Devices {
     pub(crate) of_pods: Vec<PodClaims>,
     /// For each of these the nodes on which a selector may fail, once that is asked.
     pub(super) failing: Vec<OnceLock<NodeSet>>,
+    /// And those that would have the devices if nobody had any.
+    pub(super) capable: Vec<OnceLock<NodeSet>>,
     /// Extended resources that a class backs.
     pub(crate) by_class: Vec<Resource>,
     /// The expressions of the slices' node selectors, of which that of an allocation is made.
@@ -216,6 +218,17 @@ impl PodClaim {
 }
 
 impl Devices {
+    /// The nodes that would have devices of their own for the claims of this number, if nobody had any.
+    pub(crate) fn capable(&self, claims: u32) -> &NodeSet {
+        self.capable[claims as usize].get_or_init(|| {
+            let specs: Vec<Spec> = self.of_pods[claims as usize].all.iter().map(|claim| claim.spec).collect();
+            let mut nodes = self.nodes.clone();
+            let lacks = |node: &u32| self.inventory.allocate(&self.catalog, &self.unused, *node, &specs).is_err();
+            self.nodes.iter().filter(lacks).for_each(|node| nodes.remove(node));
+            nodes
+        })
+    }
+
     /// The nodes on which a selector of the claims of this number may fail.
     pub(crate) fn failing(&self, claims: u32, selection: &Selection) -> &NodeSet {
         self.failing[claims as usize].get_or_init(|| {

@@ -136,6 +136,7 @@ impl<'a> Maker<'a> {
             claim_names: Vec::new(),
             of_pods: Vec::new(),
             failing: Vec::new(),
+            capable: Vec::new(),
             expressions,
         }
     }
@@ -196,6 +197,7 @@ impl<'a> Maker<'a> {
             *known.numbers.entry(claims).or_insert_with_key(|claims| {
                 devices.of_pods.push(claims.clone());
                 devices.failing.push(OnceLock::new());
+                devices.capable.push(OnceLock::new());
                 devices.of_pods.len() as u32 - 1
             })
         })

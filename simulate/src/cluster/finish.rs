@@ -95,6 +95,7 @@ impl Builder {
             names,
             resources,
             overcommitted: NodeSet::none(nodes.len()),
+            cordoned: NodeSet::of(nodes.len(), |node| nodes[node].is_cordoned),
             nodes,
             capacities,
             allocatables,
@@ -118,6 +119,7 @@ impl Builder {
         cluster.know_offers(purpose, &rest);
         cluster.know_topology(purpose, &self.namespaces);
         cluster.know_what_is_left(purpose);
+        cluster.merge_asked_shapes();
         (cluster, rest)
     }
 

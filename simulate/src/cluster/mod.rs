@@ -93,6 +93,7 @@ pub struct Cluster {
     pub(crate) offers: Offers,
     /// Nodes that have no room for anything, whatever is asked for: something is overcommitted there.
     pub(crate) overcommitted: NodeSet,
+    pub(crate) cordoned: NodeSet,
     /// The label by which a node is told from all others.
     pub(crate) host: Option<Name>,
     /// Instance types of which it is only estimated what pods can have.

@@ -58,6 +58,11 @@ pub(crate) enum GroupKind {
 }
 
 impl GroupKind {
+    /// Its pods keep another one away.
+    pub(crate) fn keeps_away(self) -> bool {
+        matches!(self, Self::AntiAffinity { .. } | Self::Repelling)
+    }
+
     /// A pod that is going still keeps others away; but nobody can count on it, and no wish is given up for it.
     pub(crate) fn counts_leaving(self) -> bool {
         matches!(self, Self::AntiAffinity { is_wish: false } | Self::Repelling)

@@ -53,6 +53,11 @@ impl NewNode {
         Ok(self)
     }
 
+    /// One of its types has devices for the pod.
+    pub(crate) fn has_devices(&self, cluster: &Cluster, claiming: Claiming<'_>) -> bool {
+        self.kinds().into_iter().any(|kind| self.allocate(cluster, claiming, kind).1.is_ok())
+    }
+
     /// Why none of its types has devices for the pod: what cannot be told, else what the machine with most of them lacks.
     pub(crate) fn why_no_devices(&self, cluster: &Cluster, claiming: Claiming<'_>) -> Result<String, Doubt> {
         let (names, devices) = (&cluster.names, &cluster.devices);

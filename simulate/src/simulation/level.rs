@@ -83,7 +83,9 @@ impl<'a> Words<'a> {
 pub(super) fn required(cluster: &Cluster, number: u32) -> Level {
     let (shape, rules) = (&*cluster.shapes[number as usize], &cluster.topology.rules[number as usize]);
     let words = Words { required: &[], tolerates_wishes: true, ..Words::of(cluster, number, false) };
-    level(cluster, shape, &cluster.selection.by_affinity(&cluster.names, shape), &words, rules)
+    // It knows no other names of labels, so that the node selector counts as it is written, and only so.
+    let allowed = cluster.selection.by_affinity(&cluster.names, shape);
+    level(cluster, &Shape { node_selector: Box::default(), ..shape.clone() }, &allowed, &words, rules)
 }
 
 /// The same for a new node, which is made for one of the terms.

@@ -5,7 +5,6 @@ use belay_core::labels::ZONE;
 use super::{Cause, Level, Place, Simulator};
 use crate::cluster::Node;
 use crate::cluster::claims::Reachable;
-use crate::cluster::topology::GroupKind;
 use crate::fresh::{Asked, Claiming, Launched, NewNode, Refusal, Requirement, host_name};
 use crate::names::Name;
 use crate::plan::Isolation;
@@ -125,9 +124,8 @@ impl Simulator<'_> {
             let group = &topology.groups[*number as usize];
             let of = node.requirements.of(topology.domains[group.domains as usize].key);
             let values: Vec<Name> = if of.is_listed() { of.values().to_vec() } else { Vec::new() };
-            let keeps_away = matches!(group.kind, GroupKind::AntiAffinity { .. } | GroupKind::Repelling);
             // Nobody can count on a pod whose place is still open, but it may be anywhere that is open.
-            if keeps_away || values.len() == 1 {
+            if group.kind.keeps_away() || values.len() == 1 {
                 for value in values {
                     self.add_count(*number, value, 1);
                 }

@@ -8,7 +8,8 @@ use super::{Grant, Simulator};
 use crate::Reason;
 use crate::cluster::claims::MOST_RESERVATIONS;
 use crate::cluster::daemons::Daemon;
-use crate::cluster::topology::GroupKind;
+use crate::cluster::expression::Expression;
+use crate::cluster::topology::{Counts, GroupKind};
 use crate::cluster::{Cluster, Pod};
 use crate::fresh::carried::Outcome;
 use crate::fresh::{Launched, NewNode, Refusal, host_name};
@@ -33,6 +34,9 @@ impl Pod {
     }
 }
 
+/// What a pod asks of a fresh node: its shape, the number of its level, where its volumes are, its claims.
+type Asking<'a> = (u32, usize, Option<&'a [Vec<Box<[Expression]>>]>, Option<u32>);
+
 /// Places pending pods. Nothing is ever taken back.
 #[derive(Debug)]
 pub(crate) struct Scheduler<'a> {
@@ -44,7 +48,9 @@ pub(crate) struct Scheduler<'a> {
     /// By the templates' numbers.
     pub(super) launched: Vec<Launched>,
     /// How many of the first fresh nodes have refused such a pod for good.
-    refused: HashMap<(Alike, usize), usize>,
+    refused: HashMap<Asking<'a>, usize>,
+    /// For the number of what pods claim, which fresh nodes were found to lack it.
+    lacks_devices: HashMap<u32, Vec<bool>>,
     /// The levels of each shape, by its number.
     levels: HashMap<u32, Rc<Levels>>,
     /// Pods of DaemonSets that have no reservation left of a claim that they share, by the templates' numbers.
@@ -79,6 +85,7 @@ impl<'a> Scheduler<'a> {
             left: Vec::new(),
             launched: vec![Launched::default(); cluster.offers.templates.len()],
             refused: HashMap::new(),
+            lacks_devices: HashMap::new(),
             levels: HashMap::new(),
             unreserved: Vec::new(),
         }
@@ -168,18 +175,35 @@ impl<'a> Scheduler<'a> {
         let cluster = self.simulator.cluster;
         let of = &cluster.pods[pod as usize];
         let (requests, width) = (&cluster.shape(of).requests, cluster.resources.len());
+        let (topology, simulator) = (&cluster.topology, &self.simulator);
+        let kind = |group: &u32| topology.groups[*group as usize].kind;
+        let is_of_hosts = |group: &u32| topology.domains[topology.groups[*group as usize].domains as usize].is_host;
+        let rules = || level.rules.iter().chain(&topology.rules[of.shape as usize].repelled_by);
+        let apart: Vec<&Counts> = rules()
+            .filter(|group| is_of_hosts(group) && kind(group).keeps_away())
+            .map(|group| &simulator.counts[*group as usize])
+            .collect();
         // Nodes only fill up; but where a pod has to be with others, or evenly spread, these may have come meanwhile.
-        let stays_so = level.rules.iter().all(|group| {
-            let group = &cluster.topology.groups[*group as usize];
-            let is_host = cluster.topology.domains[group.domains as usize].is_host;
-            group.kind != GroupKind::Affinity && (is_host || !matches!(group.kind, GroupKind::Spread { .. }))
-        });
-        let refused = self.refused.entry((of.alike(), number)).or_default();
+        let stays_so =
+            rules().all(|group| kind(group).keeps_away() || (is_of_hosts(group) && kind(group) != GroupKind::Affinity));
+        let own = simulator.claiming(pod).filter(|claiming| claiming.claims.shared().next().is_none());
+        let mut lacking = of.devices.zip(own).map(|(claims, own)| (own, self.lacks_devices.entry(claims).or_default()));
+        let mut has_devices = |place: usize, node: &NewNode| {
+            let Some((claiming, lacking)) = &mut lacking else { return true };
+            lacking.resize(self.fresh.len(), false);
+            lacking[place] = lacking[place] || !node.has_devices(cluster, *claiming);
+            !lacking[place]
+        };
+        let volumes = of.volumes.map(|volumes| &*cluster.volumes.of_pods[volumes as usize].terms);
+        let refused = self.refused.entry((of.shape, number, volumes, of.devices)).or_default();
         for (place, node) in self.fresh.iter().enumerate().skip(*refused) {
             let left = &self.left[place * width..][..width];
-            let is_open = takes_groups || !cluster.offers.templates[node.template as usize].is_of_group;
-            let has_room = requests.iter().all(|(resource, amount)| *amount <= left[resource.0 as usize]);
-            match (is_open && has_room).then(|| self.simulator.with(node, pod, level)) {
+            // What is quickly told comes first: there may be thousands of nodes for each of thousands of pods.
+            let is_open = requests.iter().all(|(resource, amount)| *amount <= left[resource.0 as usize])
+                && has_devices(place, node)
+                && (takes_groups || !cluster.offers.templates[node.template as usize].is_of_group)
+                && apart.iter().all(|counts| counts.of(node.name) == 0);
+            match is_open.then(|| simulator.with(node, pod, level)) {
                 Some(Ok(node)) => return Some((place, node)),
                 Some(Err(Refusal::Topology)) if !stays_so => {}
                 _ => *refused += usize::from(*refused == place),

@@ -4,7 +4,7 @@ use super::{Level, Simulator};
 use crate::Reason;
 use crate::cluster::claims::Unallocated;
 use crate::cluster::topology::GroupKind;
-use crate::cluster::{Node, Resource, Taint, UNSCHEDULABLE};
+use crate::cluster::{Resource, Taint, UNSCHEDULABLE};
 use crate::devices::Refusal;
 use crate::node_set::NodeSet;
 use crate::quantity::for_people;
@@ -33,21 +33,24 @@ impl Simulator<'_> {
         let nodes = cluster.nodes.len();
         let all = || NodeSet::all(nodes);
         let is_cordon = |taint: &&Taint| cluster.text(taint.key) == UNSCHEDULABLE;
-        let cordoned = NodeSet::of(nodes, |node| {
-            let Node { is_cordoned, taints, .. } = &cluster.nodes[node];
-            !is_cordoned
-                || taints.iter().filter(is_cordon).all(|taint| taint.is_tolerated(&cluster.names, &shape.tolerations))
-        });
+        let mut cordoned = all();
         let mut tolerated = cluster.selection.by_taints(&cluster.names, &shape.tolerations, !level.tolerates_wishes);
-        // A cordon is a taint too, and counts once.
-        for node in (0..nodes as u32).filter(|node| !cordoned.contains(*node)) {
+        for node in cluster.cordoned.iter() {
+            let mut cordons = cluster.nodes[node as usize].taints.iter().filter(is_cordon);
+            if cordons.all(|taint| taint.is_tolerated(&cluster.names, &shape.tolerations)) {
+                continue;
+            }
+            cordoned.remove(node);
+            // A cordon is a taint too, and counts once.
             let taints = cluster.nodes[node as usize].taints.iter();
             if taints.filter(|taint| !taint.is_tolerated(&cluster.names, &shape.tolerations)).count() == 1 {
                 tolerated.insert(node);
             }
         }
-        let mut reach = all();
+        let (mut reach, mut attachable) = (all(), all());
+        attachable.take_out(&cluster.volumes.overfull);
         if let Some(volumes) = of.volumes {
+            attachable.keep(&NodeSet::of(nodes, |node| self.can_attach(node as u32, of)));
             reach.keep(&cluster.volumes.of_pods[volumes as usize].reachable_from);
         }
         let has_room = |node: u32| !cluster.overcommitted.contains(node) && self.free.has(node, &shape.requests);
@@ -57,14 +60,16 @@ impl Simulator<'_> {
             (Reason::Unschedulable, cordoned),
             (Reason::Taints, tolerated),
             (Reason::NodeAffinity, selected),
-            (Reason::HostPorts, NodeSet::of(nodes, |node| self.has_ports(node as u32, shape))),
-            (Reason::Resources, NodeSet::of(nodes, |node| has_room(node as u32))),
             (
-                Reason::VolumeLimits,
-                NodeSet::of(nodes, |node| {
-                    !cluster.volumes.overfull.contains(node as u32) && self.can_attach(node as u32, of)
-                }),
+                Reason::HostPorts,
+                if shape.ports.is_empty() {
+                    all()
+                } else {
+                    NodeSet::of(nodes, |node| self.has_ports(node as u32, shape))
+                },
             ),
+            (Reason::Resources, NodeSet::of(nodes, |node| has_room(node as u32))),
+            (Reason::VolumeLimits, attachable),
             (Reason::VolumeAffinity, reach),
         ];
         let rules = &cluster.topology.rules[of.shape as usize];
@@ -126,21 +131,14 @@ impl Simulator<'_> {
 
     /// A node on which a selector fails, else one that has such devices at all.
     fn nearest_to_devices(&self, pod: u32, nodes: &[u32]) -> Option<u32> {
-        let (devices, claims) = (&self.cluster.devices, self.claims_of(pod)?);
-        let mut unallocated = Unallocated::default();
-        let mut refusal = |node: u32| self.claims.allocate(self.cluster, claims, node, &mut unallocated).err();
-        nodes.iter().copied().find(|node| refusal(*node).is_some_and(Refusal::is_for_all_nodes)).or_else(|| {
-            let (unused, mut unallocated) = (&devices.unused, Unallocated::default());
-            let would_do = |node: &u32| {
-                unallocated.collect(claims, &self.claims.states, &self.cluster.allocatables[*node as usize]);
-                devices.inventory.allocate(&devices.catalog, unused, *node, &unallocated.specs).is_ok()
-            };
-            nodes
-                .iter()
-                .copied()
-                .find(would_do)
-                .or_else(|| nodes.iter().copied().find(|node| devices.nodes.contains(*node)))
-        })
+        let (cluster, number, claims) = (self.cluster, self.cluster.pods[pod as usize].devices?, self.claims_of(pod)?);
+        let among = |set: &'_ NodeSet| nodes.iter().copied().find(|node| set.contains(*node));
+        let fails = |node: &u32| {
+            let refusal = self.claims.allocate(cluster, claims, *node, &mut Unallocated::default()).err();
+            refusal.is_some_and(Refusal::is_for_all_nodes) && nodes.binary_search(node).is_ok()
+        };
+        let failing = cluster.devices.failing(number, &cluster.selection).iter().find(fails);
+        failing.or_else(|| among(cluster.devices.capable(number))).or_else(|| among(&cluster.devices.nodes))
     }
 
     /// Why a node has no devices for a pod.

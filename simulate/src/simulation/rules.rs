@@ -120,8 +120,7 @@ impl Simulator<'_> {
         for number in level.rules.iter().chain(&rules.repelled_by) {
             let (group, &Domains { key, .. }) = self.group(*number);
             // To kube-scheduler a node that is known to lack the label is near nobody.
-            let keeps_away = matches!(group.kind, GroupKind::AntiAffinity { .. } | GroupKind::Repelling);
-            if keeps_away && *node.of(key) == Requirement::NOTHING {
+            if group.kind.keeps_away() && *node.of(key) == Requirement::NOTHING {
                 continue;
             }
             let values = self.values(pod, level, *number, node);

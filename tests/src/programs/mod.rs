@@ -89,6 +89,14 @@ static SCHEDULER_FILTERS: Own = Own {
     ],
 };
 
+/// See [`daemon_placement`].
+static DAEMON_PLACEMENT: Own = Own {
+    source: Source { program: "daemon-placement", package: "./daemon-placement", module: KUBERNETES },
+    folder: "oracles",
+    go_mod: GO_MOD,
+    files: &[GO_MOD, "go.sum", "daemon-placement/main.go"],
+};
+
 /// See [`device_allocator`].
 static DEVICE_ALLOCATOR: Own = Own {
     source: Source { program: "device-allocator", package: "./device-allocator", module: KUBERNETES },
@@ -185,6 +193,15 @@ pub fn removal_order() -> anyhow::Result<PathBuf> {
 /// As [`removal_order`].
 pub fn scheduler_filters() -> anyhow::Result<PathBuf> {
     SCHEDULER_FILTERS.ensure()
+}
+
+/// The path of the program that answers on which nodes a DaemonSet's controller wants a pod, built where it is missing.
+/// Blocks, as [`Programs::ensure`] does.
+///
+/// # Errors
+/// As [`removal_order`].
+pub fn daemon_placement() -> anyhow::Result<PathBuf> {
+    DAEMON_PLACEMENT.ensure()
 }
 
 /// The path of the program that answers which devices kube-scheduler gives to claims, built where it is missing. Blocks,

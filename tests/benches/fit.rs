@@ -1,0 +1,107 @@
+//! How long `fit` takes for 10,000 pending pods on 5,000 nodes with 40,000 GPUs.
+
+use belay_simulate::fit::{Question, fit};
+use belay_simulate::objects::Kind;
+use belay_simulate::{Builder, Options};
+use serde::de::DeserializeSeed as _;
+use serde_json::{Value, json};
+
+use crate::table::Table;
+use crate::{DRIVER, GPUS, SELECTOR, gpu, processor_time};
+
+const NODES: usize = 5_000;
+const PENDING: usize = 10_000;
+const GROUPS: usize = 20;
+
+/// So many pods run on each node, each with a GPU: with the DaemonSet's one is left.
+const RUNNING: usize = GPUS - 2;
+
+fn pod(name: &str, app: usize, spec: Value) -> Value {
+    let mut pod =
+        json!({"kind": "Pod", "metadata": {"name": name, "namespace": "ml", "labels": {"app": format!("app-{app}")}}});
+    pod["spec"] = spec;
+    pod["spec"]["containers"] =
+        json!([{"name": "main", "resources": {"requests": {"cpu": format!("{}m", 500 + app % 4000)}}}]);
+    pod
+}
+
+fn claims(template: &str) -> Value {
+    json!([{"name": "gpu", "resourceClaimTemplateName": template}])
+}
+
+fn devices(count: usize) -> Value {
+    let exactly = json!({"deviceClassName": "gpu", "count": count, "selectors": [{"cel": {"expression": SELECTOR}}]});
+    json!({"devices": {"requests": [{"name": "gpu", "exactly": exactly}]}})
+}
+
+fn node(number: usize, take: &mut dyn FnMut(Value)) {
+    let name = format!("node-{number}");
+    let labels = json!({"kubernetes.io/hostname": name, "eks.amazonaws.com/nodegroup": format!("group-{}", number % GROUPS),
+        "topology.kubernetes.io/zone": format!("zone-{}", number % 3), "node.kubernetes.io/instance-type": "p5"});
+    let status =
+        json!({"allocatable": {"cpu": "32", "pods": "110"}, "conditions": [{"type": "Ready", "status": "True"}]});
+    take(json!({"kind": "Node", "metadata": {"name": name, "labels": labels}, "status": status}));
+    let gpus: Vec<Value> = (0..GPUS).map(|index| gpu(number, index)).collect();
+    let slice =
+        json!({"driver": DRIVER, "nodeName": name, "pool": {"name": name, "resourceSliceCount": 1}, "devices": gpus});
+    take(json!({"kind": "ResourceSlice", "metadata": {"name": name}, "spec": slice}));
+    for index in 0..RUNNING {
+        let its = format!("{name}-{index}");
+        let mut running = pod(&its, index, json!({"nodeName": name, "resourceClaims": claims("gpus-1")}));
+        running["status"] = json!({"resourceClaimStatuses": [{"name": "gpu", "resourceClaimName": its}]});
+        take(running);
+        let results = json!([{"request": "gpu", "driver": DRIVER, "pool": name, "device": format!("gpu-{index}")}]);
+        let status = json!({"allocation": {"devices": {"results": results}}});
+        take(
+            json!({"kind": "ResourceClaim", "metadata": {"name": its, "namespace": "ml"}, "spec": devices(1), "status": status}),
+        );
+    }
+}
+
+/// The pending pods are of so many workloads: some spread, some apart, some for more GPUs than any node has.
+fn cluster(workloads: usize) -> Builder {
+    let mut builder = Builder::default();
+    let mut take = |object: Value| {
+        let kind = Kind::ALL.iter().find(|kind| object["kind"] == kind.name()).expect("a kind that is read");
+        builder.take(kind.deserialize(object).expect("an object of its kind"));
+    };
+    take(json!({"kind": "DeviceClass", "metadata": {"name": "gpu"}}));
+    take(json!({"kind": "DaemonSet", "metadata": {"name": "monitor", "namespace": "ml"},
+        "spec": {"template": {"spec": {"resourceClaims": claims("gpus-1")}}}}));
+    let counts = [1, 2, 4, GPUS];
+    for count in counts {
+        let meta = json!({"name": format!("gpus-{count}"), "namespace": "ml"});
+        take(json!({"kind": "ResourceClaimTemplate", "metadata": meta, "spec": {"spec": devices(count)}}));
+    }
+    (0..NODES).for_each(|number| node(number, &mut take));
+    for number in 0..PENDING {
+        let app = 100 + number % workloads;
+        let mut spec = json!({"resourceClaims": claims(&format!("gpus-{}", counts[app % counts.len()]))});
+        let alike = json!({"matchLabels": {"app": format!("app-{app}")}});
+        if app % 10 == 1 {
+            spec["topologySpreadConstraints"] = json!([{"maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone",
+                "whenUnsatisfiable": "DoNotSchedule", "labelSelector": alike}]);
+        } else if app % 10 == 2 {
+            spec["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
+                json!([{"topologyKey": "kubernetes.io/hostname", "labelSelector": alike}]);
+        }
+        take(pod(&format!("pending-{number}"), app, spec));
+    }
+    builder
+}
+
+/// From the objects that were read to the report.
+pub(crate) fn measure(table: &mut Table) {
+    for workloads in [200, PENDING] {
+        let (builder, began) = (cluster(workloads), processor_time());
+        let report =
+            fit(builder, jiff::Timestamp::UNIX_EPOCH, Options::default(), Question::default()).expect("an answer");
+        let took = processor_time() - began;
+        let fresh: usize = report.fresh_nodes.iter().map(|nodes| nodes.count).sum();
+        let unfit = report.pods.iter().filter(|pod| !pod.fits).count();
+        let what = format!(
+            "fit {PENDING} pods of {workloads} workloads with claims on {NODES} nodes: {fresh} fresh nodes, {unfit} pods without a place"
+        );
+        table.at_most(&what, took * 1e3, 5_000.0, "ms");
+    }
+}

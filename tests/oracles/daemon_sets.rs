@@ -1,0 +1,141 @@
+//! Which nodes get a DaemonSet's pod, held against its controller: the program `daemon-placement`.
+
+use belay_e2e::chance::Chance;
+use belay_e2e::programs;
+use belay_simulate::fit::{Question, fit};
+use belay_simulate::objects::{DaemonSet, Node};
+use belay_simulate::template::templates;
+use belay_simulate::{Builder, Options};
+use jiff::Timestamp;
+use serde_json::{Map, Value, json};
+
+use crate::chance::chance;
+use crate::upstream::Upstream;
+
+const CASES: usize = 2000;
+const NODES: [&str; 4] = ["node-a", "node-b", "node-c", "node-d"];
+const KEYS: [&str; 4] = ["team", "size", "kubernetes.io/os", "beta.kubernetes.io/os"];
+const VALUES: [&str; 4] = ["1", "5", "linux", ""];
+const TAINTS: [&str; 8] = [
+    "team",
+    "gpu",
+    "node.kubernetes.io/not-ready",
+    "node.kubernetes.io/unreachable",
+    "node.kubernetes.io/unschedulable",
+    "node.kubernetes.io/disk-pressure",
+    "node.kubernetes.io/pid-pressure",
+    "node.kubernetes.io/network-unavailable",
+];
+const EFFECTS: [&str; 3] = ["NoSchedule", "NoExecute", "PreferNoSchedule"];
+
+fn several(chance: &mut Chance, most: usize, one: impl Fn(&mut Chance) -> Value) -> Vec<Value> {
+    (0..chance.below(most + 1)).map(|_| one(chance)).collect()
+}
+
+fn labels(chance: &mut Chance, most: usize) -> Map<String, Value> {
+    (0..chance.below(most + 1)).map(|_| (chance.of(&KEYS).to_owned(), chance.of(&VALUES).into())).collect()
+}
+
+fn node(chance: &mut Chance, name: &str) -> Value {
+    let taints = several(
+        chance,
+        2,
+        |chance| json!({"key": chance.of(&TAINTS), "value": chance.of(&["", "1"]), "effect": chance.of(&EFFECTS)}),
+    );
+    json!({"metadata": {"name": name, "labels": labels(chance, 5)}, "spec": {"taints": taints}, "status": {"allocatable": {"pods": "10"}}})
+}
+
+fn term(chance: &mut Chance) -> Value {
+    let expressions = several(chance, 2, |chance| {
+        let operator = chance.of(&["In", "In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"]);
+        let values = match operator {
+            "In" | "NotIn" => vec![chance.of(&VALUES), chance.of(&VALUES)],
+            "Gt" | "Lt" => vec![chance.of(&["1", "3", "many"])],
+            _ => Vec::new(),
+        };
+        json!({"key": chance.of(&KEYS), "operator": operator, "values": values})
+    });
+    let field = json!({"key": "metadata.name", "operator": chance.of(&["In", "NotIn"]), "values": [chance.of(&NODES)]});
+    json!({"matchExpressions": expressions, "matchFields": Vec::from_iter(chance.one_in(6).then_some(field))})
+}
+
+fn daemon_set(chance: &mut Chance) -> Value {
+    let tolerations = several(chance, 3, |chance| {
+        let effect = chance.of(&["", "", "NoSchedule", "NoExecute"]);
+        match chance.below(8) {
+            0 => json!({"operator": "Exists", "effect": effect}),
+            1..=3 => json!({"key": chance.of(&TAINTS), "operator": "Exists", "effect": effect}),
+            _ => json!({"key": chance.of(&TAINTS), "value": chance.of(&["", "1"]), "effect": effect}),
+        }
+    });
+    let mut spec = json!({"tolerations": tolerations, "hostNetwork": chance.one_in(3)});
+    if chance.one_in(4) {
+        spec["nodeSelector"] = labels(chance, 1).into();
+    }
+    if chance.one_in(2) {
+        let terms = [vec![term(chance)], several(chance, 2, term)].concat();
+        spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"] =
+            terms.into();
+    }
+    if chance.one_in(4) {
+        let wish = json!([{"weight": 1, "preference": term(chance)}]);
+        spec["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] = wish;
+    }
+    if chance.one_in(12) {
+        spec["nodeName"] = chance.of(&NODES).into();
+    }
+    json!({"metadata": {"name": "agent", "namespace": "system"}, "spec": {"template": {"spec": spec}}})
+}
+
+fn builder(nodes: &[Value]) -> Builder {
+    let mut builder = Builder::default();
+    for node in nodes {
+        builder.take(serde_json::from_value::<Node>(node.clone()).expect("a node").into());
+    }
+    builder
+}
+
+/// Asks about generated cases until both disagree; each answer has to occur often.
+fn agree(mut compare: impl FnMut(&mut Upstream, &Value, &[Value]) -> usize) {
+    let (mut chance, mut controller) =
+        (chance(), Upstream::start(&programs::daemon_placement().expect("it can be built")));
+    let wanted = (0..CASES)
+        .map(|_| compare(&mut controller, &daemon_set(&mut chance), &NODES.map(|name| node(&mut chance, name))));
+    let share = wanted.sum::<usize>() as f64 / (CASES * NODES.len()) as f64;
+    assert!((0.2..0.8).contains(&share), "the controller wants a pod on a share of {share} of the nodes");
+}
+
+#[test]
+fn the_nodes_that_exist_get_a_pod_where_the_controller_wants_one() {
+    agree(|controller, set, nodes| {
+        let wanted: Vec<String> = controller.ask(&json!({"daemonSet": set, "nodes": nodes}));
+        let daemon_sets = vec![serde_json::from_value(set.clone()).expect("a DaemonSet")];
+        let question = Question { daemon_sets, has_manifests: true, ..Question::default() };
+        let report = fit(builder(nodes), Timestamp::UNIX_EPOCH, Options::default(), question).expect("an answer");
+        let predicted: Vec<String> = report.pods.into_iter().map(|pod| pod.on.unwrap_or_default()).collect();
+        assert_eq!(predicted, wanted, "{set}\n{}", json!(nodes));
+        wanted.len()
+    });
+}
+
+#[test]
+fn a_template_has_a_pod_where_the_controller_wants_one_on_a_node_of_its_labels_and_taints() {
+    agree(|controller, set, nodes| {
+        let mut builder = builder(nodes);
+        builder.take(serde_json::from_value::<DaemonSet>(set.clone()).expect("a DaemonSet").into());
+        let report = templates(builder, Timestamp::UNIX_EPOCH, Options::default(), &NODES.map(str::to_owned))
+            .expect("an answer");
+        let fresh = report.templates.iter().map(|one| {
+            json!({"metadata": {"name": format!("like-{}", one.from), "labels": one.labels}, "spec": {"taints": one.taints}})
+        });
+        let wanted: Vec<String> = controller.ask(&json!({"daemonSet": set, "nodes": fresh.collect::<Vec<_>>()}));
+        let carrying = report.templates.iter().filter(|one| !one.pods.is_empty());
+        assert_eq!(
+            carrying.map(|one| format!("like-{}", one.from)).collect::<Vec<_>>(),
+            wanted,
+            "{set}\n{}",
+            json!(nodes)
+        );
+        wanted.len()
+    });
+}

@@ -1,0 +1,114 @@
+//! What `fit` says of the nodes that exist, held against kube-scheduler's filters on generated clusters.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use belay_simulate::fit::{PodFit, Question, fit};
+use belay_simulate::{Options, Reason};
+use serde_json::{Value, json};
+
+use crate::chance::chance;
+use crate::planned;
+use crate::scheduler::{Scheduler, Step, Verdict};
+use crate::snapshots::{Recipe, Snapshot, name};
+
+/// As many as are quick; `BELAY_ORACLE_SNAPSHOTS` asks for more.
+const SNAPSHOTS: usize = 150;
+
+/// Where Belay counts on what is yet to come, which the filters know nothing of.
+const OF_THE_FUTURE: [&str; 3] = ["uninitialized node", "deleting node", "daemon sets"];
+
+/// The plugin behind a reason.
+fn plugin(reason: Reason) -> &'static str {
+    match reason {
+        Reason::Unschedulable => "NodeUnschedulable",
+        Reason::Taints => "TaintToleration",
+        Reason::NodeAffinity => "NodeAffinity",
+        Reason::HostPorts => "NodePorts",
+        Reason::Resources => "NodeResourcesFit",
+        Reason::VolumeLimits => "NodeVolumeLimits",
+        Reason::VolumeAffinity => "VolumeBinding",
+        Reason::TopologySpread => "PodTopologySpread",
+        Reason::PodAffinity | Reason::PodAntiAffinity => "InterPodAffinity",
+        other => other.as_str(),
+    }
+}
+
+/// The cluster without a node, whose pods are pending again and ask for so much CPU, if that is said.
+fn without_node(snapshot: &Snapshot, node: &str, cpu: Option<&str>) -> (Snapshot, Vec<String>) {
+    let (mut snapshot, mut pending) = (snapshot.clone(), Vec::new());
+    snapshot
+        .objects
+        .retain(|object| object["kind"] != "NodeClaim" && !(object["kind"] == "Node" && name(object) == node));
+    let comes_again = |pod: &Value| {
+        let owner = &pod["metadata"]["ownerReferences"][0]["kind"];
+        pod["status"]["phase"] == "Running" && pod["metadata"]["deletionTimestamp"].is_null() && owner != "Node"
+    };
+    for pod in snapshot.of_mut("Pod").filter(|pod| pod["spec"]["nodeName"] == node && comes_again(pod)) {
+        (pod["spec"]["nodeName"], pod["status"]) = ("".into(), json!({"phase": "Pending"}));
+        if let Some(cpu) = cpu {
+            pod["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": cpu}});
+        }
+        pending.push(format!("{}/{}", pod["metadata"]["namespace"].as_str().expect("a namespace"), name(pod)));
+    }
+    (snapshot, pending)
+}
+
+fn ask(snapshot: &Snapshot, pod: &str) -> PodFit {
+    let (namespace, name) = pod.split_once('/').expect("a pod");
+    let question = Question { named: vec![(namespace.to_owned(), name.to_owned())], ..Question::default() };
+    let report = fit(planned::filled(snapshot), snapshot.now.parse().expect("a time"), Options::default(), question);
+    report.expect("it is there").pods.remove(0)
+}
+
+/// How both differ, if they do.
+fn difference(answer: &PodFit, verdict: &Verdict, nodes: &[String]) -> Option<String> {
+    let on = answer.on.as_ref().filter(|node| nodes.contains(node));
+    let agree = match (on, &verdict.unschedulable) {
+        (on, Some(_)) => on.is_none(),
+        (Some(node), None) => !verdict.refused.contains_key(node),
+        (None, None) => {
+            let (mut ours, mut theirs) = (BTreeMap::new(), BTreeMap::new());
+            for because in answer.because.iter().chain(&answer.pending_because) {
+                because.nodes.into_iter().for_each(|count| *ours.entry(plugin(because.reason)).or_default() += count);
+            }
+            for plugin in verdict.refused.values() {
+                *theirs.entry(if plugin == "VolumeZone" { "VolumeBinding" } else { plugin }).or_insert(0) += 1;
+            }
+            // One that can be nowhere yet has no nodes counted.
+            verdict.refused.len() == nodes.len() && (ours.is_empty() || ours == theirs)
+        }
+    };
+    (!agree).then(|| format!("{answer:?}\n{verdict:?}"))
+}
+
+#[test]
+fn a_pod_is_put_where_no_filter_refuses_it_and_else_each_node_is_counted_for_the_plugin_that_does() {
+    let snapshots = std::env::var("BELAY_ORACLE_SNAPSHOTS").map_or(SNAPSHOTS, |count| count.parse().expect("a number"));
+    let (mut chance, mut scheduler, mut met) = (chance(), Scheduler::start(), BTreeSet::new());
+    for _ in 0..snapshots {
+        let mut recipe = Recipe::draw(&mut chance);
+        recipe.features.retain(|feature| !OF_THE_FUTURE.contains(&feature.name));
+        let snapshot = recipe.snapshot();
+        let nodes = snapshot.names("Node");
+        let (snapshot, pending) =
+            without_node(&snapshot, &nodes[chance.below(nodes.len())], chance.of(&[None, Some("3"), Some("7")]));
+        let steps: Vec<Step> = pending.into_iter().take(4).map(|pod| Step { pod, to: None }).collect();
+        if steps.is_empty() {
+            continue;
+        }
+        for (step, verdict) in steps.iter().zip(scheduler.place(&snapshot.objects, &[], &steps)) {
+            let answer = ask(&snapshot, &step.pod);
+            let difference = difference(&answer, &verdict, &snapshot.names("Node"));
+            assert!(difference.is_none(), "{recipe:?}\n{}", difference.unwrap_or_default());
+            met.extend(
+                answer
+                    .because
+                    .iter()
+                    .chain(&answer.pending_because)
+                    .filter(|one| one.nodes.is_some())
+                    .map(|one| one.reason),
+            );
+        }
+    }
+    assert!(met.len() >= 5, "only {met:?} kept pods off nodes");
+}
