@@ -148,7 +148,7 @@ Places
   shop/web-6bc5c68dcb-00004 and 5999 more  node-4 and 59 more
   ml/train-1-x7k2p and 2999 more           3000 fresh nodes of gpu
 
-No node that exists for ml/train-1-x7k2p and 2999 more
+The nodes that exist refuse ml/train-1-x7k2p and 2999 more
   REASON   NODES              BECAUSE
   Devices  node-b and 2 more  claim gpu: no device is free
 ";

@@ -24,12 +24,12 @@ impl ForPeople for FitReport {
         verdict(page, self, &pools);
         let (placed, left): (Vec<&PodFit>, Vec<&PodFit>) = self.pods.iter().partition(|pod| pod.fits);
         let is_alone = self.pods.len() == 1;
-        reasons(page, "No place", &left, is_alone, |pod| &pod.because);
+        reasons(page, "No place for", &left, is_alone, |pod| &pod.because);
         fresh_nodes(page, &self.fresh_nodes);
         if !is_alone {
             places(page, &placed, &pools);
         }
-        reasons(page, "No node that exists", &placed, is_alone, |pod| &pod.pending_because);
+        reasons(page, "The nodes that exist refuse", &placed, is_alone, |pod| &pod.pending_because);
         words::unpredictable(page, &self.unpredictable);
         words::unread(page, &self.unread);
     }
@@ -91,7 +91,7 @@ fn reasons(page: &mut Page, title: &str, pods: &[&PodFit], is_alone: bool, of: f
         let Some(first) = group.first() else { continue };
         page.gap();
         let whom = if is_alone { "it".to_owned() } else { first_of(&first.pod, group.len()) };
-        page.heading(&format!("{title} for {whom}"), "");
+        page.heading(&format!("{title} {whom}"), "");
         let rows = of(first).iter().map(|one| {
             let nodes = match (&one.node_pool, one.nodes, &one.example) {
                 (Some(pool), ..) => format!("fresh ones of {pool}"),
@@ -109,7 +109,7 @@ fn reasons(page: &mut Page, title: &str, pods: &[&PodFit], is_alone: bool, of: f
     let left_out: usize = groups.iter().skip(GROUPS).map(|(_, group)| group.len()).sum();
     if left_out > 0 {
         page.gap();
-        page.heading(&format!("{title} for {}", counted(left_out, "more pod")), " (see -o json)");
+        page.heading(&format!("{title} {}", counted(left_out, "more pod")), " (see -o json)");
     }
 }
 
