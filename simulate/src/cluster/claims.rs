@@ -1,11 +1,11 @@
 //! The devices that pods claim, and those that live claims hold.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use super::Resource;
 use super::expression::Expression;
 use super::shape::NodeTerm;
+use super::{Resource, Selection};
 use crate::Reason;
 use crate::devices::{Allocation, Catalog, Inventory, Refusal, Spec, Usage};
 use crate::names::{Name, Names};
@@ -57,14 +57,14 @@ impl ClaimName {
     pub(super) fn all(names: &mut Names, pod: &objects::Pod) -> Box<[Self]> {
         let mut all = Vec::new();
         for claim in &pod.spec.resource_claims {
-            let mut named = Self::of(names, claim);
+            let mut one = Self::of(names, claim);
             match pod.status.resource_claim_statuses.iter().find(|status| status.name == claim.name) {
                 // Its controller has found that none is needed.
                 Some(status) if status.resource_claim_name.is_empty() => continue,
-                Some(status) => named.claim = names.intern(&status.resource_claim_name),
+                Some(status) => one.claim = names.intern(&status.resource_claim_name),
                 None => {}
             }
-            all.push(named);
+            all.push(one);
         }
         let extended = names.intern_some(&pod.status.extended_resource_claim_status.resource_claim_name);
         all.extend(extended.is_some().then_some(Self { name: Name::NONE, claim: extended, template: Name::NONE }));
@@ -156,6 +156,8 @@ pub(crate) struct Devices {
     pub(crate) claim_names: Vec<Name>,
     /// What pods claim, each once.
     pub(crate) of_pods: Vec<PodClaims>,
+    /// For each of these the nodes on which a selector may fail, once that is asked.
+    pub(super) failing: Vec<OnceLock<NodeSet>>,
     /// Extended resources that a class backs.
     pub(crate) by_class: Vec<Resource>,
     /// The expressions of the slices' node selectors, of which that of an allocation is made.
@@ -214,6 +216,19 @@ impl PodClaim {
 }
 
 impl Devices {
+    /// The nodes on which a selector of the claims of this number may fail.
+    pub(crate) fn failing(&self, claims: u32, selection: &Selection) -> &NodeSet {
+        self.failing[claims as usize].get_or_init(|| {
+            let mut nodes = selection.none();
+            let all = self.of_pods[claims as usize].all.iter();
+            for device in all.flat_map(|claim| self.inventory.failing(&self.catalog, claim.spec)) {
+                let Some(node) = self.inventory.device(device).node else { return selection.all() };
+                nodes.insert(node);
+            }
+            nodes
+        })
+    }
+
     /// Why a claim that is allocated keeps a pod off a node, where it does.
     pub(crate) fn kept_off(
         &self,

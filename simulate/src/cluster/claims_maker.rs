@@ -1,7 +1,7 @@
 //! Makes [`Devices`] of the objects of `resource.k8s.io`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::claims::{ClaimKind, ClaimName, ClaimState, Devices, Held, HeldDevices, PodClaim, PodClaims, Reachable};
 use super::daemons::Daemon;
@@ -135,6 +135,7 @@ impl<'a> Maker<'a> {
             claims: Vec::new(),
             claim_names: Vec::new(),
             of_pods: Vec::new(),
+            failing: Vec::new(),
             expressions,
         }
     }
@@ -145,7 +146,9 @@ impl<'a> Maker<'a> {
             let name = self.names.intern(name);
             known.claims.insert((self.names.intern(namespace), name), (number, claim));
             let allocation = claim.status.allocation.as_ref().map(|result| devices.inventory.allocation(result));
-            allocation.iter().for_each(|allocation| devices.usage.take(&devices.inventory, allocation));
+            if let Some(allocation) = &allocation {
+                devices.usage.take(&devices.inventory, allocation);
+            }
             devices.claim_names.push(name);
             devices.claims.push(ClaimState {
                 held: allocation.map(|one| Arc::new(Held { devices: HeldDevices::Live(one), reach: None })),
@@ -177,7 +180,7 @@ impl<'a> Maker<'a> {
                 Ok(_) => {}
                 Err(what) => {
                     missing =
-                        missing.or(Some((one.name, format!("claim {}: {what}", self.names.text(one.name)).into())))
+                        missing.or(Some((one.name, format!("claim {}: {what}", self.names.text(one.name)).into())));
                 }
             }
         }
@@ -192,6 +195,7 @@ impl<'a> Maker<'a> {
         (claims != PodClaims::default()).then(|| {
             *known.numbers.entry(claims).or_insert_with_key(|claims| {
                 devices.of_pods.push(claims.clone());
+                devices.failing.push(OnceLock::new());
                 devices.of_pods.len() as u32 - 1
             })
         })
@@ -248,7 +252,9 @@ impl Reachable {
     /// The nodes that match one of these terms.
     pub(crate) fn of(names: &Names, selection: &Selection, terms: &[NodeTerm]) -> Self {
         let mut nodes = selection.none();
-        terms.iter().for_each(|term| nodes.add(&selection.of_term(names, term)));
+        for term in terms {
+            nodes.add(&selection.of_term(names, term));
+        }
         let for_fresh = terms.iter().filter(|term| term.allows_fresh_nodes(names));
         Self { nodes, terms: for_fresh.map(|term| term.expressions.clone()).collect() }
     }

@@ -85,7 +85,9 @@ impl Builder {
             resources: &resources,
         };
         let devices = maker.make(&options, &sources, &mut pods, &mut daemons);
-        allocatables.iter_mut().for_each(|allocatable| back_by_class(allocatable, &devices));
+        for allocatable in &mut allocatables {
+            back_by_class(allocatable, &devices);
+        }
         let mut cluster = Cluster {
             now,
             options,

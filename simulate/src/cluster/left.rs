@@ -24,7 +24,9 @@ impl Cluster {
         self.free = self.left_beside(&expected);
         self.overcommitted =
             NodeSet::of(self.nodes.len(), |node| self.free_of(node as u32).iter().any(|left| *left < 0));
-        expected.iter().for_each(|(nodes, daemon)| self.keep_devices(nodes, daemon));
+        for (nodes, daemon) in &expected {
+            self.keep_devices(nodes, daemon);
+        }
     }
 
     /// What is left of each node, in one array. As Karpenter has it, what is missing is what all DaemonSets want less what their

@@ -19,6 +19,7 @@ mod catalog;
 mod cel;
 mod claim;
 mod explain;
+mod failing;
 mod features;
 mod inventory;
 mod kinds;
@@ -36,3 +37,6 @@ pub use features::Features;
 pub use inventory::{DeviceId, DeviceInfo, Inventory, Selected, UnusablePool};
 pub use pools::Unusable;
 pub use usage::Usage;
+
+#[cfg(test)]
+mod tests;

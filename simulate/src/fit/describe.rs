@@ -9,7 +9,7 @@ use crate::Reason;
 use crate::cluster::Cluster;
 use crate::cluster::asked::Asked;
 use crate::cluster::claims::{HeldDevices, MOST_RESERVATIONS};
-use crate::fresh::{NewNode, price};
+use crate::fresh::{NewNode, Requirement, price};
 use crate::simulation::{Grant, OffPool, Scheduler, Seat};
 use crate::template::words::{self, allocated};
 use crate::template::{AllocatedDevice, Unpredictable};
@@ -83,8 +83,7 @@ fn name<'a>(cluster: &'a Cluster, node: &'a NewNode, counts: &mut HashMap<u32, u
         instance_types.push(cluster.text(one.name).to_owned());
         let Some(key) = cluster.names.find(ZONE) else { continue };
         let of_offers = one.offers_for(cluster, &node.requirements).map(|offer| offer.requirements.get(key));
-        let possible =
-            of_offers.filter_map(|zones| zones.or(one.requirements.get(key))).flat_map(|zones| zones.values());
+        let possible = of_offers.filter_map(|zones| zones.or(one.requirements.get(key))).flat_map(Requirement::values);
         let allowed = node.requirements.of(key);
         zones.extend(
             possible.filter(|zone| allowed.has(&cluster.names, **zone)).map(|zone| cluster.text(*zone).to_owned()),
@@ -100,7 +99,9 @@ fn name<'a>(cluster: &'a Cluster, node: &'a NewNode, counts: &mut HashMap<u32, u
 
 fn by_pool(fresh: Vec<Named<'_>>) -> Vec<FreshNodes> {
     let mut pools: BTreeMap<&str, Vec<FreshNode>> = BTreeMap::new();
-    fresh.into_iter().for_each(|named| pools.entry(named.pool).or_default().push(named.told));
+    for named in fresh {
+        pools.entry(named.pool).or_default().push(named.told);
+    }
     let summed = |(pool, nodes): (&str, Vec<FreshNode>)| {
         let mut counts: HashMap<&String, usize> = HashMap::new();
         let mut types: Vec<&String> = nodes.iter().flat_map(|node| &node.instance_types).collect();

@@ -226,7 +226,9 @@ impl Predictor<'_> {
         unallocated.collect(claims, &devices.claims, empty.allocatable);
         match inventory.allocate(&devices.catalog, usage, Machine::NODE, &unallocated.specs) {
             Ok(allocations) => {
-                allocations.iter().for_each(|allocation| usage.take(inventory, allocation));
+                for allocation in &allocations {
+                    usage.take(inventory, allocation);
+                }
                 Outcome::Runs(unallocated.places.into_iter().zip(allocations).collect())
             }
             Err(refusal) => {

@@ -5,6 +5,7 @@ use crate::Reason;
 use crate::cluster::claims::Unallocated;
 use crate::cluster::topology::GroupKind;
 use crate::cluster::{Node, Resource, Taint, UNSCHEDULABLE};
+use crate::devices::Refusal;
 use crate::node_set::NodeSet;
 use crate::quantity::for_people;
 
@@ -83,7 +84,9 @@ impl Simulator<'_> {
         refusals.sort_by_key(|(reason, _)| ORDER.iter().position(|other| other == reason));
         if self.claims_of(pod).is_some() {
             let mut asked = all();
-            refusals.iter().for_each(|(_, open)| asked.keep(open));
+            for (_, open) in &refusals {
+                asked.keep(open);
+            }
             refusals.push((Reason::Devices, self.with_devices(pod, &asked)));
         }
         refusals
@@ -95,7 +98,9 @@ impl Simulator<'_> {
         let Some(claims) = self.claims_of(pod) else { return open };
         self.claims.keep_reachable(&mut open, claims);
         let known = self.take_lacking(&cluster.pods[pod as usize]);
-        known.iter().for_each(|lacking| open.take_out(lacking));
+        if let Some(lacking) = &known {
+            open.take_out(lacking);
+        }
         self.keep_lacking(&cluster.pods[pod as usize], known);
         let mut unallocated = Unallocated::default();
         for node in asked.iter() {
@@ -124,20 +129,18 @@ impl Simulator<'_> {
         let (devices, claims) = (&self.cluster.devices, self.claims_of(pod)?);
         let mut unallocated = Unallocated::default();
         let mut refusal = |node: u32| self.claims.allocate(self.cluster, claims, node, &mut unallocated).err();
-        nodes.iter().copied().find(|node| refusal(*node).is_some_and(|refusal| refusal.is_for_all_nodes())).or_else(
-            || {
-                let (unused, mut unallocated) = (&devices.unused, Unallocated::default());
-                let would_do = |node: &u32| {
-                    unallocated.collect(claims, &self.claims.states, &self.cluster.allocatables[*node as usize]);
-                    devices.inventory.allocate(&devices.catalog, unused, *node, &unallocated.specs).is_ok()
-                };
-                nodes
-                    .iter()
-                    .copied()
-                    .find(would_do)
-                    .or_else(|| nodes.iter().copied().find(|node| devices.nodes.contains(*node)))
-            },
-        )
+        nodes.iter().copied().find(|node| refusal(*node).is_some_and(Refusal::is_for_all_nodes)).or_else(|| {
+            let (unused, mut unallocated) = (&devices.unused, Unallocated::default());
+            let would_do = |node: &u32| {
+                unallocated.collect(claims, &self.claims.states, &self.cluster.allocatables[*node as usize]);
+                devices.inventory.allocate(&devices.catalog, unused, *node, &unallocated.specs).is_ok()
+            };
+            nodes
+                .iter()
+                .copied()
+                .find(would_do)
+                .or_else(|| nodes.iter().copied().find(|node| devices.nodes.contains(*node)))
+        })
     }
 
     /// Why a node has no devices for a pod.

@@ -186,7 +186,9 @@ fn first_launched(cluster: &Cluster, template: &Template) -> OfPool {
         let offer =
             chosen.offers_for(cluster, &template.requirements).min_by(|one, other| price(one).total_cmp(&price(other)));
         all.add_all(&cluster.names, &chosen.requirements);
-        offer.iter().for_each(|offer| all.add_all(&cluster.names, &offer.requirements));
+        if let Some(offer) = offer {
+            all.add_all(&cluster.names, &offer.requirements);
+        }
     }
     let listed = all.iter().filter(|(_, requirement)| requirement.is_listed());
     let first = |values: &[Name]| values.iter().copied().min_by_key(|value| cluster.text(*value));
