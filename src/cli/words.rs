@@ -49,10 +49,17 @@ pub(super) fn grouped<T, K: Clone + Eq + Hash>(
     groups
 }
 
-/// A message about a pod, in which it cannot be told from others like it.
+/// A message about a pod, in which it cannot be told from others like it: without its name, and without the ordinals in
+/// those of its claims.
 pub(super) fn without_name(message: &str, pod: &str) -> String {
     let name = pod.rsplit('/').next().unwrap_or(pod);
-    if name.is_empty() { message.to_owned() } else { message.replace(name, "") }
+    let is_digit = |letter: char| letter.is_ascii_digit();
+    let without_ordinals = |text: &str| {
+        let mut parts = text.split('-');
+        let first = parts.next().into_iter();
+        first.chain(parts.map(|part| part.trim_start_matches(is_digit))).collect::<Vec<_>>().join("-")
+    };
+    without_ordinals(message).replace(&without_ordinals(name), "")
 }
 
 /// Says that there are so many more of something, if there are any.

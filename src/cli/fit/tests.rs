@@ -156,6 +156,19 @@ The nodes that exist refuse ml/train-1-x7k2p and 2999 more
 }
 
 #[test]
+fn pods_whose_reasons_differ_only_in_the_names_of_their_own_claims_stand_together() {
+    let table = [
+        (("db-1", "data-db-0 is not there"), ("db-2", "data-db-1 is not there"), 1),
+        (("web-x7k2p", "web-x7k2p-tmp is not there"), ("web-2bq9z", "web-2bq9z-tmp is not there"), 1),
+        (("db-1", "2 are needed"), ("db-2", "4 are needed"), 2),
+    ];
+    for (one, other, groups) in table {
+        let text = text([one, other].map(|(pod, message)| left(&format!("ml/{pod}"), message)).into());
+        assert_eq!(text.matches("No place for").count(), groups, "{text}");
+    }
+}
+
+#[test]
 fn of_pods_that_are_all_different_the_rest_is_counted() {
     let pod = |number: usize| match number % 2 {
         0 => left(&format!("ml/p{number}"), &format!("{number} devices are needed")),
