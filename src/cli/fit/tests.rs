@@ -148,11 +148,24 @@ Places
   shop/web-6bc5c68dcb-00004 and 5999 more  node-4 and 59 more
   ml/train-1-x7k2p and 2999 more           3000 fresh nodes of gpu
 
-No node that exists for ml/train-1-x7k2p and 2999 more
+The nodes that exist refuse ml/train-1-x7k2p and 2999 more
   REASON   NODES              BECAUSE
   Devices  node-b and 2 more  claim gpu: no device is free
 ";
     assert_eq!(text((0..10_000).map(pod).collect()), expected);
+}
+
+#[test]
+fn pods_whose_reasons_differ_only_in_the_names_of_their_own_claims_stand_together() {
+    let table = [
+        (("db-1", "data-db-0 is not there"), ("db-2", "data-db-1 is not there"), 1),
+        (("web-x7k2p", "web-x7k2p-tmp is not there"), ("web-2bq9z", "web-2bq9z-tmp is not there"), 1),
+        (("db-1", "2 are needed"), ("db-2", "4 are needed"), 2),
+    ];
+    for (one, other, groups) in table {
+        let text = text([one, other].map(|(pod, message)| left(&format!("ml/{pod}"), message)).into());
+        assert_eq!(text.matches("No place for").count(), groups, "{text}");
+    }
 }
 
 #[test]
