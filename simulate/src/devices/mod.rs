@@ -7,6 +7,7 @@
 //! It picks the very devices that kube-scheduler picks, but for these cases:
 //!
 //! - Admin access takes no shared counters and needs none (kubernetes/kubernetes#140729).
+//! - Pools are always tried by name. With the default gates of 1.35 and before, kube-scheduler's order is left to chance.
 //! - A pool is judged as a whole, as the API describes it: only its newest generation counts, and it is incomplete or invalid
 //!   for all its nodes. kube-scheduler looks no further than a node's own slices if these are as many as they say.
 //! - A selector that does not compile is a fault of its claim, also where no device would be asked by it.

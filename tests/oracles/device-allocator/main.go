@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/go-logr/logr"
+	"k8s.io/dynamic-resource-allocation/structured"
 	"k8s.io/klog/v2"
 )
 
@@ -26,6 +27,8 @@ type Question struct {
 
 func main() {
 	klog.SetLogger(logr.Discard())
+	// The third, "stable", which serves where few gates are on, tries pools in the order of a Go map: another each time.
+	structured.EnableAllocators("incubating", "experimental")
 	decoder, encoder := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
 	for {
 		err := answer(decoder, encoder)
