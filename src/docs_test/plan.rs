@@ -19,3 +19,8 @@ fn every_reason_that_only_fit_and_template_have_is_explained() {
     let reasons = Reason::ALL.iter().filter(|reason| !is_of_plans(**reason));
     assert_documented("docs/devices.md", reasons.map(|reason| reason.as_str()));
 }
+
+#[test]
+fn every_gate_of_devices_is_explained() {
+    assert_documented("docs/devices.md", belay_simulate::devices::Features::GATES);
+}
