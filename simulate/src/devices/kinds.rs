@@ -1,7 +1,6 @@
 //! Devices as selectors and constraints see them. What many devices have in common is kept once.
 
 use std::collections::{BTreeSet, HashMap};
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use super::cel::Value;
@@ -26,8 +25,8 @@ pub(super) struct Field {
     pub(super) id: Arc<str>,
     /// Absent for a version that is none, and for a type that is not known yet.
     pub(super) value: Option<Value>,
-    /// What constraints compare: a number for each of its values.
-    pub(super) members: Box<[u32]>,
+    /// What constraints compare: each of its values.
+    pub(super) members: Arc<[Member]>,
     pub(super) is_list: bool,
 }
 
@@ -37,16 +36,8 @@ impl PartialEq for Field {
     }
 }
 
-impl Eq for Field {}
-
-impl Hash for Field {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.number.hash(state);
-    }
-}
-
 /// All that can be asked of a device.
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Debug, PartialEq)]
 pub(super) struct Kind {
     pub(super) driver: Arc<str>,
     pub(super) allow_multiple_allocations: bool,
@@ -69,28 +60,28 @@ impl Kind {
 }
 
 /// One value of an attribute. Versions are the same for a constraint only where their texts are.
-#[derive(Debug, PartialEq, Eq, Hash)]
-enum Member {
+#[derive(Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(super) enum Member {
     Int(i64),
     Bool(bool),
-    String(String),
-    Version(String),
+    String(Arc<str>),
+    Version(Arc<str>),
 }
 
 impl Member {
     /// The values, and whether they are a list.
-    fn all_of(attribute: &DeviceAttribute) -> (Vec<Self>, bool) {
+    fn all_of(attribute: &DeviceAttribute) -> (Arc<[Self]>, bool) {
         let list: Vec<_> = (attribute.ints.iter().copied().map(Self::Int))
             .chain(attribute.bools.iter().copied().map(Self::Bool))
-            .chain(attribute.strings.iter().cloned().map(Self::String))
-            .chain(attribute.versions.iter().cloned().map(Self::Version))
+            .chain(attribute.strings.iter().map(|text| Self::String(text.as_str().into())))
+            .chain(attribute.versions.iter().map(|text| Self::Version(text.as_str().into())))
             .collect();
         if !list.is_empty() {
-            return (list, true);
+            return (list.into(), true);
         }
         let one = (attribute.int.map(Self::Int).or(attribute.bool.map(Self::Bool)))
-            .or_else(|| attribute.string.clone().map(Self::String))
-            .or_else(|| attribute.version.clone().map(Self::Version));
+            .or_else(|| attribute.string.as_deref().map(|text| Self::String(text.into())))
+            .or_else(|| attribute.version.as_deref().map(|text| Self::Version(text.into())));
         (one.into_iter().collect(), false)
     }
 
@@ -98,79 +89,107 @@ impl Member {
         Some(match self {
             Self::Int(number) => Value::Int(*number),
             Self::Bool(truth) => Value::Bool(*truth),
-            Self::String(text) => Value::text(text),
+            Self::String(text) => Value::Text(Arc::clone(text)),
             Self::Version(text) => Value::Version(Arc::new(text.parse().ok()?)),
         })
     }
 }
 
 /// The fields of one name, by their values.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Named {
-    attributes: HashMap<DeviceAttribute, Arc<Field>>,
+    domain: Option<Arc<str>>,
+    id: Arc<str>,
+    attributes: HashMap<(Arc<[Member]>, bool), Arc<Field>>,
     capacities: HashMap<Quantity, Arc<Field>>,
 }
 
 /// The kinds of all inventories.
 #[derive(Debug, Default)]
 pub(super) struct Kinds {
-    pub(super) all: Vec<Arc<Kind>>,
-    numbers: HashMap<Arc<Kind>, u32>,
-    named: HashMap<String, Named>,
-    members: HashMap<Member, u32>,
+    pub(super) all: Vec<Kind>,
+    named: Vec<Named>,
+    names: HashMap<String, usize>,
     fields: u32,
 }
 
 impl Kinds {
-    /// The number of a device's kind.
-    pub(super) fn intern(&mut self, driver: &Arc<str>, device: &Device) -> u32 {
+    /// The number of a device's kind. `like` is a device that probably has much in common with it, and that one's kind:
+    /// comparing is cheaper than looking up.
+    pub(super) fn add(&mut self, driver: &Arc<str>, device: &Device, like: Option<(&Device, u32)>) -> u32 {
         let mut fields = Vec::with_capacity(device.attributes.len() + device.capacity.len());
-        fields.extend(device.attributes.iter().map(|(name, attribute)| self.attribute(name, attribute)));
-        fields.extend(device.capacity.iter().map(|(name, capacity)| self.capacity(name, capacity.value)));
-        let kind = Arc::new(Kind {
+        let mut others = like
+            .iter()
+            .flat_map(|(like, kind)| like.attributes.iter().zip(0..).map(|(one, place)| (one, *kind as usize, place)));
+        for own @ (name, attribute) in &device.attributes {
+            fields.push(match others.next() {
+                Some((other, kind, place)) if other == own => Arc::clone(&self.all[kind].fields[place]),
+                _ => self.attribute(name, attribute),
+            });
+        }
+        match like.filter(|(like, _)| like.capacity == device.capacity) {
+            Some((like, kind)) => fields.extend_from_slice(&self.all[kind as usize].fields[like.attributes.len()..]),
+            None => fields.extend(device.capacity.iter().map(|(name, capacity)| self.capacity(name, capacity.value))),
+        }
+        let kind = Kind {
             driver: Arc::clone(driver),
             allow_multiple_allocations: device.allow_multiple_allocations,
             inferred_by: device.inferred_by.clone(),
             fields: fields.into(),
-        });
-        *self.numbers.entry(kind).or_insert_with_key(|kind| {
-            self.all.push(Arc::clone(kind));
+        };
+        like.map(|(_, like)| like).filter(|like| self.all[*like as usize] == kind).unwrap_or_else(|| {
+            self.all.push(kind);
             self.all.len() as u32 - 1
         })
     }
 
     fn attribute(&mut self, name: &str, attribute: &DeviceAttribute) -> Arc<Field> {
-        if let Some(known) = self.named.get(name).and_then(|named| named.attributes.get(attribute)) {
-            return Arc::clone(known);
-        }
-        let (members, is_list) = Member::all_of(attribute);
-        let value = if is_list {
-            members.iter().map(Member::value).collect::<Option<_>>().map(Value::List)
-        } else {
-            members.first().and_then(Member::value)
-        };
-        let members = members.into_iter().map(|member| {
-            let next = self.members.len() as u32;
-            *self.members.entry(member).or_insert(next)
-        });
-        let field =
-            Arc::new(Field { members: members.collect(), is_list, ..self.field(Table::Attributes, name, value) });
-        self.named.entry(name.to_owned()).or_default().attributes.insert(attribute.clone(), Arc::clone(&field));
-        field
+        let place = self.name(name);
+        let Named { domain, id, attributes, .. } = &mut self.named[place];
+        Arc::clone(attributes.entry(Member::all_of(attribute)).or_insert_with_key(|(members, is_list)| {
+            let value = if *is_list {
+                members.iter().map(Member::value).collect::<Option<_>>().map(Value::List)
+            } else {
+                members.first().and_then(Member::value)
+            };
+            self.fields += 1;
+            let (domain, id, members) = (domain.clone(), Arc::clone(id), Arc::clone(members));
+            Arc::new(Field {
+                number: self.fields,
+                table: Table::Attributes,
+                domain,
+                id,
+                value,
+                members,
+                is_list: *is_list,
+            })
+        }))
     }
 
     fn capacity(&mut self, name: &str, amount: Quantity) -> Arc<Field> {
-        if let Some(known) = self.named.get(name).and_then(|named| named.capacities.get(&amount)) {
-            return Arc::clone(known);
-        }
-        let field = Arc::new(self.field(Table::Capacity, name, Some(Value::Quantity(amount))));
-        self.named.entry(name.to_owned()).or_default().capacities.insert(amount, Arc::clone(&field));
-        field
+        let place = self.name(name);
+        let Named { domain, id, capacities, .. } = &mut self.named[place];
+        Arc::clone(capacities.entry(amount).or_insert_with(|| {
+            self.fields += 1;
+            let (domain, id, value) = (domain.clone(), Arc::clone(id), Some(Value::Quantity(amount)));
+            Arc::new(Field {
+                number: self.fields,
+                table: Table::Capacity,
+                domain,
+                id,
+                value,
+                members: Arc::default(),
+                is_list: false,
+            })
+        }))
     }
 
-    fn field(&mut self, table: Table, name: &str, value: Option<Value>) -> Field {
-        let (domain, id) = name.split_once('/').map_or((None, name), |(domain, id)| (Some(domain.into()), id));
-        self.fields += 1;
-        Field { number: self.fields, table, domain, id: id.into(), value, members: Box::default(), is_list: false }
+    fn name(&mut self, name: &str) -> usize {
+        self.names.get(name).copied().unwrap_or_else(|| {
+            let (domain, id) = name.split_once('/').map_or((None, name), |(domain, id)| (Some(domain.into()), id));
+            self.named.push(Named { domain, id: id.into(), attributes: HashMap::new(), capacities: HashMap::new() });
+            self.names.insert(name.to_owned(), self.named.len() - 1);
+            self.named.len() - 1
+        })
     }
 }

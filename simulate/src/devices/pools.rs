@@ -1,6 +1,6 @@
 //! Slices become an inventory: which generation counts, which pools can be used, and which node sees what.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use super::inventory::{Counter, Device, Pool, View};
 use super::places::{Place, Places};
 use super::{Catalog, DeviceId, Inventory};
 use crate::Quantity;
-use crate::objects::{self, DeviceCapacity, DeviceTaint, DeviceTaintSelector, ResourceSliceSpec};
+use crate::objects::{self, DeviceTaint, DeviceTaintSelector, ResourceSliceSpec};
 
 /// Why no device of a pool is given out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Inventory {
             places: Places::new(nodes),
             last_runs: vec![Vec::new(); nodes.len()],
             is_last: vec![None; nodes.len()],
-            capacities: HashMap::new(),
+            before: (&[], 0),
         };
         builder.inventory.devices.reserve(slices.iter().map(|slice| slice.devices.len()).sum());
         for pool in slices.chunk_by(|one, other| one.driver == other.driver && one.pool.name == other.pool.name) {
@@ -75,8 +75,6 @@ impl Inventory {
     }
 }
 
-type Capacities = Arc<[(String, DeviceCapacity)]>;
-
 struct Builder<'a> {
     catalog: &'a mut Catalog,
     inventory: Inventory,
@@ -85,7 +83,8 @@ struct Builder<'a> {
     last_runs: Vec<Vec<Range<u32>>>,
     /// For each node the latest pool that was found to be one of those.
     is_last: Vec<Option<u32>>,
-    capacities: HashMap<&'a BTreeMap<String, DeviceCapacity>, Capacities>,
+    /// The devices of the last slice that had some, and the number of its first. Nodes of one type list theirs alike.
+    before: (&'a [objects::Device], usize),
 }
 
 /// What is known of the pool that is being read.
@@ -156,7 +155,7 @@ impl<'a> Builder<'a> {
         let start = self.inventory.devices.len() as u32;
         let of_slice = self.places.find(&slice.node_name, slice.all_nodes, slice.node_selector.as_ref());
         let mut places = vec![of_slice];
-        for device in &slice.devices {
+        for (index, device) in slice.devices.iter().enumerate() {
             let place = if slice.per_device_node_selection {
                 self.places.find(&device.node_name, device.all_nodes, device.node_selector.as_ref())
             } else {
@@ -165,7 +164,11 @@ impl<'a> Builder<'a> {
             if !places.contains(&place) {
                 places.push(place);
             }
-            self.device(pool, device, place);
+            let like = self.before.0.get(index).map(|like| (like, self.before.1 + index));
+            self.device(pool, device, place, like);
+        }
+        if !slice.devices.is_empty() {
+            self.before = (&slice.devices, start as usize);
         }
         let needs_gate = slice.per_device_node_selection || !slice.shared_counters.is_empty();
         if needs_gate && !self.catalog.features.partitionable_devices {
@@ -174,21 +177,31 @@ impl<'a> Builder<'a> {
         (start..self.inventory.devices.len() as u32, places)
     }
 
-    fn device(&mut self, pool: &mut Reading<'a>, device: &'a objects::Device, place: Place) {
+    fn device(
+        &mut self,
+        pool: &mut Reading<'a>,
+        device: &objects::Device,
+        place: Place,
+        like: Option<(&objects::Device, usize)>,
+    ) {
         let features = self.catalog.features;
         let of_rules = pool.rules.iter().filter(|(name, _)| name.as_ref().is_none_or(|name| *name == device.name));
         let taints = device.taints.iter().chain(of_rules.map(|(_, taint)| taint));
         let taints =
             taints.filter(|taint| features.device_taints && matches!(&*taint.effect, "NoSchedule" | "NoExecute"));
         let taints = taints.cloned().collect();
-        let capacity = self.capacities.entry(&device.capacity).or_insert_with(|| {
-            let all = device.capacity.iter().filter(|_| features.consumable_capacity);
-            all.map(|(name, capacity)| (name.clone(), capacity.clone())).collect()
-        });
+        let like = like.map(|(like, number)| (like, &self.inventory.devices[number]));
+        let kind = self.catalog.selectors.kinds.add(&pool.driver, device, like.map(|(like, known)| (like, known.kind)));
+        let capacity: Arc<[_]> = match like.filter(|(like, _)| like.capacity == device.capacity) {
+            Some((_, known)) => Arc::clone(&known.capacity),
+            None => device.capacity.clone().into_iter().filter(|_| features.consumable_capacity).collect(),
+        };
+        let first_capacity = self.inventory.capacities;
+        self.inventory.capacities += capacity.len();
         self.inventory.devices.push(Device {
             name: device.name.as_str().into(),
             pool: pool.number,
-            kind: self.catalog.selectors.kinds.intern(&pool.driver, device),
+            kind,
             place,
             binds_to_node: device.binds_to_node,
             is_shared: device.allow_multiple_allocations && features.consumable_capacity,
@@ -196,10 +209,9 @@ impl<'a> Builder<'a> {
             is_barred: !device.consumes_counters.is_empty() && !features.partitionable_devices,
             taints,
             counters: if features.partitionable_devices { pool.consumption(device) } else { Box::default() },
-            capacity: Arc::clone(capacity),
-            first_capacity: self.inventory.capacities,
+            capacity,
+            first_capacity,
         });
-        self.inventory.capacities += capacity.len();
     }
 
     /// Makes a pool's devices known by name.

@@ -38,12 +38,29 @@ struct Memo {
     /// All that any of the remembered evaluations has read.
     reads: Vec<Read>,
     verdicts: HashMap<Sight, Verdict>,
+    /// The kind that was asked last, whose neighbour mostly is like it.
+    last: Option<(u32, Verdict)>,
 }
 
 /// A device as far as it is read: driver, `allowMultipleAllocations`, and the numbers of fields.
 type Sight = (Arc<str>, bool, Vec<u32>);
 
 impl Memo {
+    fn recall(&mut self, kinds: &[Kind], number: u32) -> Option<Verdict> {
+        let kind = &kinds[number as usize];
+        let is_alike = |other: &Kind| {
+            let is_same =
+                |Read { table, domain, id }: &Read| kind.field(*table, domain, id) == other.field(*table, domain, id);
+            kind.driver == other.driver
+                && kind.allow_multiple_allocations == other.allow_multiple_allocations
+                && self.reads.iter().all(is_same)
+        };
+        if !self.last.is_some_and(|(last, _)| is_alike(&kinds[last as usize])) {
+            self.last = self.verdicts.get(&self.sight(kind)).map(|verdict| (number, *verdict));
+        }
+        self.last.map(|(_, verdict)| verdict)
+    }
+
     fn sight(&self, kind: &Kind) -> Sight {
         let fields = self.reads.iter().map(|read| kind.field(read.table, &read.domain, &read.id));
         let numbers = fields.map(|field| field.map_or(0, |field| field.number));
@@ -58,6 +75,7 @@ impl Memo {
         if !reads.fields.is_empty() {
             self.reads.append(&mut reads.fields);
             self.verdicts.clear();
+            self.last = None;
         }
         if self.verdicts.len() < MAX_REMEMBERED {
             self.verdicts.insert(self.sight(kind), verdict);
@@ -132,15 +150,15 @@ impl Selectors {
 
     #[cold]
     fn first_verdict(&self, filter: u32, kind: u32) -> Verdict {
-        let mut each = self.of(filter).map(|selector| self.ask(selector, &self.kinds.all[kind as usize]));
+        let mut each = self.of(filter).map(|selector| self.ask(selector, kind));
         let verdict = each.find(|verdict| *verdict != Verdict::Matches).unwrap_or(Verdict::Matches);
         let unasked = || self.kinds.all.iter().map(|_| AtomicU8::default()).collect();
         self.filters[filter as usize].verdicts.get_or_init(unasked)[kind as usize].store(verdict as u8, Relaxed);
         verdict
     }
 
-    fn ask(&self, selector: &Selector, kind: &Kind) -> Verdict {
-        match &kind.inferred_by {
+    fn ask(&self, selector: &Selector, kind: u32) -> Verdict {
+        match &self.kinds.all[kind as usize].inferred_by {
             Some(held) if held.contains(&selector.expression) => Verdict::Matches,
             Some(_) if self.evaluate(selector, kind) == Verdict::Matches => Verdict::Matches,
             Some(_) => Verdict::Differs,
@@ -148,12 +166,13 @@ impl Selectors {
         }
     }
 
-    fn evaluate(&self, selector: &Selector, kind: &Kind) -> Verdict {
+    fn evaluate(&self, selector: &Selector, kind: u32) -> Verdict {
         let Ok(program) = &selector.program else { return Verdict::Fails };
         let mut memo = selector.memo.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = memo.verdicts.get(&memo.sight(kind)) {
-            return *known;
+        if let Some(known) = memo.recall(&self.kinds.all, kind) {
+            return known;
         }
+        let kind = &self.kinds.all[kind as usize];
         self.evaluations.fetch_add(1, Relaxed);
         let (answer, reads) = program.evaluate(kind);
         let verdict = answer.map_or(Verdict::Fails, |holds| if holds { Verdict::Matches } else { Verdict::Differs });
@@ -163,9 +182,8 @@ impl Selectors {
 
     /// The expression that fails on a kind of device, and how.
     pub(super) fn failure(&self, filter: u32, kind: u32) -> Option<(&str, String)> {
-        let kind = &self.kinds.all[kind as usize];
         let selector = self.of(filter).find(|selector| self.ask(selector, kind) != Verdict::Matches)?;
-        let failure = selector.program.as_ref().ok()?.evaluate(kind).0.err()?;
+        let failure = selector.program.as_ref().ok()?.evaluate(&self.kinds.all[kind as usize]).0.err()?;
         Some((&selector.expression, failure.to_string()))
     }
 }

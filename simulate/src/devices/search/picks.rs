@@ -9,7 +9,7 @@ use crate::Quantity;
 use crate::devices::allocate::Question;
 use crate::devices::allocation::Hold;
 use crate::devices::claim::{Alternative, Constraint};
-use crate::devices::kinds::{Field, Table};
+use crate::devices::kinds::{Field, Member, Table};
 use crate::devices::usage::{amounts, lack, wide};
 use crate::devices::{Allocation, DeviceId};
 
@@ -122,7 +122,7 @@ impl<'a> Picks<'a> {
     }
 
     /// The values that a constraint compares. Without their gate, lists have none.
-    pub(super) fn members(&self, field: &'a Field) -> &'a [u32] {
+    pub(super) fn members(&self, field: &'a Field) -> &'a [Member] {
         if field.is_list && !self.question.catalog.features.list_type_attributes { &[] } else { &field.members }
     }
 

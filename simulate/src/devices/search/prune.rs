@@ -146,15 +146,13 @@ impl<'a> Search<'a> {
         if count == 1 || fitting.len() < count {
             return fitting.len() >= count;
         }
-        // Without their gate a list passes as the first device and is compared with none, like a value of its own.
-        let values = |field| match self.picks.members(field) {
-            [] => &[u32::MAX],
-            members => members,
-        };
         let keeps = |place: usize| {
             let constraint = &choice.constraints[place];
             let fields = fitting.iter().filter_map(|(device, _)| self.picks.attribute(constraint, *device));
-            let mut values: Vec<_> = fields.flat_map(values).collect();
+            // Without their gate a list passes as the first device and is compared with none, like a value of its own.
+            let values = fields.map(|field| self.picks.members(field));
+            let mut values: Vec<_> =
+                values.flat_map(|all| all.iter().map(Some).chain(all.is_empty().then_some(None))).collect();
             values.sort_unstable();
             let mut alike = values.chunk_by(|one, other| one == other);
             if constraint.is_distinct { alike.count() >= count } else { alike.any(|devices| devices.len() >= count) }
