@@ -92,10 +92,10 @@ fn cluster(device: fn(usize, usize) -> Value, claims: &[Value], pods: usize, sea
     let gates = Features::GATES.map(|gate| (gate.to_owned(), Value::from(gate != "DRAListTypeAttributes")));
     json!({
         "gates": Value::from_iter(gates),
-        "nodes": Value::from_iter((0..NODES).map(|node| json!({"metadata": {"name": format!("node-{node}")}}))),
+        "nodes": (0..NODES).map(|node| json!({"metadata": {"name": format!("node-{node}")}})).collect::<Value>(),
         "classes": [{"metadata": {"name": "gpu"}, "spec": {"selectors": [{"cel": {"expression": format!("device.driver == '{DRIVER}'")}}]}}],
-        "slices": Value::from_iter(slices),
-        "pods": Value::from_iter(pods),
+        "slices": slices.collect::<Value>(),
+        "pods": pods.collect::<Value>(),
         "patience": u32::MAX,
     })
 }

@@ -109,7 +109,7 @@ impl Generator<'_> {
             0 => object["allNodes"] = true.into(),
             1 => {
                 object["nodeSelector"] =
-                    json!({"nodeSelectorTerms": [{list: [{"key": key, "operator": operator, "values": values}]}]})
+                    json!({"nodeSelectorTerms": [{list: [{"key": key, "operator": operator, "values": values}]}]});
             }
             _ => object["nodeName"] = format!("node-{}", node % self.nodes).into(),
         }
@@ -157,11 +157,11 @@ impl Generator<'_> {
             0 => count = 0,
             1 => count += 1,
             2 if !is_spread && specs[0]["devices"].get(1).is_some() => {
-                specs[0]["devices"][1]["name"] = "device-0".into()
+                specs[0]["devices"][1]["name"] = "device-0".into();
             }
             3 if has_counters => {
                 specs[0]["devices"][0]["consumesCounters"] =
-                    json!([{"counterSet": "none", "counters": {"cores": {"value": "1"}}}])
+                    json!([{"counterSet": "none", "counters": {"cores": {"value": "1"}}}]);
             }
             _ => {}
         }
@@ -209,17 +209,17 @@ impl Generator<'_> {
             match chance.below(6) {
                 0 => {
                     device["capacity"]["memory"]["requestPolicy"] =
-                        json!({"default": "1", "validValues": ["1", "2", "4"]})
+                        json!({"default": "1", "validValues": ["1", "2", "4"]});
                 }
                 1 => {
                     device["capacity"]["memory"]["requestPolicy"] =
-                        json!({"default": "1", "validRange": {"min": "1", "step": "2", "max": "3"}})
+                        json!({"default": "1", "validRange": {"min": "1", "step": "2", "max": "3"}});
                 }
                 2 => {
-                    device["capacity"]["memory"]["requestPolicy"] = json!({"default": "2", "validRange": {"min": "2"}})
+                    device["capacity"]["memory"]["requestPolicy"] = json!({"default": "2", "validRange": {"min": "2"}});
                 }
                 3 => {
-                    device["capacity"]["links"] = json!({"value": "3", "requestPolicy": {"default": "1", "validRange": {"min": "500m", "step": "500m"}}})
+                    device["capacity"]["links"] = json!({"value": "3", "requestPolicy": {"default": "1", "validRange": {"min": "500m", "step": "500m"}}});
                 }
                 _ => {}
             }
