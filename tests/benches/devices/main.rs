@@ -4,11 +4,12 @@
 #![expect(clippy::expect_used, reason = "a measurement that cannot go on says why")]
 #![allow(dead_code, reason = "the modules are the oracles', and not every word is needed here")]
 
-#[path = "../oracles/devices/allocators.rs"]
+#[path = "../../oracles/devices/allocators.rs"]
 mod allocators;
-#[path = "../../benches/figures/table.rs"]
+mod fit;
+#[path = "../../../benches/figures/table.rs"]
 mod table;
-#[path = "../oracles/upstream.rs"]
+#[path = "../../oracles/upstream.rs"]
 mod upstream;
 
 use std::hint::black_box;
@@ -185,5 +186,6 @@ fn main() {
         "devices: evaluations of a selector of three terms, none remembered; in Kubernetes: {theirs:.0} a second"
     );
     table.note(&what, format!("{ours:.0} a second"));
+    fit::measure(&mut table);
     print!("{table}");
 }
