@@ -53,6 +53,12 @@ impl Gathering {
         let type_ = type_.map_err(|wrong| Trouble::at(line + wrong.line - 1, Cause::Wrong(wrong.message)))?;
         match self.read_as(&type_) {
             _ if type_.kind.is_empty() => Ok(()),
+            As::Other if self.is_of_manifests => match type_.meant_for() {
+                Some(meant) => {
+                    Err(Trouble::at(line, Cause::Wrong(format!("the API server knows no {type_}; write {meant}"))))
+                }
+                None => self.object(text, syntax, As::Other, line),
+            },
             // Its items may still be there, in a form in which they are not found one by one.
             As::List => Err(Trouble::at(line, Cause::Wrong(UNDIVIDED.to_owned()))),
             read_as => self.object(text, syntax, read_as, line),

@@ -33,6 +33,12 @@ pub(super) enum As {
     Other,
 }
 
+impl std::fmt::Display for TypeMeta {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "kind {:?} of apiVersion {:?}", self.kind, self.api_version)
+    }
+}
+
 impl TypeMeta {
     /// Both are said.
     pub(super) fn is_complete(&self) -> bool {
@@ -74,6 +80,16 @@ impl TypeMeta {
                 None => As::Other,
             },
         }
+    }
+
+    /// The workload that this is a slip of the pen for, or an old name of: passed over, it would leave its pods out of an answer.
+    pub(super) fn meant_for(&self) -> Option<Self> {
+        let of_apps = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet"].map(|kind| ("apps/v1", kind));
+        let mut all = of_apps.into_iter().chain([("batch/v1", "Job"), ("batch/v1", "CronJob"), ("v1", "Pod")]);
+        // Groups with a dot are those of operators, which may call their kinds what they like.
+        let (version, kind) =
+            all.find(|(_, kind)| kind.eq_ignore_ascii_case(&self.kind) && !self.group().contains('.'))?;
+        Some(Self { api_version: version.to_owned(), kind: kind.to_owned() })
     }
 
     /// The type of the items, where this is the type of a list that says it, as `PodList` does.

@@ -36,7 +36,7 @@ impl Builder {
         for (namespace, name) in &named {
             let number = self.pod_number(namespace, name).ok_or_else(|| {
                 NotFound(format!(
-                    "there is no pod {namespace}/{name} that is pending or runs; name one as NAMESPACE/POD"
+                    "there is no pod {namespace}/{name} that is pending or runs; name one as NAMESPACE/POD, a manifest with -f"
                 ))
             })?;
             self.pods[number].asked = Asked::Yes;

@@ -1,13 +1,13 @@
 //! The devices that pods claim, and those that live claims hold.
 
-use std::collections::HashMap;
-use std::sync::{Arc, OnceLock};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use super::expression::Expression;
 use super::shape::NodeTerm;
 use super::{Resource, Selection};
 use crate::Reason;
-use crate::devices::{Allocation, Catalog, Inventory, Refusal, Spec, Usage};
+use crate::devices::{Allocation, Catalog, DeviceId, Inventory, Refusal, Spec, Usage};
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 use crate::objects;
@@ -140,6 +140,16 @@ pub(crate) struct Reachable {
     pub(crate) terms: Vec<Box<[Expression]>>,
 }
 
+/// What a request selects of the devices that are published.
+#[derive(Debug)]
+pub(crate) struct Selects {
+    pub(crate) drivers: BTreeSet<String>,
+    /// The first one that is no node's own.
+    pub(crate) non_local: Option<DeviceId>,
+    /// The nodes that have one of their own.
+    pub(crate) nodes: NodeSet,
+}
+
 /// All devices, and all claims for them.
 #[derive(Debug)]
 pub(crate) struct Devices {
@@ -160,6 +170,12 @@ pub(crate) struct Devices {
     pub(super) failing: Vec<OnceLock<NodeSet>>,
     /// And those that would have the devices if nobody had any.
     pub(super) capable: Vec<OnceLock<NodeSet>>,
+    /// For each spec that was asked about, by its requests.
+    pub(super) selects: Mutex<HashMap<Spec, Arc<[Selects]>>>,
+    /// The nodes on which pods have claims that were not read: nobody knows which of their devices are free.
+    pub(crate) unknown: NodeSet,
+    /// The kinds without which no claim can be judged, where they were not read.
+    pub(crate) unread: Vec<objects::Kind>,
     /// Extended resources that a class backs.
     pub(crate) by_class: Vec<Resource>,
     /// The expressions of the slices' node selectors, of which that of an allocation is made.
@@ -194,6 +210,11 @@ impl Unallocated {
 }
 
 impl PodClaims {
+    /// The pod names some itself, rather than asking for extended resources alone.
+    pub(crate) fn are_named(&self) -> bool {
+        self.missing.is_some() || self.all.iter().any(|claim| !matches!(claim.kind, ClaimKind::Extended(_)))
+    }
+
     /// Those that others may have too, each with its ResourceClaim's number.
     pub(crate) fn shared(&self) -> impl Iterator<Item = (&PodClaim, usize)> {
         self.all.iter().filter_map(|claim| match claim.kind {
@@ -218,6 +239,27 @@ impl PodClaim {
 }
 
 impl Devices {
+    /// What each request of a claim selects.
+    pub(crate) fn selects(&self, spec: Spec) -> Arc<[Selects]> {
+        let sum_up = |selected: &[DeviceId]| {
+            let mut selects = Selects { drivers: BTreeSet::new(), non_local: None, nodes: self.nodes.clone() };
+            selects.nodes.clear();
+            for (id, device) in selected.iter().map(|id| (*id, self.inventory.device(*id))) {
+                if !selects.drivers.contains(device.driver) {
+                    selects.drivers.insert(device.driver.to_owned());
+                }
+                selects.non_local = selects.non_local.or((!device.is_local).then_some(id));
+                if let Some(node) = device.node {
+                    selects.nodes.insert(node);
+                }
+            }
+            selects
+        };
+        let mut known = self.selects.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = || self.inventory.selected(&self.catalog, spec).iter().map(|one| sum_up(&one.devices)).collect();
+        Arc::clone(known.entry(spec).or_insert_with(all))
+    }
+
     /// The nodes that would have devices of their own for the claims of this number, if nobody had any.
     pub(crate) fn capable(&self, claims: u32) -> &NodeSet {
         self.capable[claims as usize].get_or_init(|| {

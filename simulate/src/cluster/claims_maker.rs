@@ -1,7 +1,7 @@
 //! Makes [`Devices`] of the objects of `resource.k8s.io`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use super::claims::{ClaimKind, ClaimName, ClaimState, Devices, Held, HeldDevices, PodClaim, PodClaims, Reachable};
 use super::daemons::Daemon;
@@ -70,11 +70,36 @@ impl<'a> Maker<'a> {
     ) -> Devices {
         let mut devices = self.published(options, sources);
         let mut known = self.live_claims(&mut devices);
+        self.know_holders(&mut devices, &mut known, pods);
+        for pod in pods {
+            let (named, stand_in): (Vec<ClaimName>, _) = match pod.node {
+                Some(_) => (pod.claim_names.iter().filter_map(ClaimName::of_next_pod).collect(), StandIn::IfUnread),
+                None if pod.only_on.is_some() => (pod.claim_names.to_vec(), StandIn::Always),
+                None => (pod.claim_names.iter().filter(|one| one.name.is_some()).copied().collect(), StandIn::IfUnread),
+            };
+            pod.devices = self.of_pod(&mut devices, &mut known, (pod.namespace, pod.shape), &named, stand_in);
+        }
+        for daemon in daemons {
+            let of = (daemon.namespace, daemon.shape);
+            daemon.claims = self.of_pod(&mut devices, &mut known, of, &daemon.claim_names, StandIn::Always);
+        }
+        devices
+    }
+
+    /// Which pods have which claims.
+    fn know_holders(&self, devices: &mut Devices, known: &mut Known<'a>, pods: &mut [Pod]) {
         let mut holders = vec![0; devices.claims.len()];
         for pod in pods.iter_mut() {
             let mut holds = Vec::new();
             for named in &pod.claim_names {
-                let Some((number, claim)) = known.claims.get(&(pod.namespace, named.claim)).copied() else { continue };
+                let Some((number, claim)) = known.claims.get(&(pod.namespace, named.claim)).copied() else {
+                    let is_unread = !self.seen.contains(&Kind::ResourceClaim);
+                    pod.node.filter(|_| is_unread).into_iter().for_each(|node| devices.unknown.insert(node));
+                    continue;
+                };
+                if pod.node.is_none() {
+                    give_back(devices, number, claim, named, self.names.text(pod.name));
+                }
                 if named.template.is_some() {
                     let newest = known.made_of.entry((pod.namespace, named.template)).or_insert(claim);
                     let age = |claim: &'a ResourceClaim| (claim.metadata.creation_timestamp, &claim.metadata.name);
@@ -90,19 +115,6 @@ impl<'a> Maker<'a> {
         for (state, holders) in devices.claims.iter_mut().zip(holders) {
             state.reservations = state.reservations.max(holders);
         }
-        for pod in pods {
-            let (named, stand_in): (Vec<ClaimName>, _) = match pod.node {
-                Some(_) => (pod.claim_names.iter().filter_map(ClaimName::of_next_pod).collect(), StandIn::IfUnread),
-                None if pod.only_on.is_some() => (pod.claim_names.to_vec(), StandIn::Always),
-                None => (pod.claim_names.iter().filter(|one| one.name.is_some()).copied().collect(), StandIn::IfUnread),
-            };
-            pod.devices = self.of_pod(&mut devices, &mut known, (pod.namespace, pod.shape), &named, stand_in);
-        }
-        for daemon in daemons {
-            let of = (daemon.namespace, daemon.shape);
-            daemon.claims = self.of_pod(&mut devices, &mut known, of, &daemon.claim_names, StandIn::Always);
-        }
-        devices
     }
 
     /// The devices that there are, while nobody has any.
@@ -137,6 +149,12 @@ impl<'a> Maker<'a> {
             of_pods: Vec::new(),
             failing: Vec::new(),
             capable: Vec::new(),
+            selects: Mutex::default(),
+            unknown: self.selection.none(),
+            unread: [Kind::DeviceClass, Kind::ResourceSlice]
+                .into_iter()
+                .filter(|kind| !self.seen.contains(kind))
+                .collect(),
             expressions,
         }
     }
@@ -259,6 +277,19 @@ impl Reachable {
         }
         let for_fresh = terms.iter().filter(|term| term.allows_fresh_nodes(names));
         Self { nodes, terms: for_fresh.map(|term| term.expressions.clone()).collect() }
+    }
+}
+
+/// What kube-scheduler has begun to give a pod that is still pending is not in its own way: its reservation, and the claim for its
+/// extended resources, which is made anew for each attempt.
+fn give_back(devices: &mut Devices, number: u32, claim: &ResourceClaim, named: &ClaimName, pod: &str) {
+    let state = &mut devices.claims[number as usize];
+    let is_reserved = claim.status.reserved_for.iter().any(|one| one.resource == "pods" && one.name == pod);
+    state.reservations = state.reservations.saturating_sub(u32::from(is_reserved));
+    if let Some(Held { devices: HeldDevices::Live(allocation), .. }) =
+        state.held.take_if(|_| !named.name.is_some()).as_deref()
+    {
+        devices.usage.release(&devices.inventory, allocation);
     }
 }
 

@@ -57,6 +57,7 @@ impl Builder {
         let mut daemons = self.daemons(&sources);
         let estimated_types = self.complete_types(&sources, &pools);
         self.know_resources(&sources);
+        self.expect_devices(&sources);
         let mut nodes = self.nodes(&sources, &pools, now, &options, knows_prices);
         let selection = Selection::new(nodes.iter().map(|node| (node.name, &*node.labels, &*node.taints)));
         if purpose == Purpose::Fit {

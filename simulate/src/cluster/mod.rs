@@ -24,6 +24,7 @@ pub(crate) mod requests;
 mod selection;
 pub(crate) mod shape;
 mod source;
+mod starting;
 mod taint;
 pub(crate) mod topology;
 mod volumes;

@@ -16,6 +16,7 @@ use crate::cluster::shape::{HostPort, Shape};
 use crate::cluster::{Node, Pod, Pool, Selection, Taint};
 use crate::devices::{Allocation, Usage};
 use crate::names::{Name, Names};
+use crate::objects::ResourceSliceSpec;
 use crate::quantity::for_people;
 use crate::reason::Why;
 use crate::template::PodSource;
@@ -50,6 +51,12 @@ impl Outcome {
 }
 
 impl Carried {
+    /// One of its pods takes devices of which nobody can tell which.
+    pub(crate) fn has_unknown_claims(&self) -> bool {
+        let is_unknown = |outcome: &Outcome| matches!(outcome, Outcome::Unpredictable(doubt) if doubt.why.reason != Reason::StaticPodClaim);
+        self.pods.iter().any(|(_, outcome)| is_unknown(outcome))
+    }
+
     /// A node of which pods can have this much has room for it.
     pub(crate) fn fits_into(&self, allocatable: &[i64]) -> bool {
         self.requests.iter().zip(allocatable).all(|(taken, has)| taken <= has)
@@ -111,6 +118,15 @@ impl Predictor<'_> {
         self.daemons.iter().map(wants).collect()
     }
 
+    /// What pods can have of a node like this one, whose device plugins find all their devices healthy.
+    pub(crate) fn allocatable(&self, model: &Model) -> Box<[i64]> {
+        let (has, capacity) = (&self.allocatables[model.node as usize], &self.capacities[model.node as usize]);
+        let amounts = self.resources.iter().zip(has.iter().zip(capacity));
+        amounts
+            .map(|(name, (has, all))| if self.names.text(*name).contains('/') { *has.max(all) } else { *has })
+            .collect()
+    }
+
     /// The static pods of a pool, which need no scheduler and come first.
     pub(crate) fn static_pods(&mut self, model: &Model) -> Vec<Arc<Daemon>> {
         model.static_pods(self.names, self.nodes, self.pods).into_iter().map(Arc::new).collect()
@@ -153,7 +169,22 @@ impl Predictor<'_> {
         let node = |number: &u32| &self.nodes[*number as usize];
         let is_alike = |peer: &u32| node(peer).instance_type == node(&model.node).instance_type;
         let peers: Vec<u32> = model.peers.iter().copied().filter(is_alike).collect();
-        let slices: Vec<_> = peers.iter().map(|peer| self.published.of(self.names.text(node(peer).name))).collect();
+        let name = |number: &u32| self.names.text(node(number).name);
+        let mut slices: Vec<_> = peers.iter().map(|peer| self.published.of(name(peer))).collect();
+        // A driver that all others have has not started on the model yet.
+        if let [own, others @ ..] = &mut *slices
+            && let Some((next, first)) = peers.get(1).zip(others.first())
+        {
+            let has = |slices: &[ResourceSliceSpec], driver: &str| slices.iter().any(|slice| slice.driver == driver);
+            let is_late = |slice: &&ResourceSliceSpec| {
+                !has(own, &slice.driver) && others.iter().all(|other| has(other, &slice.driver))
+            };
+            let mut late: Vec<_> = first.iter().filter(is_late).cloned().collect();
+            for slice in &mut late {
+                slice.pool.name = slice.pool.name.replacen(name(next), name(&model.node), 1);
+            }
+            own.append(&mut late);
+        }
         let origin = Origin::Node(self.names.text(node(&model.node).name).to_owned(), peers);
         Machine::like(&mut self.devices.catalog, origin, &slices)
     }

@@ -68,12 +68,7 @@ impl Machine {
 
     /// With the slices that somebody has written down for its type.
     pub(crate) fn of_type(catalog: &mut Catalog, given: &[ResourceSliceSpec]) -> Self {
-        let mut slices = given.to_vec();
-        for slice in &mut slices {
-            let of_pool =
-                given.iter().filter(|other| (&other.driver, &other.pool.name) == (&slice.driver, &slice.pool.name));
-            slice.pool.resource_slice_count.get_or_insert(of_pool.count() as i64);
-        }
+        let slices = with_counts(given);
         let identifying = identifying(std::slice::from_ref(&slices));
         Self::new(catalog, Origin::InstanceType, slices, identifying)
     }
@@ -107,6 +102,17 @@ impl Machine {
             _ => format!("{node}/{pool}"),
         }
     }
+}
+
+/// Slices that somebody has written down, with the count of their pool where that is left out.
+pub(crate) fn with_counts(given: &[ResourceSliceSpec]) -> Vec<ResourceSliceSpec> {
+    let mut slices = given.to_vec();
+    for slice in &mut slices {
+        let of_pool =
+            given.iter().filter(|other| (&other.driver, &other.pool.name) == (&slice.driver, &slice.pool.name));
+        slice.pool.resource_slice_count.get_or_insert(of_pool.count() as i64);
+    }
+    slices
 }
 
 /// A pool as it is called on the model.
@@ -147,6 +153,14 @@ fn identifying(nodes: &[Vec<ResourceSliceSpec>]) -> BTreeSet<String> {
 
 /// Gives it a value that no live device has. Those that were equal stay so, as the parts of one device have its UUID.
 fn renew(value: &mut DeviceAttribute) {
-    value.string.iter_mut().chain(&mut value.strings).for_each(|text| text.push_str(FRESH));
+    for text in value.string.iter_mut().chain(&mut value.strings) {
+        // What says its kind stays, as `GPU-` or `MIG-`. The rest is spelt in letters that no hexadecimal number has.
+        let kind = text
+            .find('-')
+            .filter(|end| text[..*end].bytes().all(|byte| byte.is_ascii_uppercase()))
+            .map_or(0, |end| end + 1);
+        let rest = text.split_off(kind);
+        text.extend(rest.bytes().flat_map(|byte| [byte >> 4, byte & 15]).map(|half| char::from(b'g' + half)));
+    }
     value.int.iter_mut().chain(&mut value.ints).for_each(|number| *number = !*number);
 }

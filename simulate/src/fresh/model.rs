@@ -74,7 +74,8 @@ impl Model {
     /// Its labels, on a node of this name.
     pub(crate) fn labels(&self, names: &Names, nodes: &[Node], name: Name) -> Labels {
         let model = &nodes[self.node as usize];
-        let is_its_name = |key, value| value == model.name || names.text(key) == HOSTNAME;
+        let is_its_name =
+            |key, value| (value == model.name && !is_zonal(names.text(key))) || names.text(key) == HOSTNAME;
         model.labels.iter().map(|(key, value)| (*key, if is_its_name(*key, *value) { name } else { *value })).collect()
     }
 
@@ -108,6 +109,11 @@ impl Model {
         };
         found.into_iter().map(daemon).collect()
     }
+}
+
+/// The label tells a node's zone. Providers and CSI drivers each have their own for it.
+pub(crate) fn is_zonal(key: &str) -> bool {
+    super::machine::id(key).starts_with("zone")
 }
 
 /// What a static pod is called on all nodes: the kubelet adds its node's name (`pkg/kubelet/config/common.go`).

@@ -131,9 +131,10 @@ impl NewNode {
     }
 
     fn of_types(cluster: &Cluster, template: u32, types: Vec<(u32, u32)>, name: Name) -> Self {
-        let mut requirements = cluster.offers.templates[template as usize].requirements.clone();
-        if let Some(host) = cluster.host {
-            requirements.add(&cluster.names, host, &Requirement::one_of(vec![name]));
+        let of = &cluster.offers.templates[template as usize];
+        let mut requirements = of.requirements.clone();
+        for key in cluster.host.iter().chain(&of.named_by) {
+            requirements.add(&cluster.names, *key, &Requirement::one_of(vec![name]));
         }
         let requests = vec![0; cluster.resources.len()];
         Self { template, requirements, types, requests, ports: Vec::new(), devices: Vec::new(), name }

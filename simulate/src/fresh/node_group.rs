@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_core::labels::{HOSTNAME, ZONE};
+use belay_core::labels::HOSTNAME;
 
 use super::carried::{Empty, Likeness, Predictor};
-use super::model::Model;
+use super::model::{Model, is_zonal};
 use super::offers::Template;
 use super::{Offer, Offers, Requirement, Requirements, Type, host_name};
 use crate::cluster::expression::{Expression, Labels, value_of};
@@ -32,13 +32,15 @@ impl Predictor<'_> {
             let Some(there) = there.map(|there| &nodes[there.node as usize]) else { continue };
             let labels = in_zone(names, &model.labels(names, nodes, host_name(0)), &there.labels);
             let mut requirements = Requirements::default();
-            for (key, value) in labels.iter().filter(|(key, _)| *key != host) {
+            for (key, value) in labels.iter().filter(|(_, value)| *value != host_name(0)) {
                 requirements.add(names, *key, &Requirement::one_of(vec![*value]));
                 values.entry(*key).or_default().push(*value);
             }
+            template.named_by =
+                labels.iter().filter(|(_, value)| *value == host_name(0)).map(|(key, _)| *key).collect();
             let likeness = Likeness { name: host_name(0), labels, taints: template.taints.clone() };
             let matches = |names: &Names, term: &[Expression]| likeness.matches(names, term);
-            let allocatable = &self.allocatables[model.node as usize];
+            let allocatable = &self.allocatable(&model);
             let empty = Empty { allocatable, machine: machine.clone(), matches: &matches };
             let wanted = self.daemon_sets(&likeness, Some(&model));
             template.types.push((offers.types.len() as u32, template.carried.len() as u32));
@@ -66,11 +68,10 @@ impl Likeness {
     }
 }
 
-/// The labels of the model, in the zone of another node. Providers and CSI drivers each have their own for it.
+/// The labels of the model, in the zone of another node.
 fn in_zone(names: &Names, model: &[(Name, Name)], other: &[(Name, Name)]) -> Labels {
-    let is_zonal = |key: Name| names.text(key) == ZONE || super::machine::id(names.text(key)).starts_with("zone");
     model
         .iter()
-        .map(|(key, value)| (*key, value_of(other, *key).filter(|_| is_zonal(*key)).unwrap_or(*value)))
+        .map(|(key, value)| (*key, value_of(other, *key).filter(|_| is_zonal(names.text(*key))).unwrap_or(*value)))
         .collect()
 }

@@ -19,7 +19,7 @@ use crate::objects;
 const NODES: &str = "nodes";
 
 /// What tells apart what the types of one pool carry: the DaemonSets, the machine, the resources that it has by their classes,
-/// and the type itself where it is too small for all.
+/// and the type itself where it is too small for all, or where its labels say whether a shared claim can be had.
 type CarriedKey = (Vec<bool>, *const super::Machine, Vec<bool>, Option<Name>);
 
 impl Predictor<'_> {
@@ -40,17 +40,24 @@ impl Predictor<'_> {
             }
             let of_type = its.iter().copied().filter(|node| nodes[*node as usize].instance_type == Some(one.name));
             let model = Model::among(self.names, nodes, of_type);
+            let machine = self.machine(model.as_ref(), Some(one.name));
+            // The labels that an operator gives a node for its devices, a machine of another type with such devices gets too.
+            let is_akin =
+                |node: &u32| self.published.has_driver_of(self.names.text(nodes[*node as usize].name), &machine.slices);
+            let model = model.or_else(|| Model::among(self.names, nodes, its.iter().copied().filter(is_akin)));
             let wanted = self.possible_daemon_sets(offers, &template, one, model.as_ref());
             let matches = |names: &Names, term: &[Expression]| offers.can_match(names, &template, one, term);
-            let machine = self.machine(model.as_ref(), Some(one.name));
             let empty = Empty { allocatable: &one.allocatable, machine, matches: &matches };
             let by_class = self.devices.by_class.iter().map(|resource| is_by_class(&one.allocatable, *resource));
-            let mut key = (wanted, Arc::as_ptr(&empty.machine), by_class.collect(), None);
+            let mut claims =
+                self.daemons.iter().zip(&wanted).filter_map(|(daemon, is_wanted)| daemon.claims.filter(|_| *is_wanted));
+            let shares = claims.any(|claims| self.devices.of_pods[claims as usize].shared().next().is_some());
+            let mut key = (wanted, Arc::as_ptr(&empty.machine), by_class.collect(), shares.then_some(one.name));
             let holds = |carried: &Carried| carried.fits_into(&one.allocatable);
             let place = known.get(&key).copied().filter(|place| holds(&all[*place as usize]));
             let place = place.unwrap_or_else(|| {
                 let carried = self.as_karpenter_counts(self.carry(&empty, &static_pods, &key.0));
-                key.3 = (!holds(&carried)).then_some(one.name);
+                key.3 = key.3.or((!holds(&carried)).then_some(one.name));
                 all.push(carried);
                 *known.entry(key).or_insert(all.len() as u32 - 1)
             });
@@ -137,7 +144,12 @@ impl Predictor<'_> {
             self.daemons.iter().map(|daemon| could_get(&self.shapes[daemon.shape as usize])).collect();
         if let Some(model) = model.filter(|model| nodes[model.node as usize].is_healthy()) {
             let name = super::host_name(0);
-            let likeness = Likeness { name, labels: model.labels(names, nodes, name), taints: template.taints.clone() };
+            let mut labels = model.labels(names, nodes, name);
+            for (key, value) in &mut labels {
+                let of_type = one.requirements.get(*key).filter(|of_type| !of_type.has(names, *value));
+                *value = of_type.and_then(|of_type| of_type.values().first().copied()).unwrap_or(*value);
+            }
+            let likeness = Likeness { name, labels, taints: template.taints.clone() };
             wanted.iter_mut().zip(self.daemon_sets(&likeness, Some(model))).for_each(|(one, other)| *one |= other);
         }
         wanted

@@ -87,6 +87,8 @@ pub(crate) struct Template {
     pub(crate) carried: Vec<Carried>,
     /// Only its live nodes tell of it, and whoever launches it heeds no wishes of pods.
     pub(crate) is_of_group: bool,
+    /// The labels that hold a node's own name, beside the usual one.
+    pub(crate) named_by: Vec<Name>,
     /// What is left of the pool's limits, and how many nodes.
     pub(crate) limits: Vec<(Resource, i64)>,
     pub(crate) nodes_left: Option<i64>,
@@ -95,7 +97,17 @@ pub(crate) struct Template {
 impl Template {
     pub(super) fn new(pool: u32, requirements: Requirements, taints: Box<[Taint]>) -> Self {
         let (types, carried, limits) = (Vec::new(), Vec::new(), Vec::new());
-        Self { pool, requirements, taints, types, carried, is_of_group: false, limits, nodes_left: None }
+        Self {
+            pool,
+            requirements,
+            taints,
+            types,
+            carried,
+            is_of_group: false,
+            named_by: Vec::new(),
+            limits,
+            nodes_left: None,
+        }
     }
 
     pub(crate) fn has_limits(&self) -> bool {

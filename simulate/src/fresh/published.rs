@@ -86,6 +86,13 @@ impl<'a> Published<'a> {
         pools.into_values().flatten().collect()
     }
 
+    /// A node has devices of its own from the driver of one of these.
+    pub(crate) fn has_driver_of(&self, node: &str, slices: &[ResourceSliceSpec]) -> bool {
+        slices
+            .iter()
+            .any(|slice| self.of_nodes.get(node).into_iter().flatten().any(|(driver, _)| *driver == slice.driver))
+    }
+
     /// What was true of the device that a claim got for this request.
     fn selectors(&self, claim: &ResourceClaim, request: &str) -> BTreeSet<String> {
         let (main, alternative) = request.split_once('/').unwrap_or((request, ""));

@@ -2,9 +2,10 @@
 
 use super::machine::{Machine, Origin, pool_of_model};
 use crate::Reason;
-use crate::cluster::claims::{Devices, PodClaims, Unallocated};
+use crate::cluster::claims::{Devices, PodClaims, Selects, Unallocated};
 use crate::devices::{DeviceId, Fault, Refusal, Spec};
 use crate::names::{Name, Names};
+use crate::objects::Kind;
 use crate::reason::Why;
 
 /// What cannot be told of a claim.
@@ -41,6 +42,9 @@ impl Judge<'_> {
                 Some(fault @ Fault::InvalidSelector { .. }) => {
                     vec![Finding::Doubt(Reason::InvalidSelector, fault.to_string())]
                 }
+                Some(Fault::ClassNotFound { .. }) if self.devices.unread.contains(&Kind::DeviceClass) => {
+                    vec![Finding::Doubt(Reason::UnknownDevices, "no DeviceClass was read".into())]
+                }
                 Some(_) => vec![Finding::Nothing],
                 None if refusal.is_given_up() && refusal.claim() == number => {
                     vec![Finding::Doubt(
@@ -67,23 +71,21 @@ impl Judge<'_> {
     }
 
     fn findings(&self, spec: Spec) -> Vec<Finding> {
-        let catalog = &self.devices.catalog;
-        let (own, live) =
-            (self.machine.inventory.selected(catalog, spec), self.devices.inventory.selected(catalog, spec));
-        own.iter().zip(&live).map(|(own, live)| self.finding(spec, own.request, &own.devices, &live.devices)).collect()
+        let (own, live) = (self.machine.inventory.selected(&self.devices.catalog, spec), self.devices.selects(spec));
+        own.iter().zip(&*live).map(|(own, live)| self.finding(spec, own.request, &own.devices, live)).collect()
     }
 
-    fn finding(&self, spec: Spec, request: &str, own: &[DeviceId], live: &[DeviceId]) -> Finding {
-        let live = || live.iter().map(|device| self.devices.inventory.device(*device));
-        let own_drivers = own.iter().map(|device| self.machine.inventory.device(*device).driver);
+    fn finding(&self, spec: Spec, request: &str, own: &[DeviceId], live: &Selects) -> Finding {
         // In the slices that are missing there may be what other nodes have of that driver.
-        let drivers = || own_drivers.clone().chain(live().map(|device| device.driver));
-        let unusable =
-            self.machine.inventory.unusable_pools().find(|pool| drivers().any(|driver| driver == pool.driver));
+        let is_asked = |driver: &str| {
+            live.drivers.contains(driver)
+                || own.iter().any(|device| self.machine.inventory.device(*device).driver == driver)
+        };
+        let unusable = self.machine.inventory.unusable_pools().find(|pool| is_asked(pool.driver));
         if let Some(pool) = unusable {
             return Finding::Doubt(Reason::IncompletePool, incomplete(pool.driver, pool.pool, pool.why));
         }
-        if let Some(device) = live().find(|device| !device.is_local) {
+        if let Some(device) = live.non_local.map(|device| self.devices.inventory.device(device)) {
             let (driver, pool, name) = (device.driver, device.pool, device.name);
             let what = format!("the request {request} selects {driver}/{pool}/{name}, which no node brings with it");
             return Finding::Doubt(Reason::NonLocalDevice, what);
@@ -92,7 +94,12 @@ impl Judge<'_> {
             return Finding::Local;
         }
         let is_of_its_kind = match &self.machine.origin {
-            Origin::Node(_, peers) => live().any(|device| device.node.is_some_and(|node| peers.contains(&node))),
+            Origin::Node(..)
+                if self.machine.slices.is_empty() && self.devices.unread.contains(&Kind::ResourceSlice) =>
+            {
+                return Finding::Doubt(Reason::UnknownDevices, "no ResourceSlice was read".into());
+            }
+            Origin::Node(_, peers) => peers.iter().any(|node| live.nodes.contains(*node)),
             Origin::InstanceType => true,
             Origin::Unknown => {
                 let what =

@@ -38,11 +38,13 @@ impl Claims {
     }
 
     /// A pod goes: a claim that nobody else has gives its devices back (`pkg/controller/resourceclaim`, `syncClaim`).
+    /// One that several have stays where it is even if all of them go: they may go one by one, each waiting for the one before.
     pub(super) fn release(&mut self, cluster: &Cluster, pod: u32) {
         for number in cluster.pods[pod as usize].holds.iter().map(|number| *number as usize) {
+            let is_alone = cluster.devices.claims[number].reservations == 1;
             let state = self.change(number);
             state.reservations = state.reservations.saturating_sub(1);
-            if let Some(held) = if state.reservations == 0 { state.held.take() } else { None } {
+            if let Some(held) = state.held.take_if(|_| is_alone) {
                 self.count(cluster, &held, false);
                 self.changes.push(Change::Released(held));
             }
@@ -98,8 +100,9 @@ impl Claims {
         self.changes.clear();
     }
 
-    /// Keeps the nodes from which those claims can be had that are allocated already.
-    pub(super) fn keep_reachable(&self, open: &mut NodeSet, claims: &PodClaims) {
+    /// Keeps the nodes from which those claims can be had that are allocated already, and of whose devices it is known who has them.
+    pub(super) fn keep_reachable(&self, cluster: &Cluster, open: &mut NodeSet, claims: &PodClaims) {
+        open.take_out(&cluster.devices.unknown);
         for state in claims.shared().map(|(_, number)| &self.states[number]) {
             if state.reservations >= MOST_RESERVATIONS {
                 open.clear();
@@ -132,6 +135,11 @@ impl<'a> Simulator<'a> {
     /// What a pod claims, if anything.
     pub(crate) fn claims_of(&self, pod: u32) -> Option<&'a PodClaims> {
         self.cluster.pods[pod as usize].devices.map(|number| &self.cluster.devices.of_pods[number as usize])
+    }
+
+    /// It has ResourceClaims, rather than the resources of a device plugin that a class could back too.
+    pub(super) fn has_claims(&self, pod: u32) -> bool {
+        !self.cluster.pods[pod as usize].holds.is_empty() || self.claims_of(pod).is_some_and(PodClaims::are_named)
     }
 
     /// Gives a pod its devices on a node that was found to have them.

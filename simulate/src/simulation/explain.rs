@@ -12,7 +12,7 @@ impl Simulator<'_> {
     /// Why a pod has no place as things stand now. What alone keeps it off a node says more than what keeps it off most.
     pub(super) fn why(&mut self, pod: u32) -> Why {
         let of = &self.cluster.pods[pod as usize];
-        if of.devices.is_some() && self.bounds.keeps_claims {
+        if self.has_claims(pod) && self.bounds.keeps_claims {
             let message = "it claims devices, and Karpenter leaves such a pod where it is (search: Prefixes)".into();
             return Why { reason: Reason::Devices, message };
         }

@@ -1,6 +1,8 @@
 //! The first node that exists and takes a pod.
 
-use super::{Level, Simulator};
+use std::cell::OnceCell;
+
+use super::{Level, Simulator, level};
 use crate::cluster::Pod;
 use crate::cluster::claims::Unallocated;
 use crate::cluster::shape::Shape;
@@ -32,7 +34,7 @@ impl Simulator<'_> {
         }
         let (shape, claims) = (self.cluster.shape(of), self.claims_of(pod));
         if let Some(claims) = claims {
-            self.claims.keep_reachable(&mut open, claims);
+            self.claims.keep_reachable(self.cluster, &mut open, claims);
         }
         let mut lacking = self.take_lacking(of);
         if let Some(lacking) = &lacking {
@@ -43,8 +45,14 @@ impl Simulator<'_> {
         let mut unallocated = Unallocated::default();
         let takes = |node| self.has_ports(node, shape) && self.can_attach(node, of);
         let mut refusal = |node| self.claims.allocate(self.cluster, claims?, node, &mut unallocated).err();
+        let required = OnceCell::new();
+        let is_asked = |node| {
+            // What keeps a plan's pods off a node is nothing to kube-scheduler.
+            let required = required.get_or_init(|| level::required(self.cluster, of.shape));
+            self.takes_some.contains(node) && required.open.contains(node) && of.only_on.is_none_or(|own| own == node)
+        };
         // Where a selector fails on one node that kube-scheduler asks, it gives the pod up on all.
-        let mut asked = failing.into_iter().flat_map(NodeSet::iter).filter(|node| open.contains(*node));
+        let mut asked = failing.into_iter().flat_map(NodeSet::iter).filter(|node| is_asked(*node));
         let is_given_up = asked.any(|node| {
             free.has(node, &shape.requests) && takes(node) && refusal(node).is_some_and(Refusal::is_for_all_nodes)
         });

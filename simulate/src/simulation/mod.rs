@@ -324,11 +324,11 @@ impl<'a> Simulator<'a> {
 
     fn place(&mut self, pod: u32) -> Result<(), Cause> {
         let of = &self.cluster.pods[pod as usize];
-        if (of.devices.is_some() && self.bounds.keeps_claims) || self.lacks_an_object(pod).is_some() {
+        if (self.has_claims(pod) && self.bounds.keeps_claims) || self.lacks_an_object(pod).is_some() {
             return Err(Cause::NoPlace);
         }
         // For a pending pod that claims devices Karpenter launches nothing by default.
-        let may_launch = self.is_karpenters && !(of.is_waiting && of.devices.is_some());
+        let may_launch = self.is_karpenters && !(of.is_waiting && self.has_claims(pod));
         let levels = self.levels_of(of.shape);
         for level in &*levels {
             if let Some(node) = self.find(pod, level) {

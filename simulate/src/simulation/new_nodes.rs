@@ -67,8 +67,13 @@ impl Simulator<'_> {
 
     /// A new node with one more pod on it.
     pub(super) fn with(&self, node: &NewNode, pod: u32, level: &Level) -> Result<NewNode, Refusal> {
-        let node = self.without_claims(node, pod, level)?;
+        let mut node = self.without_claims(node, pod, level)?;
         let Some(claiming) = self.claiming(pod) else { return Ok(node) };
+        // `fit` says what it cannot tell; a plan gives no node up for one whose devices may be taken.
+        if !self.removed.is_empty() && self.has_claims(pod) {
+            let carried = &self.cluster.offers.templates[node.template as usize].carried;
+            node.types.retain(|(_, number)| !carried[*number as usize].has_unknown_claims());
+        }
         if self.kept_off_fresh(&node, pod).is_some() {
             return Err(Refusal::SharedClaim);
         }

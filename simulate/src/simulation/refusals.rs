@@ -101,7 +101,7 @@ impl Simulator<'_> {
     fn with_devices(&mut self, pod: u32, asked: &NodeSet) -> NodeSet {
         let (cluster, mut open) = (self.cluster, self.cluster.selection.all());
         let Some(claims) = self.claims_of(pod) else { return open };
-        self.claims.keep_reachable(&mut open, claims);
+        self.claims.keep_reachable(cluster, &mut open, claims);
         let known = self.take_lacking(&cluster.pods[pod as usize]);
         if let Some(lacking) = &known {
             open.take_out(lacking);
@@ -144,6 +144,9 @@ impl Simulator<'_> {
     /// Why a node has no devices for a pod.
     fn no_devices(&self, pod: u32, node: u32) -> Option<String> {
         let (names, devices, claims) = (&self.cluster.names, &self.cluster.devices, self.claims_of(pod)?);
+        if devices.unknown.contains(node) {
+            return Some("the ResourceClaims were not read, so nobody knows which devices its pods have".to_owned());
+        }
         devices.kept_off(names, claims, &self.claims.states, |reach| reach.nodes.contains(node)).or_else(|| {
             let mut unallocated = Unallocated::default();
             let refusal = self.claims.allocate(self.cluster, claims, node, &mut unallocated).err()?;

@@ -143,7 +143,8 @@ impl Simulator<'_> {
         let counts = &self.counts[number as usize];
         let (of_node, of_pod) = (node.of(domains.key), level.strict.of(domains.key));
         let counts_itself = self.counts_itself(pod, number);
-        let mut known: Vec<Name> = if domains.is_host {
+        let is_its_name = domains.is_host || self.cluster.host.is_some_and(|host| node.get(host) == Some(&*of_node));
+        let mut known: Vec<Name> = if is_its_name {
             of_node.values().to_vec()
         } else {
             domains.values.iter().map(|domain| domain.value).chain(counts.iter().map(|(value, _)| value)).collect()

@@ -8,7 +8,7 @@ use super::Predicted;
 use crate::cluster::Cluster;
 use crate::cluster::claims::is_by_class;
 use crate::fresh::machine::id;
-use crate::fresh::model::static_name;
+use crate::fresh::model::{is_zonal, static_name};
 use crate::fresh::published::Published;
 use crate::objects::DeviceAttribute;
 use crate::quantity::for_people;
@@ -90,7 +90,7 @@ fn facts(cluster: &Cluster, published: &Published<'_>, one: &Predicted, number: 
     for (key, value) in node.labels.iter().filter(|(_, value)| *value != node.name) {
         let key = cluster.text(*key);
         // A pool spans zones, and that is no news.
-        if key != HOSTNAME && id(key) != id(INSTANCE_TYPE) && !id(key).starts_with("zone") {
+        if key != HOSTNAME && id(key) != id(INSTANCE_TYPE) && !is_zonal(key) {
             facts.insert((7, format!("label {key}")), format!("{:?}", cluster.text(*value)));
         }
     }

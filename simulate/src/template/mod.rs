@@ -111,9 +111,9 @@ fn predict(cluster: &mut Cluster, rest: &Rest, subjects: &[Subject]) -> Vec<Pred
         let (model, mut labels, instance_type, allocatable) = match (of_pool, model) {
             (Some(of_pool), _) => (None, of_pool.labels.into_vec(), of_pool.instance_type, of_pool.allocatable),
             (None, model) => {
-                let node = model.as_ref()?.node as usize;
+                let (node, allocatable) = (model.as_ref()?.node as usize, predictor.allocatable(model.as_ref()?));
                 let labels = model.as_ref()?.labels(predictor.names, nodes, name).into_vec();
-                (model, labels, nodes[node].instance_type, Some(predictor.allocatables[node].clone()))
+                (model, labels, nodes[node].instance_type, Some(allocatable))
             }
         };
         let host = predictor.names.intern(belay_core::labels::HOSTNAME);
@@ -173,13 +173,12 @@ fn first_launched(cluster: &Cluster, template: &Template) -> OfPool {
     let one = |number: u32| &cluster.offers.types[number as usize];
     let mut types: Vec<u32> = template.types.iter().map(|(number, _)| *number).collect();
     price::by_price(cluster, &template.requirements, &mut types);
-    let holds = |number: &&u32| {
+    let pending = |number: &&u32| {
         let carried = template.types.iter().filter(|(other, _)| other == *number);
-        carried
-            .into_iter()
-            .all(|(_, carried)| template.carried[*carried as usize].fits_into(&one(**number).allocatable))
+        let pods = carried.flat_map(|(_, carried)| &template.carried[*carried as usize].pods);
+        pods.filter(|(_, outcome)| !outcome.takes_room()).count()
     };
-    let chosen = types.iter().find(holds).or(types.first()).map(|number| one(*number));
+    let chosen = types.iter().min_by_key(pending).map(|number| one(*number));
     let mut all: Requirements = template.requirements.clone();
     if let Some(chosen) = chosen {
         let price = |offer: &&crate::fresh::Offer| offer.price.unwrap_or(f64::MAX);

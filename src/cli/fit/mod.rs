@@ -88,6 +88,11 @@ impl FitArgs {
         };
         let mut input = self.input.read(&self.connect, &self.belay, &mut see).await?;
         objects.into_each().for_each(|object| input.builder.take_new(object));
+        if is_about_namespace && named.is_empty() {
+            write_err(format!(
+                "no pod of the namespace {namespace:?} is pending; without -n all namespaces are asked about"
+            ));
+        }
         // A namespace without pending pods is no question about those of all others.
         let has_manifests = !sources.is_empty() || is_about_namespace && named.is_empty();
         ask(input, Question { named, pods, daemon_sets, has_manifests })

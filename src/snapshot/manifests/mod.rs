@@ -164,6 +164,7 @@ impl Manifests {
         applied.daemon_sets = daemon_sets.into_values().collect();
         applied.remarks =
             self.without_pods.iter().map(|name| format!("{name} holds nothing that makes pods")).collect();
+        applied.remarks.extend(applied.objects.0.values().filter_map(|new| without_requests(&new.object)));
         applied.make(&workloads, &places)?;
         Ok(applied)
     }
@@ -173,6 +174,19 @@ impl Manifest {
     fn is_about_pods(&self) -> bool {
         matches!(self, Self::Workload(_) | Self::Object(Object::DaemonSet(_)))
     }
+}
+
+/// Kubernetes allows a claim for nothing, but it is seldom meant.
+fn without_requests(object: &Object) -> Option<String> {
+    let (spec, path) = match object {
+        Object::ResourceClaim(claim) => (&claim.spec, "spec"),
+        Object::ResourceClaimTemplate(template) => (&template.spec.spec, "spec.spec"),
+        _ => return None,
+    };
+    let (kind, meta) = (object.kind().name(), object.metadata());
+    let remark =
+        || format!("{kind} {}/{} asks for no device: it has no {path}.devices.requests", meta.namespace, meta.name);
+    spec.devices.requests.is_empty().then(remark)
 }
 
 fn key(object: &Object) -> (Kind, String, String) {

@@ -94,6 +94,7 @@ fn what_cannot_be_told_of_a_selector_stays_with_its_pod() {
         ("device.attributes['gpu.example.com'].uuid == 'GPU-a-0'", Some(Reason::PinnedDevice), "-"),
         ("device.attributes['gpu.example.com'].uuid != 'GPU-a-0'", None, "gpu (new 1)"),
         ("device.attributes['gpu.example.com'].uuid.startsWith('GPU-')", None, "gpu (new 1)"),
+        ("device.attributes['gpu.example.com'].uuid.startsWith('GPU-a-')", Some(Reason::PinnedDevice), "-"),
         ("device.attributes['gpu.example.com'].model == 'h100'", None, "-"),
         ("device.attributes['gpu.example.com'].unknown == 1", None, "-"),
         ("device.attributes[", Some(Reason::InvalidSelector), "-"),
@@ -219,7 +220,7 @@ fn a_pool_of_whose_machines_nothing_tells_is_unpredictable_and_one_that_is_known
         &spec(own("one")),
     );
     assert_eq!(doubts(&scene.fit()), [("shop/train-1", Reason::UnknownDevices)]);
-    let known = scene.clone().node("a", "gpu", &json!({})).offer("m8", 8, 0.2, &["a"]).fit();
+    let known = scene.clone().node("a", "gpu", &json!({})).fabric(1).offer("m8", 8, 0.2, &["a"]).fit();
     assert_eq!((doubts(&known), because(&known)), (vec![], vec!["Devices 1".to_owned(), "Devices gpu".to_owned()]));
     assert_eq!(fresh(&scene.bringing(gpus("", 1)).fit()), [("gpu", 1)]);
 }
@@ -234,4 +235,61 @@ fn a_device_that_its_driver_hides_while_it_is_allocated_is_on_a_fresh_node() {
     let scene = scene.claim_template("a100", &template).pending("train", 2, "1", &spec(own("a100")));
     assert_eq!(fresh(&scene.fit()), [("gpu", 2)]);
     assert_eq!(fresh(&scene.without(&["ResourceSlice"]).fit()), [("gpu", 2)]);
+}
+
+#[test]
+fn a_node_that_is_starting_is_expected_to_bring_the_devices_of_its_type() {
+    let starting = json!({"metadata": {"labels": {"karpenter.sh/initialized": "false"}}});
+    let scene = Scene::with_classes().pool("gpu", &json!({})).node("b", "gpu", &starting).pending(
+        "train",
+        2,
+        "1",
+        &spec(own("one")),
+    );
+    assert_eq!(places(&scene.clone().node("a", "gpu", &json!({})).gpus("a", 2).taken("a", 2).fit()), ["b", "b"]);
+    assert_eq!(places(&scene.offer("m4", 4, 0.1, &["a"]).bringing(gpus("", 2)).fit()), ["b", "b"]);
+}
+
+#[test]
+fn a_fresh_node_has_what_the_driver_or_plugin_of_its_model_has_not_found_yet() {
+    let young = used_up(1).group_node("b", "gpu", &json!({"metadata": {"creationTimestamp": "2026-12-24T11:59:59Z"}}));
+    let report = young.pending("train", 1, "1", &spec(own("one"))).fit();
+    assert_eq!(devices(&report.pods[0]), ["one gpu gpu (new 1)/gpu-0"]);
+    let unhealthy = json!({"status": {"capacity": {"example.com/gpu": "4"}, "allocatable": {"example.com/gpu": "3"}}});
+    let asks = spec(json!({"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "4"}}}]}));
+    assert_eq!(
+        places(&Scene::default().group_node("a", "gpu", &unhealthy).pending("train", 1, "0", &asks).fit()),
+        ["gpu (new 1)"]
+    );
+}
+
+#[test]
+fn another_type_with_such_devices_gets_the_daemon_sets_that_select_by_their_label() {
+    let mut selects = own("one");
+    selects["nodeSelector"] = json!({"nvidia.com/gpu.present": "true"});
+    let labelled = json!({"metadata": {"labels": {"nvidia.com/gpu.present": "true"}}});
+    let scene = Scene::with_classes()
+        .pool("gpu", &json!({}))
+        .node("a", "gpu", &labelled)
+        .gpus("a", 1)
+        .daemon_set("agent", "0", &selects);
+    let scene =
+        scene.offer("g2", 4, 0.2, &["a"]).bringing(gpus("", 2)).offer("g4", 4, 0.4, &["a"]).bringing(gpus("", 4));
+    let report = scene.claim_template("two", &[request("gpu", 2)]).pending("train", 1, "1", &spec(own("two"))).fit();
+    assert_eq!(report.fresh_nodes[0].instance_types, ["g4"]);
+}
+
+#[test]
+fn what_a_pending_pod_was_given_already_is_not_in_its_own_way() {
+    let mut reserved = vec![json!({"resource": "pods", "name": "other"}); 255];
+    reserved.push(json!({"resource": "pods", "name": "web-1"}));
+    let scene = used_up(1)
+        .fabric(1)
+        .allocated("net", "fabric", "nic-0", 0)
+        .change("net", &json!({"status": {"reservedFor": reserved}}));
+    assert_eq!(places(&scene.pending("web", 2, "1", &spec(shared("net"))).fit()), ["a", "-"]);
+    let asks = json!({"spec": {"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "1"}}}]},
+        "status": {"extendedResourceClaimStatus": {"resourceClaimName": "a-0"}}});
+    let scene = used_up(1).change("gpu", &spec(json!({"extendedResourceName": "example.com/gpu"})));
+    assert_eq!(places(&scene.pending("train", 1, "0", &asks).fit()), ["a"]);
 }

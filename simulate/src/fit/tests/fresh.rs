@@ -157,3 +157,10 @@ fn of_groups_that_would_do_one_without_devices_grows() {
     let scene = Scene::with_classes().gpu_node("a", 1).group_node("b", "plain", &json!({}));
     assert_eq!(fresh(&scene.pending("web", 3, "4", &json!({})).fit()), [("plain", 1)]);
 }
+
+#[test]
+fn each_fresh_node_has_its_own_name_in_all_labels_that_hold_one() {
+    let scene = full_group().change("a", &json!({"metadata": {"labels": {"topology.topolvm.io/node": "a"}}}));
+    let report = scene.pending("web", 3, "1", &away_from("web", "podAntiAffinity", "topology.topolvm.io/node")).fit();
+    assert_eq!(fresh(&report), [("general", 3)]);
+}

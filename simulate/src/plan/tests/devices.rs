@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::Reason;
 use crate::plan::{Plan, PlanOptions, Search};
 use crate::testing::Scene;
-use crate::testing::devices::{gpus, own, request, shared, spec};
+use crate::testing::devices::{gpus, own, request, selecting, shared, spec};
 
 /// Node `a` has a pod with its one GPU; `b` stays, and has so many.
 fn scene(of_b: usize) -> Scene {
@@ -82,11 +82,44 @@ fn a_device_that_all_nodes_reach_goes_with_its_pod() {
 }
 
 #[test]
-fn a_shared_claim_moves_only_with_all_who_have_it() {
-    let sharing = |reserved| {
-        let scene = scene(1).without(&["Pod", "ResourceClaim"]).allocated("team", "a", "gpu-0", reserved);
-        planned(&scene.pod("train-1", "a", "1", &spec(shared("team"))).pod("train-2", "a", "1", &spec(shared("team"))))
+fn a_claim_that_is_named_moves_with_its_one_pod_and_stays_where_several_have_it() {
+    let scene = |pods| {
+        let scene = scene(1).without(&["Pod", "ResourceClaim"]).allocated("team", "a", "gpu-0", pods);
+        planned(
+            &(0..pods).fold(scene, |scene, pod| scene.pod(&format!("train-{pod}"), "a", "1", &spec(shared("team")))),
+        )
     };
-    assert_eq!(moves(&sharing(2)), ["b", "b"]);
-    assert_eq!(sharing(3).lanes[0].obstacles[0].reason, Reason::Devices);
+    assert_eq!(moves(&scene(1)), ["b"]);
+    assert_eq!(scene(2).lanes[0].obstacles[0].reason, Reason::Devices);
+}
+
+#[test]
+fn no_node_goes_for_devices_of_which_nobody_can_tell_whether_they_are_free() {
+    let held = scene(1).pod("other-1", "b", "1", &json!({})).holding("other-1", "b", "gpu-0");
+    assert_eq!(moves(&planned(&held.without(&["ResourceClaim"]))), [""; 0]);
+    let small = scene(0).fabric(1).offer("m4", 4, 0.1, &["a"]).offer("g1", 2, 0.02, &["a"]).bringing(gpus("", 1));
+    assert_eq!(moves(&planned(&small)), ["gpu (new 1)"]);
+    let mixed = small.claim_template("mixed", &[request("gpu", 1), request("nic", 1)]);
+    assert_eq!(moves(&planned(&mixed.daemon_set("agent", "0", &own("mixed")))), [""; 0]);
+}
+
+#[test]
+fn a_selector_that_fails_on_a_node_to_which_no_pod_may_move_keeps_its_pod_all_the_same() {
+    let scene = scene(1).claim_template("one", &[selecting("device.attributes['gpu.example.com'].model == 'a100'")]);
+    let options = PlanOptions { destinations: crate::plan::Destinations::NodePool, ..PlanOptions::default() };
+    let other = scene.group_node("c", "other", &json!({})).gpus("c", 1);
+    assert_eq!(moves(&other.plan(&options)), ["b"]);
+    assert_eq!(moves(&other.change("c-gpus", &spec(json!({"devices": [{"name": "gpu-0"}]}))).plan(&options)), [""; 0]);
+}
+
+#[test]
+fn a_pod_of_a_device_plugin_moves_with_prefixes_though_a_class_names_its_resource() {
+    let plugin = json!({"status": {"allocatable": {"example.com/gpu": "1"}}});
+    let asks = spec(json!({"containers": [{"name": "main", "resources": {"requests": {"example.com/gpu": "1"}}}]}));
+    let scene = scene(0).without(&["Pod"]).change("a", &plugin).change("b", &plugin).pod("train-1", "a", "0", &asks);
+    let class = json!({"kind": "DeviceClass", "metadata": {"name": "plugin"}, "spec": {"extendedResourceName": "example.com/gpu"}});
+    assert_eq!(
+        moves(&scene.with(class).plan(&PlanOptions { search: Search::Prefixes, ..PlanOptions::default() })),
+        ["b"]
+    );
 }

@@ -153,3 +153,22 @@ fn differences_name_devices_and_attributes_but_not_what_each_machine_has_of_its_
     ];
     assert_eq!(template(&scene).differences, expected);
 }
+
+#[test]
+fn a_pool_without_nodes_is_of_a_type_that_has_the_devices_of_its_daemon_sets() {
+    let scene = Scene::with_classes().pool("gpu", &json!({})).daemon_set("monitor", "0", &own("one"));
+    let scene = scene.offer("m4", 4, 0.1, &["a"]).offer("g4", 4, 1.0, &["a"]).bringing(gpus("", 1));
+    assert_eq!(template(&scene).instance_type.as_deref(), Some("g4"));
+}
+
+#[test]
+fn without_classes_or_slices_in_the_input_a_claim_is_unpredictable_rather_than_refused() {
+    let scene = Scene::with_classes().gpu_node("a", 1).daemon_set("agent", "1", &own("one"));
+    for kind in ["DeviceClass", "ResourceSlice"] {
+        assert_eq!(
+            doubts(&scene.clone().without(&[kind])),
+            [(Some("shop/agent".to_owned()), Reason::UnknownDevices)],
+            "{kind}"
+        );
+    }
+}

@@ -1,0 +1,42 @@
+//! The devices of nodes that Karpenter has launched, and whose drivers have published nothing yet.
+
+use belay_core::labels::INSTANCE_TYPE;
+
+use super::Builder;
+use super::source::Source;
+use crate::fresh::machine::with_counts;
+use crate::fresh::published::Published;
+use crate::objects::{Meta, ResourceSlice, ResourceSliceSpec};
+
+impl Builder {
+    /// Gives such a node the slices of one of its type that has started, else those that are said of the type. Else a pod that
+    /// waits for it would be given one more.
+    pub(super) fn expect_devices(&mut self, sources: &[Source]) {
+        let has_started = |source: &&Source| source.is_initialized(false);
+        if sources.iter().all(|source| has_started(&source)) {
+            return;
+        }
+        let published = Published::new(&self.devices);
+        let mut expected = Vec::new();
+        for meta in sources.iter().filter(|source| !has_started(source)).map(|source| &source.node.metadata) {
+            let Some(name) = meta.label(INSTANCE_TYPE).filter(|_| published.of(&meta.name).is_empty()) else {
+                continue;
+            };
+            let mut started = sources.iter().filter(has_started).map(|source| &source.node.metadata);
+            let of_live =
+                started.find(|other| other.label(INSTANCE_TYPE) == Some(name)).map(|other| published.of(&other.name));
+            let of_type = || Some(with_counts(&self.types.iter().find(|one| one.name == name)?.resource_slices));
+            let slices = of_live.filter(|slices| !slices.is_empty()).or_else(of_type).unwrap_or_default();
+            expected.extend(slices.into_iter().enumerate().map(|(number, spec)| slice_of(&meta.name, number, spec)));
+        }
+        self.devices.slices.extend(expected.into_iter().map(|slice| (slice.metadata.name.clone(), slice)));
+    }
+}
+
+fn slice_of(node: &str, number: usize, mut spec: ResourceSliceSpec) -> ResourceSlice {
+    let is_named_after_its_node = spec.pool.name.is_empty() || spec.pool.name == spec.node_name;
+    spec.pool.name = if is_named_after_its_node { node.to_owned() } else { format!("{node}/{}", spec.pool.name) };
+    node.clone_into(&mut spec.node_name);
+    spec.devices.iter_mut().for_each(|device| device.taints.clear());
+    ResourceSlice { metadata: Meta { name: format!("{node} {number:04}"), ..Meta::default() }, spec }
+}
