@@ -208,12 +208,21 @@ fn what_makes_no_pod_is_said() {
 }
 
 #[test]
+fn a_claim_template_with_one_spec_too_few_is_said_to_ask_for_nothing() {
+    let template = object("resource.k8s.io/v1 ResourceClaimTemplate", "devices: {requests: [{name: gpu}]}");
+    let remarks = applied(&template).unwrap().remarks;
+    assert_eq!(remarks, ["ResourceClaimTemplate shop/web asks for no device: it has no spec.spec.devices.requests"]);
+}
+
+#[test]
 fn a_manifest_that_is_wrong_or_makes_too_much_is_refused() {
     let deployment = |spec: &str| object("apps/v1 Deployment", spec);
     let large = TEMPLATE.replace("web", &"w".repeat(1 << 20));
     let table = [
         (deployment("replicas: -1"), "cannot read web.yaml, line 5: invalid"),
         (deployment("replicas: many"), "cannot read web.yaml, line 5: invalid"),
+        (object("apps/v1 deployment", TEMPLATE), "write kind \"Deployment\" of apiVersion \"apps/v1\""),
+        (object("extensions/v1beta1 Deployment", TEMPLATE), "knows no kind \"Deployment\" of apiVersion \"extensions"),
         (deployment("").replace("name: web", ""), "this Deployment has neither name nor generateName"),
         (
             deployment(&format!("replicas: 20001, {TEMPLATE}")),
