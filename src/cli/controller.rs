@@ -1,5 +1,7 @@
 //! `belay controller`: hands workloads over and keeps statuses and certificates, as long as it leads.
 
+mod plans;
+
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
@@ -95,6 +97,8 @@ pub(super) async fn run(ControllerArgs { server: args, standby_pods }: Controlle
         written,
         remembered,
     };
+    let (winner, _winning_nodes) = tokio::sync::watch::channel(Arc::<[String]>::default());
+    let plans = plans::start(&config.consolidation, &args.namespace, &shared, &watches, winner, &terminate);
     let cost_writes = config.deletion_cost.writes_per_second;
     let ranking = costs.clone().map(|Filled { costs, health, .. }| {
         costs::Loop::new(shared.clone(), costs, health, own_pod(&args), cost_writes)
@@ -120,7 +124,8 @@ pub(super) async fn run(ControllerArgs { server: args, standby_pods }: Controlle
     let serving = tokio::spawn(admin::serve(admin_listener, admin, stop.clone()));
 
     let failed = ended(&tasks, &terminate).await;
-    for task in loops.into_iter().chain(certificates).chain(ranking).chain(responding).chain(probing).chain(standby) {
+    let optional = [certificates, ranking, responding, probing, standby].into_iter().flatten();
+    for task in loops.into_iter().chain(optional).chain(plans) {
         task.await.context("a controller loop failed")?;
     }
     resign.cancel();

@@ -4,8 +4,7 @@
 use std::path::PathBuf;
 
 use belay_simulate::devices::Features;
-use belay_simulate::objects::{Kind, Object};
-use belay_simulate::plan::Unread;
+use belay_simulate::objects::Object;
 use belay_simulate::{Builder, KubernetesVersion, Options, Preferences};
 use clap::{Args, ValueEnum, ValueHint};
 use jiff::Timestamp;
@@ -116,30 +115,15 @@ impl Input {
             see(&object);
             builder.take(object);
         })?;
-        Kind::ALL.iter().filter(|kind| about.has_read(**kind)).for_each(|kind| builder.has_read(*kind));
-        let header = about.header.as_ref();
-        builder.karpenter_metrics(header.and_then(|header| header.karpenter_metrics.clone()).unwrap_or_default());
-        let kubernetes_version = header.and_then(|header| header.server_version.as_deref()?.parse().ok());
-        let now = header.and_then(|header| header.taken_at).unwrap_or_else(Clock::wall);
-        Ok(Self { builder, now, options: Options { kubernetes_version, ..Options::default() }, about })
+        let options = about.inform(&mut builder);
+        let now = about.header.as_ref().and_then(|header| header.taken_at).unwrap_or_else(Clock::wall);
+        Ok(Self { builder, now, options, about })
     }
 }
 
 /// What cannot be told of fresh nodes without Karpenter's metrics.
 pub(super) const WITHOUT_TYPES: (&str, &str) =
     (karpenter_metrics::KIND, "Karpenter's instance types and prices are not known, unless --instance-types has them");
-
-/// Says of what is missing in the input also why, where that is known. `besides` are what is no kind of the planner's, and
-/// what cannot be told without each.
-pub(super) fn tell_why(about: &Read, besides: &[(&str, &str)], unread: &mut Vec<Unread>) {
-    let besides = besides.iter().filter(|(kind, _)| about.why_unread(kind).is_some());
-    unread.extend(besides.map(|&(kind, message)| Unread { kind: kind.to_owned(), message: message.to_owned() }));
-    for unread in unread {
-        if let Some(because) = about.why_unread(&unread.kind) {
-            unread.message = format!("{} ({because})", unread.message);
-        }
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -7,6 +7,7 @@ pub mod costs;
 pub mod index;
 pub mod lease;
 pub mod mounted;
+pub mod objects;
 pub mod owners;
 pub mod pool;
 pub mod probe;

@@ -103,24 +103,33 @@ impl Resources {
 }
 
 /// A kind that is followed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Followed {
     kind: GroupKind,
     version: Option<&'static str>,
+    purpose: Option<&'static str>,
+    config: watcher::Config,
 }
 
 impl Followed {
     /// In this version alone: what another one means is not known. A kind that is served in others only is as if it
     /// were not served.
     pub fn only_in(kind: GroupKind, version: &'static str) -> Self {
-        Self { kind, version: Some(version) }
+        Self { version: Some(version), ..kind.into() }
+    }
+
+    /// For a purpose that tells its watch from others of the kind: the objects with these fields, so many a page.
+    #[must_use]
+    pub fn listed(self, purpose: &'static str, fields: Option<&str>, page: u32) -> Self {
+        let config = watcher::Config { field_selector: fields.map(str::to_owned), ..self.config }.page_size(page);
+        Self { purpose: Some(purpose), config, ..self }
     }
 }
 
 impl From<GroupKind> for Followed {
     /// In the version that the API server prefers.
     fn from(kind: GroupKind) -> Self {
-        Self { kind, version: None }
+        Self { kind, version: None, purpose: None, config: watcher::Config::default() }
     }
 }
 
@@ -152,18 +161,21 @@ struct Lookout {
     resources: Resources,
     kind: GroupKind,
     version: Option<&'static str>,
+    config: watcher::Config,
     health: Health,
     stop: CancellationToken,
 }
 
 impl Lookout {
     fn new(watches: &Watches, resources: Resources, followed: Followed) -> Self {
-        let what: Arc<str> = followed.kind.to_string().into();
+        let purpose = followed.purpose.map(|purpose| format!(" for {purpose}")).unwrap_or_default();
+        let what: Arc<str> = format!("{}{purpose}", followed.kind).into();
         Self {
             client: watches.client.clone(),
             resources,
             kind: followed.kind,
             version: followed.version,
+            config: followed.config,
             health: Health::new(Arc::clone(&what), watches.metrics.watch_failing(what)),
             stop: watches.stop.clone(),
         }
@@ -235,7 +247,7 @@ impl Lookout {
             let api: Api<DynamicObject> = Api::all_with(self.client.clone(), &now.resource);
             let project = project.clone();
             let project = move |object: &DynamicObject| Some(project(object));
-            let config = watcher::Config::default();
+            let config = self.config.clone();
             let watching = watch::run(api, config, project, sink.clone(), self.health.clone(), stop.clone());
             tokio::select! {
                 () = watching => {}

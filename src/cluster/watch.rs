@@ -61,10 +61,14 @@ pub struct Health {
     optional: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct State {
     synced: bool,
+    /// A list is under way, and what is known is from before it.
+    is_listing: bool,
     trouble: Option<String>,
+    /// The trouble does not pass by itself.
+    is_final: bool,
     /// Since when there is trouble.
     since: Option<Instant>,
 }
@@ -74,7 +78,7 @@ impl Health {
     pub fn new(what: impl Into<Arc<str>>, failing: Gauge) -> Self {
         Self {
             what: what.into(),
-            state: Arc::new(Mutex::new(State { synced: false, trouble: None, since: None })),
+            state: Arc::default(),
             first: CancellationToken::new(),
             known: CancellationToken::new(),
             failing,
@@ -115,6 +119,18 @@ impl Health {
         state.trouble.as_ref().filter(|_| lasts || self.known.is_cancelled() && !state.synced).cloned()
     }
 
+    /// What was seen is what there is, as far as can be told.
+    pub fn is_current(&self) -> bool {
+        let state = self.state.lock();
+        state.synced && !state.is_listing && state.trouble.is_none()
+    }
+
+    /// Why the objects may not be seen.
+    pub fn refusal(&self) -> Option<String> {
+        let state = self.state.lock();
+        state.trouble.as_ref().filter(|_| state.is_final).cloned()
+    }
+
     /// It failed, and has not been seen to work since.
     pub(super) fn is_in_trouble(&self) -> bool {
         self.state.lock().trouble.is_some()
@@ -139,7 +155,7 @@ impl Health {
     }
 
     fn synced(&self) {
-        *self.state.lock() = State { synced: true, trouble: None, since: None };
+        *self.state.lock() = State { synced: true, ..State::default() };
         self.first.cancel();
         self.known.cancel();
     }
@@ -150,7 +166,7 @@ impl Health {
         let lasts = state.since.get_or_insert_with(Instant::now).elapsed() >= LASTING;
         let news = state.trouble.as_deref() != Some(trouble);
         self.failing.set(1);
-        state.trouble = Some(trouble.to_owned());
+        (state.trouble, state.is_final) = (Some(trouble.to_owned()), is_final);
         if is_final || lasts {
             self.known.cancel();
         }
@@ -215,6 +231,7 @@ impl RuleHealth {
 }
 
 /// What watches are started with.
+#[derive(Clone)]
 pub struct Watches {
     /// The client.
     pub client: Client,
@@ -296,7 +313,7 @@ pub async fn run<K, V>(
                         }
                     }
                     match event {
-                        Event::Init => listed = Vec::new(),
+                        Event::Init => (listed, health.state.lock().is_listing) = (Vec::new(), true),
                         Event::InitApply(object) => listed.extend(project(&object)),
                         Event::InitDone => {
                             sink.replace(std::mem::take(&mut listed));

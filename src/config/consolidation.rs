@@ -15,6 +15,15 @@ use super::{Config, ConfigError, duration};
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Consolidation {
+    /// What the controller does with plans.
+    pub mode: ConsolidationMode,
+    /// The NodePools of which `Execute` removes nodes.
+    pub execute_node_pools: Vec<String>,
+    /// A ConfigMap of Belay's namespace with what could be launched; empty for none.
+    pub instance_types: String,
+    /// The least time from one of the controller's plans to the next.
+    #[serde(deserialize_with = "duration")]
+    pub interval: Duration,
     /// What is searched.
     pub coverage: CoverageConfig,
     /// Where a node that replaces others may come from.
@@ -29,7 +38,7 @@ pub struct Consolidation {
 }
 
 /// Keys that say what a controller does with plans. The command passes over them.
-const OF_CONTROLLERS: [&str; 3] = ["mode", "executeNodePools", "instanceTypes"];
+const OF_CONTROLLERS: [&str; 4] = ["mode", "executeNodePools", "instanceTypes", "interval"];
 
 /// Any file that has this part: a configuration of whichever release, Helm values, or one for plans alone.
 #[derive(Deserialize)]
@@ -58,12 +67,44 @@ impl Consolidation {
 impl Default for Consolidation {
     fn default() -> Self {
         Self {
+            mode: ConsolidationMode::Off,
+            execute_node_pools: Vec::new(),
+            instance_types: String::new(),
+            // A large cluster changes all the time, and a node does not come or go in less.
+            interval: Duration::from_mins(1),
             coverage: CoverageConfig::default(),
             isolation: IsolationConfig::default(),
             destinations: DestinationsConfig::default(),
             // As long as Karpenter itself searches for several nodes.
             deadline: Duration::from_mins(1),
             zone_budgets: Vec::new(),
+        }
+    }
+}
+
+/// `mode`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "serde_json::Value")]
+pub enum ConsolidationMode {
+    /// The controller makes no plan.
+    #[default]
+    Off,
+    /// It publishes the plan.
+    Advise,
+    /// It also carries it out, in the pools that are named.
+    Execute,
+}
+
+impl TryFrom<serde_json::Value> for ConsolidationMode {
+    type Error = String;
+
+    fn try_from(value: serde_json::Value) -> Result<Self, String> {
+        match (value.as_str(), value.as_bool()) {
+            // Without quotation marks YAML reads `Off` as `false`.
+            (Some("Off"), _) | (_, Some(false)) => Ok(Self::Off),
+            (Some("Advise"), _) => Ok(Self::Advise),
+            (Some("Execute"), _) => Ok(Self::Execute),
+            _ => Err(format!("consolidation.mode: {value} is no mode; write Off, Advise or Execute")),
         }
     }
 }
@@ -165,6 +206,9 @@ impl Consolidation {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         if self.deadline.is_zero() {
             return Err(("consolidation.deadline", "must be more than 0s".to_owned()));
+        }
+        if self.interval.is_zero() {
+            return Err(("consolidation.interval", "must be more than 0s".to_owned()));
         }
         for budget in &self.zone_budgets {
             let number = budget.nodes.strip_suffix('%').unwrap_or(&budget.nodes);

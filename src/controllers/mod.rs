@@ -5,6 +5,7 @@ pub mod certificates;
 pub mod costs;
 pub mod handover;
 pub mod mistakes;
+pub mod plan;
 pub mod policies;
 pub mod probe;
 pub mod requests;

@@ -55,7 +55,7 @@ pub struct Unread {
 
 impl Header {
     /// Of a cluster that was seen then.
-    pub(super) fn new(taken_at: Option<Timestamp>) -> Self {
+    pub fn new(taken_at: Option<Timestamp>) -> Self {
         Self {
             format: FORMAT,
             taken_at,

@@ -64,7 +64,15 @@ fn yes() -> bool {
 /// # Errors
 /// Where it holds none, or one that makes no sense.
 pub fn load(path: &Path) -> Result<Vec<InstanceType>, ReadError> {
-    parse(&super::read_to_string(path)?).map_err(|trouble| trouble.of(&path.display().to_string()))
+    of_text(&path.display().to_string(), &super::read_to_string(path)?)
+}
+
+/// Reads the text of such a file, by whatever name people know it.
+///
+/// # Errors
+/// As [`load`].
+pub fn of_text(name: &str, text: &str) -> Result<Vec<InstanceType>, ReadError> {
+    parse(text).map_err(|trouble| trouble.of(name))
 }
 
 /// Reads the text of such a file.

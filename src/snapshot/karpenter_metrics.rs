@@ -11,7 +11,7 @@ use std::path::Path;
 
 use belay_simulate::{KarpenterMetrics, ReportedOffering, ReportedType};
 
-pub(super) use self::scrape::scrape;
+pub(crate) use self::scrape::scrape;
 use super::error::{Cause, ReadError, Trouble};
 use super::source::Source;
 

@@ -38,7 +38,7 @@ pub use node::{Node, NodeInfo, NodeSpec, NodeStatus, Resources, Taint};
 pub use object::{Kind, Object};
 pub use pod::{
     Claim, ClaimStatus, Claimed, Container, ContainerResources, ContainerStatus, EphemeralVolume, ExtendedClaimStatus,
-    Gate, Pod, PodSpec, PodStatus, Port, Toleration, Volume,
+    Gate, POD_CONDITIONS, Pod, PodSpec, PodStatus, Port, Toleration, Volume,
 };
 pub use pod_affinity::{
     Affinity, Expression, LabelSelector, NodeAffinity, NodeSelector, NodeTerm, PodAffinity, PodTerm, PreferredNodeTerm,

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Affinity, Condition, Meta, Resources, SpreadConstraint, is_default, or_default};
 
+/// The conditions of a pod that are read, none of them for its time.
+pub const POD_CONDITIONS: [&str; 3] = ["PodScheduled", "Ready", "PodResizePending"];
+
 /// A Pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pod {

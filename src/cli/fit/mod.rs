@@ -15,7 +15,7 @@ use clap::{Args, ValueHint};
 use kube::Client;
 
 use super::connect::{BelayNamespace, ConnectArgs};
-use super::input::{Input, InputArgs, WITHOUT_TYPES, tell_why};
+use super::input::{Input, InputArgs, WITHOUT_TYPES};
 use super::output::{OutputArgs, write_err};
 use super::{LogArgs, UsageError, source};
 use crate::snapshot::{Applied, Manifests, Source};
@@ -109,7 +109,7 @@ pub(super) async fn of_pod(
 
 fn ask(Input { builder, now, options, about }: Input, question: Question) -> anyhow::Result<FitReport> {
     let mut report = fit(builder, now, options, question)?;
-    tell_why(&about, &[WITHOUT_TYPES], &mut report.unread);
+    about.tell_why(&[WITHOUT_TYPES], &mut report.unread);
     Ok(report)
 }
 

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use belay_simulate::plan::{Plan, plan};
 use serde::Serialize;
 
-use super::input::{Input, tell_why};
+use super::input::Input;
 use super::output::{OutputArgs, write_out};
 use crate::snapshot::karpenter_metrics;
 use args::Form;
@@ -64,7 +64,7 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
     let deadline = args.search.deadline(&consolidation);
     let begun = Instant::now();
     let mut plan = plan(&cluster, &options, &mut || begun.elapsed() < deadline);
-    tell_why(&about, &BESIDES, &mut plan.unread);
+    about.tell_why(&BESIDES, &mut plan.unread);
     plan.diagnosis.extend(time_was_up(&plan, deadline));
     let output = |is_json| OutputArgs::new(is_json, args.color);
     let report = Report { api_version: "belay.dev/v1alpha1", kind: "ConsolidationPlan", status: &plan };

@@ -11,7 +11,7 @@ use clap::Args;
 
 use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
-use super::input::{Input, InputArgs, WITHOUT_TYPES, tell_why};
+use super::input::{Input, InputArgs, WITHOUT_TYPES};
 use super::output::OutputArgs;
 
 pub(super) const HELP: &str = "Examples:
@@ -42,6 +42,6 @@ pub(super) struct TemplateArgs {
 pub(super) async fn run(args: TemplateArgs) -> anyhow::Result<()> {
     let Input { builder, now, options, about } = args.input.read(&args.connect, &args.belay, &mut |_| {}).await?;
     let mut report = templates(builder, now, options, &args.names)?;
-    tell_why(&about, &[WITHOUT_TYPES], &mut report.unread);
+    about.tell_why(&[WITHOUT_TYPES], &mut report.unread);
     args.output.print(&report)
 }

@@ -26,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const LONGEST_ANSWER: u64 = 512 << 20;
 
 /// The metrics of all replicas together, since only the leader has most of them; absent where no pod is Karpenter's.
-pub(in crate::snapshot) async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, String> {
+pub(crate) async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, String> {
     let running = ListParams::default().labels(PODS).fields("status.phase=Running");
     let pods = Api::<Pod>::all(client.clone()).list(&running).await.map_err(|error| describe(&error))?;
     let mut replicas: BTreeMap<String, Vec<(String, i32)>> = BTreeMap::new();

@@ -1,0 +1,134 @@
+//! One object of the planner's cache.
+
+use std::borrow::Borrow;
+use std::cmp::Ordering;
+use std::mem::take;
+use std::sync::Arc;
+
+use belay_simulate::objects::{Annotations, Kind, Object, Pod};
+use jiff::Timestamp;
+use serde::de::{DeserializeSeed as _, Error as _};
+
+/// What stands between a namespace and a name, and is in neither.
+const BETWEEN: char = '/';
+
+/// What a pod does not have in common with others of its workload: UID, node, creation, start, annotations.
+type Own = (String, String, Option<Timestamp>, Option<Timestamp>, Annotations);
+
+/// An object. Two are equal where they have the same name. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Entry(Arc<Kept>);
+
+#[derive(Debug)]
+struct Kept {
+    kind: Kind,
+    key: Box<str>,
+    version: Box<str>,
+    /// As JSON: the object, or of a pod its [`Own`]. Or why it cannot be read.
+    own: Result<Box<str>, Box<str>>,
+    /// The rest of a pod.
+    common: Option<Arc<str>>,
+}
+
+pub(super) fn key(namespace: &str, name: &str) -> Box<str> {
+    format!("{namespace}{BETWEEN}{name}").as_str().into()
+}
+
+impl Entry {
+    pub(super) fn of(mut object: Object, share: impl FnOnce(&str) -> Arc<str>) -> Self {
+        let (kind, meta) = (object.kind(), object.metadata_mut());
+        let (key, version) = (key(&meta.namespace, &meta.name), meta.resource_version.as_str().into());
+        let (own, common) = match &mut object {
+            Object::Pod(pod) => {
+                forget_unread(pod);
+                let own = serde_json::to_string(&take_own(pod));
+                match serde_json::to_string(pod) {
+                    Ok(common) => (own, Some(share(&common))),
+                    Err(error) => (Err(error), None),
+                }
+            }
+            other => (serde_json::to_string(other), None),
+        };
+        // A copy, since what is cut short may keep its room.
+        let own = own.map(|json| json.as_str().into()).map_err(|error| error.to_string().into());
+        Self(Arc::new(Kept { kind, key, version, own, common }))
+    }
+
+    /// An object that makes no sense. It is kept, since a plan without it would be one of another cluster.
+    pub fn unreadable(kind: Kind, namespace: &str, name: &str, why: &str) -> Self {
+        let (key, own) = (key(namespace, name), Err(why.into()));
+        Self(Arc::new(Kept { kind, key, version: Box::default(), own, common: None }))
+    }
+
+    /// Its kind.
+    pub fn kind(&self) -> Kind {
+        self.0.kind
+    }
+
+    /// `NAMESPACE/NAME`, or the name alone.
+    pub fn name(&self) -> &str {
+        self.0.key.trim_start_matches(BETWEEN)
+    }
+
+    /// The object, with its `resourceVersion`.
+    pub fn object(&self) -> serde_json::Result<Object> {
+        let Kept { kind, key, version, own, common } = &*self.0;
+        let own = own.as_ref().map_err(serde_json::Error::custom)?;
+        let mut object = kind.deserialize(&mut serde_json::Deserializer::from_str(common.as_deref().unwrap_or(own)))?;
+        if let Object::Pod(pod) = &mut object {
+            let Pod { metadata: meta, spec, status } = &mut **pod;
+            (meta.uid, spec.node_name, meta.creation_timestamp, status.start_time, meta.annotations) =
+                serde_json::from_str::<Own>(own)?;
+            key.split_once(BETWEEN).unwrap_or_default().1.clone_into(&mut meta.name);
+        }
+        object.metadata_mut().resource_version = version.to_string();
+        Ok(object)
+    }
+
+    /// They differ in nothing that the planner reads.
+    pub(super) fn says_the_same(&self, other: &Self) -> bool {
+        self == other && self.0.own == other.0.own && self.0.common == other.0.common
+    }
+}
+
+fn take_own(Pod { metadata: meta, spec, status }: &mut Pod) -> Own {
+    meta.name.clear();
+    let (uid, node) = (take(&mut meta.uid), take(&mut spec.node_name));
+    (uid, node, meta.creation_timestamp.take(), status.start_time.take(), take(&mut meta.annotations))
+}
+
+/// Takes off what differs from pod to pod or from minute to minute, and means nothing for a plan.
+fn forget_unread(pod: &mut Pod) {
+    // That of the ServiceAccount's token has another name in each pod.
+    pod.spec.volumes.retain(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some());
+    pod.status.conditions.retain(|condition| belay_simulate::objects::POD_CONDITIONS.contains(&&*condition.type_));
+    for condition in &mut pod.status.conditions {
+        condition.last_transition_time = None;
+    }
+}
+
+impl Borrow<str> for Entry {
+    fn borrow(&self) -> &str {
+        &self.0.key
+    }
+}
+
+impl PartialEq for Entry {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.key == other.0.key
+    }
+}
+
+impl Eq for Entry {}
+
+impl PartialOrd for Entry {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Entry {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.key.cmp(&other.0.key)
+    }
+}

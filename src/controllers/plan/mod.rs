@@ -1,0 +1,6 @@
+//! Keeps the ConsolidationPlan current.
+
+mod cache;
+mod planner;
+
+pub use planner::Planner;

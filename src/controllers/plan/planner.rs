@@ -1,0 +1,188 @@
+//! The handle on the planner's cache, and on the thread on which it is simulated.
+//!
+//! Only the leader has the cache. One job runs at a time, beside the runtime's threads, so that no hold waits for it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwapOption;
+use belay_simulate::objects::{Kind, Object};
+use belay_simulate::{Builder, Cluster};
+use tokio::sync::{Mutex, Notify, oneshot, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::cache::{Besides, Cache};
+use crate::cluster::clock::Clock;
+use crate::cluster::lease::Leadership;
+use crate::cluster::objects::Entry;
+use crate::cluster::watch::{Health, Watches};
+use crate::config::Consolidation;
+use crate::snapshot::Read;
+use crate::tasks::Tasks;
+
+/// How often is looked whether the cache has become current, or stale: its watches do not tell.
+const LOOK: Duration = Duration::from_millis(250);
+
+/// The planner. Cheap to clone.
+#[derive(Clone)]
+pub struct Planner(Arc<Inner>);
+
+struct Inner {
+    config: Consolidation,
+    /// Absent while another replica leads.
+    cache: ArcSwapOption<(Cache, CancellationToken)>,
+    changes: watch::Sender<u64>,
+    at_once: Notify,
+    /// Held by the job that runs.
+    turn: Arc<Mutex<()>>,
+}
+
+impl Planner {
+    /// A planner without a cache, until [`Planner::keep_cache`] runs.
+    pub fn new(config: Consolidation) -> Self {
+        let (cache, changes) = (ArcSwapOption::empty(), watch::Sender::new(0));
+        Self(Arc::new(Inner { config, cache, changes, at_once: Notify::new(), turn: Arc::default() }))
+    }
+
+    /// Runs `job` on the cluster of now; `edit` may change each object, and drops it by `false`. The job's closure tells
+    /// whether to go on: not after `consolidation.deadline`, nor once it is cancelled, by the end of the lead or by
+    /// dropping this future.
+    ///
+    /// Absent where it was cancelled, or the cache is not current.
+    pub async fn on_cluster<T: Send + 'static>(
+        &self,
+        edit: impl FnMut(&mut Object) -> bool + Send + 'static,
+        job: impl FnOnce(&Cluster, &mut dyn FnMut() -> bool) -> T + Send + 'static,
+    ) -> Option<T> {
+        let done = self.run(edit, |cluster, _, go_on| job(cluster, go_on)).await;
+        done.inspect_err(|why| tracing::debug!(%why, "not simulated")).ok()
+    }
+
+    /// The same for a job that asks what was read. `Err` with one line where it was not done.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        edit: impl FnMut(&mut Object) -> bool + Send + 'static,
+        job: impl FnOnce(&Cluster, &Read, &mut dyn FnMut() -> bool) -> T + Send + 'static,
+    ) -> Result<T, String> {
+        let turn = Arc::clone(&self.0.turn).lock_owned().await;
+        let led = self.0.cache.load_full().ok_or("another replica leads")?;
+        let (cache, cancelled) = (&led.0, led.1.child_token());
+        let Besides { about, types } = cache.besides().await?;
+        let (entries, deadline) = (cache.objects.all(), self.0.config.deadline);
+        let (done, result) = oneshot::channel();
+        let _cancel_when_dropped = cancelled.clone().drop_guard();
+        let work = move || {
+            let _turn = turn;
+            let mut builder = Builder::default();
+            builder.instance_types(types);
+            let result = fill(&mut builder, entries, &about, edit).and_then(|()| {
+                let options = about.inform(&mut builder);
+                let (cluster, begun) = (builder.finish(Clock::wall(), options), Instant::now());
+                let result = job(&cluster, &about, &mut || !cancelled.is_cancelled() && begun.elapsed() < deadline);
+                if cancelled.is_cancelled() { Err("it was cancelled".to_owned()) } else { Ok(result) }
+            });
+            // Who has gone away needs no answer.
+            drop(done.send(result));
+        };
+        let thread = std::thread::Builder::new().name("planner".to_owned()).spawn(work);
+        thread.map_err(|error| format!("cannot start the planner's thread: {error}"))?;
+        result.await.map_err(|_| "the planner's thread failed, which is a defect; see the log above".to_owned())?
+    }
+
+    /// An object of a kind without namespaces, with its `resourceVersion`.
+    pub fn object(&self, kind: Kind, name: &str) -> Option<Object> {
+        self.namespaced(kind, "", name)
+    }
+
+    /// An object of a namespace.
+    pub fn namespaced(&self, kind: Kind, namespace: &str, name: &str) -> Option<Object> {
+        self.0.cache.load().as_ref()?.0.objects.get(kind, namespace, name)?.object().ok()
+    }
+
+    /// All objects of a kind, by name.
+    pub fn objects(&self, kind: Kind) -> Vec<Object> {
+        let entries = self.0.cache.load().as_ref().map(|led| led.0.objects.of(kind));
+        entries.iter().flatten().filter_map(|entry| entry.object().ok()).collect()
+    }
+
+    /// The cache is there and shows the cluster as it is. Until then an object that is not found may exist.
+    pub fn is_synced(&self) -> bool {
+        self.0.cache.load().as_ref().is_some_and(|led| led.0.refusals().is_ok())
+    }
+
+    /// Counts the changes of what the planner reads, and of whether the cache is current.
+    pub fn changes(&self) -> watch::Receiver<u64> {
+        self.0.changes.subscribe()
+    }
+
+    /// Has the next plan made without the usual pause.
+    pub fn plan_at_once(&self) {
+        self.0.at_once.notify_one();
+    }
+
+    /// Waits for [`Planner::plan_at_once`].
+    pub(super) async fn asked_at_once(&self) {
+        self.0.at_once.notified().await;
+    }
+
+    /// Keeps the cache while this replica leads, until `stop` or until a watch ends by itself.
+    pub async fn keep_cache(self, like: Watches, namespace: String, lead: Arc<Leadership>, stop: CancellationToken) {
+        let mut leads = lead.changes();
+        while matches!(stop.run_until_cancelled(async { leads.wait_for(|it| *it).await.is_ok() }).await, Some(true)) {
+            let ended = stop.child_token();
+            let (client, metrics) = (like.client.clone(), Arc::clone(&like.metrics));
+            let watches = Watches { client, metrics, tasks: Tasks::new(ended.clone()), stop: ended.clone() };
+            let cache = Cache::start(&watches, &namespace, &self.0.config.instance_types, self.0.changes.clone());
+            let led = Arc::new((cache, ended.clone()));
+            self.0.cache.store(Some(Arc::clone(&led)));
+            let failed = tokio::select! {
+                () = stop.cancelled() => None,
+                _ = leads.wait_for(|leads| !*leads) => None,
+                () = look_after(&led.0) => None,
+                task = watches.tasks.failed() => Some(task),
+            };
+            ended.cancel();
+            self.0.cache.store(None);
+            // A watch that is not wanted any more does not fail.
+            led.0.health().for_each(Health::absent);
+            if let Some(task) = failed {
+                return tracing::error!(task, "a watch of the planner's ended by itself");
+            }
+        }
+    }
+}
+
+/// Takes for a change what no watch tells of: that the cache is current again, or a kind refused, and new prices.
+async fn look_after(cache: &Cache) {
+    let (mut before, mut asked) = (None, Instant::now());
+    loop {
+        let now = cache.refusals().ok();
+        if now != before {
+            cache.objects.touch();
+            before = now;
+        }
+        if asked.elapsed() > super::cache::ASK_AGAIN {
+            asked = Instant::now();
+            // What is wrong is told by who plans.
+            drop(cache.besides().await);
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+fn fill(
+    builder: &mut Builder,
+    entries: Vec<Entry>,
+    about: &Read,
+    mut edit: impl FnMut(&mut Object) -> bool,
+) -> Result<(), String> {
+    // What was seen of a kind before it was refused is stale.
+    for entry in entries.into_iter().filter(|entry| about.why_unread(entry.kind().name()).is_none()) {
+        let wrong = |error| format!("the {} {} cannot be read: {error}", entry.kind().name(), entry.name());
+        let mut object = entry.object().map_err(wrong)?;
+        if edit(&mut object) {
+            builder.take(object);
+        }
+    }
+    Ok(())
+}
