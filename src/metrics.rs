@@ -4,6 +4,7 @@
 mod beginning;
 mod certificates;
 mod costs;
+mod plans;
 mod probe;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use prometheus_client::registry::Registry;
 use certificates::Certificates;
 pub use certificates::Role;
 use costs::Costs;
+use plans::Plans;
 use probe::Probe;
 
 /// An eviction review, by answer and reason.
@@ -92,6 +94,7 @@ pub struct Metrics {
     costs: Costs,
     certificates: Certificates,
     probe: Probe,
+    plans: Plans,
 }
 
 /// What is watched.
@@ -186,7 +189,7 @@ impl Default for Metrics {
             requests.clone(),
         );
         let costs = Costs::register(&mut registry);
-        let probe = Probe::register(&mut registry);
+        let (probe, plans) = (Probe::register(&mut registry), Plans::register(&mut registry));
         beginning::from_zero(&evictions, &records, &writes, &handovers, &busy_holds_ended);
         let certificates = Certificates::register(&mut registry);
         Self {
@@ -211,6 +214,7 @@ impl Default for Metrics {
             costs,
             certificates,
             probe,
+            plans,
         }
     }
 }
@@ -336,6 +340,9 @@ impl Metrics {
         self.rotation_step(Some("Publish"));
         self.certificate_step_failed("Damaged");
         self.probed("Reached", Some(true), jiff::Timestamp::UNIX_EPOCH);
+        self.planned(jiff::Timestamp::UNIX_EPOCH, std::time::Duration::ZERO);
+        self.pools_chosen(&["general".to_owned()]);
+        self.plans.count_everything();
     }
 
     /// Whether this replica leads.

@@ -1,6 +1,7 @@
 //! What Belay costs, printed beside what it may cost. `cargo xtask bench` runs it from a release build. Nothing here
 //! decides whether a test passes: a busy machine only prints worse figures.
 
+mod advise;
 mod cluster;
 mod costs;
 mod load;
@@ -29,16 +30,18 @@ fn main() -> ExitCode {
     {
         match what.as_str() {
             memory::CHILD => return memory::child(pods),
+            advise::CHILD => return advise::child(pods),
             served::CHILD => return served::child(pods),
             _ => {}
         }
     }
-    let parts: [(&str, Measure); 5] = [
+    let parts: [(&str, Measure); 6] = [
         ("load", load::measure),
         ("ready", ready::measure),
         ("memory", memory::measure),
         ("costs", costs::measure),
         ("waits", waits::measure),
+        ("advise", advise::measure),
     ];
     // Cargo adds an argument of its own to all benchmarks.
     let asked: Vec<_> = args.iter().filter(|arg| *arg != "--bench").collect();

@@ -20,7 +20,7 @@ pub(crate) fn environment() -> impl Iterator<Item = (&'static str, &'static str)
 /// What the program needs before it has seen an object is part of the target; the child's own is taken for it.
 pub(crate) fn measure(table: &mut Table) {
     for (pods, most) in TARGETS {
-        match run(pods) {
+        match run(CHILD, pods) {
             Ok(Resident { before, after, most_ever }) => {
                 let what = format!("caches of {pods} pods: handovers and deletion costs");
                 table.at_most(&what, after, most, "MiB");
@@ -34,15 +34,16 @@ pub(crate) fn measure(table: &mut Table) {
 }
 
 /// Resident memory in MiB.
-struct Resident {
-    before: f64,
-    after: f64,
-    most_ever: f64,
+pub(crate) struct Resident {
+    pub(crate) before: f64,
+    pub(crate) after: f64,
+    pub(crate) most_ever: f64,
 }
 
-fn run(pods: usize) -> Result<Resident, String> {
+/// What this child of the benchmark says.
+pub(crate) fn run(child: &str, pods: usize) -> Result<Resident, String> {
     let program = std::env::current_exe().map_err(|error| error.to_string())?;
-    let output = Command::new(program).args([CHILD, &pods.to_string()]).envs(environment()).output();
+    let output = Command::new(program).args([child, &pods.to_string()]).envs(environment()).output();
     let output = output.map_err(|error| error.to_string())?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let figures: Vec<f64> = text.split_whitespace().map_while(|figure| figure.parse().ok()).collect();
@@ -61,7 +62,7 @@ pub(crate) fn child(pods: usize) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn status(key: &str) -> f64 {
+pub(crate) fn status(key: &str) -> f64 {
     resident(std::process::id(), key)
 }
 

@@ -39,6 +39,11 @@ annotations:
       name: evictionholds.belay.dev
       displayName: Eviction hold
       description: One eviction that waits, why, and until when.
+    - kind: ConsolidationPlan
+      version: v1alpha1
+      name: consolidationplans.belay.dev
+      displayName: Consolidation plan
+      description: Which nodes could go now, what that would save, and why not the others.
   artifacthub.io/crdsExamples: |
     - apiVersion: belay.dev/v1alpha1
       kind: HandoverPolicy

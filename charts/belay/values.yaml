@@ -56,6 +56,8 @@ rbac:
   create: true
   # Let the cluster's `view`, `edit` and `admin` roles read Belay's objects, and `edit` and `admin` write HandoverPolicies.
   aggregateToUserRoles: true
+  # Where Karpenter runs, such as `kube-system`: for plans the controller may then read instance types and prices from its metrics. That takes `get` on `pods/proxy` for all pods of that namespace, so it is granted only when asked for, and not with `consolidation.instanceTypes`.
+  karpenterNamespace: ""
 
 evictionHold:
   # The eviction hold: an eviction of a protected pod is refused (429, which drainers retry) until its replacement serves or the deadline passes.
@@ -166,7 +168,15 @@ deletionCost:
   writesPerSecond: 10
 
 consolidation:
-  # What `belay plan` does where its flags say nothing else; nothing in the cluster acts on it. Which nodes are searched together: `Cluster`, all of Karpenter's; `NodePool`, each pool for itself; `NodePoolAZ`, also each zone of a pool; `Hybrid`, all of these.
+  # What the controller does with plans of which nodes could go: `Off`, it makes none; `Advise`, it keeps the ConsolidationPlan `cluster` current; `Execute`, it also carries it out in `executeNodePools`.
+  mode: "Off"
+  # The NodePools of which `Execute` removes nodes.
+  executeNodePools: []
+  # A ConfigMap of the release namespace whose one key has what could be launched, in the format of `belay plan --instance-types`. Without it Karpenter's metrics count (`rbac.karpenterNamespace`), else the nodes that exist.
+  instanceTypes: ""
+  # The least time from the end of one of the controller's plans to the next.
+  interval: 1m
+  # This and what follows holds for the controller, and for `belay plan` where its flags say nothing else. Which nodes are searched together: `Cluster`, all of Karpenter's; `NodePool`, each pool for itself; `NodePoolAZ`, also each zone of a pool; `Hybrid`, all of these.
   coverage: Cluster
   # Where the node that replaces others may come from: `None`, any pool; `NodePoolStrict`, a pool of which a node goes; `NodePoolAZStrict`, and in the zone of such a node.
   isolation: None

@@ -2,7 +2,7 @@
 //!
 //! kube's derive knows no kind without a spec, so type and definition are written out.
 
-use belay_simulate::plan::Plan;
+use belay_simulate::plan::{KeptBy, Plan};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceColumnDefinition, CustomResourceDefinition, CustomResourceDefinitionNames,
     CustomResourceDefinitionSpec, CustomResourceDefinitionVersion, CustomResourceSubresourceStatus,
@@ -78,6 +78,8 @@ pub struct Published {
     pub plan: Plan,
     /// The winner and the further commands together.
     pub total: Total,
+    /// Pools of which nothing can go, for one pod or one budget.
+    pub kept_by: Vec<KeptBy>,
     /// How many entries are left out so that the object stays small; `belay plan -o json` has all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub left_out: Option<LeftOut>,
@@ -106,6 +108,8 @@ pub struct LeftOut {
     pub excluded: usize,
     /// Of `diagnosis`.
     pub diagnosis: usize,
+    /// Of `keptBy`.
+    pub kept_by: usize,
     /// Of the `moves` of the commands that are there.
     pub moves: usize,
     /// Of the `nodes` of the commands that are there.

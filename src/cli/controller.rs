@@ -32,7 +32,9 @@ use crate::tasks::Tasks;
 use crate::webhook::admin::{self, Admin};
 use crate::webhook::live::LiveReader;
 
-pub(super) async fn run(ControllerArgs { server: args, standby_pods }: ControllerArgs) -> anyhow::Result<()> {
+pub(super) async fn run(
+    ControllerArgs { server: args, standby_pods, plan_owner }: ControllerArgs,
+) -> anyhow::Result<()> {
     let mut prepared = Prepared::load(&args)?;
     let (index, dirty) = Index::following(std::mem::take(&mut prepared.rules));
     let cluster = prepared.cluster();
@@ -98,7 +100,8 @@ pub(super) async fn run(ControllerArgs { server: args, standby_pods }: Controlle
         remembered,
     };
     let (winner, _winning_nodes) = tokio::sync::watch::channel(Arc::<[String]>::default());
-    let plans = plans::start(&config.consolidation, &args.namespace, &shared, &watches, winner, &terminate);
+    let plans =
+        plans::start(&config.consolidation, (&args.namespace, plan_owner), &shared, &watches, winner, &terminate);
     let cost_writes = config.deletion_cost.writes_per_second;
     let ranking = costs.clone().map(|Filled { costs, health, .. }| {
         costs::Loop::new(shared.clone(), costs, health, own_pod(&args), cost_writes)

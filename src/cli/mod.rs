@@ -132,6 +132,9 @@ struct ControllerArgs {
     /// Label selector of the webhook's pods, where these are to be parted among the standby entries.
     #[arg(long, env = "BELAY_STANDBY_PODS", value_name = "SELECTOR")]
     standby_pods: Option<String>,
+    /// A ClusterRole that is made the owner of the ConsolidationPlan, so that the plan goes with it.
+    #[arg(long, env = "BELAY_PLAN_OWNER", value_name = "NAME")]
+    plan_owner: Option<String>,
     #[command(flatten)]
     server: ServerArgs,
 }

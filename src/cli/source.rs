@@ -25,7 +25,7 @@ impl SourceArgs {
     /// Reads the files, or the cluster where none are named.
     pub(super) async fn read(&self, connect: &ConnectArgs, belay: &BelayNamespace) -> anyhow::Result<Cluster> {
         let metrics = self.karpenter_metrics.as_deref().map(karpenter_metrics::load).transpose()?;
-        let mut cluster = if self.from.is_empty() {
+        let mut cluster = if self.is_live() {
             let client = connect.connect().await?;
             let mut cluster = live(&client, &belay.belay_namespace).await?;
             if metrics.is_none() {
@@ -40,6 +40,11 @@ impl SourceArgs {
         }
         cluster.about.doubts().for_each(super::output::write_err);
         Ok(cluster)
+    }
+
+    /// The cluster itself is read.
+    pub(super) fn is_live(&self) -> bool {
+        self.from.is_empty()
     }
 
     /// One of the files is standard input.

@@ -92,6 +92,11 @@ impl Objects {
     pub fn touch(&self) {
         self.changes.send_modify(|count| *count += 1);
     }
+
+    /// Wakes who waits for changes, and counts none.
+    pub fn wake(&self) {
+        self.changes.send_modify(|_| {});
+    }
 }
 
 /// Takes in the objects of one kind.

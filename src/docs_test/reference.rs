@@ -11,7 +11,7 @@ const PAGE: &str = "docs/reference.md";
 const HEAD: &str = "# Reference of the kinds
 
 Every field of `belay.dev/v1alpha1`, as the CustomResourceDefinitions have it; `kubectl explain` says the same. What they
-are for: [Eviction hold](eviction-hold.md).
+are for: [Eviction hold](eviction-hold.md), [Consolidation](consolidation.md#in-the-cluster).
 ";
 
 fn words(schema: &Value) -> String {

@@ -222,8 +222,11 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
 /// As everywhere here, without the cleanup Job.
 const UNINSTALL: [&str; 4] = ["uninstall", "belay", "--wait", "--no-hooks"];
 
-const KEPT: [&str; 2] =
-    ["CustomResourceDefinition/evictionholds.belay.dev", "CustomResourceDefinition/handoverpolicies.belay.dev"];
+const KEPT: [&str; 3] = [
+    "CustomResourceDefinition/consolidationplans.belay.dev",
+    "CustomResourceDefinition/evictionholds.belay.dev",
+    "CustomResourceDefinition/handoverpolicies.belay.dev",
+];
 
 const POLICY: &str = "
 apiVersion: belay.dev/v1alpha1

@@ -17,6 +17,7 @@ mod extras;
 mod live;
 mod matrix;
 mod monitoring;
+mod plan;
 mod policy;
 mod probe;
 mod program;

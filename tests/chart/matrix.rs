@@ -16,6 +16,7 @@ pub(crate) fn cases() -> Vec<Case> {
         Case { name: "nothing enabled", values: json!({ "evictionHold": { "enabled": false } }) },
         Case { name: "busy hints alone", values: busy_alone() },
         Case { name: "deletion costs alone", values: cost_alone() },
+        Case { name: "plans", values: json!({ "consolidation": { "mode": "Execute", "instanceTypes": "types" } }) },
         Case { name: "small", values: small() },
         Case { name: "a service monitor", values: with_service_monitor(&everything()) },
         Case { name: "an existing Secret", values: existing_secret() },

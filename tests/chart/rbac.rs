@@ -11,7 +11,7 @@ use crate::matrix;
 type Rights = BTreeSet<String>;
 
 /// Expands one line of a table, `"pods, nodes: get list"`, into single rights.
-fn grant(scope: &str, lines: &[&str]) -> Rights {
+pub(crate) fn grant(scope: &str, lines: &[&str]) -> Rights {
     let mut rights = Rights::new();
     for line in lines {
         let (resources, verbs) = line.split_once(": ").expect("a line is `resources: verbs`");
@@ -145,7 +145,7 @@ fn expected(reads: &[&[&str]], webhook_writes: &[&[&str]], controller_writes: &[
 }
 
 /// The rights of both components of a render, webhook first.
-fn components(objects: &Objects) -> [Rights; 2] {
+pub(crate) fn components(objects: &Objects) -> [Rights; 2] {
     ["belay-webhook", "belay-controller"].map(|account| granted(objects, account))
 }
 
@@ -443,7 +443,8 @@ fn the_manual_has_a_row_for_every_right_of_both_components() {
     let grants: Vec<_> = cells.flat_map(|cell| cell.split("; ")).filter_map(|grant| grant.split_once(": ")).collect();
     let all =
         json!({"busyHints": {"enabled": true, "rules": [matrix::plain_rule()]}, "deletionCost": {"enabled": true}});
-    let renders = [all, json!({}), matrix::cost_alone()].map(|values| components(&Objects::render(&values)));
+    let plans = json!({"consolidation": {"mode": "Execute", "instanceTypes": "types"}});
+    let renders = [all, json!({}), matrix::cost_alone(), plans].map(|values| components(&Objects::render(&values)));
     for right in renders.iter().flatten().flatten() {
         let [_, resource, verb] = right.split(' ').collect::<Vec<_>>()[..] else { panic!("{right}") };
         let resource = resource.split('[').next().unwrap_or_default();

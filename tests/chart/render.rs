@@ -9,8 +9,11 @@ use crate::documentation;
 use crate::matrix;
 
 /// What is installed even where no capability is enabled.
-const BASE: &[&str] =
-    &["CustomResourceDefinition/evictionholds.belay.dev", "CustomResourceDefinition/handoverpolicies.belay.dev"];
+const BASE: &[&str] = &[
+    "CustomResourceDefinition/consolidationplans.belay.dev",
+    "CustomResourceDefinition/evictionholds.belay.dev",
+    "CustomResourceDefinition/handoverpolicies.belay.dev",
+];
 
 /// What the eviction hold adds; the busy hints need nearly the same.
 const EVICTION_HOLD: &[&str] = &[

@@ -14,7 +14,7 @@ const MARKS: [&str; 2] = ["<!-- figures: cargo xtask bench --write -->\n", "<!--
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct BenchArgs {
-    /// Only these figures: load, ready, memory, costs, waits, plan, devices.
+    /// Only these figures: load, ready, memory, costs, waits, advise, plan, devices.
     parts: Vec<String>,
     /// Put the table into docs/measurements.md. On a machine that does nothing else meanwhile.
     #[arg(long, conflicts_with = "parts")]

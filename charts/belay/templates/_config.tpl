@@ -76,8 +76,14 @@ writesPerSecond: {{ int .Values.writesPerSecond }}
 {{/* Only what is no default: a program from before these keys, to which `kubectl rollout undo` may lead, reads the rest. */}}
 {{- define "belay.config.consolidation" -}}
 {{- $default := dict "coverage" "Cluster" "isolation" "None" "destinations" "Cluster" "deadline" "1m" "zoneBudgets" list -}}
+{{- /* While the mode is off, these count as defaults whatever they are. */ -}}
+{{- $ofController := dict "mode" "Off" "executeNodePools" list "instanceTypes" "" "interval" "1m" -}}
+{{- $values := .Values.consolidation -}}
+{{- range $key, $value := $ofController -}}
+{{- $_ := set $default $key (ternary $value (get $values $key) (eq (include "belay.plans" $) "true")) -}}
+{{- end -}}
 {{- $changed := dict -}}
-{{- range $key, $value := .Values.consolidation -}}
+{{- range $key, $value := $values -}}
 {{- if ne (toJson $value) (toJson (get $default $key)) -}}
 {{- $_ := set $changed $key $value -}}
 {{- end -}}

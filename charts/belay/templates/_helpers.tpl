@@ -45,7 +45,16 @@
 
 {{/* "true" where a capability is enabled; without one nothing runs, and so nothing has any rights. */}}
 {{- define "belay.enabled" -}}
-{{- if or .Values.evictionHold.enabled .Values.busyHints.enabled .Values.deletionCost.enabled -}}true{{- end -}}
+{{- if or .Values.evictionHold.enabled .Values.busyHints.enabled .Values.deletionCost.enabled (include "belay.plans" .) -}}true{{- end -}}
+{{- end -}}
+
+{{/* "true" where the controller makes plans. `Off` without quotation marks arrives as `false`. */}}
+{{- define "belay.plans" -}}
+{{- if has (toString .Values.consolidation.mode) (list "Advise" "Execute") -}}true{{- end -}}
+{{- end -}}
+
+{{- define "belay.plannerName" -}}
+{{ include "belay.fullname" . }}-planner
 {{- end -}}
 
 {{/* "true" where a capability that holds evictions is enabled: else nobody is asked about them, and nothing records one. */}}

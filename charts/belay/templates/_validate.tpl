@@ -139,6 +139,9 @@ without Belay. Each message names the value and the way out. Rendered by config.
 {{- include "belay.validate.deletionCost" . -}}
 {{- end -}}
 
+{{- if and (include "belay.plans" .) (lt (include "belay.seconds" .Values.consolidation.interval | int) 1) -}}
+{{- fail (printf "consolidation.interval is %s: it must be at least 1s" .Values.consolidation.interval) -}}
+{{- end -}}
 {{- include "belay.validate.certs" . -}}
 
 {{- $election := .Values.controller.leaderElection -}}

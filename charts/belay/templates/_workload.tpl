@@ -226,6 +226,10 @@ spec:
             - name: BELAY_STANDBY_PODS
               value: {{ join "," $terms | quote }}
             {{- end }}
+            {{- if and $root.Values.rbac.create (include "belay.plans" $root) }}
+            - name: BELAY_PLAN_OWNER
+              value: {{ include "belay.plannerName" $root | quote }}
+            {{- end }}
             {{- end }}
             {{- if include "belay.certs.volume" . }}
             - name: BELAY_CERTS

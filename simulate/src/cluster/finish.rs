@@ -243,6 +243,7 @@ impl Builder {
                 is_drifted: is_true("Drifted"),
                 created: meta.creation_timestamp,
                 is_settling,
+                settles_at: after.zip(settled).and_then(|(after, since)| since.checked_add(after).ok()),
                 // The condition is of the input's moment, which may not be the plan's.
                 is_consolidatable: has_settled.unwrap_or(claim.is_none() || is_true("Consolidatable")),
                 kept_by: [DO_NOT_DISRUPT, SCALE_DOWN_DISABLED]
@@ -313,7 +314,8 @@ impl Builder {
     ) -> Pod {
         let shape = &self.shapes[pod.shape as usize];
         let value = self.names.text(pod.do_not_disrupt);
-        let is_kept = !pod.is_terminating && DoNotDisrupt::read(value, pod.started, now).is_active();
+        let annotation = DoNotDisrupt::read(value, pod.started, now);
+        let is_kept = !pod.is_terminating && annotation.is_active();
         // These nobody evicts, and no budget is asked about them (`pkg/utils/pod/scheduling.go`, `IsEvictable`).
         let is_evicted =
             !pod.is_terminating && pod.kind != Kind::Static && !disrupted.is_tolerated(&self.names, &shape.tolerations);
@@ -333,6 +335,7 @@ impl Builder {
             moves_anyway: is_movable && !is_kept && !blocking.is_for_good,
             is_waiting: pod.is_waiting,
             do_not_disrupt: is_kept.then_some(pod.do_not_disrupt),
+            kept_until: if let DoNotDisrupt::Until(end) = annotation { Some(end) } else { None },
             blocked_by: blocking.now,
             not_safe_to_evict: pod.not_safe_to_evict.filter(|_| is_movable),
             cost: pod.cost,

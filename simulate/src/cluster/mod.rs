@@ -37,6 +37,7 @@ pub use builder::{Builder, Options, Preferences};
 pub(crate) use claims_maker::DeviceObjects;
 pub(crate) use finish::{Purpose, Rest};
 pub(crate) use node::{Node, UNSCHEDULABLE};
+pub(crate) use nominations::NOMINATED_FOR;
 pub(crate) use pod::Pod;
 pub(crate) use pool::{Policy, Pool, PoolKind};
 pub(crate) use selection::Selection;

@@ -48,6 +48,8 @@ pub(crate) struct Node {
     pub(crate) created: Option<Timestamp>,
     /// Pods came or went too recently: it neither goes nor takes pods from nodes that might go.
     pub(crate) is_settling: bool,
+    /// When its `consolidateAfter` is over, or was.
+    pub(crate) settles_at: Option<Timestamp>,
     /// Its `consolidateAfter` is over.
     pub(crate) is_consolidatable: bool,
     /// Its annotation `karpenter.sh/do-not-disrupt` or Cluster Autoscaler's `scale-down-disabled` keeps it.

@@ -9,7 +9,7 @@ use super::source::Source;
 
 /// How long Karpenter keeps a node for a pod that it has promised it to: twice the longest time for which it gathers pods
 /// (`pkg/controllers/state/statenode.go`, `nominationWindow`).
-const NOMINATED_FOR: SignedDuration = SignedDuration::from_secs(20);
+pub(crate) const NOMINATED_FOR: SignedDuration = SignedDuration::from_secs(20);
 
 /// Pods by `node/NAME` and `nodeclaim/NAME`, as Events write them (`scheduling/events.go`, `NominatePodEvent`).
 pub(super) struct Nominations(HashMap<String, String>);

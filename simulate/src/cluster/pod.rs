@@ -31,6 +31,8 @@ pub(crate) struct Pod {
     pub(crate) is_waiting: bool,
     /// The value of its annotation `karpenter.sh/do-not-disrupt`, while that is in force.
     pub(crate) do_not_disrupt: Option<Name>,
+    /// When that ends by itself.
+    pub(crate) kept_until: Option<Timestamp>,
     /// The PodDisruptionBudgets that keep it: one that allows nothing, or several, which no eviction can have.
     pub(crate) blocked_by: Option<Box<[Name]>>,
     /// Cluster Autoscaler's annotation keeps it, with this value.

@@ -11,7 +11,9 @@ mod command;
 mod describe;
 mod diagnosis;
 mod lanes;
+mod moment;
 mod options;
+mod pools;
 mod report;
 mod room;
 mod search;
@@ -20,7 +22,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+pub use diagnosis::TIME_WAS_UP;
+pub use moment::next_moment;
 pub use options::{Coverage, Destinations, Isolation, PlanOptions, Search, ZoneBudget};
+pub use pools::{KeptBy, Outcome, PoolSummary, Tally, by_pool};
 pub use report::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport, Unread,
 };

@@ -9,12 +9,12 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::watch::Watches;
 use crate::config::{Consolidation, ConsolidationMode};
 use crate::controllers::Shared;
-use crate::controllers::plan::Planner;
+use crate::controllers::plan::{Loop, Planner, Publisher};
 
 /// The tasks, which end at `terminate`. `winner` is told the nodes of the published plan's command.
 pub(super) fn start(
     config: &Consolidation,
-    namespace: &str,
+    (namespace, owner): (&str, Option<String>),
     shared: &Shared,
     watches: &Watches,
     winner: watch::Sender<Arc<[String]>>,
@@ -28,7 +28,16 @@ pub(super) fn start(
     let lead = Arc::clone(&shared.leadership);
     let cache = planner.clone().keep_cache(watches.clone(), namespace.to_owned(), lead, terminate.clone());
     let mut started = vec![tasks.spawn("the planner's cache", cache)];
-    drop(winner);
+
+    let plans = Loop {
+        planner: planner.clone(),
+        publisher: Publisher { client: shared.client.clone(), applier: Arc::clone(&shared.applier), owner },
+        config: config.clone(),
+        leadership: Arc::clone(&shared.leadership),
+        metrics: Arc::clone(&shared.metrics),
+        winner,
+    };
+    started.push(tasks.spawn("plans", plans.run(terminate.clone())));
 
     started
 }

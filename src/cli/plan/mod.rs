@@ -4,6 +4,7 @@
 
 mod args;
 mod configuration;
+mod execution;
 mod html;
 mod text;
 
@@ -14,6 +15,8 @@ use serde::Serialize;
 
 use super::input::Input;
 use super::output::{OutputArgs, write_out};
+use crate::api::ConsolidationPlanStatus;
+use crate::api::execution::{Execution, Refused};
 use crate::snapshot::karpenter_metrics;
 use args::Form;
 pub(super) use args::PlanArgs;
@@ -45,7 +48,19 @@ Exit codes: 0 planned (also where nothing can go), 1 it could not be, 2 the comm
 pub(crate) struct Report<'a> {
     api_version: &'static str,
     kind: &'static str,
-    status: &'a Plan,
+    status: Status<'a>,
+}
+
+/// The plan of now, and what the controller does about its own.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Status<'a> {
+    #[serde(flatten)]
+    plan: &'a Plan,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    execution: Option<Execution>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    refused: Vec<Refused>,
 }
 
 pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
@@ -67,7 +82,13 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
     about.tell_why(&BESIDES, &mut plan.unread);
     plan.diagnosis.extend(time_was_up(&plan, deadline));
     let output = |is_json| OutputArgs::new(is_json, args.color);
-    let report = Report { api_version: "belay.dev/v1alpha1", kind: "ConsolidationPlan", status: &plan };
+    let ConsolidationPlanStatus { execution, refused, .. } = if args.input.source.is_live() {
+        execution::read(args.connect.connect().await?).await
+    } else {
+        ConsolidationPlanStatus::default()
+    };
+    let status = Status { plan: &plan, execution, refused };
+    let report = Report { api_version: "belay.dev/v1alpha1", kind: "ConsolidationPlan", status };
     match args.output {
         Form::Text => output(false).print(&report),
         Form::Json => output(true).print(&report),

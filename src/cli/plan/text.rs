@@ -14,7 +14,7 @@ const OBSTACLES: usize = 5;
 
 impl ForPeople for Report<'_> {
     fn write(&self, page: &mut Page) {
-        let plan = self.status;
+        let plan = self.status.plan;
         match &plan.command {
             Some(command) => winner(page, command, &plan.further),
             None => page.verdict("Nothing can go", "now", Tone::Waiting, ""),
@@ -22,6 +22,7 @@ impl ForPeople for Report<'_> {
         for line in &plan.diagnosis {
             page.line(2, line);
         }
+        super::execution::write(page, &self.status);
         for (step, command) in (1..).zip(plan.command.iter().chain(&plan.further)) {
             moves(page, &if plan.further.is_empty() { String::new() } else { format!("{step}. ") }, command);
         }

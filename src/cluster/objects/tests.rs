@@ -1,1 +1,70 @@
-//! What the cache keeps, and what it takes for a change.
+use serde::de::DeserializeSeed as _;
+use serde_json::{Value, json};
+
+use super::*;
+
+fn pod(number: usize, over: &Value) -> Object {
+    let mut pod = json!({
+        "metadata": {"name": format!("web-{number}"), "namespace": "shop", "uid": format!("uid-{number}"),
+            "resourceVersion": "7", "labels": {"app": "web"}, "creationTimestamp": "2026-12-24T00:00:00Z",
+            "annotations": {"controller.kubernetes.io/pod-deletion-cost": number.to_string()}},
+        "spec": {"nodeName": format!("node-{number}"),
+            "containers": [{"name": "main", "resources": {"requests": {"cpu": "100m"}}}]},
+        "status": {"phase": "Running", "startTime": "2026-12-24T00:00:01Z",
+            "conditions": [{"type": "Ready", "status": "True"}]},
+    });
+    json_patch::merge(&mut pod, over);
+    Kind::Pod.deserialize(&pod).unwrap()
+}
+
+fn cache() -> (Objects, watch::Receiver<u64>) {
+    let (changes, count) = watch::channel(0);
+    (Objects::new(changes), count)
+}
+
+#[test]
+fn a_pod_comes_back_as_it_went_in() {
+    let claimed = json!({"spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}});
+    assert_eq!(cache().0.entry(pod(1, &claimed)).object().unwrap(), pod(1, &claimed));
+}
+
+#[test]
+fn the_pods_of_a_workload_share_one_text_and_those_of_the_past_are_forgotten() {
+    let (objects, _) = cache();
+    let token = |number| json!({"spec": {"volumes": [{"name": format!("kube-api-access-{number}")}]}});
+    objects.sink(Kind::Pod).replace((0..50).map(|number| objects.entry(pod(number, &token(number)))).collect());
+    assert_eq!((objects.all().len(), objects.common.lock().texts.len()), (50, 1));
+    for release in 0..UNUSED * 4 {
+        let labels = json!({"metadata": {"labels": {"release": release.to_string()}}});
+        objects.sink(Kind::Pod).apply(objects.entry(pod(0, &labels)));
+    }
+    assert!(objects.common.lock().texts.len() < UNUSED * 2);
+}
+
+#[test]
+fn only_what_the_planner_reads_is_a_change_and_the_version_is_always_the_last() {
+    let ready = |status, at| json!([{"type": "Ready", "status": status, "lastTransitionTime": at}]);
+    let table = [
+        (json!({"metadata": {"annotations": {"example.com/seen": "now"}}}), false),
+        (json!({"status": {"podIP": "10.0.0.1", "conditions": ready("True", "2026-12-24T01:00:00Z")}}), false),
+        (json!({"status": {"conditions": ready("False", "2026-12-24T01:00:00Z")}}), true),
+        (json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}), true),
+        (json!({"spec": {"nodeName": "another"}}), true),
+    ];
+    for (mut over, is_change) in table {
+        json_patch::merge(&mut over, &json!({"metadata": {"resourceVersion": "8"}}));
+        for is_listed in [false, true] {
+            let (objects, count) = cache();
+            let (mut sink, new) = (objects.sink(Kind::Pod), objects.entry(pod(1, &over)));
+            sink.apply(objects.entry(pod(1, &json!({}))));
+            if is_listed {
+                sink.replace(vec![new]);
+            } else {
+                sink.apply(new);
+            }
+            assert_eq!(*count.borrow(), 1 + u64::from(is_change), "{over}");
+            let kept = objects.get(Kind::Pod, "shop", "web-1").unwrap().object().unwrap();
+            assert_eq!(kept.metadata().resource_version, "8");
+        }
+    }
+}

@@ -33,6 +33,7 @@ fn a_wrong_value_is_told_by_its_key() {
     for (section, words) in [
         ("{coverage: Pool}", "NodePoolAZ"),
         ("{deadline: 0s}", "consolidation.deadline"),
+        ("{interval: 0s}", "consolidation.interval"),
         ("{zoneBudgets: [{nodePool: a, nodes: some}]}", "consolidation.zoneBudgets"),
         ("{zoneBudgets: [{nodePool: a, nodes: '+1'}]}", "consolidation.zoneBudgets"),
         ("{zoneBudgets: [{nodePool: a}]}", "nodes"),
@@ -58,4 +59,15 @@ fn helm_values_are_read_for_what_a_plan_needs_of_them() {
     let budget = ZoneBudgetConfig { node_pool: "a".to_owned(), zone: None, nodes: "1".to_owned() };
     let expected = Consolidation { zone_budgets: vec![budget], ..Consolidation::default() };
     assert_eq!(Consolidation::parse(Path::new("values.yaml"), values).unwrap(), expected);
+}
+
+#[test]
+fn off_means_the_same_with_and_without_quotation_marks() {
+    use ConsolidationMode::{Advise, Execute, Off};
+    for (word, mode) in [("Off", Off), ("'Off'", Off), ("false", Off), ("Advise", Advise), ("Execute", Execute)] {
+        assert_eq!(parse(&format!("{{mode: {word}}}")).unwrap().mode, mode, "{word}");
+    }
+    for word in ["On", "advise"] {
+        assert!(parse(&format!("{{mode: {word}}}")).unwrap_err().contains("write Off, Advise or Execute"), "{word}");
+    }
 }

@@ -1,6 +1,208 @@
-//! Keeps the ConsolidationPlan current.
+//! Keeps the ConsolidationPlan current, as long as this replica leads.
+//!
+//! A plan is made when something has changed, when the last one was not searched to its end, and when time alone makes
+//! a difference; but not sooner than `consolidation.interval` after the last one has ended.
 
 mod cache;
 mod planner;
+mod publish;
+mod status;
 
-pub use planner::Planner;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use belay_simulate::plan::{Plan, PlanOptions, PoolSummary, by_pool, next_moment, plan};
+use jiff::Timestamp;
+use kube::Api;
+use kube::runtime::watcher;
+use tokio::sync::{Notify, watch};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+pub use self::planner::Planner;
+pub use self::publish::Publisher;
+use crate::api::ConsolidationPlan;
+use crate::api::consolidation_plan::{NAME, Published};
+use crate::cluster::clock::Clock;
+use crate::cluster::lease::Leadership;
+use crate::cluster::watch::{self as watches, Health, Sink};
+use crate::config::Consolidation;
+use crate::metrics::Metrics;
+use crate::snapshot::karpenter_metrics;
+
+/// The pause after a plan that could not be made or written: a few requests in so long trouble no API server.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// A cache that is not current for this long is worth a word; a large one takes some of it to fill.
+const PATIENCE: Duration = Duration::from_mins(1);
+
+/// What is read for a plan besides objects, and what cannot be told without it.
+const BESIDES: [(&str, &str); 2] = [
+    (
+        karpenter_metrics::KIND,
+        "Karpenter's prices are not known; set rbac.karpenterNamespace or consolidation.instanceTypes",
+    ),
+    (cache::INSTANCE_TYPES, "only the instance types of the nodes that exist are known"),
+];
+
+/// The loop.
+pub struct Loop {
+    /// What plans.
+    pub planner: Planner,
+    /// What writes.
+    pub publisher: Publisher,
+    /// What is searched, and how often.
+    pub config: Consolidation,
+    /// Whether this replica leads.
+    pub leadership: Arc<Leadership>,
+    /// The counters.
+    pub metrics: Arc<Metrics>,
+    /// Is told the nodes of the published winner; none while another replica leads.
+    pub winner: watch::Sender<Arc<[String]>>,
+}
+
+/// What comes of planning once.
+struct Made {
+    plan: Plan,
+    pools: BTreeMap<String, PoolSummary>,
+    next_moment: Option<Timestamp>,
+    took: Duration,
+}
+
+impl Loop {
+    /// Runs until `stop`.
+    pub async fn run(self, stop: CancellationToken) {
+        let mut leads = self.leadership.changes();
+        while matches!(stop.run_until_cancelled(async { leads.wait_for(|it| *it).await.is_ok() }).await, Some(true)) {
+            let gone = Arc::new(Notify::new());
+            let health = Health::new("ConsolidationPlan", self.metrics.watch_failing("ConsolidationPlan".into()));
+            let api: Api<ConsolidationPlan> = Api::all(self.publisher.client.clone());
+            let config = watcher::Config::default().fields(&format!("metadata.name={NAME}"));
+            tokio::select! {
+                _ = leads.wait_for(|leads| !*leads) => {}
+                () = watches::run(api, config, |_| Some(()), Gone(Arc::clone(&gone)), health.clone(), stop.clone()) => {}
+                () = self.lead(&gone) => {}
+            }
+            health.absent();
+            self.metrics.no_plan();
+            self.winner.send_replace(Arc::default());
+        }
+    }
+
+    async fn lead(&self, gone: &Notify) {
+        let (mut changes, mut options) = (self.planner.changes(), self.config.options());
+        loop {
+            let made = self.make_when_possible(&options, &mut changes).await;
+            let pause = sleep(self.config.interval);
+            options.begin_with.clone_from(&made.plan.next_lane);
+            let published =
+                status::published(&made.plan, made.pools.values().flat_map(|it| it.kept_by.clone()).collect());
+            let mut is_published = self.publish(&made, &published).await;
+            let due = async {
+                pause.await;
+                if made.plan.next_lane.is_none() {
+                    tokio::select! {
+                        _ = changes.changed() => {}
+                        () = until(made.next_moment) => {}
+                    }
+                }
+            };
+            tokio::pin!(due);
+            loop {
+                tokio::select! {
+                    () = &mut due => break,
+                    () = self.planner.asked_at_once() => break,
+                    () = gone.notified() => {}
+                    () = sleep(RETRY), if !is_published => {}
+                }
+                is_published = self.publish(&made, &published).await;
+            }
+        }
+    }
+
+    /// Plans as soon as the cache is current.
+    async fn make_when_possible(&self, options: &PlanOptions, changes: &mut watch::Receiver<u64>) -> Made {
+        let (since, mut told) = (Instant::now(), None);
+        loop {
+            let before = *changes.borrow_and_update();
+            match self.make(options.clone()).await {
+                Ok(mut made) => {
+                    made.plan.exhausted &= *changes.borrow() == before;
+                    return made;
+                }
+                Err(why) if since.elapsed() >= PATIENCE && told.as_ref() != Some(&why) => {
+                    tracing::warn!(%why, "no plan can be made; the last one stays");
+                    told = Some(why);
+                }
+                Err(_) => {}
+            }
+            // With a current cache it failed for another reason, which the next change is unlikely to end.
+            let is_synced = self.planner.is_synced();
+            tokio::select! {
+                _ = changes.changed(), if !is_synced => {}
+                () = sleep(RETRY) => {}
+            }
+        }
+    }
+
+    async fn make(&self, options: PlanOptions) -> Result<Made, String> {
+        let job = self.planner.run(
+            |_| true,
+            move |cluster, about, go_on| {
+                let begun = Instant::now();
+                let mut plan = plan(cluster, &options, go_on);
+                about.tell_why(&BESIDES, &mut plan.unread);
+                let pools = by_pool(cluster, &options, &plan);
+                Made { plan, pools, next_moment: next_moment(cluster), took: begun.elapsed() }
+            },
+        );
+        job.await.inspect(|made| self.metrics.planned(made.plan.planned_for, made.took))
+    }
+
+    /// False where it has to be tried again.
+    async fn publish(&self, made: &Made, published: &Published) -> bool {
+        let is_written = match self.publisher.publish(published).await {
+            Ok(is_written) => is_written,
+            Err(error) => {
+                tracing::warn!(%error, "plan not published, trying again");
+                return false;
+            }
+        };
+        self.metrics.published(&made.plan, &made.pools);
+        let command = made.plan.command.as_ref();
+        let nodes: Arc<[String]> = command.iter().flat_map(|command| command.nodes.clone()).collect();
+        let is_another = self.winner.send_if_modified(|old| std::mem::replace(old, Arc::clone(&nodes)) != nodes);
+        if is_written {
+            tracing::debug!(nodes = published.total.nodes, "plan published");
+            command.filter(|_| is_another).inspect(|command| self.metrics.pools_chosen(&command.node_pools));
+        }
+        true
+    }
+}
+
+/// Waits until the clock shows this moment; for ever without one.
+async fn until(moment: Option<Timestamp>) {
+    let Some(moment) = moment else { return std::future::pending().await };
+    // The clock may be set meanwhile.
+    while let Ok(left) = Duration::try_from(moment.duration_since(Clock::wall())) {
+        sleep(left.min(PATIENCE)).await;
+    }
+}
+
+/// Tells when the object is missing.
+struct Gone(Arc<Notify>);
+
+impl Sink<()> for Gone {
+    fn replace(&mut self, objects: Vec<()>) {
+        if objects.is_empty() {
+            self.0.notify_one();
+        }
+    }
+
+    fn apply(&mut self, (): ()) {}
+
+    fn delete(&mut self, (): ()) {
+        self.0.notify_one();
+    }
+}

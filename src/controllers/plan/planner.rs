@@ -110,7 +110,7 @@ impl Planner {
         self.0.cache.load().as_ref().is_some_and(|led| led.0.refusals().is_ok())
     }
 
-    /// Counts the changes of what the planner reads, and of whether the cache is current.
+    /// Counts the changes of what the planner reads; it also wakes when the cache becomes current, or stale.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.changes.subscribe()
     }
@@ -152,13 +152,13 @@ impl Planner {
     }
 }
 
-/// Takes for a change what no watch tells of: that the cache is current again, or a kind refused, and new prices.
+/// Wakes the loops for what no watch tells of: that the cache is current again, or a kind refused, and new prices.
 async fn look_after(cache: &Cache) {
     let (mut before, mut asked) = (None, Instant::now());
     loop {
         let now = cache.refusals().ok();
         if now != before {
-            cache.objects.touch();
+            cache.objects.wake();
             before = now;
         }
         if asked.elapsed() > super::cache::ASK_AGAIN {

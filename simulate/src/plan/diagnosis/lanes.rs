@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::{TOLD, an_hour, counted, few};
+use super::{TIME_WAS_UP, TOLD, an_hour, counted, few};
 use crate::plan::budget::Limit;
 use crate::plan::{Command, Ground, LaneReport, LaneResult, Obstacle};
 
@@ -57,7 +57,7 @@ pub(super) fn time_was_up(lanes: &[LaneReport]) -> Option<String> {
     };
     let sets = counted(lanes.iter().map(|lane| lane.sets).sum(), "set");
     Some(format!(
-        "Time was up after {sets}, and more may be possible.{}{}",
+        "{TIME_WAS_UP} after {sets}, and more may be possible.{}{}",
         list("Unfinished", true),
         list("Not reached", false)
     ))

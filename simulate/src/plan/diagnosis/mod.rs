@@ -13,6 +13,9 @@ use crate::simulation::Simulator;
 /// Of one kind of sentence so many are told, and of a list so many names: the plan's own lists have all.
 const TOLD: usize = 3;
 
+/// How the sentence begins that says how far a search came.
+pub const TIME_WAS_UP: &str = "Time was up";
+
 pub(super) fn diagnosis(
     ground: &Ground<'_>,
     lanes: &[LaneReport],

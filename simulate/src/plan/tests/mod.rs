@@ -6,8 +6,10 @@ mod devices;
 mod diagnosis;
 mod instance_types;
 mod lanes;
+mod moment;
 mod node_groups;
 mod placement;
+mod pools;
 mod properties;
 
 use super::*;

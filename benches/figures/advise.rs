@@ -1,0 +1,107 @@
+//! What `consolidation.mode: Advise` adds to a controller: the planner's cache, and a plan beside the other work.
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use belay::cluster::objects::Objects;
+use belay::cluster::watch::Sink as _;
+use belay_decide::policy::DefaultPolicy;
+use belay_simulate::objects::{Kind, Node, Pod};
+use belay_simulate::plan::{PlanOptions, plan};
+use belay_simulate::{Builder, Options};
+use serde_json::json;
+
+use crate::cluster::{Size, filled, node_json, now, pod_json, read};
+use crate::memory::{self, Resident, status};
+use crate::table::{Table, Times, millis};
+
+/// By which a child is told to fill the caches and to plan.
+pub(crate) const CHILD: &str = "plan-beside-caches";
+
+const POOLS: usize = 9;
+
+/// Pods, and the most that the whole program may need with them, in MiB.
+const TARGETS: [(usize, f64); 2] = [(10_000, 64.0), (50_000, 128.0)];
+
+/// On 500 nodes.
+const ASKED: Size = Size { pods: 15_000 };
+
+/// What a search needs it has by then.
+const DEADLINE: Duration = Duration::from_secs(5);
+
+/// Between two questions: a thousand a second.
+const PAUSE: Duration = Duration::from_millis(1);
+
+pub(crate) fn measure(table: &mut Table) {
+    for (pods, most) in TARGETS {
+        match memory::run(CHILD, pods) {
+            Ok(Resident { after, most_ever, .. }) => {
+                table.at_most(&format!("caches of {pods} pods with the planner's"), after, most, "MiB");
+                table.at_most(&format!("most while {pods} pods were listed and planned"), most_ever, most, "MiB");
+            }
+            Err(problem) => table.note(&format!("a plan of {pods} pods"), format!("not measured: {problem}")),
+        }
+    }
+    let ((index, _), objects) = (filled(ASKED), cache(ASKED));
+    let default = DefaultPolicy::default();
+    let ask = || {
+        let begun = Instant::now();
+        std::thread::sleep(PAUSE);
+        index.victim("team-0", "service-0-6d4cf56db6-00000", &default, true, |facts| facts.victim.is_some());
+        millis(begun.elapsed().saturating_sub(PAUSE))
+    };
+    let planner = std::thread::spawn(move || planned(&objects));
+    let beside: Vec<f64> = std::iter::from_fn(|| (!planner.is_finished()).then(ask)).collect();
+    let alone: Vec<f64> = beside.iter().map(|_| ask()).collect();
+    for (times, how) in [(alone, "without a plan"), (beside, "beside a plan of 500 nodes in 9 pools")] {
+        let what = format!("a thread wakes and looks a victim up, 99 of 100, {how}");
+        table.note(&what, format!("{:.3} ms", Times::from(times).percentile(99)));
+    }
+}
+
+/// Fills all caches and plans; prints resident memory before, with the caches, and at its highest, in MiB.
+pub(crate) fn child(pods: usize) -> ExitCode {
+    let before = status("VmRSS:");
+    let caches = (filled(Size { pods }), cache(Size { pods }));
+    let after = status("VmRSS:");
+    let has_planned = std::thread::scope(|scope| scope.spawn(|| planned(&caches.1)).join());
+    if !has_planned.unwrap_or_default() {
+        println!("nothing can go, so that this is no plan to be measured");
+        return ExitCode::FAILURE;
+    }
+    println!("{before} {after} {}", status("VmHWM:"));
+    ExitCode::SUCCESS
+}
+
+/// Node groups that are half full.
+fn cache(size: Size) -> Objects {
+    let objects = Objects::new(tokio::sync::watch::Sender::new(0));
+    let nodes = (0..size.nodes()).map(|number| {
+        let mut node = node_json(number);
+        node["metadata"]["labels"].as_object_mut().into_iter().for_each(|labels| {
+            labels.retain(|key, _| !key.starts_with("karpenter.sh/"));
+            labels.insert("eks.amazonaws.com/nodegroup".into(), format!("pool-{}", number % POOLS).into());
+        });
+        let has = json!({"cpu": "8", "memory": "32Gi", "pods": "110"});
+        node["status"] =
+            json!({"capacity": has, "allocatable": has, "conditions": [{"type": "Ready", "status": "True"}]});
+        objects.entry(read::<Node>(node).into())
+    });
+    objects.sink(Kind::Node).replace(nodes.collect());
+    let pods = (0..size.pods).map(|number| {
+        let mut pod = pod_json(size, number);
+        let requests = json!({"cpu": "130m", "memory": "256Mi"});
+        pod["spec"]["containers"] = json!([{"name": "service", "resources": {"requests": requests}}]);
+        objects.entry(read::<Pod>(pod).into())
+    });
+    objects.sink(Kind::Pod).replace(pods.collect());
+    objects
+}
+
+/// Plans as the controller does. Whether anything can go.
+fn planned(objects: &Objects) -> bool {
+    let mut builder = Builder::default();
+    objects.all().into_iter().filter_map(|entry| entry.object().ok()).for_each(|object| builder.take(object));
+    let (cluster, begun) = (builder.finish(now(), Options::default()), Instant::now());
+    plan(&cluster, &PlanOptions::default(), &mut || begun.elapsed() < DEADLINE).command.is_some()
+}

@@ -1,0 +1,29 @@
+//! When a plan may become another one though no object changes.
+
+use belay_core::duration;
+use jiff::Timestamp;
+
+use crate::cluster::{Cluster, NOMINATED_FOR};
+use crate::objects::Budget;
+use crate::schedule::Schedule;
+
+/// The next moment at which a budget's window opens or closes, or a `consolidateAfter`, a pod's `do-not-disrupt` duration
+/// or a nomination is over; absent where there is none.
+pub fn next_moment(cluster: &Cluster) -> Option<Timestamp> {
+    let now = cluster.now;
+    let pools = cluster.pools.iter().filter_map(|pool| pool.object.as_ref());
+    let budgets = pools.flat_map(|pool| pool.spec.disruption.budgets.iter().flatten());
+    let windows = budgets.filter_map(|budget| window(budget, now));
+    let settled = cluster.nodes.iter().filter_map(|node| node.settles_at);
+    let nominated = cluster.nodes.iter().filter_map(|node| node.nominated_for.and(now.checked_add(NOMINATED_FOR).ok()));
+    let kept = cluster.pods.iter().filter_map(|pod| pod.kept_until);
+    windows.chain(settled).chain(nominated).chain(kept).filter(|moment| *moment > now).min()
+}
+
+/// When the window that is open closes, else when the next one opens.
+fn window(budget: &Budget, now: Timestamp) -> Option<Timestamp> {
+    let schedule = Schedule::parse(budget.schedule.as_deref()?)?;
+    let length = duration::parse(budget.duration.as_deref()?)?;
+    let hit = schedule.next_after(now.checked_sub(length).ok()?)?;
+    if hit <= now { hit.checked_add(length).ok() } else { Some(hit) }
+}

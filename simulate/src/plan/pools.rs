@@ -1,0 +1,169 @@
+//! A plan pool by pool: what could go, what keeps the rest, and whether that is one thing that somebody could change.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::candidates::{self, Candidates, Kept};
+use super::{CommandReport, Ground, Plan, PlanOptions};
+use crate::Reason;
+use crate::cluster::Cluster;
+use crate::fresh::price::replace;
+use crate::simulation::{Fit, Simulator};
+
+/// What a plan says of one pool.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct PoolSummary {
+    /// Its nodes, by what comes of them.
+    pub nodes: BTreeMap<Outcome, Tally>,
+    /// Its share of what the commands save, as far as that is known.
+    pub savings_per_hour: f64,
+    /// Absent unless nothing of it can go, for one pod or one budget.
+    pub kept_by: Option<KeptBy>,
+}
+
+/// What comes of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outcome {
+    /// A command removes it.
+    Goes,
+    /// It is no candidate, or could not go by itself.
+    Stays(Reason),
+    /// The budgets leave no room for it beside the commands.
+    NoBudget,
+    /// It takes the pods of others, or the search has not told.
+    Other,
+}
+
+impl Outcome {
+    /// What keeps the node, in one word.
+    pub const fn obstacle(self) -> &'static str {
+        match self {
+            Self::Goes => "None",
+            Self::Stays(reason) => reason.as_str(),
+            Self::NoBudget => "NoBudget",
+            Self::Other => "Other",
+        }
+    }
+}
+
+/// Some nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Tally {
+    /// How many.
+    pub count: usize,
+    /// What those cost whose price is known.
+    pub cost_per_hour: f64,
+}
+
+/// The one pod or budget for which nothing of a pool can go.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct KeptBy {
+    /// The pool.
+    pub node_pool: String,
+    /// What keeps it, such as `the pod ci/build-7`.
+    pub by: String,
+    /// How.
+    pub message: String,
+}
+
+/// The pools that have nodes, by name. `plan` is one of this cluster with these options.
+pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMap<String, PoolSummary> {
+    let Candidates { eligible, excluded } = candidates::find(cluster, options);
+    let ground = Ground::new(cluster, options, &eligible);
+    let commands: Vec<&CommandReport> = plan.command.iter().chain(&plan.further).collect();
+    let going: BTreeSet<&str> = commands.iter().flat_map(|command| &command.nodes).map(String::as_str).collect();
+    let obstacles = plan.lanes.iter().flat_map(|lane| &lane.obstacles).filter(|one| one.nodes.len() == 1);
+    let obstacles: HashMap<&str, Reason> = obstacles.map(|one| (&*one.nodes[0], one.reason)).collect();
+    let goes = |candidate: &usize| going.contains(cluster.node_name(eligible[*candidate].node));
+    let mut left = ground.budgets.left();
+    left.take_all(&ground, &(0..eligible.len()).filter(goes).collect::<Vec<_>>());
+    let outcomes = eligible.iter().enumerate().map(|(number, candidate)| {
+        let outcome = match obstacles.get(cluster.node_name(candidate.node)) {
+            _ if goes(&number) => Outcome::Goes,
+            Some(reason) => Outcome::Stays(*reason),
+            None if left.allows(&ground, number) => Outcome::Other,
+            None => Outcome::NoBudget,
+        };
+        (candidate.node, outcome)
+    });
+    let mut pools: BTreeMap<u32, PoolSummary> = BTreeMap::new();
+    for (node, outcome) in outcomes.chain(excluded.iter().map(|(node, kept)| (*node, Outcome::Stays(kept.reason)))) {
+        let node = &cluster.nodes[node as usize];
+        let Some(pool) = node.pool else { continue };
+        let tally = pools.entry(pool).or_default().nodes.entry(outcome).or_default();
+        tally.count += 1;
+        tally.cost_per_hour += node.price.unwrap_or_default();
+    }
+    for (pool, savings) in commands.iter().flat_map(|command| shares(&ground, command)) {
+        pools.entry(pool).or_default().savings_per_hour += savings;
+    }
+    // Where time was up, nobody knows that nothing can go.
+    if plan.next_lane.is_none() {
+        let mut simulator = Simulator::new(cluster);
+        simulator.limit(options);
+        for (&pool, summary) in pools.iter_mut().filter(|(_, summary)| !summary.nodes.contains_key(&Outcome::Goes)) {
+            let found = closed_budget(&ground, pool).or_else(|| one_keeper(&mut simulator, &excluded, pool));
+            let found = found.or_else(|| one_pod(&ground, plan, pool));
+            let node_pool = cluster.pool_name(pool).to_owned();
+            summary.kept_by = found.map(|(by, message)| KeptBy { node_pool, by, message });
+        }
+    }
+    let mut named: BTreeMap<String, PoolSummary> = BTreeMap::new();
+    for (pool, summary) in pools {
+        // A NodePool and a node group may have one name.
+        let name = cluster.pool_name(pool);
+        let name = if named.contains_key(name) { format!("{name} (node group)") } else { name.to_owned() };
+        named.insert(name, summary);
+    }
+    named
+}
+
+/// What a command saves, shared among the pools of its nodes by their prices.
+fn shares(ground: &Ground<'_>, command: &CommandReport) -> Vec<(u32, f64)> {
+    let is_its = |name: &str| command.nodes.binary_search_by(|node| node.as_str().cmp(name)).is_ok();
+    let its = ground.candidates.iter().filter(|candidate| is_its(ground.cluster.node_name(candidate.node)));
+    let prices: Vec<(u32, f64)> = its.filter_map(|candidate| Some((candidate.pool, candidate.price?))).collect();
+    let all: f64 = prices.iter().map(|(_, price)| price).sum();
+    let savings = command.savings_per_hour.as_ref().and_then(|savings| savings.parse::<f64>().ok());
+    let Some(savings) = savings.filter(|_| all > 0.0) else { return Vec::new() };
+    prices.into_iter().map(|(pool, price)| (pool, savings * price / all)).collect()
+}
+
+/// A budget lets none of the pool's candidates go.
+fn closed_budget(ground: &Ground<'_>, pool: u32) -> Option<(String, String)> {
+    let its: Vec<usize> = (0..ground.candidates.len()).filter(|one| ground.candidates[*one].pool == pool).collect();
+    let left = ground.budgets.left();
+    let limit = ground.budgets.of(ground, &its).into_iter().find(|limit| limit.left == 0)?;
+    let by = format!("the budget of {}", ground.cluster.pool_name(pool));
+    its.iter().all(|one| !left.allows(ground, *one)).then(|| (by, limit.because.clone()))
+}
+
+/// The only annotation or PodDisruptionBudget without which a node of the pool could go.
+fn one_keeper(simulator: &mut Simulator<'_>, excluded: &[(u32, Kept)], pool: u32) -> Option<(String, String)> {
+    let cluster = simulator.cluster;
+    let mut found: Option<(&String, &String)> = None;
+    for (node, kept) in excluded.iter().filter(|(node, _)| cluster.nodes[*node as usize].pool == Some(pool)) {
+        let is_keeper = matches!(kept.reason, Reason::DoNotDisrupt | Reason::PodDisruptionBudget);
+        let is_new = |by: &&String| is_keeper && found.is_none_or(|(known, _)| known != *by);
+        let Some(by) = kept.by.as_ref().filter(is_new) else { continue };
+        let saves = |fit: Fit| fit.new_node.is_none_or(|new| replace(cluster, &[*node], &new, false).is_ok());
+        if simulator.remove(&[*node]).is_ok_and(saves) && found.replace((by, &kept.message)).is_some() {
+            return None;
+        }
+    }
+    found.map(|(by, message)| (by.clone(), message.clone()))
+}
+
+/// All sets of the pool's nodes failed for the same pod.
+fn one_pod(ground: &Ground<'_>, plan: &Plan, pool: u32) -> Option<(String, String)> {
+    let its = ground.candidates.iter().filter(|candidate| candidate.pool == pool);
+    let its: BTreeSet<&str> = its.map(|candidate| ground.cluster.node_name(candidate.node)).collect();
+    let obstacles = plan.lanes.iter().flat_map(|lane| &lane.obstacles);
+    let mut obstacles = obstacles.filter(|one| one.nodes.iter().all(|node| its.contains(&**node)));
+    let first = obstacles.next()?;
+    let pod = first.pod.as_ref().filter(|_| obstacles.all(|other| other.pod == first.pod))?;
+    Some((format!("the pod {pod}"), first.message.clone()))
+}

@@ -1,0 +1,36 @@
+//! A plan pool by pool.
+
+use super::*;
+
+fn summary(scene: &Scene) -> PoolSummary {
+    let options = PlanOptions::default();
+    crate::plan::by_pool(&scene.cluster(), &options, &scene.plan(&options)).remove("a").unwrap()
+}
+
+fn kept() -> serde_json::Value {
+    json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}})
+}
+
+#[test]
+fn each_node_counts_once_with_its_price() {
+    let summary = summary(&three_nodes().change("web-3", &kept()));
+    let counts: Vec<_> = summary.nodes.iter().map(|(outcome, tally)| (outcome.obstacle(), tally.count)).collect();
+    assert_eq!(counts, [("None", 2), ("DoNotDisrupt", 1)]);
+    assert_eq!(
+        format!("{:.2} {:.2}", summary.savings_per_hour, summary.nodes[&Outcome::Goes].cost_per_hour),
+        "0.20 0.20"
+    );
+    assert_eq!(summary.kept_by, None);
+}
+
+#[test]
+fn one_pod_or_one_budget_that_keeps_a_pool_is_named_and_two_are_not() {
+    let by = |scene: &Scene| summary(scene).kept_by.map(|kept| kept.by);
+    let closed = json!({"spec": {"disruption": {"budgets": [{"nodes": "0"}]}}});
+    assert_eq!(by(&three_nodes().pool("a", &closed)).as_deref(), Some("the budget of a"));
+    let one = three_nodes().without(&["Pod"]).pod("web-1", "n1", "1", &kept());
+    assert_eq!(by(&one).as_deref(), Some("the pod shop/web-1"));
+    assert_eq!(by(&one.pod("web-2", "n2", "1", &kept())), None);
+    let large = three_nodes().without(&["Pod"]).pod("db-0", "n1", "64", &json!({}));
+    assert_eq!(by(&large).as_deref(), Some("the pod shop/db-0"));
+}

@@ -1,0 +1,82 @@
+//! Writes a plan into the ConsolidationPlan, and tells what keeps a pool.
+
+use std::sync::Arc;
+
+use belay_decide::action::{Event, Reference};
+use belay_simulate::plan::KeptBy;
+use k8s_openapi::Resource as _;
+use k8s_openapi::api::rbac::v1::ClusterRole;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use kube::api::Patch;
+use kube::{Api, Client};
+use serde_json::json;
+
+use super::status;
+use crate::api::ConsolidationPlan;
+use crate::api::consolidation_plan::{NAME, OBJECT, Published, ensure};
+use crate::cluster::apply::{Applier, ApplyError, as_belay, bounded};
+
+/// Letters of an Event's note, of which the API server takes 1,024 bytes.
+const NOTE: usize = 1000;
+
+/// What writes the plan.
+pub struct Publisher {
+    /// The client.
+    pub client: Client,
+    /// The writer.
+    pub applier: Arc<Applier>,
+    /// A ClusterRole that exists as long as plans are made. As the object's owner it takes it along, so that no plan
+    /// stays behind as if it were current, whichever release runs then, or none.
+    pub owner: Option<String>,
+}
+
+impl Publisher {
+    /// Makes the object say this. True where that took a write of the plan.
+    pub(super) async fn publish(&self, plan: &Published) -> Result<bool, ApplyError> {
+        let api: Api<ConsolidationPlan> = Api::all(self.client.clone());
+        let owner = self.owner().await?;
+        let standing = ensure(&self.client, &self.applier).await?;
+        let (uid, params) = (standing.metadata.uid.unwrap_or_default(), as_belay());
+        if let Some(owner) = owner.filter(|it| !standing.metadata.owner_references.iter().flatten().any(|o| o == it)) {
+            let patch = Patch::Merge(json!({"metadata": {"uid": uid, "ownerReferences": [owner]}}));
+            self.applier.write("ConsolidationPlan", OBJECT.to_owned(), api.patch(NAME, &params, &patch)).await?;
+        }
+        let Some(status) = status::patch(&standing.status.plan, plan) else { return Ok(false) };
+        // No version: who writes beside it writes other fields.
+        let patch = Patch::Merge(json!({"metadata": {"uid": uid}, "status": status}));
+        let write = api.patch_status(NAME, &params, &patch);
+        self.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), write).await?;
+        for kept in status::news(&standing.status.plan, plan) {
+            self.applier.tell_news(&event(&uid, kept));
+        }
+        Ok(true)
+    }
+
+    async fn owner(&self) -> Result<Option<OwnerReference>, ApplyError> {
+        let Some(name) = &self.owner else { return Ok(None) };
+        let roles: Api<ClusterRole> = Api::all(self.client.clone());
+        let role = bounded(format!("ClusterRole {name}"), roles.get_metadata(name)).await?;
+        Ok(Some(OwnerReference {
+            api_version: ClusterRole::API_VERSION.to_owned(),
+            kind: ClusterRole::KIND.to_owned(),
+            name: name.clone(),
+            uid: role.metadata.uid.unwrap_or_default(),
+            ..OwnerReference::default()
+        }))
+    }
+}
+
+fn event(uid: &str, KeptBy { node_pool, by, message }: &KeptBy) -> Event {
+    let (api_version, kind) = (ConsolidationPlan::API_VERSION, ConsolidationPlan::KIND);
+    let regarding = Reference { api_version, kind, name: NAME.to_owned(), uid: uid.to_owned(), field: None };
+    let note = format!("No node of {node_pool} can go, because of {by}: {message}").chars().take(NOTE).collect();
+    Event {
+        namespace: String::new(),
+        regarding,
+        related: None,
+        warning: false,
+        reason: "NodePoolKept",
+        action: "Plan",
+        note,
+    }
+}

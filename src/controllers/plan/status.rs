@@ -1,0 +1,176 @@
+//! What of a plan stands in the ConsolidationPlan, and whether it has to be written. Pure.
+
+#[cfg(test)]
+mod tests;
+
+use belay_simulate::plan::{CommandReport, KeptBy, Plan, TIME_WAS_UP};
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use crate::api::consolidation_plan::{LeftOut, Published, Total};
+
+/// Bytes of a plan. The object stays below 256 KiB, with its metadata and what is said of its execution.
+const LARGEST: usize = 200 << 10;
+
+/// A list of a plan, or one that each command or lane has.
+#[derive(Clone, Copy)]
+enum List {
+    Excluded,
+    Obstacles,
+    Moves,
+    InstanceTypes,
+    Further,
+    Lanes,
+    Nodes,
+    Diagnosis,
+    KeptBy,
+}
+
+/// A plan as it is published. While it is too large, the list that takes most room loses its second half.
+pub(super) fn published(plan: &Plan, kept_by: Vec<KeptBy>) -> Published {
+    let nodes = commands(plan).map(|command| command.nodes.len()).sum();
+    let savings = commands(plan).map(|command| command.savings_per_hour.as_ref()?.parse::<f64>().ok());
+    let savings_per_hour = savings.sum::<Option<f64>>().map(|savings| format!("{:.4}", savings.abs()));
+    let (total, pools) = (Total { nodes, savings_per_hour }, kept_by.len());
+    let mut cut = Published { plan: plan.clone(), total, kept_by, left_out: None };
+    let mut is_cut = false;
+    while size(&cut) > LARGEST {
+        let lists = List::ALL.into_iter().map(|list| (list.bytes(&cut), list));
+        let Some((1.., list)) = lists.max_by_key(|(bytes, _)| *bytes) else { break };
+        list.halve(&mut cut);
+        is_cut = true;
+    }
+    cut.left_out = is_cut.then(|| LeftOut { kept_by: pools - cut.kept_by.len(), ..left_out(plan, &cut.plan) });
+    cut
+}
+
+impl List {
+    const ALL: [Self; 9] = [
+        Self::Excluded,
+        Self::Obstacles,
+        Self::Moves,
+        Self::InstanceTypes,
+        Self::Further,
+        Self::Lanes,
+        Self::Nodes,
+        Self::Diagnosis,
+        Self::KeptBy,
+    ];
+
+    /// The room of its entries, without the lists in them that are cut by themselves; 0 only where there is none.
+    fn bytes(self, Published { plan, kept_by, .. }: &Published) -> usize {
+        let of_command = |one: &CommandReport| sizes(&one.moves) + sizes(&one.nodes) + sizes(types(one));
+        match self {
+            Self::Excluded => sizes(&plan.excluded),
+            Self::Obstacles => plan.lanes.iter().map(|lane| sizes(&lane.obstacles)).sum(),
+            Self::Moves => commands(plan).map(|command| sizes(&command.moves)).sum(),
+            Self::InstanceTypes => commands(plan).map(|command| sizes(types(command))).sum(),
+            Self::Further => plan.further.iter().map(|command| size(command) - of_command(command)).sum(),
+            Self::Lanes => plan.lanes.iter().map(|lane| size(lane) - sizes(&lane.obstacles)).sum(),
+            Self::Nodes => commands(plan).map(|command| sizes(&command.nodes)).sum(),
+            Self::Diagnosis => sizes(&plan.diagnosis),
+            Self::KeptBy => sizes(kept_by),
+        }
+    }
+
+    fn halve(self, Published { plan, kept_by, .. }: &mut Published) {
+        let Plan { command, further, lanes, excluded, diagnosis, .. } = plan;
+        match self {
+            Self::Excluded => halve([excluded]),
+            Self::Obstacles => {
+                let before: Vec<usize> = lanes.iter().map(|lane| lane.obstacles.len()).collect();
+                halve(lanes.iter_mut().map(|lane| &mut lane.obstacles));
+                for (lane, before) in lanes.iter_mut().zip(before) {
+                    lane.obstacles_left_out += before - lane.obstacles.len();
+                }
+            }
+            Self::Moves => halve(command.iter_mut().chain(further).map(|one| &mut one.moves)),
+            Self::InstanceTypes => {
+                let replacements = command.iter_mut().chain(further).filter_map(|one| one.replacement.as_mut());
+                halve(replacements.map(|replacement| &mut replacement.instance_types));
+            }
+            Self::Further => halve([further]),
+            Self::Lanes => halve([lanes]),
+            Self::Nodes => halve(command.iter_mut().chain(further).map(|one| &mut one.nodes)),
+            Self::Diagnosis => halve([diagnosis]),
+            Self::KeptBy => halve([kept_by]),
+        }
+    }
+}
+
+/// Cuts lists to half the length of the longest.
+fn halve<'a, T: 'a>(lists: impl IntoIterator<Item = &'a mut Vec<T>>) {
+    let lists: Vec<&mut Vec<T>> = lists.into_iter().collect();
+    let length = lists.iter().map(|list| list.len()).max().unwrap_or_default() / 2;
+    for list in lists {
+        list.truncate(length);
+    }
+}
+
+fn left_out(whole: &Plan, cut: &Plan) -> LeftOut {
+    let of_commands = |length: fn(&CommandReport) -> usize| {
+        commands(whole).zip(commands(cut)).map(|(whole, cut)| length(whole) - length(cut)).sum()
+    };
+    LeftOut {
+        further: whole.further.len() - cut.further.len(),
+        lanes: whole.lanes.len() - cut.lanes.len(),
+        excluded: whole.excluded.len() - cut.excluded.len(),
+        diagnosis: whole.diagnosis.len() - cut.diagnosis.len(),
+        kept_by: 0,
+        moves: of_commands(|command| command.moves.len()),
+        nodes: of_commands(|command| command.nodes.len()),
+        instance_types: of_commands(|command| types(command).len()),
+    }
+}
+
+fn commands(plan: &Plan) -> impl Iterator<Item = &CommandReport> {
+    plan.command.iter().chain(&plan.further)
+}
+
+fn types(command: &CommandReport) -> &[String] {
+    command.replacement.as_ref().map_or(&[], |replacement| &replacement.instance_types)
+}
+
+fn size(value: &impl Serialize) -> usize {
+    serde_json::to_vec(value).map_or(0, |json| json.len())
+}
+
+fn sizes<T: Serialize>(entries: &[T]) -> usize {
+    entries.iter().map(size).sum()
+}
+
+/// The merge patch of the status from the plan that stands there to a new one; absent where they differ only in their
+/// moment and in how many sets there was time for. It names no field that is in neither.
+pub(super) fn patch(standing: &Map<String, Value>, new: &Published) -> Option<Map<String, Value>> {
+    let Ok(Value::Object(new)) = serde_json::to_value(new) else { return None };
+    (substance(standing.clone()) != substance(new.clone())).then(|| replacing(standing, new))
+}
+
+fn substance(mut plan: Map<String, Value>) -> Map<String, Value> {
+    plan.remove("plannedFor");
+    let lanes = plan.get_mut("lanes").and_then(Value::as_array_mut).into_iter().flatten();
+    for lane in lanes.filter_map(Value::as_object_mut) {
+        lane.retain(|key, _| key != "sets" && key != "obstaclesLeftOut");
+    }
+    if let Some(Value::Array(sentences)) = plan.get_mut("diagnosis") {
+        sentences.retain(|sentence| !sentence.as_str().is_some_and(|text| text.starts_with(TIME_WAS_UP)));
+    }
+    plan
+}
+
+/// A merge patch leaves what it does not name, so what is to go is `null`.
+fn replacing(old: &Map<String, Value>, mut new: Map<String, Value>) -> Map<String, Value> {
+    for (key, old) in old {
+        if let (Value::Object(old), Value::Object(new)) = (old, new.entry(key).or_insert(Value::Null)) {
+            *new = replacing(old, std::mem::take(new));
+        }
+    }
+    new
+}
+
+/// What keeps pools, as far as the plan that stands there does not say so already: whoever leads, it is told once.
+pub(super) fn news<'a>(standing: &Map<String, Value>, new: &'a Published) -> Vec<&'a KeptBy> {
+    let told = standing.get("keptBy").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+    let is_told = |one: &KeptBy| told.iter().any(|told| told["nodePool"] == one.node_pool && told["by"] == one.by);
+    new.kept_by.iter().filter(|one| !is_told(one)).collect()
+}

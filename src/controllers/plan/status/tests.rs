@@ -1,0 +1,102 @@
+use belay_simulate::Reason;
+use belay_simulate::plan::{Excluded, LaneReport, LaneResult, Move, Obstacle};
+use serde_json::json;
+
+use super::*;
+use crate::api::ConsolidationPlanStatus;
+
+fn node(number: usize) -> String {
+    format!("ip-10-0-0-{number}.eu-west-1.compute.internal")
+}
+
+/// A plan with so many entries in each list.
+fn plan(entries: usize) -> Plan {
+    let moved = |number| Move { pod: format!("shop/web-{number}"), from: node(number), to: node(0) };
+    let command = CommandReport {
+        decision: "Delete",
+        lane: "Cluster".into(),
+        nodes: (0..entries.min(100)).map(node).collect(),
+        node_pools: vec!["general".into()],
+        savings_per_hour: Some("0.2500".into()),
+        replacement: None,
+        moves: (0..entries).map(moved).collect(),
+    };
+    let (reason, message) = (Reason::Resources, "no node that stays has room for it".to_owned());
+    let obstacle = |number| Obstacle { nodes: vec![node(number)], pod: None, reason, message: message.clone() };
+    let lane = LaneReport {
+        name: "Cluster".into(),
+        candidates: entries,
+        budget: None,
+        result: LaneResult::Found,
+        sets: 4,
+        searched_to_end: true,
+        obstacles: (0..entries).map(obstacle).collect(),
+        obstacles_left_out: 0,
+    };
+    let excluded = |number| Excluded { node: node(number), node_pool: None, reason, message: message.clone() };
+    Plan {
+        planned_for: jiff::Timestamp::UNIX_EPOCH,
+        command: Some(command.clone()),
+        further: vec![command],
+        lanes: vec![lane],
+        excluded: (0..entries).map(excluded).collect(),
+        exhausted: true,
+        diagnosis: vec![format!("{TIME_WAS_UP} after 4 sets")],
+        unread: Vec::new(),
+        next_lane: None,
+    }
+}
+
+fn fields(published: &Published) -> Map<String, Value> {
+    serde_json::from_value(json!(published)).unwrap()
+}
+
+#[test]
+fn a_large_plan_is_cut_and_says_how_much_is_left_out() {
+    let small = published(&plan(3), Vec::new());
+    assert_eq!((small.left_out, small.total), (None, Total { nodes: 6, savings_per_hour: Some("0.5000".into()) }));
+    let large = published(&plan(5000), Vec::new());
+    assert!((LARGEST / 2..=LARGEST).contains(&size(&large)), "{}", size(&large));
+    let (left_out, cut) = (large.left_out.unwrap(), large.plan);
+    assert_eq!(cut.excluded.len() + left_out.excluded, 5000);
+    assert_eq!(cut.lanes[0].obstacles.len() + cut.lanes[0].obstacles_left_out, 5000);
+    assert_eq!(commands(&cut).map(|command| command.moves.len()).sum::<usize>() + left_out.moves, 10_000);
+    assert_eq!((left_out.nodes, left_out.further, large.total.nodes), (0, 0, 200));
+}
+
+#[test]
+fn another_moment_and_other_counts_of_sets_are_not_written() {
+    let standing = fields(&published(&plan(3), Vec::new()));
+    let mut later = plan(3);
+    (later.planned_for, later.lanes[0].sets) = (jiff::Timestamp::MAX, 9);
+    later.diagnosis = vec![format!("{TIME_WAS_UP} after 9 sets")];
+    assert_eq!(patch(&standing, &published(&later, Vec::new())), None);
+    later.exhausted = false;
+    assert!(patch(&standing, &published(&later, Vec::new())).is_some());
+}
+
+#[test]
+fn a_write_leaves_nothing_of_the_plan_before_and_all_of_its_execution() {
+    let (mut unpriced, mut nothing) = (plan(2), plan(0));
+    unpriced.command.as_mut().unwrap().savings_per_hour = None;
+    (nothing.command, nothing.further) = (None, Vec::new());
+    let refused = json!([{"nodePool": "general", "message": "no"}]);
+    let mut status = json!({"refused": refused});
+    for plan in [plan(3), unpriced, nothing] {
+        let new = published(&plan, Vec::new());
+        let standing: ConsolidationPlanStatus = serde_json::from_value(status.clone()).unwrap();
+        json_patch::merge(&mut status, &patch(&standing.plan, &new).unwrap().into());
+        let mut expected = json!(new);
+        expected["refused"] = refused.clone();
+        assert_eq!(status, expected);
+    }
+    assert_eq!(status["total"], json!({"nodes": 0, "savingsPerHour": "0.0000"}));
+}
+
+#[test]
+fn what_keeps_a_pool_is_news_once_however_it_is_worded() {
+    let kept = |by: &str, message: &str| KeptBy { node_pool: "a".into(), by: by.into(), message: message.into() };
+    let standing = fields(&published(&plan(1), vec![kept("the pod a/b", "so")]));
+    let new = published(&plan(1), vec![kept("the pod a/b", "otherwise"), kept("the pod a/c", "so")]);
+    assert_eq!(news(&standing, &new), [&kept("the pod a/c", "so")]);
+}

@@ -1,0 +1,71 @@
+//! Plans: what becomes of the mode in the configuration and among the rights.
+
+use serde_json::{Value, json};
+
+use crate::chart::{self, NAMESPACE, Objects};
+use crate::rbac::{components, grant};
+
+fn render(consolidation: &Value) -> Objects {
+    Objects::render(&json!({ "consolidation": consolidation }))
+}
+
+#[test]
+fn while_the_mode_is_off_however_it_is_written_nothing_of_it_is_rendered() {
+    let text = |values: &Value| chart::template(values, &[]).expect("the values are right");
+    // `false` is what Helm makes of `Off` without quotation marks.
+    for mode in [json!("Off"), json!(false)] {
+        let off = json!({"mode": mode, "executeNodePools": ["general"], "instanceTypes": "types", "interval": "5s"});
+        assert_eq!(text(&json!({"consolidation": off, "rbac": {"karpenterNamespace": "karpenter"}})), text(&json!({})));
+    }
+}
+
+#[test]
+fn the_values_stand_in_the_configuration_while_the_mode_is_on() {
+    let on = json!({"mode": "Execute", "executeNodePools": ["on"], "instanceTypes": "types", "interval": "5s"});
+    assert_eq!(render(&on).config()["consolidation"], on);
+}
+
+#[test]
+fn what_cannot_work_is_refused_by_its_key() {
+    for (values, key) in [
+        (json!({"mode": true}), "mode"),
+        (json!({"mode": "Advise", "interval": "0s"}), "interval"),
+        (json!({"mode": "Advise", "instanceTypes": "kube-system/types"}), "instanceTypes"),
+    ] {
+        let refusal = chart::template(&json!({ "consolidation": values }), &[]).expect_err("it is refused");
+        assert!(format!("{refusal:?}").contains(key), "{refusal:?}");
+    }
+}
+
+#[test]
+fn each_mode_gives_the_controller_exactly_what_it_needs_and_the_webhook_nothing() {
+    let [off, advise, execute] = ["Off", "Advise", "Execute"].map(|mode| components(&render(&json!({"mode": mode}))));
+    let read = [
+        "persistentvolumes, events, limitranges, apps/daemonsets, policy/poddisruptionbudgets: list watch",
+        "storage.k8s.io/storageclasses, storage.k8s.io/csinodes, storage.k8s.io/csidrivers: list watch",
+        "storage.k8s.io/volumeattachments, node.k8s.io/runtimeclasses, scheduling.k8s.io/priorityclasses: list watch",
+        "resource.k8s.io/resourceslices, resource.k8s.io/resourceclaims, resource.k8s.io/deviceclasses: list watch",
+        "resource.k8s.io/resourceclaimtemplates, resource.k8s.io/devicetaintrules: list watch",
+        "karpenter.sh/nodepools, karpenter.sh/nodeclaims: list watch",
+        "belay.dev/consolidationplans: create",
+        "belay.dev/consolidationplans[cluster]: get list watch patch delete",
+        "belay.dev/consolidationplans/status[cluster]: patch",
+        "rbac.authorization.k8s.io/clusterroles[belay-planner]: get",
+    ];
+    assert_eq!(&advise[1] - &off[1], grant("cluster", &read));
+    let write =
+        ["nodes: patch", "karpenter.sh/nodeclaims: create patch delete", "karpenter.sh/nodepools/finalizers: update"];
+    assert_eq!(&execute[1] - &advise[1], grant("cluster", &write));
+    assert_eq!([&advise[0], &execute[0]], [&off[0]; 2]);
+    let typed = components(&render(&json!({"mode": "Advise", "instanceTypes": "types"})));
+    assert_eq!(&typed[1] - &advise[1], grant(NAMESPACE, &["configmaps[types]: list watch"]));
+}
+
+#[test]
+fn pods_are_asked_for_metrics_only_in_the_namespace_that_is_named() {
+    let objects =
+        Objects::render(&json!({"consolidation": {"mode": "Advise"}, "rbac": {"karpenterNamespace": "karpenter"}}));
+    let role = objects.get("Role", "belay-planner");
+    assert_eq!(role["metadata"]["namespace"], "karpenter");
+    assert_eq!(role["rules"], json!([{"apiGroups": [""], "resources": ["pods/proxy"], "verbs": ["get"]}]));
+}

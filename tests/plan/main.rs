@@ -1,0 +1,128 @@
+//! The ConsolidationPlan on a control plane of its own, from its installation to its uninstallation. Node groups stand in
+//! for Karpenter's pools.
+
+mod stage;
+
+use std::time::Duration;
+
+use anyhow::ensure;
+use belay_e2e::world::{Belay, Namespace, USERS, policy, test_alone};
+use serde_json::json;
+
+use stage::{SOON, advise, agrees, published, writes};
+
+#[test]
+fn the_plan_is_published_follows_the_cluster_costs_no_write_at_rest_and_goes_with_its_mode() {
+    test_alone("plan", async |ns: &Namespace| {
+        let nodes = stage::group(ns, 3).await?;
+        let belay = ns.cluster().install_belay(advise()).await?;
+        let first = agrees(ns, &belay, |plan| plan["total"]["nodes"] == 2).await?;
+        let table = ns.kubectl(["get", "consolidationplans"]).ok().await?;
+        ensure!(table.contains("Delete") && table.lines().all(|line| line.len() <= 80), "{table}");
+        ensure!(first["unread"] == json!([]), "{first}");
+
+        one_pod_keeps_the_pool(ns, &belay, &nodes).await?;
+        nothing_is_written_at_rest(ns, &belay).await?;
+        a_deleted_plan_comes_back_and_its_execution_is_left_alone(ns, &belay).await?;
+        a_kind_that_is_refused_is_unread_and_a_hold_works(ns, &belay).await?;
+
+        belay.upgrade(json!({"consolidation": {"mode": false}})).await?;
+        is_gone(ns).await?;
+        belay.upgrade(json!({"evictionHold": {"enabled": false}, "consolidation": {"mode": "Advise"}})).await?;
+        ns.eventually("plans alone are made", SOON, async || published(ns).await).await?;
+        belay.uninstall().await?;
+        is_gone(ns).await
+    });
+}
+
+async fn one_pod_keeps_the_pool(ns: &Namespace, belay: &Belay, nodes: &[String]) -> anyhow::Result<()> {
+    ns.kubectl(["annotate", &format!("pod/on-{}", nodes[0]), "karpenter.sh/do-not-disrupt=true"]).ok().await?;
+    for node in &nodes[1..] {
+        ns.kubectl(["delete", &format!("pod/on-{node}"), "--grace-period=0", "--force"]).ok().await?;
+    }
+    agrees(ns, belay, |plan| plan["total"]["nodes"] == 0 && plan["keptBy"][0]["nodePool"] == "general").await?;
+    ns.eventually("an Event names the pod", SOON, async || {
+        let told = ["get", "events", "--all-namespaces", "--field-selector=reason=NodePoolKept"];
+        let told = ns.cluster().kubectl(told).ok().await?;
+        ensure!(told.contains(&format!("the pod {}/on-{}", ns.name(), nodes[0])), "{told}");
+        Ok(())
+    })
+    .await?;
+    let metrics = belay.metrics(&belay.leader().await?).await?;
+    ensure!(metrics.contains("belay_plan_nodes{node_pool=\"general\",obstacle=\"DoNotDisrupt\"} 1"), "{metrics}");
+    Ok(())
+}
+
+async fn nothing_is_written_at_rest(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+    let before = writes(ns)?;
+    ns.throughout("nothing is written", Duration::from_secs(3), async || {
+        ensure!(writes(ns)? == before, "{:#?}", ns.cluster().writes_by(USERS)?.last());
+        Ok(())
+    })
+    .await?;
+    let old = belay.leader().await?;
+    ns.cluster().kubectl(["delete", "pod", &old.name, "--namespace=belay-system"]).ok().await?;
+    ns.eventually("a new leader has published its plan", SOON, async || {
+        let leader = belay.leader().await?;
+        ensure!(leader.uid != old.uid && belay.metrics(&leader).await?.contains("belay_plan_lanes{"));
+        Ok(())
+    })
+    .await?;
+    ensure!(writes(ns)? == before, "the new leader has written the same plan again");
+    Ok(())
+}
+
+async fn a_deleted_plan_comes_back_and_its_execution_is_left_alone(
+    ns: &Namespace,
+    belay: &Belay,
+) -> anyhow::Result<()> {
+    ns.kubectl(["delete", "consolidationplan/cluster", "--wait=false"]).ok().await?;
+    ns.eventually("it is back", SOON, async || published(ns).await).await?;
+    let refused = json!([{"nodePool": "general", "message": "it is no NodePool"}]);
+    let patch = format!("--patch={}", json!({"status": {"refused": refused}}));
+    ns.kubectl(["patch", "consolidationplan/cluster", "--subresource=status", "--type=merge", &patch]).ok().await?;
+    let text = belay.run(["plan"]).await?.ok().await?;
+    ensure!(text.contains("Not carried out in general") && text.contains("it is no NodePool"), "{text}");
+
+    // The annotation ends by itself, some seconds after the last change.
+    let started = ns.list("pods").await?[0]["status"]["startTime"].as_str().unwrap_or_default().parse()?;
+    let kept_for = belay_e2e::clock::now().duration_since(started).as_secs() + 4;
+    let annotation = format!("karpenter.sh/do-not-disrupt={kept_for}s");
+    ns.kubectl(["annotate", "pods", "--all", "--overwrite", &annotation]).ok().await?;
+    agrees(ns, belay, |plan| plan["total"]["nodes"] == 1 && plan["refused"] == refused).await.map(drop)
+}
+
+async fn a_kind_that_is_refused_is_unread_and_a_hold_works(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+    let role = ns.get("clusterrole", "belay-planner").await?;
+    let rules = role["rules"].as_array().into_iter().flatten();
+    let rules: Vec<_> = rules.filter(|rule| rule["apiGroups"] != json!(["policy"])).collect();
+    let patch = format!("--patch={}", json!({"rules": rules}));
+    ns.kubectl(["patch", "clusterrole/belay-planner", "--type=merge", "--field-manager=helm", &patch]).ok().await?;
+    // A watch that runs is not asked for its right again.
+    let leader = belay.leader().await?;
+    ns.cluster().kubectl(["delete", "pod", &leader.name, "--namespace=belay-system"]).ok().await?;
+    ns.eventually("the plan says what it could not read", SOON, async || {
+        let unread = &published(ns).await?["unread"][0];
+        ensure!(unread["kind"] == "PodDisruptionBudget" && unread.to_string().contains("missing right"), "{unread}");
+        Ok(())
+    })
+    .await?;
+
+    let web = ns.web("web").ready_after(Duration::from_secs(1)).create().await?;
+    web.available(SOON).await?;
+    ns.apply(&policy("web", "")).await?;
+    let victim = web.only_pod().await?;
+    belay.held_by_all(ns, &victim.name, SOON).await?;
+    let exit = ns.drain(&victim.node, &["--pod-selector=app=web"]).await?.exit(SOON).await?;
+    ensure!(exit.success() && exit.text().contains("belay: holding"), "{exit}");
+    Ok(())
+}
+
+async fn is_gone(ns: &Namespace) -> anyhow::Result<()> {
+    ns.eventually("no plan is left", SOON, async || {
+        let left = ns.list("consolidationplans").await?;
+        ensure!(left.is_empty(), "{left:?}");
+        Ok(())
+    })
+    .await
+}
