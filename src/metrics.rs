@@ -362,6 +362,6 @@ mod tests {
         let text = metrics.encode().unwrap();
         assert!(text.contains(r#"belay_eviction_reviews_total{decision="Hold",reason="AwaitingRestart"} 1"#), "{text}");
         let helped: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("# HELP ")).collect();
-        assert_eq!(helped.len(), 34, "each metric has its HELP: {text}");
+        assert_eq!(helped.len(), 42, "each metric has its HELP: {text}");
     }
 }

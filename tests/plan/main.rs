@@ -28,8 +28,7 @@ fn the_plan_is_published_follows_the_cluster_costs_no_write_at_rest_and_goes_wit
 
         belay.upgrade(json!({"consolidation": {"mode": false}})).await?;
         is_gone(ns).await?;
-        belay.upgrade(json!({"evictionHold": {"enabled": false}, "consolidation": {"mode": "Advise"}})).await?;
-        ns.eventually("plans alone are made", SOON, async || published(ns).await).await?;
+        plans_alone_take_their_prices_from_a_config_map(ns, &belay).await?;
         belay.uninstall().await?;
         is_gone(ns).await
     });
@@ -116,6 +115,31 @@ async fn a_kind_that_is_refused_is_unread_and_a_hold_works(ns: &Namespace, belay
     let exit = ns.drain(&victim.node, &["--pod-selector=app=web"]).await?.exit(SOON).await?;
     ensure!(exit.success() && exit.text().contains("belay: holding"), "{exit}");
     Ok(())
+}
+
+async fn plans_alone_take_their_prices_from_a_config_map(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+    let mut values = advise();
+    values["consolidation"]["instanceTypes"] = json!("types");
+    values["evictionHold"] = json!({"enabled": false});
+    belay.upgrade(values).await?;
+    ns.eventually("the plan says that the ConfigMap is missing", SOON, async || {
+        let unread = &published(ns).await?["unread"];
+        ensure!(unread.to_string().contains("belay-system/types is not there"), "{unread}");
+        Ok(())
+    })
+    .await?;
+    let offered = [("topology.kubernetes.io/zone", "a"), ("karpenter.sh/capacity-type", "on-demand")];
+    let offered = offered.map(|(key, value)| json!({"key": key, "operator": "In", "values": [value]}));
+    let types = json!([{"name": "m4", "offerings": [{"Price": 3.0, "Requirements": offered}]}]);
+    let key = format!("--from-literal=instance_types.json={types}");
+    ns.cluster().kubectl(["create", "configmap", "types", "--namespace=belay-system", &key]).ok().await?;
+    ns.eventually("the ConfigMap's price counts", SOON, async || {
+        let plan = published(ns).await?;
+        let price = if plan["total"]["nodes"] == 1 { "3.0000" } else { "6.0000" };
+        ensure!(plan["unread"] == json!([]) && plan["total"]["savingsPerHour"] == price, "{plan}");
+        Ok(())
+    })
+    .await
 }
 
 async fn is_gone(ns: &Namespace) -> anyhow::Result<()> {

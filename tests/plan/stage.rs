@@ -17,7 +17,8 @@ pub(crate) fn advise() -> Value {
 
 /// The node group `general`, with a small pod `on-NODE` on each node.
 pub(crate) async fn group(ns: &Namespace, count: usize) -> anyhow::Result<Vec<String>> {
-    let labels = json!({"eks.amazonaws.com/nodegroup": "general", "eks-node-viewer/instance-price": "0.25"});
+    let labels = json!({"eks.amazonaws.com/nodegroup": "general", "eks-node-viewer/instance-price": "0.25",
+        "node.kubernetes.io/instance-type": "m4", "topology.kubernetes.io/zone": "a"});
     let nodes = ns.nodes_with(count, &json!({"metadata": {"labels": labels}})).await?;
     for node in &nodes {
         let container = json!({"name": "main", "image": "idle", "resources": {"requests": {"cpu": "100m"}}});

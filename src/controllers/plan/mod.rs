@@ -20,6 +20,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use self::planner::Done;
 pub use self::planner::Planner;
 pub use self::publish::Publisher;
 use crate::api::ConsolidationPlan;
@@ -125,12 +126,9 @@ impl Loop {
     async fn make_when_possible(&self, options: &PlanOptions, changes: &mut watch::Receiver<u64>) -> Made {
         let (since, mut told) = (Instant::now(), None);
         loop {
-            let before = *changes.borrow_and_update();
+            changes.mark_unchanged();
             match self.make(options.clone()).await {
-                Ok(mut made) => {
-                    made.plan.exhausted &= *changes.borrow() == before;
-                    return made;
-                }
+                Ok(made) => return made,
                 Err(why) if since.elapsed() >= PATIENCE && told.as_ref() != Some(&why) => {
                     tracing::warn!(%why, "no plan can be made; the last one stays");
                     told = Some(why);
@@ -157,7 +155,10 @@ impl Loop {
                 Made { plan, pools, next_moment: next_moment(cluster), took: begun.elapsed() }
             },
         );
-        job.await.inspect(|made| self.metrics.planned(made.plan.planned_for, made.took))
+        let Done { result: mut made, is_current } = job.await?;
+        made.plan.exhausted &= is_current;
+        self.metrics.planned(made.plan.planned_for, made.took);
+        Ok(made)
     }
 
     /// False where it has to be tried again.

@@ -37,6 +37,13 @@ struct Inner {
     turn: Arc<Mutex<()>>,
 }
 
+/// What a job has come to.
+pub(super) struct Done<T> {
+    pub(super) result: T,
+    /// Nothing has changed since it began.
+    pub(super) is_current: bool,
+}
+
 impl Planner {
     /// A planner without a cache, until [`Planner::keep_cache`] runs.
     pub fn new(config: Consolidation) -> Self {
@@ -54,7 +61,7 @@ impl Planner {
         edit: impl FnMut(&mut Object) -> bool + Send + 'static,
         job: impl FnOnce(&Cluster, &mut dyn FnMut() -> bool) -> T + Send + 'static,
     ) -> Option<T> {
-        let done = self.run(edit, |cluster, _, go_on| job(cluster, go_on)).await;
+        let done = self.run(edit, |cluster, _, go_on| job(cluster, go_on)).await.map(|done| done.result);
         done.inspect_err(|why| tracing::debug!(%why, "not simulated")).ok()
     }
 
@@ -63,11 +70,12 @@ impl Planner {
         &self,
         edit: impl FnMut(&mut Object) -> bool + Send + 'static,
         job: impl FnOnce(&Cluster, &Read, &mut dyn FnMut() -> bool) -> T + Send + 'static,
-    ) -> Result<T, String> {
+    ) -> Result<Done<T>, String> {
         let turn = Arc::clone(&self.0.turn).lock_owned().await;
         let led = self.0.cache.load_full().ok_or("another replica leads")?;
         let (cache, cancelled) = (&led.0, led.1.child_token());
         let Besides { about, types } = cache.besides().await?;
+        let changes = *self.0.changes.borrow();
         let (entries, deadline) = (cache.objects.all(), self.0.config.deadline);
         let (done, result) = oneshot::channel();
         let _cancel_when_dropped = cancelled.clone().drop_guard();
@@ -86,7 +94,9 @@ impl Planner {
         };
         let thread = std::thread::Builder::new().name("planner".to_owned()).spawn(work);
         thread.map_err(|error| format!("cannot start the planner's thread: {error}"))?;
-        result.await.map_err(|_| "the planner's thread failed, which is a defect; see the log above".to_owned())?
+        let result =
+            result.await.map_err(|_| "the planner's thread failed, which is a defect; see the log above")??;
+        Ok(Done { result, is_current: *self.0.changes.borrow() == changes })
     }
 
     /// An object of a kind without namespaces, with its `resourceVersion`.
