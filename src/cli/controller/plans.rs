@@ -1,0 +1,43 @@
+//! Starts everything about plans. Nothing of it is waited for to be ready or to lead.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use crate::cluster::watch::Watches;
+use crate::config::{Consolidation, ConsolidationMode};
+use crate::controllers::Shared;
+use crate::controllers::plan::{Loop, Planner, Publisher};
+
+/// The tasks, which end at `terminate`. `winner` is told the nodes of the published plan's command.
+pub(super) fn start(
+    config: &Consolidation,
+    (namespace, owner): (&str, Option<String>),
+    shared: &Shared,
+    watches: &Watches,
+    winner: watch::Sender<Arc<[String]>>,
+    terminate: &CancellationToken,
+) -> Vec<JoinHandle<()>> {
+    let tasks = &watches.tasks;
+    if config.mode == ConsolidationMode::Off {
+        return Vec::new();
+    }
+    let planner = Planner::new(config.clone());
+    let lead = Arc::clone(&shared.leadership);
+    let cache = planner.clone().keep_cache(watches.clone(), namespace.to_owned(), lead, terminate.clone());
+    let mut started = vec![tasks.spawn("the planner's cache", cache)];
+
+    let plans = Loop {
+        planner: planner.clone(),
+        publisher: Publisher { client: shared.client.clone(), applier: Arc::clone(&shared.applier), owner },
+        config: config.clone(),
+        leadership: Arc::clone(&shared.leadership),
+        metrics: Arc::clone(&shared.metrics),
+        winner,
+    };
+    started.push(tasks.spawn("plans", plans.run(terminate.clone())));
+
+    started
+}
