@@ -204,6 +204,12 @@ pub(super) fn fill_costs(watches: &Watches, resources: &Resources, costs: &Costs
     ]
 }
 
+/// Watches the plan that deletion costs follow. Each process does, so that all come to the same ranks.
+pub(super) fn fill_planned(watches: &Watches, resources: &Resources, costs: &Costs) -> Health {
+    let kind = GroupKind::new("belay.dev", "ConsolidationPlan");
+    owners::follow(watches, resources.clone(), kind, project_cost::plan, CostSink(Some(costs.clone())))
+}
+
 /// Watches what busy rules read: the pods that each selects, whole; the kinds of their owners; linked pods.
 pub(super) fn fill_busy(
     watches: &Watches,

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
-use super::fill::{Purpose, fill, fill_busy, fill_costs};
+use super::fill::{Purpose, fill, fill_busy, fill_costs, fill_planned};
 use super::{LogArgs, LogFormat, ServerArgs};
 use crate::cluster::client;
 use crate::cluster::clock::Clock;
@@ -121,7 +121,9 @@ impl Process {
         let health = reading.holds;
         let costs = costs.map(|costs| {
             let besides = fill_costs(&watches, &resources, &costs);
-            let health = reading.costs.into_iter().chain(besides).collect();
+            let has_plans = config.consolidation.mode != crate::config::ConsolidationMode::Off;
+            let planned = has_plans.then(|| fill_planned(&watches, &resources, &costs));
+            let health = reading.costs.into_iter().chain(besides).chain(planned).collect();
             Filled { costs, health, left_out: purpose.left_out }
         });
         let rule_health = fill_busy(&watches, &index, &resources, &selects, &rules);

@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::clock::Clock;
-use super::project_cost::{Pool, ReplicationController};
+use super::project_cost::{PlannedNodes, Pool, ReplicationController};
 use super::watch::{Health, Sink, synced};
 
 /// What changes together is ranked together. Shorter than a scheduler needs to bind what comes next.
@@ -297,6 +297,31 @@ impl Told for Pool {
 
     fn retain(cluster: &mut Cluster, keys: &HashSet<Box<str>>) {
         cluster.retain_pools(keys);
+    }
+}
+
+impl Told for Option<PlannedNodes> {
+    /// It is the one plan.
+    type Key = bool;
+
+    fn key(&self) -> bool {
+        self.is_some()
+    }
+
+    fn put(self, cluster: &mut Cluster, now: Timestamp) {
+        if let Some(PlannedNodes(nodes)) = self {
+            cluster.put_plan(&nodes, now);
+        }
+    }
+
+    fn take(self, cluster: &mut Cluster) {
+        self.map(|_| PlannedNodes::default()).put(cluster, Clock::wall());
+    }
+
+    fn retain(cluster: &mut Cluster, keys: &HashSet<bool>) {
+        if !keys.contains(&true) {
+            cluster.put_plan(&[], Clock::wall());
+        }
     }
 }
 

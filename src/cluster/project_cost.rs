@@ -151,6 +151,7 @@ pub fn node(node: &NodeSubset, now: Timestamp) -> NodeFacts {
         topology: Arc::new(labels.map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()),
         leaving: meta.deletion_timestamp.is_some(),
         drifted: false,
+        planned: false,
         keep,
         stood_down: false,
     }
@@ -238,6 +239,17 @@ pub fn claim(claim: &DynamicObject) -> Claim {
         leaving: claim.metadata.deletion_timestamp.is_some(),
         drifted: status["conditions"].as_array().into_iter().flatten().any(drifted),
     }
+}
+
+/// The nodes that a ConsolidationPlan's command removes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PlannedNodes(pub Vec<Arc<str>>);
+
+/// Projects a ConsolidationPlan; absent for another than the one.
+pub fn plan(plan: &DynamicObject) -> Option<PlannedNodes> {
+    let nodes = plan.data["status"]["command"]["nodes"].as_array().into_iter().flatten();
+    let is_the_one = plan.metadata.name.as_deref() == Some(crate::api::consolidation_plan::NAME);
+    is_the_one.then(|| PlannedNodes(nodes.filter_map(|node| Some(node.as_str()?.into())).collect()))
 }
 
 /// A NodePool of Karpenter's.

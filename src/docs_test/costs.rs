@@ -146,7 +146,8 @@ fn every_reason_why_a_replica_set_has_no_values_is_explained() {
 #[test]
 fn every_group_is_explained() {
     let all = successors(Some(Group::Draining), |last| match last {
-        Group::Draining => Some(Group::Drifted),
+        Group::Draining => Some(Group::Planned),
+        Group::Planned => Some(Group::Drifted),
         Group::Drifted => Some(Group::Normal),
         Group::Normal => None,
     });

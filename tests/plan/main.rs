@@ -1,6 +1,7 @@
 //! The ConsolidationPlan on a control plane of its own, from its installation to its uninstallation. Node groups stand in
 //! for Karpenter's pools.
 
+mod costs;
 mod stage;
 
 use std::time::Duration;

@@ -80,6 +80,12 @@ is granted by that name; the `create` of an object cannot be (RBAC knows no name
 - apiGroups: [karpenter.sh]
   resources: [nodeclaims, nodepools]
   verbs: [list, watch]
+{{- if has (toString .Values.consolidation.mode) (list "Advise" "Execute") }}
+# Its nodes are the first to empty.
+- apiGroups: [belay.dev]
+  resources: [consolidationplans]
+  verbs: [list, watch]
+{{- end }}
 {{- end -}}
 
 {{/* What the enabled capabilities read: belay.rules.read (dict "root" $ "pods" "get, list, watch"). */}}

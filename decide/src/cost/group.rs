@@ -11,6 +11,8 @@ use crate::doom;
 pub enum Group {
     /// It is being removed: cordoned, tainted for removal or deleted.
     Draining,
+    /// The consolidation plan would remove it.
+    Planned,
     /// It is of an old shape and will be replaced.
     Drifted,
     /// Any other node.
@@ -22,6 +24,7 @@ impl Group {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Draining => "Draining",
+            Self::Planned => "Planned",
             Self::Drifted => "Drifted",
             Self::Normal => "Normal",
         }
@@ -147,7 +150,7 @@ pub(super) fn group(
     }
     // No budget binds a scale-down: that is what frees a node whose drain waits for one.
     if group != Group::Normal {
-        return Ok(group);
+        return Ok(if facts.planned { group.min(Group::Planned) } else { group });
     }
     if freed.is_some_and(|freed| is_lately_freed(freed, options, now)) {
         return Err(Protection::JustFreed);
@@ -157,5 +160,6 @@ pub(super) fn group(
     {
         return Err(Protection::Budget { pod: pod.clone() });
     }
-    Ok(group)
+    // Nothing says that it goes anyway, so that all protects it which protects any other.
+    Ok(if facts.planned { Group::Planned } else { group })
 }

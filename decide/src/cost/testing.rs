@@ -28,6 +28,7 @@ pub(super) fn node(name: &str, zone: &str) -> NodeFacts {
         ])),
         leaving: false,
         drifted: false,
+        planned: false,
         keep: None,
         stood_down: false,
     }

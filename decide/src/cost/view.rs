@@ -50,6 +50,7 @@ impl Options {
 
 /// A node.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own, and they occur together")]
 pub struct NodeFacts {
     /// Its name, cordon and taints.
     pub node: NodeView,
@@ -63,6 +64,8 @@ pub struct NodeFacts {
     pub leaving: bool,
     /// Its NodeClaim has the condition `Drifted`.
     pub drifted: bool,
+    /// The consolidation plan has stuck to removing it.
+    pub planned: bool,
     /// Why it is not to be emptied, if so.
     pub keep: Option<Keep>,
     /// Another controller writes deletion costs here, so Belay does not.

@@ -233,6 +233,13 @@ pub(super) async fn cluster(
         }
         Err(problem) => unread.push(format!("NodePools: {problem}")),
     }
+    if config.consolidation.mode != crate::config::ConsolidationMode::Off {
+        let kind = kube::core::GroupVersionKind::gvk("belay.dev", "v1alpha1", "ConsolidationPlan");
+        match pages(&Api::all_with(client.clone(), &kube::core::ApiResource::from_gvk(&kind))).await {
+            Ok(plans) => plans.iter().filter_map(project_cost::plan).for_each(|nodes| cluster.put_plan(&nodes.0, now)),
+            Err(error) => unread.push(format!("ConsolidationPlans: {}", describe(&error))),
+        }
+    }
     cluster.look(now);
     Ok(SeenCluster { cluster, options: costs.options(), enabled: costs.enabled, unread })
 }

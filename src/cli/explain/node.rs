@@ -153,6 +153,7 @@ fn why(seen: &SeenCluster, name: &str, group: Group) -> String {
             Some(reason) => format!("it is being removed: {reason}"),
             None => "it is being removed: the Node or its NodeClaim is being deleted".to_owned(),
         },
+        Group::Planned => "the consolidation plan would remove it".to_owned(),
         Group::Drifted => "its NodeClaim has the condition Drifted".to_owned(),
         Group::Normal => "it is not being removed, has not drifted, and nothing keeps it".to_owned(),
     }

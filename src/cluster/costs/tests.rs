@@ -19,6 +19,7 @@ fn node(at: usize) -> NodeFacts {
         topology: Arc::default(),
         leaving: false,
         drifted: false,
+        planned: false,
         keep: None,
         stood_down: false,
     }

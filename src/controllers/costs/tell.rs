@@ -93,17 +93,17 @@ fn reference(set: &SetView) -> Reference {
 }
 
 /// The groups of nodes that have a rank.
-const RANKED: [Group; 3] = [Group::Draining, Group::Drifted, Group::Normal];
+const RANKED: [Group; 4] = [Group::Draining, Group::Planned, Group::Drifted, Group::Normal];
 
 /// How many nodes are in each group.
-pub(super) fn groups(cluster: &Cluster) -> [(&'static str, i64); 5] {
-    let [draining, drifted, normal] = RANKED.map(|group| (group.as_str(), 0));
-    let mut counts = [draining, drifted, normal, ("Waiting", 0), ("Protected", 0)];
+pub(super) fn groups(cluster: &Cluster) -> [(&'static str, i64); 6] {
+    let [draining, planned, drifted, normal] = RANKED.map(|group| (group.as_str(), 0));
+    let mut counts = [draining, planned, drifted, normal, ("Waiting", 0), ("Protected", 0)];
     for (_, verdict) in cluster.ranking().verdicts() {
         let at = match verdict {
             Verdict::Ranked(ranked) => ranked.group as usize,
-            Verdict::Waiting { .. } => 3,
-            Verdict::Protected(_) => 4,
+            Verdict::Waiting { .. } => RANKED.len(),
+            Verdict::Protected(_) => RANKED.len() + 1,
         };
         counts[at].1 += 1;
     }

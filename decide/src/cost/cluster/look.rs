@@ -137,6 +137,7 @@ impl Cluster {
         self.assumed.retain(|_, assumed| assumed.is_believed(now));
         self.pods.expire(now);
         self.forget_steered();
+        self.settle_plan(now);
         self.dirty.occupied.extend(self.pods.nodes().cloned());
         self.dirty.sets.extend(self.pods.sets().cloned());
         self.dirty.nodes = true;

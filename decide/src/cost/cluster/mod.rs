@@ -11,6 +11,7 @@
 mod asked;
 mod budgets;
 mod look;
+mod planned;
 mod pods;
 mod rivals;
 mod steering;
@@ -102,6 +103,7 @@ pub struct Cluster {
     pools: HashMap<Box<str>, bool>,
     /// There were NodePools or NodeClaims at the last look.
     has_karpenter: bool,
+    planned: planned::Planned,
     steering: steering::Steering,
     budgets: budgets::Budgets,
     rivals: Rivals,
@@ -144,6 +146,7 @@ impl Cluster {
             claims_of: HashMap::new(),
             pools: HashMap::new(),
             has_karpenter: false,
+            planned: planned::Planned::new(),
             steering: steering::Steering::default(),
             budgets: budgets::Budgets::default(),
             rivals: Rivals::default(),
@@ -179,6 +182,7 @@ impl Cluster {
             NodeFacts {
                 leaving: told.leaving || claims.iter().any(|claim| claim.leaving),
                 drifted: told.drifted || claims.iter().any(|claim| claim.drifted),
+                planned: told.planned || self.planned.get(name).is_some_and(|mention| mention.counts),
                 keep: told.keep.or(is_still.then_some(Keep::ConsolidationOff)).or(is_fixed.then_some(Keep::FixedGroup)),
                 stood_down: self.rivals.has(&Scope::Node(name.into())),
                 ..told.clone()

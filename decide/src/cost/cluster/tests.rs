@@ -5,6 +5,7 @@ mod binds;
 mod budgets;
 mod histories;
 mod jobs;
+mod planned;
 mod removable;
 mod rivals;
 mod steering;

@@ -1,0 +1,57 @@
+//! Scale-downs follow the plan.
+
+use anyhow::ensure;
+use belay_e2e::world::{Namespace, test_alone};
+use serde_json::json;
+
+use crate::stage::{SOON, advise, published};
+
+const COST: &str = "controller.kubernetes.io/pod-deletion-cost";
+
+async fn node(ns: &Namespace, price: &str) -> anyhow::Result<String> {
+    let labels = json!({"eks.amazonaws.com/nodegroup": "general", "eks-node-viewer/instance-price": price});
+    Ok(ns.nodes_with(1, &json!({"metadata": {"labels": labels}})).await?.swap_remove(0))
+}
+
+/// The costs of the pods on a node that are not going.
+async fn costs(ns: &Namespace, node: &str) -> anyhow::Result<Vec<i32>> {
+    let pods = ns.list("pods").await?;
+    let its =
+        pods.iter().filter(|pod| pod["spec"]["nodeName"] == node && pod["metadata"]["deletionTimestamp"].is_null());
+    its.map(|pod| Ok(pod["metadata"]["annotations"][COST].as_str().unwrap_or("0").parse()?)).collect()
+}
+
+#[test]
+fn a_scale_down_empties_the_node_of_the_plan_though_it_is_the_fuller_one() {
+    test_alone("plan-costs", async |ns: &Namespace| {
+        let dear = node(ns, "9").await?;
+        let web = ns.web("web").replicas(8).grace(1).create().await?;
+        web.available(SOON).await?;
+        let cheap = node(ns, "0.25").await?;
+        ns.kubectl(["scale", "deployment/web", "--replicas=9"]).ok().await?;
+        web.available(SOON).await?;
+
+        let mut values = advise();
+        values["deletionCost"] = json!({"enabled": true, "settlePeriod": "1s"});
+        let belay = ns.cluster().install_belay(values).await?;
+        ns.eventually("the pods of the plan's node cost least", SOON, async || {
+            ensure!(published(ns).await?["command"]["nodes"] == json!([dear]));
+            let (first, last) = (costs(ns, &dear).await?, costs(ns, &cheap).await?);
+            ensure!(
+                first.len() == 8 && last.len() == 1 && first.iter().max() < last.iter().min(),
+                "{first:?} and {last:?}"
+            );
+            Ok(())
+        })
+        .await?;
+        let explained = belay.run(["explain", "node", &dear]).await?.ok().await?;
+        ensure!(explained.contains("the consolidation plan would remove it"), "{explained}");
+
+        ns.kubectl(["scale", "deployment/web", "--replicas=1"]).ok().await?;
+        ns.eventually("the plan's node is empty", SOON, async || {
+            ensure!(costs(ns, &dear).await?.is_empty() && costs(ns, &cheap).await?.len() == 1);
+            Ok(())
+        })
+        .await
+    });
+}
