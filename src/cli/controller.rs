@@ -21,7 +21,7 @@ use crate::cluster::probe::Prober;
 use crate::cluster::project_cost::LeftOut;
 use crate::cluster::trust::Trust;
 use crate::cluster::watch::{Health, RuleHealth, Watches, settled, synced};
-use crate::config::{CertsMode, Config};
+use crate::config::{CertsMode, Config, Selects};
 use crate::controllers::work::Written;
 use crate::controllers::{
     OwnPod, Shared, busy, certificates, costs, handover, mistakes, policies, probe, requests, standby,
@@ -69,15 +69,7 @@ pub(super) async fn run(
         let seen = (health.clone(), costs.iter().flat_map(|filled| filled.health.clone()).collect());
         elect(client, namespace, identity, config.clone(), Arc::clone(&leadership), resign.clone(), seen)
     });
-    let applier = Applier::start(
-        client.clone(),
-        Arc::clone(&leadership),
-        Arc::new(TokenBucket::new(config.writes_per_second)),
-        resources.clone(),
-        args.pod_name.clone(),
-        Arc::clone(&metrics),
-        &tasks,
-    );
+    let applier = applier(&args, &config, &watches, &leadership, &resources);
     let shared = Shared {
         client: client.clone(),
         index,
@@ -90,15 +82,7 @@ pub(super) async fn run(
     };
     let left_out = LeftOut::of(config.rules(&args.namespace), &selects, shared.index.rules());
     let handover = handover::Loop::new(shared.clone(), left_out);
-    let (written, remembered) = (Written::default(), busy::Remembered::default());
-    let busy = busy::Loop {
-        shared: shared.clone(),
-        selects,
-        rule_health: rule_health.clone(),
-        own_pod: own_pod(&args),
-        written,
-        remembered,
-    };
+    let busy = hinting(&args, &shared, selects, &rule_health);
     let (winner, _winning_nodes) = tokio::sync::watch::channel(Arc::<[String]>::default());
     let plans =
         plans::start(&config.consolidation, (&args.namespace, plan_owner), &shared, &watches, winner, &terminate);
@@ -138,6 +122,38 @@ pub(super) async fn run(
     match failed {
         Some(task) => bail!("the task {task:?} ended by itself, which is a defect; see the log above"),
         None => Ok(()),
+    }
+}
+
+/// Starts the one writer.
+fn applier(
+    args: &ServerArgs,
+    config: &Config,
+    Watches { client, tasks, metrics, .. }: &Watches,
+    leadership: &Arc<Leadership>,
+    resources: &Resources,
+) -> Arc<Applier> {
+    let (rate, pod_name) = (Arc::new(TokenBucket::new(config.writes_per_second)), args.pod_name.clone());
+    Applier::start(
+        client.clone(),
+        Arc::clone(leadership),
+        rate,
+        resources.clone(),
+        pod_name,
+        Arc::clone(metrics),
+        tasks,
+    )
+}
+
+/// The loop that keeps the hints of busy pods.
+fn hinting(args: &ServerArgs, shared: &Shared, selects: Arc<Vec<Selects>>, rule_health: &RuleHealth) -> busy::Loop {
+    busy::Loop {
+        shared: shared.clone(),
+        selects,
+        rule_health: rule_health.clone(),
+        own_pod: own_pod(args),
+        written: Written::default(),
+        remembered: busy::Remembered::default(),
     }
 }
 

@@ -33,7 +33,7 @@ use crate::cluster::subset::{
 };
 use crate::cluster::watch::{Health, RuleHealth, Watches};
 use crate::cluster::{project, project_autoscaler, project_busy, project_lifecycle, project_rollout};
-use crate::config::{Config, Selects};
+use crate::config::{Config, ConsolidationMode, Selects};
 
 /// What the watches of a server are for.
 pub(super) struct Purpose {
@@ -50,8 +50,9 @@ pub(super) struct Purpose {
 impl Purpose {
     pub(super) fn of(config: &Config, costs: Option<Costs>, left_out: LeftOut) -> Self {
         let busy = config.busy_hints.enabled;
+        let plans = config.consolidation.mode != ConsolidationMode::Off;
         // With every capability off the webhook still answers, and is ready.
-        let handovers = config.eviction_hold.enabled || !busy && costs.is_none();
+        let handovers = config.eviction_hold.enabled || !busy && costs.is_none() && !plans;
         Self { handovers, holds: handovers || busy, costs, left_out }
     }
 }

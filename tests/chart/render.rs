@@ -380,6 +380,12 @@ fn every_value_has_an_effect() {
             }
             // They contradict others of everything.
             "evictionHold.scale.enabled" => json!({}),
+            "consolidation.mode" | "consolidation.executeNodePools" | "consolidation.instanceTypes" => {
+                json!({ "consolidation": { "mode": "Execute", "executeNodePools": ["a"], "instanceTypes": "types" } })
+            }
+            "consolidation.interval" | "rbac.karpenterNamespace" => {
+                json!({ "consolidation": { "mode": "Advise", "interval": "5s" }, "rbac": { "karpenterNamespace": "a" } })
+            }
             // They are none of the chart's, which other tests go through.
             "extraObjects" => json!({ "extraObjects": [{ "apiVersion": "v1", "kind": "ConfigMap", "metadata": {} }] }),
             "admission.eviction.standby" => json!({ "admission": { "eviction": { "standby": "Never" } } }),

@@ -9,7 +9,7 @@ use anyhow::ensure;
 use belay_e2e::world::{Belay, Namespace, USERS, policy, test_alone};
 use serde_json::json;
 
-use stage::{SOON, advise, agrees, published, writes};
+use stage::{SOON, advise, agrees, another_leads, published, writes};
 
 #[test]
 fn the_plan_is_published_follows_the_cluster_costs_no_write_at_rest_and_goes_with_its_mode() {
@@ -59,15 +59,8 @@ async fn nothing_is_written_at_rest(ns: &Namespace, belay: &Belay) -> anyhow::Re
         Ok(())
     })
     .await?;
-    let old = belay.leader().await?;
-    ns.cluster().kubectl(["delete", "pod", &old.name, "--namespace=belay-system"]).ok().await?;
-    ns.eventually("a new leader has published its plan", SOON, async || {
-        let leader = belay.leader().await?;
-        ensure!(leader.uid != old.uid && belay.metrics(&leader).await?.contains("belay_plan_lanes{"));
-        Ok(())
-    })
-    .await?;
-    ensure!(writes(ns)? == before, "the new leader has written the same plan again");
+    another_leads(ns, belay).await?;
+    ensure!(writes(ns)? == before, "the new leader has written: {:#?}", ns.cluster().writes_by(USERS)?);
     Ok(())
 }
 
@@ -98,8 +91,7 @@ async fn a_kind_that_is_refused_is_unread_and_a_hold_works(ns: &Namespace, belay
     let patch = format!("--patch={}", json!({"rules": rules}));
     ns.kubectl(["patch", "clusterrole/belay-planner", "--type=merge", "--field-manager=helm", &patch]).ok().await?;
     // A watch that runs is not asked for its right again.
-    let leader = belay.leader().await?;
-    ns.cluster().kubectl(["delete", "pod", &leader.name, "--namespace=belay-system"]).ok().await?;
+    another_leads(ns, belay).await?;
     ns.eventually("the plan says what it could not read", SOON, async || {
         let unread = &published(ns).await?["unread"][0];
         ensure!(unread["kind"] == "PodDisruptionBudget" && unread.to_string().contains("missing right"), "{unread}");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace, USERS};
 use k8s_openapi::api::core::v1::PodSpec;
 use serde_json::{Value, json};
@@ -57,4 +57,20 @@ pub(crate) async fn agrees(ns: &Namespace, belay: &Belay, is_it: impl Fn(&Value)
 pub(crate) fn writes(ns: &Namespace) -> anyhow::Result<usize> {
     let all = ns.cluster().writes_by(USERS)?;
     Ok(all.iter().filter(|it| it.resource.contains("consolidationplans") || it.name.starts_with("cluster.")).count())
+}
+
+/// Gives the Lease to the other replica, and waits until that has published its plan. No pod changes, as it would with a
+/// leader that is killed: that would be another cluster.
+pub(crate) async fn another_leads(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+    let old = belay.leader().await?;
+    let new = belay.controller_pods().await?.into_iter().find(|pod| pod.uid != old.uid).context("no other replica")?;
+    let patch = format!("--patch={}", json!({"spec": {"holderIdentity": new.name}}));
+    let give = ["patch", "lease/belay-controller", "--namespace=belay-system", "--type=merge", &patch];
+    ns.cluster().kubectl(give).ok().await?;
+    ns.eventually("the other replica has published its plan, and the old one knows of none", SOON, async || {
+        let has_plan = async |pod| anyhow::Ok(belay.metrics(pod).await?.contains("belay_plan_lanes{"));
+        ensure!(has_plan(&new).await? && !has_plan(&old).await?);
+        Ok(())
+    })
+    .await
 }

@@ -5,7 +5,7 @@ use kube::{Api, Client};
 use crate::api::consolidation_plan::{NAME, OBJECT};
 use crate::api::{ConsolidationPlan, ConsolidationPlanStatus};
 use crate::cli::output::write_err;
-use crate::cli::page::{Page, Tone};
+use crate::cli::page::Page;
 use crate::cli::words::few;
 use crate::cluster::client::describe;
 
@@ -17,7 +17,7 @@ pub(super) async fn read(client: Client) -> ConsolidationPlanStatus {
         Ok(object) => return object.status,
         Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {}
         Err(error) => {
-            write_err(format!("whether nodes are being removed is not known: {OBJECT}: {}", describe(&error)))
+            write_err(format!("whether nodes are being removed is not known: {OBJECT}: {}", describe(&error)));
         }
     }
     ConsolidationPlanStatus::default()
@@ -29,7 +29,7 @@ pub(super) fn write(page: &mut Page, status: &Status<'_>) {
         page.gap();
         let nodes = few(execution.nodes.iter().map(String::as_str).collect());
         let since = format!(" since {:.0}: {nodes}", execution.since.0);
-        page.verdict("Being carried out:", &execution.step.to_string(), Tone::Waiting, &since);
+        page.heading(&format!("Being carried out: {}", execution.step), &since);
         page.line(2, &execution.message);
     }
     for refused in &status.refused {

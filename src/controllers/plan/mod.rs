@@ -98,7 +98,7 @@ impl Loop {
             let pause = sleep(self.config.interval);
             options.begin_with.clone_from(&made.plan.next_lane);
             let published =
-                status::published(&made.plan, made.pools.values().flat_map(|it| it.kept_by.clone()).collect());
+                status::published(&made.plan, made.pools.values().filter_map(|it| it.kept_by.clone()).collect());
             let mut is_published = self.publish(&made, &published).await;
             let due = async {
                 pause.await;

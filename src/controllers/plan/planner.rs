@@ -72,8 +72,8 @@ impl Planner {
         job: impl FnOnce(&Cluster, &Read, &mut dyn FnMut() -> bool) -> T + Send + 'static,
     ) -> Result<Done<T>, String> {
         let turn = Arc::clone(&self.0.turn).lock_owned().await;
-        let led = self.0.cache.load_full().ok_or("another replica leads")?;
-        let (cache, cancelled) = (&led.0, led.1.child_token());
+        let kept = self.0.cache.load_full().ok_or("another replica leads")?;
+        let (cache, cancelled) = (&kept.0, kept.1.child_token());
         let Besides { about, types } = cache.besides().await?;
         let changes = *self.0.changes.borrow();
         let (entries, deadline) = (cache.objects.all(), self.0.config.deadline);
@@ -111,13 +111,13 @@ impl Planner {
 
     /// All objects of a kind, by name.
     pub fn objects(&self, kind: Kind) -> Vec<Object> {
-        let entries = self.0.cache.load().as_ref().map(|led| led.0.objects.of(kind));
+        let entries = self.0.cache.load().as_ref().map(|kept| kept.0.objects.of(kind));
         entries.iter().flatten().filter_map(|entry| entry.object().ok()).collect()
     }
 
     /// The cache is there and shows the cluster as it is. Until then an object that is not found may exist.
     pub fn is_synced(&self) -> bool {
-        self.0.cache.load().as_ref().is_some_and(|led| led.0.refusals().is_ok())
+        self.0.cache.load().as_ref().is_some_and(|kept| kept.0.refusals().is_ok())
     }
 
     /// Counts the changes of what the planner reads; it also wakes when the cache becomes current, or stale.
@@ -143,18 +143,18 @@ impl Planner {
             let (client, metrics) = (like.client.clone(), Arc::clone(&like.metrics));
             let watches = Watches { client, metrics, tasks: Tasks::new(ended.clone()), stop: ended.clone() };
             let cache = Cache::start(&watches, &namespace, &self.0.config.instance_types, self.0.changes.clone());
-            let led = Arc::new((cache, ended.clone()));
-            self.0.cache.store(Some(Arc::clone(&led)));
+            let kept = Arc::new((cache, ended.clone()));
+            self.0.cache.store(Some(Arc::clone(&kept)));
             let failed = tokio::select! {
                 () = stop.cancelled() => None,
                 _ = leads.wait_for(|leads| !*leads) => None,
-                () = look_after(&led.0) => None,
+                () = look_after(&kept.0) => None,
                 task = watches.tasks.failed() => Some(task),
             };
             ended.cancel();
             self.0.cache.store(None);
             // A watch that is not wanted any more does not fail.
-            led.0.health().for_each(Health::absent);
+            kept.0.health().for_each(Health::absent);
             if let Some(task) = failed {
                 return tracing::error!(task, "a watch of the planner's ended by itself");
             }
