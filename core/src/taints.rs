@@ -9,5 +9,9 @@ pub const DISRUPTION: &str = "karpenter.sh/disruption";
 /// Cluster Autoscaler's (`utils/taints/taints.go`).
 pub const TO_BE_DELETED: &str = "ToBeDeletedByClusterAutoscaler";
 
+/// Belay's own, on the nodes of the command that it carries out. Karpenter would take its own off every node that it does
+/// not disrupt itself (`pkg/controllers/disruption/controller.go`).
+pub const CONSOLIDATING: &str = "belay.dev/consolidating";
+
 /// All of them.
-pub const REMOVING: [&str; 3] = [DISRUPTED, DISRUPTION, TO_BE_DELETED];
+pub const REMOVING: [&str; 4] = [DISRUPTED, DISRUPTION, TO_BE_DELETED, CONSOLIDATING];

@@ -27,7 +27,7 @@ pub(crate) struct NewNode {
     /// The types that it could be, each with the number of what it carries then.
     pub(crate) types: Vec<(u32, u32)>,
     /// What its pods ask for together.
-    requests: Vec<i64>,
+    pub(crate) requests: Vec<i64>,
     ports: Vec<HostPort>,
     /// What they have of its devices, by the number of what it carries; empty until one has any.
     pub(super) devices: Vec<(u32, Arc<Given>)>,

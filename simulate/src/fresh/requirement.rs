@@ -66,6 +66,32 @@ impl Requirement {
         }
     }
 
+    /// As a NodeClaim has it: operators with their values, all of which hold.
+    pub(crate) fn written(&self, names: &Names) -> Vec<(&'static str, Vec<String>)> {
+        let mut values: Vec<String> = self.values.iter().map(|value| names.text(*value).to_owned()).collect();
+        values.sort_unstable();
+        let operator = match self.kind() {
+            Kind::In => "In",
+            Kind::NotIn => "NotIn",
+            Kind::Exists => "Exists",
+            Kind::DoesNotExist => "DoesNotExist",
+        };
+        // Every release of Karpenter knows `Gt` and `Lt`, and takes no negative number for them.
+        let from = self.from.filter(|from| *from > 0).map(|from| ("Gt", vec![(from - 1).to_string()]));
+        let to = self.to.map(|to| ("Lt", vec![to.saturating_add(1).to_string()]));
+        [(operator, values)].into_iter().chain(from).chain(to).collect()
+    }
+
+    /// A value that the label may have: the first that is listed, else a number, as Karpenter takes one (`Any`).
+    pub(crate) fn any(&self, names: &Names) -> Option<String> {
+        let listed = || self.values.iter().map(|value| names.text(*value));
+        if !self.is_complement {
+            return listed().min().map(str::to_owned);
+        }
+        let numbers = self.from.unwrap_or_default().max(0)..=self.to.unwrap_or(i64::MAX);
+        numbers.map(|number| number.to_string()).find(|number| listed().all(|value| value != number))
+    }
+
     fn kind(&self) -> Kind {
         match (self.is_complement, self.values.is_empty()) {
             (true, true) => Kind::Exists,

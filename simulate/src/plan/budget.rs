@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::duration;
 use jiff::SignedDuration;
 
-use super::{Candidate, Ground, ZoneBudget};
+use super::handed_over::{hands_over, is_handed_over};
+use super::{Candidate, Ground, PlanOptions};
 use crate::cluster::{Cluster, Pool, PoolKind};
 use crate::names::Name;
 use crate::objects::{Budget, IntOrText};
@@ -43,7 +44,7 @@ struct Count {
 
 impl Budgets {
     /// Those for disruptions of this reason.
-    pub(crate) fn new(cluster: &Cluster, reason: &str, zone_budgets: &[ZoneBudget]) -> Self {
+    pub(crate) fn new(cluster: &Cluster, reason: &str, options: &PlanOptions) -> Self {
         let mut of_pools: BTreeMap<u32, Count> = BTreeMap::new();
         let mut of_zones: BTreeMap<(u32, Name), Count> = BTreeMap::new();
         for node in &cluster.nodes {
@@ -64,8 +65,11 @@ impl Budgets {
         }
         let mut limits = Vec::new();
         for (number, pool) in (0..).zip(&cluster.pools) {
-            limits.extend(limit(cluster, reason, number, pool, of_pools.get(&number).copied().unwrap_or_default()));
-            for budget in zone_budgets.iter().filter(|budget| budget.node_pool == cluster.text(pool.name)) {
+            let is_named = options.execute_node_pools.iter().any(|name| name == cluster.text(pool.name));
+            let is_ours = reason == UNDERUTILIZED && is_named && is_handed_over(pool);
+            let count = of_pools.get(&number).copied().unwrap_or_default();
+            limits.extend(limit(cluster, reason, number, pool, count, is_ours));
+            for budget in options.zone_budgets.iter().filter(|budget| budget.node_pool == cluster.text(pool.name)) {
                 let its = of_zones.iter().filter(|((pool, _), _)| *pool == number);
                 for ((_, zone), count) in its {
                     let name = cluster.text(*zone);
@@ -141,13 +145,13 @@ impl Left {
     }
 }
 
-/// What the budgets of a NodePool leave; absent where none is in force.
-fn limit(cluster: &Cluster, reason: &str, number: u32, pool: &Pool, count: Count) -> Option<Limit> {
+/// What the budgets of a NodePool leave; absent where none is in force. One that is handed over (`is_ours`) always has one.
+fn limit(cluster: &Cluster, reason: &str, number: u32, pool: &Pool, count: Count, is_ours: bool) -> Option<Limit> {
     let object = pool.object.as_ref().filter(|_| pool.kind == PoolKind::NodePool)?;
     let default = [Budget { nodes: Some(IntOrText::Text(DEFAULT.to_owned())), ..Budget::default() }];
     let budgets = object.spec.disruption.budgets.as_deref().unwrap_or(&default);
     let mut least: Option<(u32, String)> = None;
-    for budget in budgets {
+    for budget in budgets.iter().filter(|budget| !(is_ours && hands_over(budget))) {
         let Some(is_open) = is_in_force(cluster, budget) else {
             // Of a pool with a budget that cannot be read no node goes, for whatever reason that budget is.
             let words = format!(
@@ -169,6 +173,7 @@ fn limit(cluster: &Cluster, reason: &str, number: u32, pool: &Pool, count: Count
             }
         }
     }
+    let least = least.or_else(|| is_ours.then(|| allowed(DEFAULT, count.nodes, "")));
     least.map(|(allowed, words)| left(number, allowed, &words, count))
 }
 

@@ -3,6 +3,8 @@
 //! `pkg/controllers/disruption/consolidation.go` (`ShouldDisrupt`), `types.go` (`NewCandidate`), and
 //! `pkg/controllers/state/statenode.go` (`ValidateNodeDisruptable`, `ValidatePodsDisruptable`).
 
+use std::collections::BTreeSet;
+
 use belay_core::annotations::SAFE_TO_EVICT;
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::{CAPACITY_TYPE, CONTROL_PLANE, INSTANCE_TYPE, ZONE};
@@ -10,6 +12,7 @@ use belay_core::labels::{CAPACITY_TYPE, CONTROL_PLANE, INSTANCE_TYPE, ZONE};
 use super::{PlanOptions, Search};
 use crate::Reason;
 use crate::cluster::{Cluster, Node, Pod, Policy, Pool, PoolKind};
+use crate::names::Name;
 
 /// A node that may go.
 #[derive(Clone, Debug)]
@@ -39,15 +42,20 @@ pub(crate) struct Candidates {
 
 pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
     let (mut eligible, mut excluded) = (Vec::new(), Vec::new());
+    let number_of = |(namespace, name): &(String, String)| cluster.names.find(namespace).zip(cluster.names.find(name));
+    let busy_pods: BTreeSet<(Name, Name)> = options.busy_pods.iter().filter_map(number_of).collect();
     for (number, node) in (0..).zip(&cluster.nodes).filter(|(_, node)| node.is_there) {
         let pool = node.pool.map(|pool| &cluster.pools[pool as usize]);
         let name = pool.map(|pool| cluster.text(pool.name).to_owned());
         if !options.node_pools.is_empty() && name.as_ref().is_none_or(|name| !options.node_pools.contains(name)) {
             continue;
         }
+        if options.except_nodes.iter().any(|name| name == cluster.text(node.name)) {
+            continue;
+        }
         let disruption = disruption(cluster, node);
-        match first(exclusion(cluster, node, pool, disruption, options.search).into_iter().chain(keeps(cluster, node)))
-        {
+        let kept = keeps(cluster, node).or_else(|| busy(cluster, node, &busy_pods));
+        match first(exclusion(cluster, node, pool, disruption, options.search).into_iter().chain(kept)) {
             None => eligible.push(Candidate {
                 node: number,
                 pool: node.pool.unwrap_or_default(),
@@ -211,6 +219,16 @@ pub(super) fn keeps(cluster: &Cluster, node: &Node) -> Exclusion {
     // The same whatever order the pods come in.
     of_pods.sort_by(|one, other| (one.reason, &one.message).cmp(&(other.reason, &other.message)));
     first(own.into_iter().chain(of_pods))
+}
+
+/// A busy pod keeps its node, also where its rule writes no hint that Karpenter reads.
+fn busy(cluster: &Cluster, node: &Node, busy_pods: &BTreeSet<(Name, Name)>) -> Exclusion {
+    let is_busy = |pod: &&u32| {
+        let pod = &cluster.pods[**pod as usize];
+        !pod.is_terminating && busy_pods.contains(&(pod.namespace, pod.name))
+    };
+    let pod = node.pods.iter().filter(is_busy).map(|pod| cluster.pod_name(*pod)).min()?;
+    Some(Kept::new(Reason::DoNotDisrupt, format!("the pod {pod} is busy")))
 }
 
 /// The first reason. Where there are several, to change one thing is not enough.

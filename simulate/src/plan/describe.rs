@@ -93,7 +93,7 @@ fn command_report(ground: &Ground<'_>, command: &Command) -> CommandReport {
     }
 }
 
-fn replacement_report(ground: &Ground<'_>, replacement: &Replacement) -> ReplacementReport {
+pub(super) fn replacement_report(ground: &Ground<'_>, replacement: &Replacement) -> ReplacementReport {
     let cluster = ground.cluster;
     let pool = cluster.offers.templates[replacement.template as usize].pool;
     let values = |key: &str| {
@@ -189,7 +189,7 @@ impl Lane {
     }
 }
 
-fn obstacle(ground: &Ground<'_>, set: &[usize], refusal: Refusal, simulator: &mut Simulator<'_>) -> Obstacle {
+pub(super) fn obstacle(ground: &Ground<'_>, set: &[usize], refusal: Refusal, simulator: &mut Simulator<'_>) -> Obstacle {
     let cluster = ground.cluster;
     let nodes: Vec<u32> = set.iter().map(|candidate| ground.candidates[*candidate].node).collect();
     let names = ground.names(set).into_iter().map(str::to_owned).collect();

@@ -10,7 +10,10 @@ mod candidates;
 mod command;
 mod describe;
 mod diagnosis;
+mod execute;
+mod handed_over;
 mod lanes;
+mod node_claim;
 mod options;
 mod report;
 mod room;
@@ -20,6 +23,9 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+pub use execute::{Invalid, Objection, Replaced, Valid, choose_command, validate};
+pub use handed_over::{RefusedPool, refused_pools};
+pub use node_claim::NodeClaimNeeds;
 pub use options::{Coverage, Destinations, Isolation, PlanOptions, Search, ZoneBudget};
 pub use report::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport, Unread,
@@ -48,7 +54,7 @@ pub(crate) struct Ground<'a> {
 
 impl<'a> Ground<'a> {
     fn new(cluster: &'a Cluster, options: &'a PlanOptions, candidates: &'a [Candidate]) -> Self {
-        let budgets = Budgets::new(cluster, UNDERUTILIZED, &options.zone_budgets);
+        let budgets = Budgets::new(cluster, UNDERUTILIZED, options);
         let limits = budgets.met_by(cluster, candidates);
         let (totals, room) = (balanced::totals(cluster), Room::new(cluster, candidates));
         Self { cluster, options, candidates, budgets, limits, totals, room }

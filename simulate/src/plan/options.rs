@@ -15,6 +15,12 @@ pub struct PlanOptions {
     pub node_pools: Vec<String>,
     /// More limits than Karpenter's.
     pub zone_budgets: Vec<ZoneBudget>,
+    /// The NodePools whose commands Belay is to carry out. The budget that hands one over does not count.
+    pub execute_node_pools: Vec<String>,
+    /// Pods that are busy by a busy rule, as namespace and name: each keeps its node.
+    pub busy_pods: Vec<(String, String)>,
+    /// Nodes that are passed over without a word.
+    pub except_nodes: Vec<String>,
     /// The lane that was to be searched next when time was up.
     pub begin_with: Option<String>,
 }

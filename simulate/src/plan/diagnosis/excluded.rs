@@ -84,7 +84,7 @@ fn which(cluster: &Cluster, nodes: &[&Node]) -> String {
 pub(super) fn empty_nodes(cluster: &Cluster, commands: &[Command], excluded: &[(u32, Kept)]) -> Vec<String> {
     // Those that a plan moves pods to are empty no more.
     let filled: BTreeSet<Place> = commands.iter().flat_map(|one| &one.fit.moves).map(|(_, to)| *to).collect();
-    let budgets = Budgets::new(cluster, EMPTY, &[]);
+    let budgets = Budgets::new(cluster, EMPTY, &crate::plan::PlanOptions::default());
     // By who removes them; each with the words for the first.
     let mut fates: BTreeMap<Option<PoolKind>, (String, Vec<&Node>)> = BTreeMap::new();
     for (number, _) in excluded.iter().filter(|(_, kept)| kept.reason == Reason::Empty) {

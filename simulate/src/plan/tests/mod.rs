@@ -4,6 +4,7 @@ mod candidates;
 mod deadline;
 mod devices;
 mod diagnosis;
+mod execute;
 mod instance_types;
 mod lanes;
 mod node_groups;

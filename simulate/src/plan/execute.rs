@@ -1,0 +1,181 @@
+//! Plans for whoever carries them out: which command comes next, and whether one that is under way still holds.
+
+use super::candidates::{self, Candidates};
+use super::command::{Command, Refusal};
+use super::describe::obstacle;
+use super::node_claim::{self, NodeClaimNeeds};
+use super::{CommandReport, Ground, PlanOptions, plan, refused_pools};
+use crate::Reason;
+use crate::cluster::Cluster;
+use crate::simulation::{Place, Simulator};
+
+/// What replaces the nodes of a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Replaced {
+    /// The nodes that are there take all pods. A replacement that has started is one of them.
+    ByNothingNew,
+    /// A node of this NodePool, which is yet to be launched.
+    ByNodeOf(String),
+}
+
+/// A command holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Valid {
+    /// For the node that is to be launched.
+    pub needs: Option<NodeClaimNeeds>,
+    /// The pods that were known on its nodes, as `NAMESPACE/NAME`: of another one nothing is said.
+    pub pods: Vec<String>,
+}
+
+/// A command does not hold any more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Invalid {
+    /// Why.
+    pub reason: Objection,
+    /// The same in a sentence.
+    pub message: String,
+}
+
+/// Why a command does not hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Objection {
+    /// A node's pool is not named for `Execute`, or not handed over.
+    NotHandedOver,
+    /// A node may not go.
+    NoCandidate,
+    /// The budgets do not let all go.
+    NoBudget,
+    /// A pod has no place.
+    NoPlace,
+    /// The replacement would be another one, none, or not worth it.
+    ReplacementChanged,
+    /// The limits of the replacement's pool are reached.
+    PoolLimits,
+}
+
+impl Objection {
+    fn because(self, message: String) -> Invalid {
+        Invalid { reason: self, message }
+    }
+}
+
+/// The best command for the nodes of these pools alone that can be carried out, and that `is_wanted`.
+pub fn choose_command(
+    cluster: &Cluster,
+    options: &PlanOptions,
+    pools: &[String],
+    is_wanted: &dyn Fn(&CommandReport) -> bool,
+    go_on: &mut dyn FnMut() -> bool,
+) -> Option<CommandReport> {
+    // No pool would mean all of them.
+    if pools.is_empty() {
+        return None;
+    }
+    let options = PlanOptions { node_pools: pools.to_vec(), ..options.clone() };
+    let found = plan(cluster, &options, go_on);
+    found.command.into_iter().chain(found.further).filter(is_wanted).find(|command| {
+        let pool = command.replacement.as_ref().map(|replacement| replacement.node_pool.clone());
+        validate(cluster, &options, &command.nodes, &pool.map_or(Replaced::ByNothingNew, Replaced::ByNodeOf)).is_ok()
+    })
+}
+
+/// Whether these nodes can go together. Once they are tainted, the cluster is one made with
+/// [`before_command`](crate::Builder::before_command).
+pub fn validate(
+    cluster: &Cluster,
+    options: &PlanOptions,
+    nodes: &[String],
+    replaced: &Replaced,
+) -> Result<Valid, Invalid> {
+    let options = PlanOptions { node_pools: Vec::new(), except_nodes: Vec::new(), ..options.clone() };
+    let candidates = candidates::find(cluster, &options);
+    let set: Vec<usize> =
+        nodes.iter().map(|name| candidate(cluster, &options, &candidates, name)).collect::<Result<_, _>>()?;
+    let ground = Ground::new(cluster, &options, &candidates.eligible);
+    if !ground.budgets.left().take_all(&ground, &set) {
+        let limits = ground.budgets.of(&ground, &set);
+        let words: Vec<String> =
+            limits.iter().map(|limit| format!("{}: {}", cluster.pool_name(limit.pool), limit.because)).collect();
+        return Err(Objection::NoBudget.because(format!("the budgets have no room ({})", words.join("; "))));
+    }
+    let mut simulator = Simulator::new(cluster);
+    simulator.limit(&options);
+    let numbers: Vec<u32> = set.iter().map(|one| candidates.eligible[*one].node).collect();
+    let needs = match replaced {
+        Replaced::ByNothingNew => without_a_new_node(&ground, &mut simulator, &set, &numbers).map(|()| None),
+        Replaced::ByNodeOf(pool) => with_a_new_node(&ground, &mut simulator, &set, pool).map(Some),
+    }?;
+    let pods = numbers.iter().flat_map(|node| &cluster.nodes[*node as usize].pods);
+    Ok(Valid { needs, pods: pods.map(|pod| cluster.pod_name(*pod)).collect() })
+}
+
+/// The number of a node among the candidates.
+fn candidate(cluster: &Cluster, options: &PlanOptions, all: &Candidates, name: &str) -> Result<usize, Invalid> {
+    let Some(number) = all.eligible.iter().position(|one| cluster.node_name(one.node) == name) else {
+        let kept = all.excluded.iter().find(|(node, _)| cluster.node_name(*node) == name);
+        let why = kept.map_or("it is gone", |(_, kept)| &kept.message);
+        return Err(Objection::NoCandidate.because(format!("{name} is no candidate any more: {why}")));
+    };
+    let pool = [cluster.pool_name(all.eligible[number].pool).to_owned()];
+    if !options.execute_node_pools.contains(&pool[0]) {
+        let message = format!("the pool {} is not in consolidation.executeNodePools", pool[0]);
+        return Err(Objection::NotHandedOver.because(message));
+    }
+    match refused_pools(cluster, &pool).pop() {
+        Some(refused) => Err(Objection::NotHandedOver.because(refused.message)),
+        None => Ok(number),
+    }
+}
+
+fn without_a_new_node(
+    ground: &Ground<'_>,
+    simulator: &mut Simulator<'_>,
+    set: &[usize],
+    nodes: &[u32],
+) -> Result<(), Invalid> {
+    let fit = simulator.remove(nodes).map_err(|failure| refused(ground, simulator, set, Refusal::Pod(failure)))?;
+    match fit.moves.iter().find(|(_, place)| *place == Place::NewNode) {
+        Some((pod, _)) => {
+            let pod = ground.cluster.pod_name(*pod);
+            Err(Objection::NoPlace.because(format!("the pod {pod} has no place on the nodes that stay")))
+        }
+        None => Ok(()),
+    }
+}
+
+fn with_a_new_node(
+    ground: &Ground<'_>,
+    simulator: &mut Simulator<'_>,
+    set: &[usize],
+    pool: &str,
+) -> Result<NodeClaimNeeds, Invalid> {
+    let command = Command::find(ground, simulator, set).map_err(|refusal| refused(ground, simulator, set, refusal))?;
+    let Some((node, replacement)) = command.fit.new_node.as_ref().zip(command.replacement.as_ref()) else {
+        return Err(Objection::ReplacementChanged.because("the pods need no new node any more".to_owned()));
+    };
+    let template = &ground.cluster.offers.templates[replacement.template as usize];
+    let other = ground.cluster.pool_name(template.pool);
+    if other != pool {
+        let message = format!("the new node would be of the NodePool {other} now, not of {pool}");
+        return Err(Objection::ReplacementChanged.because(message));
+    }
+    // The types are those that fit once the nodes are gone. Beyond that, Karpenter creates no NodeClaim for a pool that is
+    // above its limits (`provisioner.go`, `Create`), and asks that of nobody else.
+    if template.limits.iter().map(|(_, left)| left).chain(&template.nodes_left).any(|left| *left < 0) {
+        return Err(Objection::PoolLimits.because(format!("the NodePool {pool} is above its limits")));
+    }
+    Ok(node_claim::needs(ground, node, replacement))
+}
+
+fn refused(ground: &Ground<'_>, simulator: &mut Simulator<'_>, set: &[usize], refusal: Refusal) -> Invalid {
+    let obstacle = obstacle(ground, set, refusal, simulator);
+    let reason = match refusal {
+        _ if obstacle.reason == Reason::PoolLimits => Objection::PoolLimits,
+        Refusal::Pod(_) => Objection::NoPlace,
+        Refusal::Price(_) | Refusal::Unrest | Refusal::NoPoolIsReady => Objection::ReplacementChanged,
+    };
+    reason.because(match obstacle.pod {
+        Some(pod) => format!("the pod {pod} has no place: {}", obstacle.message),
+        None => obstacle.message,
+    })
+}

@@ -1,0 +1,81 @@
+//! What the NodeClaim of a replacement has to ask for (Karpenter, `pkg/controllers/provisioning/scheduling/nodeclaimtemplate.go`).
+
+use std::collections::BTreeMap;
+
+use belay_core::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, ZONE};
+
+use super::Ground;
+use super::describe::replacement_report;
+use crate::cluster::{Cluster, Resource};
+use crate::fresh::NewNode;
+use crate::fresh::price::Replacement;
+use crate::objects::Requirement;
+use crate::quantity::exactly;
+
+/// These count while pods are placed, and the API server refuses them in a NodeClaim.
+const ONLY_SIMULATED: [&str; 3] = [HOSTNAME, "karpenter.sh/registered", "karpenter.sh/initialized"];
+
+/// Labels of these domains come with the machine: a value that Belay chose would stand in place of the true one.
+const OF_PROVIDERS: [&str; 5] = ["kubernetes.io", "k8s.io", "k8s.aws", "azure.com", "karpenter.sh"];
+
+/// But this one is there for administrators' own labels (Kubernetes, admission plugin `NodeRestriction`).
+const OF_ADMINISTRATORS: &str = "node-restriction.kubernetes.io";
+
+/// What a NodeClaim needs beyond its NodePool's template.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeClaimNeeds {
+    /// `spec.requirements`: those of the pool and of the pods, and only the types, zones and capacity types that were priced.
+    pub requirements: Vec<Requirement>,
+    /// `spec.resources.requests`.
+    pub requests: BTreeMap<String, String>,
+    /// A value for each label that is required and that no provider sets.
+    pub labels: BTreeMap<String, String>,
+}
+
+pub(super) fn needs(ground: &Ground<'_>, node: &NewNode, replacement: &Replacement) -> NodeClaimNeeds {
+    let cluster = ground.cluster;
+    let report = replacement_report(ground, replacement);
+    let priced = [(INSTANCE_TYPE, report.instance_types), (ZONE, report.zones), (CAPACITY_TYPE, report.capacity_types)];
+    let (mut requirements, mut labels) = (Vec::new(), BTreeMap::new());
+    for (key, values) in priced.into_iter().filter(|(_, values)| !values.is_empty()) {
+        let min_values = cluster.names.find(key).and_then(|key| replacement.requirements.get(key)?.min_values);
+        requirements.push(Requirement { min_values, ..Requirement::one_of(key, values) });
+    }
+    for (name, requirement) in replacement.requirements.iter() {
+        let key = cluster.text(name);
+        if ONLY_SIMULATED.contains(&key) || requirements.iter().any(|known| known.key == key) {
+            continue;
+        }
+        requirements.extend(requirement.written(&cluster.names).into_iter().map(|(operator, values)| Requirement {
+            key: key.to_owned(),
+            operator: operator.to_owned(),
+            values,
+            min_values: requirement.min_values,
+        }));
+        if !cluster.offers.well_known.contains(&name) && !is_of_a_provider(key) {
+            labels.extend(requirement.any(&cluster.names).map(|value| (key.to_owned(), value)));
+        }
+    }
+    requirements.sort_by(|one, other| one.key.cmp(&other.key));
+    NodeClaimNeeds { requirements, requests: requests(cluster, node, replacement), labels }
+}
+
+fn is_of_a_provider(key: &str) -> bool {
+    let Some((domain, _)) = key.split_once('/') else { return false };
+    let is_below = |parent: &&str| domain.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+    !is_below(&OF_ADMINISTRATORS) && (domain.starts_with("karpenter.") || OF_PROVIDERS.iter().any(is_below))
+}
+
+/// What its pods ask for, with the least that DaemonSets take of any of its types.
+fn requests(cluster: &Cluster, node: &NewNode, replacement: &Replacement) -> BTreeMap<String, String> {
+    let carried = &cluster.offers.templates[node.template as usize].carried;
+    let amount = |(resource, asked): (usize, &i64)| {
+        // Karpenter waits until the node reports each of these, which it never does of one that a DeviceClass backs.
+        let is_reported = !cluster.devices.by_class.contains(&Resource(resource as u16));
+        let types = node.types.iter().filter(|(number, _)| replacement.types.contains(number));
+        let daemons = types.map(|(_, place)| carried[*place as usize].requests[resource]).min();
+        let (name, amount) = (cluster.text(cluster.resources[resource]), asked.saturating_add(daemons?));
+        (amount > 0 && is_reported).then(|| (name.to_owned(), exactly(name, amount)))
+    };
+    node.requests.iter().enumerate().filter_map(amount).collect()
+}

@@ -1,0 +1,149 @@
+use serde_json::{Value, json};
+
+use super::*;
+use crate::objects::Requirement;
+use crate::testing::now;
+
+fn handing_over() -> Value {
+    json!({"nodes": "0", "reasons": ["Underutilized"]})
+}
+
+fn budgets(budgets: &Value) -> Value {
+    json!({"spec": {"disruption": {"budgets": budgets}}})
+}
+
+fn executing() -> PlanOptions {
+    PlanOptions { execute_node_pools: vec!["a".to_owned()], ..PlanOptions::default() }
+}
+
+fn tainted() -> Value {
+    json!({"spec": {"taints": [{"key": belay_core::taints::CONSOLIDATING, "effect": "NoSchedule"}]}})
+}
+
+fn handed_over(scene: Scene) -> Scene {
+    scene.change("a", &budgets(&json!([handing_over(), {"nodes": "100%"}])))
+}
+
+/// One node of four cores whose pod would do with two.
+fn too_large() -> Scene {
+    let scene = Scene::default().pool("a", &json!({})).offer("m4", 4, 0.1, &["a"]).offer("m2", 2, 0.05, &["a"]);
+    handed_over(scene).node("n1", "a", &tainted()).pod("web-1", "n1", "1500m", &json!({}))
+}
+
+fn check(scene: &Scene, replaced: &Replaced, replacement: Option<&str>) -> Result<Valid, Invalid> {
+    let (mut builder, nodes) = (scene.builder(), ["n1".to_owned()]);
+    builder.before_command(&nodes, replacement);
+    validate(&builder.finish(now(), scene.options.clone()), &executing(), &nodes, replaced)
+}
+
+#[test]
+fn the_budget_that_hands_a_pool_over_does_not_count_and_a_freeze_does() {
+    let always = json!({"nodes": "0", "reasons": ["Underutilized"], "schedule": "* * * * *", "duration": "1h"});
+    let table = [
+        (json!([handing_over()]), 1, false),
+        (json!([handing_over(), {"nodes": "3", "reasons": ["Drifted"]}]), 1, false),
+        (json!([handing_over(), {"nodes": "2"}]), 2, false),
+        (json!([{"nodes": "0", "reasons": ["Empty", "Underutilized"]}, {"nodes": "2"}]), 2, false),
+        (json!([handing_over(), {"nodes": "0"}]), 0, false),
+        (json!([handing_over(), always]), 0, false),
+        (json!([{"nodes": "0"}]), 0, true),
+        (json!([always]), 0, true),
+        (json!([{"nodes": "2"}]), 2, true),
+    ];
+    for (entries, left, is_refused) in table {
+        let scene = three_nodes().change("a", &budgets(&entries));
+        assert_eq!(lane(&scene.plan(&executing()), "Cluster").budget.as_ref().unwrap().left, left, "{entries}");
+        let refused = refused_pools(&scene.cluster(), &["a".to_owned()]);
+        let line = r#"- {nodes: "0", reasons: [Underutilized]}"#;
+        assert_eq!(refused.iter().any(|pool| pool.message.ends_with(line)), is_refused, "{entries}");
+    }
+    let unnamed = handed_over(three_nodes()).plan(&PlanOptions::default());
+    assert_eq!(lane(&unnamed, "Cluster").result, LaneResult::NoBudget, "a pool that is not named stays closed");
+}
+
+#[test]
+fn a_node_group_and_a_name_of_nothing_are_refused() {
+    let cluster = three_nodes().group_node("g1", "g", &json!({})).cluster();
+    let refused = refused_pools(&cluster, &["g".to_owned(), "typo".to_owned()]);
+    assert!(refused[0].message.contains("node group") && refused[1].message.contains("no NodePool typo"));
+}
+
+#[test]
+fn a_command_is_chosen_among_the_nodes_of_the_pools_that_are_asked_for_and_handed_over() {
+    let choose = |options: &PlanOptions, pools: &[&str]| {
+        let pools: Vec<String> = pools.iter().map(|pool| (*pool).to_owned()).collect();
+        let cluster = handed_over(between_pools()).cluster();
+        choose_command(&cluster, options, &pools, &|_| true, &mut || true).map(|command| command.nodes.join(" "))
+    };
+    assert_eq!(choose(&executing(), &["a"]).as_deref(), Some("a1 a2"));
+    assert_eq!((choose(&executing(), &["b"]), choose(&executing(), &[])), (None, None));
+    let except = PlanOptions { except_nodes: vec!["a1".to_owned()], ..executing() };
+    assert_eq!(choose(&except, &["a"]).as_deref(), Some("a2"));
+}
+
+#[test]
+fn a_node_with_belays_taint_takes_no_pod_and_a_busy_pod_keeps_its_node() {
+    let tolerant = json!({"spec": {"tolerations": [{"operator": "Exists"}]}});
+    let scene = three_nodes().change("n1", &tainted()).change("web-2", &tolerant);
+    let plan = scene.plan(&PlanOptions { busy_pods: vec![("shop".into(), "web-3".into())], ..PlanOptions::default() });
+    assert_eq!(plan.command.unwrap().moves.iter().map(|one| &*one.to).collect::<Vec<_>>(), ["n3"]);
+    assert_eq!(plan.excluded[0].reason, Reason::Deleting);
+    assert_eq!(plan.excluded[1].message, "the pod shop/web-3 is busy");
+}
+
+#[test]
+fn a_command_holds_until_something_changes_that_it_counted_on() {
+    let scene = || handed_over(three_nodes()).change("n1", &tainted());
+    assert_eq!(check(&scene(), &Replaced::ByNothingNew, None).unwrap().pods, ["shop/web-1"]);
+    let table = [
+        (scene().change("a", &budgets(&json!([{"nodes": "100%"}]))), Objection::NotHandedOver),
+        (scene().change("a", &budgets(&json!([handing_over(), {"nodes": "0"}]))), Objection::NoBudget),
+        (scene().pod("job-1", "n1", "1", &do_not_disrupt()), Objection::NoCandidate),
+        (scene().pod("big-2", "n2", "3", &json!({})).pod("big-3", "n3", "3", &json!({})), Objection::NoPlace),
+    ];
+    for (scene, reason) in table {
+        assert_eq!(check(&scene, &Replaced::ByNothingNew, None).unwrap_err().reason, reason);
+    }
+}
+
+#[test]
+fn a_replacement_asks_for_the_cheaper_types_and_what_its_pods_need() {
+    let teams = json!([{"key": "team", "operator": "In", "values": ["y", "x"]}]);
+    let scene = too_large().change("a", &json!({"spec": {"template": {"spec": {"requirements": teams}}}}));
+    let scene = scene.daemon_set("logs", "100m", &json!({}));
+    let needs = check(&scene, &Replaced::ByNodeOf("a".into()), None).unwrap().needs.unwrap();
+    let expected = [
+        Requirement::one_of("karpenter.sh/capacity-type", ["on-demand"]),
+        Requirement::one_of("karpenter.sh/nodepool", ["a"]),
+        Requirement::one_of("node.kubernetes.io/instance-type", ["m2"]),
+        Requirement::one_of("team", ["x", "y"]),
+        Requirement::one_of("topology.kubernetes.io/zone", ["a"]),
+        Requirement::one_of("x/class", ["default"]),
+    ];
+    assert_eq!(needs.requirements, expected);
+    assert_eq!(json!(needs.requests), json!({"cpu": "1600m", "pods": "2"}));
+    assert_eq!(json!(needs.labels), json!({"team": "x", "x/class": "default"}));
+}
+
+#[test]
+fn a_replacement_is_not_launched_where_it_is_too_small_needless_or_above_the_limits() {
+    let table = [
+        (too_large().pod("web-2", "n1", "1", &json!({})), Objection::ReplacementChanged),
+        (too_large().node("n2", "a", &json!({})), Objection::ReplacementChanged),
+        (too_large().change("a", &json!({"spec": {"limits": {"cpu": "1"}}})), Objection::PoolLimits),
+        (too_large().change("a", &json!({"spec": {"limits": {"cpu": "3"}}})), Objection::PoolLimits),
+    ];
+    for (scene, reason) in table {
+        assert_eq!(check(&scene, &Replaced::ByNodeOf("a".into()), None).unwrap_err().reason, reason);
+    }
+}
+
+#[test]
+fn a_replacement_takes_pods_as_soon_as_it_has_started() {
+    let scene = too_large()
+        .change("a", &json!({"spec": {"disruption": {"consolidateAfter": "1h"}}}))
+        .node("new", "a", &json!({}))
+        .change("claim-new", &json!({"status": {"lastPodEventTime": crate::testing::NOW}}));
+    assert!(check(&scene, &Replaced::ByNothingNew, Some("claim-new")).is_ok());
+    assert_eq!(check(&scene, &Replaced::ByNothingNew, None).unwrap_err().reason, Objection::NoPlace);
+}
