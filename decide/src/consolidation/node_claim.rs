@@ -1,0 +1,74 @@
+//! The NodeClaim of a replacement, as Karpenter makes one of a NodePool
+//! (`pkg/controllers/provisioning/scheduling/nodeclaimtemplate.go`, `ToNodeClaim`).
+
+use std::collections::BTreeMap;
+
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
+use belay_core::node_pool;
+use serde_json::{Value as Json, json};
+
+use super::{Reason, Withdrawal};
+
+/// On a NodeClaim that Belay created, and on its node, until the command has ended.
+pub const REPLACEMENT_LABEL: &str = "belay.dev/replacement";
+
+/// The label's value where `karpenter.sh/do-not-disrupt` is Belay's, and not of the NodePool's template.
+const WITH_ANNOTATION: &str = "do-not-disrupt";
+
+/// Without these Karpenter never finds that a NodeClaim has drifted from its NodePool
+/// (`pkg/controllers/nodeclaim/disruption/drift.go`).
+const HASHES: [&str; 2] = ["karpenter.sh/nodepool-hash", "karpenter.sh/nodepool-hash-version"];
+
+/// What the plan adds to the NodePool's template.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Needs {
+    /// `spec.requirements`.
+    pub requirements: Json,
+    /// `spec.resources.requests`.
+    pub requests: BTreeMap<String, String>,
+    /// Labels.
+    pub labels: BTreeMap<String, String>,
+}
+
+/// By this value of [`REPLACEMENT_LABEL`], `karpenter.sh/do-not-disrupt` goes with the label.
+pub fn added_do_not_disrupt(value: &str) -> bool {
+    value == WITH_ANNOTATION
+}
+
+/// The NodeClaim of this name for that NodePool.
+pub fn node_claim(pool: &Json, name: &str, needs: &Needs) -> Result<Json, Withdrawal> {
+    let (meta, template) = (&pool["metadata"], &pool["spec"]["template"]);
+    let pool_name = meta["name"].as_str().unwrap_or_default();
+    let unfit = |what: &str| Reason::ReplacementChanged.because(format!("the NodePool {pool_name} {what}"));
+    let mut spec = template["spec"].as_object().cloned().ok_or_else(|| unfit("has no template"))?;
+    let map = |of: &Json| of.as_object().cloned().unwrap_or_default();
+
+    let mut annotations = map(&template["metadata"]["annotations"]);
+    for key in HASHES {
+        let value = meta["annotations"].get(key).ok_or_else(|| unfit(&format!("has no {key} yet: does Karpenter run?")))?;
+        annotations.insert(key.to_owned(), value.clone());
+    }
+    // Karpenter would remove the node as empty before the pods have landed.
+    let is_ours = !annotations.contains_key(DO_NOT_DISRUPT);
+    annotations.entry(DO_NOT_DISRUPT).or_insert("true".into());
+
+    let class = &template["spec"]["nodeClassRef"];
+    let text = |key: &str| class[key].as_str().unwrap_or_default();
+    let mut labels = map(&json!(needs.labels));
+    labels.extend(map(&template["metadata"]["labels"]));
+    labels.insert(node_pool::KARPENTER.to_owned(), pool_name.into());
+    labels.insert(format!("{}/{}", text("group"), text("kind").to_lowercase()), class["name"].clone());
+    labels.insert(REPLACEMENT_LABEL.to_owned(), if is_ours { WITH_ANNOTATION } else { "true" }.into());
+
+    spec.insert("requirements".to_owned(), needs.requirements.clone());
+    spec.insert("resources".to_owned(), json!({ "requests": needs.requests }));
+    let owner = json!({
+        "apiVersion": "karpenter.sh/v1", "kind": "NodePool", "name": pool_name, "uid": meta["uid"], "blockOwnerDeletion": true,
+    });
+    Ok(json!({
+        "apiVersion": "karpenter.sh/v1",
+        "kind": "NodeClaim",
+        "metadata": { "name": name, "labels": labels, "annotations": annotations, "ownerReferences": [owner] },
+        "spec": spec,
+    }))
+}

@@ -1,0 +1,164 @@
+mod world;
+
+use jiff::{SignedDuration, Timestamp};
+use serde_json::json;
+
+use super::*;
+use world::{Fault, SOURCES, World};
+
+/// No write has this number.
+const NEVER: usize = 0;
+
+const FAULTS: [Fault; 13] = [
+    Fault::None,
+    Fault::ApiServerAway,
+    Fault::NeverLaunched,
+    Fault::NeverInitialized,
+    Fault::NoCapacity,
+    Fault::PodLandsOnSource,
+    Fault::BudgetCloses,
+    Fault::PodLandsOnReplacementAndBudgetCloses,
+    Fault::PlanDeleted,
+    Fault::ModeChanged,
+    Fault::TaintRemoved,
+    Fault::DeletionRefused,
+    Fault::SourceSucceeded,
+];
+
+#[test]
+fn a_command_removes_its_nodes_and_keeps_its_replacement() {
+    for (replaces, left) in [(false, vec![]), (true, vec!["new"])] {
+        let world = World::run(replaces, Fault::None, NEVER, NEVER);
+        assert_eq!(world.nodes(), left);
+        assert_eq!(world.events, ["ConsolidationStarted", "ConsolidationCompleted"]);
+    }
+}
+
+#[test]
+fn whenever_the_leader_dies_and_whatever_else_happens_nothing_of_a_command_is_left_behind() {
+    for replaces in [false, true] {
+        let writes = World::run(replaces, Fault::None, NEVER, NEVER).writes;
+        for (fault, fault_after) in FAULTS.into_iter().flat_map(|fault| (1..=writes).map(move |after| (fault, after))) {
+            for death_after in 1..=World::run(replaces, fault, fault_after, NEVER).writes {
+                let world = World::run(replaces, fault, fault_after, death_after);
+                let (api, case) = (&world.api, format!("{fault:?} after {fault_after}, dead after {death_after}"));
+                assert_eq!((world.next(None), &api.execution), (Next::Idle, &None), "{case}");
+                assert!(api.nodes.iter().all(|node| !node.is_tainted && !node.is_replacement), "{case}: {api:?}");
+                assert!(api.claims.iter().all(|claim| !claim.is_replacement && claim.is_initialized), "{case}: {api:?}");
+                assert!(world.created <= 1 && world.withdrawn.len() <= 1, "{case}");
+                let nodes = world.nodes();
+                let is_one_gone = SOURCES.iter().any(|source| !nodes.contains(source));
+                assert!(!(replaces && is_one_gone) || nodes.contains(&"new"), "{case}: pods lost their place");
+                assert!(fault != Fault::SourceSucceeded || fault_after > 4 || nodes.contains(&"n2"), "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_next_leader_completes_a_command_unless_its_replacement_was_recorded_and_not_created() {
+    for (replaces, undone) in [(false, vec![]), (true, vec![4])] {
+        let writes = World::run(replaces, Fault::None, NEVER, NEVER).writes;
+        let is_undone = |death: &usize| World::run(replaces, Fault::None, NEVER, *death).nodes().contains(&"n2");
+        assert_eq!((1..=writes).filter(is_undone).collect::<Vec<_>>(), undone);
+    }
+}
+
+#[test]
+fn what_fails_while_the_replacement_starts_keeps_the_nodes_and_is_told_once() {
+    // The record, two taints, the record again, the NodeClaim.
+    const CREATED: usize = 5;
+    let table = [
+        (Fault::NeverLaunched, Reason::ReplacementFailed),
+        (Fault::NeverInitialized, Reason::ReplacementFailed),
+        (Fault::NoCapacity, Reason::ReplacementFailed),
+        (Fault::PodLandsOnSource, Reason::NoPlace),
+        (Fault::BudgetCloses, Reason::NoBudget),
+        (Fault::ModeChanged, Reason::ModeChanged),
+        (Fault::TaintRemoved, Reason::TaintRemoved),
+        (Fault::DeletionRefused, Reason::WriteRefused),
+        (Fault::SourceSucceeded, Reason::NoCandidate),
+    ];
+    for (fault, reason) in table {
+        let world = World::run(true, fault, CREATED, NEVER);
+        assert_eq!((world.nodes(), &*world.withdrawn), (SOURCES.to_vec(), &[reason][..]), "{fault:?}");
+        assert_eq!(world.events, ["ConsolidationStarted", "ConsolidationWithdrawn"], "{fault:?}");
+    }
+    let used = World::run(true, Fault::PodLandsOnReplacementAndBudgetCloses, CREATED, NEVER);
+    assert_eq!(used.nodes(), ["n1", "n2", "new"], "a replacement that has got a pod stays");
+}
+
+#[test]
+fn a_leader_that_finds_a_command_half_deleted_looks_again_before_it_deletes_the_rest() {
+    // The record, two taints, the record twice more, the first NodeClaim.
+    const HALF: usize = 6;
+    assert_eq!(World::run(false, Fault::BudgetCloses, HALF, HALF).nodes(), ["n2"]);
+    assert_eq!(World::run(false, Fault::ApiServerAway, HALF, NEVER).withdrawn, [Reason::TimedOut]);
+}
+
+fn ended(pool: &str, withdrawal: Option<Reason>) -> Execution {
+    Execution {
+        step: Step::Deleting,
+        since: Timestamp::UNIX_EPOCH,
+        step_since: Timestamp::UNIX_EPOCH,
+        sources: vec![Source { node: "n1".into(), node_claim: "c1".into(), uid: "u1".into() }],
+        node_pools: vec![pool.to_owned()],
+        replacement: Some(Replacement { node_pool: pool.to_owned(), node_claim: "new".into() }),
+        withdrawal: withdrawal.map(|reason| reason.because("")),
+    }
+}
+
+#[test]
+fn after_a_command_of_one_pool_the_others_come_first() {
+    let (mut turns, pools) = (Turns::default(), ["a", "b", "c"].map(str::to_owned));
+    let order = |turns: &Turns| turns.order(&pools).iter().map(|set| set.concat()).collect::<Vec<_>>().join(" ");
+    assert_eq!(order(&turns), "abc");
+    for (pool, expected) in [("b", "ac b abc"), ("a", "c b a abc"), ("c", "b a c abc"), ("b", "a c b abc")] {
+        turns.ended(&ended(pool, None), Timestamp::UNIX_EPOCH);
+        assert_eq!(order(&turns), expected);
+    }
+}
+
+#[test]
+fn a_command_that_was_withdrawn_waits_longer_each_time() {
+    let (mut turns, at) = (Turns::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
+    turns.ended(&ended("a", Some(Reason::NoPlace)), at(0));
+    assert_eq!([1, 2].map(|minute| turns.nodes_in_backoff(at(minute)).len()), [1, 0]);
+    assert!(turns.replacements_in_backoff(at(1)).is_empty());
+    turns.ended(&ended("a", Some(Reason::ReplacementFailed)), at(2));
+    assert_eq!([5, 6].map(|minute| turns.nodes_in_backoff(at(minute)).len()), [1, 0]);
+    assert_eq!(turns.replacements_in_backoff(at(3)), ["a"]);
+}
+
+#[test]
+fn a_replacement_is_made_of_its_pools_template_and_kept_from_karpenter() {
+    let hashes = json!({"karpenter.sh/nodepool-hash": "7", "karpenter.sh/nodepool-hash-version": "v3"});
+    let mut pool = json!({
+        "metadata": {"name": "a", "uid": "u", "annotations": hashes},
+        "spec": {"template": {"metadata": {"labels": {"team": "x"}}, "spec": {
+            "nodeClassRef": {"group": "g", "kind": "Class", "name": "c"}, "requirements": ["all"],
+            "taints": [{"key": "t"}], "expireAfter": "1h", "terminationGracePeriod": "2h",
+        }}},
+    });
+    let needs = Needs { requirements: json!(["few"]), requests: [("cpu".into(), "1".into())].into(), ..Needs::default() };
+    let claim = node_claim(&pool, "a-1", &needs).unwrap();
+    let meta = json!({
+        "name": "a-1",
+        "labels": {"team": "x", "karpenter.sh/nodepool": "a", "g/class": "c", REPLACEMENT_LABEL: "do-not-disrupt"},
+        "annotations": {"karpenter.sh/nodepool-hash": "7", "karpenter.sh/nodepool-hash-version": "v3",
+            "karpenter.sh/do-not-disrupt": "true"},
+        "ownerReferences": [{"apiVersion": "karpenter.sh/v1", "kind": "NodePool", "name": "a", "uid": "u",
+            "blockOwnerDeletion": true}],
+    });
+    let spec = json!({
+        "nodeClassRef": {"group": "g", "kind": "Class", "name": "c"}, "requirements": ["few"],
+        "taints": [{"key": "t"}], "expireAfter": "1h", "terminationGracePeriod": "2h", "resources": {"requests": {"cpu": "1"}},
+    });
+    assert_eq!((&claim["metadata"], &claim["spec"]), (&meta, &spec));
+
+    pool["spec"]["template"]["metadata"]["annotations"] = json!({"karpenter.sh/do-not-disrupt": "true"});
+    let claim = node_claim(&pool, "a-1", &needs).unwrap();
+    assert!(!added_do_not_disrupt(claim["metadata"]["labels"][REPLACEMENT_LABEL].as_str().unwrap()));
+    pool["metadata"]["annotations"] = json!({});
+    assert!(node_claim(&pool, "a-1", &needs).unwrap_err().message.contains("nodepool-hash"));
+}

@@ -1,0 +1,224 @@
+//! An API server, a Karpenter and a leader, second by second.
+
+use jiff::{SignedDuration, Timestamp};
+use serde_json::json;
+
+use crate::action::ObjectRef;
+use crate::consolidation::*;
+
+pub(super) const SOURCES: [&str; 2] = ["n1", "n2"];
+
+/// What goes wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    None,
+    ApiServerAway,
+    NeverLaunched,
+    NeverInitialized,
+    NoCapacity,
+    PodLandsOnSource,
+    BudgetCloses,
+    PodLandsOnReplacementAndBudgetCloses,
+    PlanDeleted,
+    ModeChanged,
+    TaintRemoved,
+    DeletionRefused,
+    SourceSucceeded,
+}
+
+pub(super) struct World {
+    pub(super) api: Seen,
+    pub(super) events: Vec<&'static str>,
+    pub(super) withdrawn: Vec<Reason>,
+    pub(super) writes: usize,
+    pub(super) created: usize,
+    fault: Fault,
+    /// The fault strikes after so many writes.
+    fault_after: usize,
+    has_struck: bool,
+    /// The leader dies after so many writes.
+    death_after: usize,
+    refusal: Option<String>,
+    away_until: i64,
+    second: i64,
+}
+
+fn object(name: &str) -> ObjectRef {
+    ObjectRef { namespace: String::new(), name: name.to_owned(), uid: format!("uid-{name}"), resource_version: "1".into() }
+}
+
+fn claim(name: &str, provider_id: &str) -> NodeClaimView {
+    let (object, provider_id, is_old) = (object(name), provider_id.to_owned(), !provider_id.is_empty());
+    NodeClaimView { object, provider_id, is_deleting: false, is_initialized: is_old, is_replacement: !is_old }
+}
+
+impl World {
+    /// Runs a command until long after its end.
+    pub(super) fn run(replaces: bool, fault: Fault, fault_after: usize, death_after: usize) -> Self {
+        let node = |name: &str| NodeView { name: name.into(), provider_id: name.into(), has_pods: true, ..NodeView::default() };
+        let (nodes, claims) = (SOURCES.map(node).into(), SOURCES.map(|name| claim(name, name)).into());
+        let mut world = Self {
+            api: Seen { plan: Some(object("cluster")), execution: None, nodes, claims },
+            events: Vec::new(),
+            withdrawn: Vec::new(),
+            writes: 0,
+            created: 0,
+            fault,
+            fault_after,
+            has_struck: false,
+            death_after,
+            refusal: None,
+            away_until: 0,
+            second: 0,
+        };
+        let source = |name: &str| Source { node: name.into(), node_claim: name.into(), uid: object(name).uid };
+        let sources = SOURCES.map(source).into();
+        world.perform(begin(&object("cluster"), sources, vec!["a".into()], replaces.then_some("a"), world.now()));
+        for second in 1..1500 {
+            world.second = second;
+            if second % 5 == 0 {
+                world.karpenter();
+            }
+            if second >= world.away_until {
+                world.lead();
+            }
+        }
+        world
+    }
+
+    fn now(&self) -> Timestamp {
+        Timestamp::UNIX_EPOCH + SignedDuration::from_secs(self.second)
+    }
+
+    fn has(&self, fault: Fault) -> bool {
+        self.has_struck && self.fault == fault
+    }
+
+    fn verdict(&self, question: &Question) -> Verdict {
+        if self.has(Fault::PodLandsOnSource) {
+            return Err(Reason::NoPlace.because("a pod has no place"));
+        }
+        if self.has(Fault::BudgetCloses) || self.has(Fault::PodLandsOnReplacementAndBudgetCloses) {
+            return Err(Reason::NoBudget.because("closed"));
+        }
+        Ok(question.launch.as_ref().map(|new| json!(new.node_claim)))
+    }
+
+    pub(super) fn next(&self, verdict: Option<&Verdict>) -> Next {
+        let (executes, refusal) = (!self.has(Fault::ModeChanged), self.refusal.as_deref());
+        next(&Input { seen: &self.api, executes, refusal, verdict, now: self.now() })
+    }
+
+    fn lead(&mut self) {
+        let next = match self.next(None) {
+            Next::Validate(question) => self.next(Some(&self.verdict(&question))),
+            other => other,
+        };
+        if let Next::Write(actions) = next {
+            self.perform(actions);
+        }
+    }
+
+    fn perform(&mut self, actions: Vec<Action>) {
+        self.refusal = None;
+        for action in actions {
+            if let Action::Event(event) = &action {
+                self.events.push(event.reason);
+                continue;
+            }
+            if self.second < self.away_until || !self.write(action) {
+                return;
+            }
+            self.writes += 1;
+            if self.writes == self.fault_after {
+                self.strike();
+            }
+            if self.writes == self.death_after {
+                self.away_until = self.away_until.max(self.second + 20);
+                return;
+            }
+        }
+    }
+
+    fn strike(&mut self) {
+        self.has_struck = true;
+        match self.fault {
+            Fault::ApiServerAway => self.away_until = self.second + 400,
+            Fault::PlanDeleted => (self.api.plan, self.api.execution) = (None, None),
+            Fault::TaintRemoved => self.api.nodes[0].is_tainted = false,
+            Fault::SourceSucceeded => {
+                if let Some(claim) = self.api.claims.iter_mut().find(|claim| claim.object.name == "n2") {
+                    claim.object.uid = "successor".into();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn node(&mut self, name: &str, change: impl Fn(&mut NodeView)) {
+        self.api.nodes.iter_mut().filter(|node| node.name == name).for_each(change);
+    }
+
+    /// False where the API server refuses it.
+    fn write(&mut self, action: Action) -> bool {
+        match action {
+            Action::Record { plan, execution } => {
+                let Some(stored) = self.api.plan.as_mut().filter(|stored| **stored == plan) else { return false };
+                stored.resource_version.push('+');
+                self.withdrawn.extend(execution.iter().flat_map(|one| &one.withdrawal).map(|why| why.reason));
+                self.api.execution = execution;
+            }
+            Action::Taint { node, .. } => self.node(&node, |node| node.is_tainted = true),
+            Action::Untaint { node } => self.node(&node, |node| node.is_tainted = false),
+            Action::UnlabelNode(node) => self.node(&node, |node| node.is_replacement = false),
+            Action::CreateNodeClaim(name) => {
+                self.created += 1;
+                self.api.claims.push(claim(name.as_str().unwrap(), ""));
+            }
+            Action::UnlabelNodeClaim(name) => {
+                self.api.claims.iter_mut().find(|claim| claim.object.name == name).unwrap().is_replacement = false;
+            }
+            Action::DeleteSource { .. } if self.has(Fault::DeletionRefused) => {
+                self.refusal = Some("denied".into());
+                return false;
+            }
+            Action::DeleteSource { uid, .. } => {
+                let has_started = self.api.claims.iter().any(|claim| claim.is_replacement && claim.is_initialized);
+                assert!(self.created == 0 || has_started, "a node was deleted before its replacement had started");
+                self.api.claims.iter_mut().filter(|claim| claim.object.uid == uid).for_each(|claim| claim.is_deleting = true);
+            }
+            Action::DeleteReplacement(object) => {
+                let is_used = self.api.nodes.iter().any(|node| node.provider_id == object.name && node.has_pods);
+                assert!(!is_used, "a replacement with pods was deleted");
+                self.api.claims.iter_mut().find(|claim| claim.object == object).unwrap().is_deleting = true;
+            }
+            Action::Event(_) => {}
+        }
+        true
+    }
+
+    /// Launches, initializes and drains, and removes an empty node that no annotation keeps.
+    fn karpenter(&mut self) {
+        let (fault, gets_pod) = (self.fault, self.has(Fault::PodLandsOnReplacementAndBudgetCloses));
+        let Seen { nodes, claims, .. } = &mut self.api;
+        let pods_move = claims.iter().any(|claim| claim.is_deleting && !claim.is_replacement);
+        claims.retain(|claim| !claim.is_deleting && !(claim.is_replacement && fault == Fault::NoCapacity));
+        for claim in claims.iter_mut().filter(|claim| fault != Fault::NeverLaunched && !claim.is_initialized) {
+            if claim.provider_id.is_empty() {
+                claim.provider_id.clone_from(&claim.object.name);
+                let (name, provider_id) = ("new".to_owned(), claim.provider_id.clone());
+                nodes.push(NodeView { name, provider_id, is_replacement: true, ..NodeView::default() });
+            } else {
+                claim.is_initialized = fault != Fault::NeverInitialized;
+            }
+        }
+        nodes.iter_mut().for_each(|node| node.has_pods |= pods_move || gets_pod);
+        let is_empty = |id: &str| nodes.iter().any(|node| node.provider_id == id && !node.has_pods && !node.is_replacement);
+        claims.retain(|claim| !is_empty(&claim.provider_id));
+        nodes.retain(|node| claims.iter().any(|claim| claim.provider_id == node.provider_id));
+    }
+
+    pub(super) fn nodes(&self) -> Vec<&str> {
+        self.api.nodes.iter().map(|node| &*node.name).collect()
+    }
+}

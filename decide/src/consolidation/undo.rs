@@ -1,0 +1,45 @@
+//! Taking away what a command has put on the cluster, at its end or in its middle.
+
+use std::collections::BTreeSet;
+
+use super::{Action, NodeView, Seen};
+use crate::action::Reference;
+
+/// For what no record tells of: the ConsolidationPlan was deleted, or a write arrived after it was given up.
+pub(super) fn leftovers(seen: &Seen) -> Vec<Action> {
+    let goes = |node: &NodeView| seen.claims.iter().any(|claim| claim.is_deleting && claim.provider_id == node.provider_id);
+    let mut actions = undo(seen, &[], seen.nodes.iter().any(|node| node.is_tainted && goes(node)));
+    let node = seen.nodes.iter().find(|node| node.is_tainted || node.is_replacement).map(|node| Reference::node(&node.name));
+    let claim = seen.claims.iter().find(|claim| claim.is_replacement).map(|claim| {
+        let (name, uid) = (claim.object.name.clone(), claim.object.uid.clone());
+        Reference { api_version: "karpenter.sh/v1", kind: "NodeClaim", name, uid, field: None }
+    });
+    if let Some(regarding) = node.or(claim).filter(|_| !actions.is_empty()) {
+        let note = "Undid what was left of a command of which the ConsolidationPlan has no record".to_owned();
+        actions.push(Action::event(regarding, true, "ConsolidationWithdrawn", note));
+    }
+    actions
+}
+
+/// A replacement stays where it has pods, or has started while `pods_move` off nodes that go; else it is deleted. The taint
+/// comes off the `sources` whether or not it is seen there: the view may be older than the write.
+pub(super) fn undo(seen: &Seen, sources: &[String], pods_move: bool) -> Vec<Action> {
+    let mut actions = Vec::new();
+    let replacements = || seen.claims.iter().filter(|claim| claim.is_replacement);
+    for claim in replacements().filter(|claim| !claim.is_deleting) {
+        let node = seen.node_of(claim);
+        if node.is_some_and(|node| node.has_pods) || (pods_move && claim.is_initialized) {
+            // The node first: while the NodeClaim has the label, both are found again.
+            actions.extend(node.map(|node| Action::UnlabelNode(node.name.clone())));
+            actions.push(Action::UnlabelNodeClaim(claim.object.name.clone()));
+        } else {
+            actions.push(Action::DeleteReplacement(claim.object.clone()));
+        }
+    }
+    let is_alone = |node: &&NodeView| node.is_replacement && replacements().all(|claim| claim.provider_id != node.provider_id);
+    actions.extend(seen.nodes.iter().filter(is_alone).map(|node| Action::UnlabelNode(node.name.clone())));
+    let tainted = seen.nodes.iter().filter(|node| node.is_tainted).map(|node| &node.name);
+    let nodes: BTreeSet<&String> = tainted.chain(sources).collect();
+    actions.extend(nodes.into_iter().map(|node| Action::Untaint { node: node.clone() }));
+    actions
+}
