@@ -3,6 +3,7 @@
 
 mod beginning;
 mod certificates;
+mod commands;
 mod costs;
 mod probe;
 
@@ -19,6 +20,7 @@ use prometheus_client::registry::Registry;
 
 use certificates::Certificates;
 pub use certificates::Role;
+use commands::Commands;
 use costs::Costs;
 use probe::Probe;
 
@@ -91,6 +93,7 @@ pub struct Metrics {
     requests: Family<ResultLabel, Counter>,
     costs: Costs,
     certificates: Certificates,
+    commands: Commands,
     probe: Probe,
 }
 
@@ -186,6 +189,7 @@ impl Default for Metrics {
             requests.clone(),
         );
         let costs = Costs::register(&mut registry);
+        let commands = Commands::register(&mut registry);
         let probe = Probe::register(&mut registry);
         beginning::from_zero(&evictions, &records, &writes, &handovers, &busy_holds_ended);
         let certificates = Certificates::register(&mut registry);
@@ -210,6 +214,7 @@ impl Default for Metrics {
             requests,
             costs,
             certificates,
+            commands,
             probe,
         }
     }
@@ -328,6 +333,7 @@ impl Metrics {
         self.busy_hold_ended("JobEnded");
         self.responded("Held");
         self.cost_nodes(&[("Normal", 1)]);
+        self.command_started("general", "Delete");
         self.cost_write("Ok");
         self.cost_ranking(0.001, 1, 0);
         self.cost_stood_down(1, 0);
@@ -355,6 +361,6 @@ mod tests {
         let text = metrics.encode().unwrap();
         assert!(text.contains(r#"belay_eviction_reviews_total{decision="Hold",reason="AwaitingRestart"} 1"#), "{text}");
         let helped: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("# HELP ")).collect();
-        assert_eq!(helped.len(), 34, "each metric has its HELP: {text}");
+        assert_eq!(helped.len(), 37, "each metric has its HELP: {text}");
     }
 }

@@ -14,3 +14,6 @@ pub const CAPACITY_TYPE: &str = "karpenter.sh/capacity-type";
 
 /// Of nodes that carry the control plane; the second is what kubeadm used before 1.24.
 pub const CONTROL_PLANE: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
+
+/// On a NodeClaim that Belay created, and on its node, until the command has ended.
+pub const REPLACEMENT: &str = "belay.dev/replacement";

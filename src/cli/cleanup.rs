@@ -1,9 +1,10 @@
-//! `belay cleanup`: takes away what Belay wrote on pods, and the replicas that it added for a while, exactly that, and
-//! nothing of anybody else's.
+//! `belay cleanup`: takes away what Belay wrote on pods, the replicas that it added for a while, and what is left of a
+//! consolidation, exactly that, and nothing of anybody else's.
 //!
 //! Run by the chart's hooks: before an uninstall, and after an upgrade that leaves nobody to look after what stands
 //! there. What writes must be silent first ([`stop`]), or it would put back what is taken away.
 
+mod commands;
 mod holds;
 mod report;
 mod stop;
@@ -78,6 +79,9 @@ pub(super) struct CleanupArgs {
     /// Leave EvictionHolds alone, as --keep-handovers does: the eviction hold is on, and only Scale is off.
     #[arg(long, conflicts_with = "stop_controller")]
     keep_holds: bool,
+    /// Leave the taints and the NodeClaim of a consolidation alone: consolidation.mode is Execute.
+    #[arg(long, conflicts_with = "stop_controller")]
+    keep_consolidation: bool,
     /// Say what would be taken away, and change nothing.
     #[arg(long, conflicts_with = "stop_controller")]
     dry_run: bool,
@@ -153,8 +157,9 @@ pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
     // Most clusters have nothing to be cleaned after an upgrade, and should not wait for anything.
     let found = Passes::run(&client, None, args.keep).await?;
     let holds = holds(&client, None, &args).await?;
-    if args.dry_run || found.found() + holds.found == 0 {
-        let objects = [found.surges.objects, found.pods.objects, holds.objects].concat();
+    let command = if args.keep_consolidation { Vec::new() } else { commands::left(&client).await? };
+    if args.dry_run || found.found() + holds.found + command.len() == 0 {
+        let objects = [found.surges.objects, found.pods.objects, holds.objects, command].concat();
         return args.output.print(&Report::of(args.dry_run, objects));
     }
     release.await_rollout().await?;
@@ -173,7 +178,10 @@ async fn holds(client: &Client, rate: Option<&TokenBucket>, args: &CleanupArgs) 
 /// Takes everything away, and says what that was.
 async fn clean(client: &Client, args: &CleanupArgs) -> anyhow::Result<()> {
     let rate = TokenBucket::new(WRITES_PER_SECOND);
-    let mut done = Report::of(false, Vec::new());
+    // First, since a taint costs a node; and a failure here keeps no pod from being cleaned.
+    let mut undone = Vec::new();
+    let command = if args.keep_consolidation { Ok(()) } else { commands::undo(client, &rate, &mut undone).await };
+    let mut done = Report::of(false, undone);
     for _ in 0..PASSES {
         let passes = Passes::run(client, Some(&rate), args.keep).await?;
         let is_over = passes.found() == 0 && passes.pods.is_whole && passes.surges.is_whole;
@@ -181,7 +189,7 @@ async fn clean(client: &Client, args: &CleanupArgs) -> anyhow::Result<()> {
         if is_over {
             // Once, and last: a webhook that still runs records them again for as long as somebody drains.
             done.add(holds(client, Some(&rate), args).await?.objects);
-            return args.output.print(&done);
+            return args.output.print(&done).and(command);
         }
         // What is refused now is so in the next pass.
         let refused: Vec<_> = passes.surges.refused.iter().chain(&passes.pods.refused).collect();

@@ -98,7 +98,8 @@ pub(super) async fn run(ControllerArgs { server: args, standby_pods }: Controlle
         remembered,
     };
     let (winner, _winning_nodes) = tokio::sync::watch::channel(Arc::<[String]>::default());
-    let plans = plans::start(&config.consolidation, &args.namespace, &shared, &watches, winner, &terminate);
+    let plans =
+        plans::start(&config.consolidation, &args.namespace, &shared, &watches, &rule_health, winner, &terminate);
     let cost_writes = config.deletion_cost.writes_per_second;
     let ranking = costs.clone().map(|Filled { costs, health, .. }| {
         costs::Loop::new(shared.clone(), costs, health, own_pod(&args), cost_writes)

@@ -4,6 +4,7 @@
 //! preconditions that it carries (UID and resourceVersion), and counts what came of it. A sequence is abandoned
 //! at its first write that fails: the next look at the cluster decides anew, from what is there then.
 
+pub mod commands;
 mod error;
 pub mod holds;
 mod surges;

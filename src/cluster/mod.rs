@@ -3,6 +3,7 @@
 pub mod apply;
 pub mod client;
 pub mod clock;
+pub mod commands;
 pub mod costs;
 pub mod index;
 pub mod lease;

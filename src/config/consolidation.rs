@@ -38,7 +38,7 @@ pub struct Consolidation {
 }
 
 /// Keys that say what a controller does with plans. The command passes over them.
-const OF_CONTROLLERS: [&str; 4] = ["mode", "executeNodePools", "instanceTypes", "interval"];
+const OF_CONTROLLERS: [&str; 2] = ["instanceTypes", "interval"];
 
 /// Any file that has this part: a configuration of whichever release, Helm values, or one for plans alone.
 #[derive(Deserialize)]
@@ -233,6 +233,10 @@ impl Consolidation {
             isolation: self.isolation.into(),
             destinations: self.destinations.into(),
             zone_budgets: self.zone_budgets.iter().map(budget).collect(),
+            execute_node_pools: match self.mode {
+                ConsolidationMode::Execute => self.execute_node_pools.clone(),
+                ConsolidationMode::Off | ConsolidationMode::Advise => Vec::new(),
+            },
             ..PlanOptions::default()
         }
     }

@@ -3,6 +3,7 @@
 pub mod busy;
 pub mod certificates;
 pub mod costs;
+pub mod execute;
 pub mod handover;
 pub mod mistakes;
 pub mod plan;

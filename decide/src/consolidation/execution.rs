@@ -7,10 +7,8 @@ use jiff::Timestamp;
 pub struct Execution {
     /// How far it is.
     pub step: Step,
-    /// When it began.
-    pub since: Timestamp,
     /// When its step began.
-    pub step_since: Timestamp,
+    pub since: Timestamp,
     /// The nodes that go.
     pub sources: Vec<Source>,
     /// Their pools.
@@ -34,6 +32,22 @@ pub enum Step {
     Deleting,
     /// It is undone.
     Withdrawing,
+}
+
+impl Step {
+    /// All of them.
+    pub const ALL: [Self; 5] = [Self::Tainting, Self::Validating, Self::Launching, Self::Deleting, Self::Withdrawing];
+
+    /// As it is written.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Tainting => "Tainting",
+            Self::Validating => "Validating",
+            Self::Launching => "Launching",
+            Self::Deleting => "Deleting",
+            Self::Withdrawing => "Withdrawing",
+        }
+    }
 }
 
 /// A node that goes.
@@ -172,6 +186,6 @@ impl Execution {
     }
 
     pub(super) fn at(&self, step: Step, now: Timestamp) -> Self {
-        Self { step, step_since: now, ..self.clone() }
+        Self { step, since: now, ..self.clone() }
     }
 }

@@ -4,15 +4,13 @@
 use std::collections::BTreeMap;
 
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
+use belay_core::labels::REPLACEMENT;
 use belay_core::node_pool;
 use serde_json::{Value as Json, json};
 
 use super::{Reason, Withdrawal};
 
-/// On a NodeClaim that Belay created, and on its node, until the command has ended.
-pub const REPLACEMENT_LABEL: &str = "belay.dev/replacement";
-
-/// The label's value where `karpenter.sh/do-not-disrupt` is Belay's, and not of the NodePool's template.
+/// The value of [`REPLACEMENT`] where `karpenter.sh/do-not-disrupt` is Belay's, and not of the NodePool's template.
 const WITH_ANNOTATION: &str = "do-not-disrupt";
 
 /// Without these Karpenter never finds that a NodeClaim has drifted from its NodePool
@@ -30,7 +28,7 @@ pub struct Needs {
     pub labels: BTreeMap<String, String>,
 }
 
-/// By this value of [`REPLACEMENT_LABEL`], `karpenter.sh/do-not-disrupt` goes with the label.
+/// By this value of [`REPLACEMENT`], `karpenter.sh/do-not-disrupt` goes with the label.
 pub fn added_do_not_disrupt(value: &str) -> bool {
     value == WITH_ANNOTATION
 }
@@ -45,7 +43,8 @@ pub fn node_claim(pool: &Json, name: &str, needs: &Needs) -> Result<Json, Withdr
 
     let mut annotations = map(&template["metadata"]["annotations"]);
     for key in HASHES {
-        let value = meta["annotations"].get(key).ok_or_else(|| unfit(&format!("has no {key} yet: does Karpenter run?")))?;
+        let value =
+            meta["annotations"].get(key).ok_or_else(|| unfit(&format!("has no {key} yet: does Karpenter run?")))?;
         annotations.insert(key.to_owned(), value.clone());
     }
     // Karpenter would remove the node as empty before the pods have landed.
@@ -58,7 +57,7 @@ pub fn node_claim(pool: &Json, name: &str, needs: &Needs) -> Result<Json, Withdr
     labels.extend(map(&template["metadata"]["labels"]));
     labels.insert(node_pool::KARPENTER.to_owned(), pool_name.into());
     labels.insert(format!("{}/{}", text("group"), text("kind").to_lowercase()), class["name"].clone());
-    labels.insert(REPLACEMENT_LABEL.to_owned(), if is_ours { WITH_ANNOTATION } else { "true" }.into());
+    labels.insert(REPLACEMENT.to_owned(), if is_ours { WITH_ANNOTATION } else { "true" }.into());
 
     spec.insert("requirements".to_owned(), needs.requirements.clone());
     spec.insert("resources".to_owned(), json!({ "requests": needs.requests }));

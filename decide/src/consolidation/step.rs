@@ -8,8 +8,9 @@ use super::undo::{leftovers, undo};
 use super::{Action, Execution, NodeClaimView, Reason, Replacement, Seen, Source, Step, Withdrawal};
 use crate::action::ObjectRef;
 
-/// kube-scheduler may still bind a pod for which it chose the node before it saw the taint.
-const BINDINGS: SignedDuration = SignedDuration::from_secs(2);
+/// kube-scheduler may still bind a pod for which it chose the node before it saw the taint. The record has whole seconds, so
+/// this is two at least.
+const BINDINGS: SignedDuration = SignedDuration::from_secs(3);
 
 /// For a step that only looks and writes: enough for a change of leaders and a plan that has the thread before it.
 const STEP: SignedDuration = SignedDuration::from_mins(5);
@@ -74,10 +75,11 @@ pub fn begin(
     now: Timestamp,
 ) -> Vec<Action> {
     // One command at a time, so the time makes the name one of a kind.
-    let replacement = replacement
-        .map(|pool| Replacement { node_pool: pool.to_owned(), node_claim: format!("{pool}-{:x}", now.as_millisecond()) });
-    let execution =
-        Execution { step: Step::Tainting, since: now, step_since: now, sources, node_pools, replacement, withdrawal: None };
+    let replacement = replacement.map(|pool| Replacement {
+        node_pool: pool.to_owned(),
+        node_claim: format!("{pool}-{:x}", now.as_millisecond()),
+    });
+    let execution = Execution { step: Step::Tainting, since: now, sources, node_pools, replacement, withdrawal: None };
     let note = match &execution.replacement {
         Some(new) => format!("Replacing {} by the NodeClaim {}", execution.named(), new.node_claim),
         None => format!("Removing {}", execution.named()),
@@ -117,7 +119,7 @@ struct Command<'a> {
 
 impl Command<'_> {
     fn waited(&self) -> SignedDuration {
-        self.input.now.duration_since(self.execution.step_since)
+        self.input.now.duration_since(self.execution.since)
     }
 
     fn enter(&self, step: Step) -> Action {
@@ -135,7 +137,8 @@ impl Command<'_> {
         }
         let limit = if execution.step == Step::Launching { START + STEP } else { STEP };
         if self.waited() > limit {
-            let message = format!("the step {:?} has not ended within {limit:#}; see Belay's log", execution.step);
+            let message =
+                format!("the step {} has not ended within {limit:#}; see Belay's log", execution.step.as_str());
             return Err(Reason::TimedOut.because(message));
         }
         let (sources, going): (Vec<&Source>, Vec<&Source>) =
@@ -162,9 +165,10 @@ impl Command<'_> {
             return Ok(Next::Validate(Question { nodes, launch: None, started }));
         };
         verdict.clone()?;
-        let delete = |source: &&Source| Action::DeleteSource { name: source.node_claim.clone(), uid: source.uid.clone() };
+        let delete =
+            |source: &&Source| Action::DeleteSource { name: source.node_claim.clone(), uid: source.uid.clone() };
         // Recorded each time, for its precondition; the step's time runs on.
-        let since = if execution.step == Step::Deleting { execution.step_since } else { input.now };
+        let since = if execution.step == Step::Deleting { execution.since } else { input.now };
         let recorded = record(self.plan, execution.at(Step::Deleting, since));
         Ok(Next::Write([recorded].into_iter().chain(sources.iter().map(delete)).collect()))
     }

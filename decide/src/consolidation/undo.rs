@@ -7,9 +7,11 @@ use crate::action::Reference;
 
 /// For what no record tells of: the ConsolidationPlan was deleted, or a write arrived after it was given up.
 pub(super) fn leftovers(seen: &Seen) -> Vec<Action> {
-    let goes = |node: &NodeView| seen.claims.iter().any(|claim| claim.is_deleting && claim.provider_id == node.provider_id);
+    let goes =
+        |node: &NodeView| seen.claims.iter().any(|claim| claim.is_deleting && claim.provider_id == node.provider_id);
     let mut actions = undo(seen, &[], seen.nodes.iter().any(|node| node.is_tainted && goes(node)));
-    let node = seen.nodes.iter().find(|node| node.is_tainted || node.is_replacement).map(|node| Reference::node(&node.name));
+    let node =
+        seen.nodes.iter().find(|node| node.is_tainted || node.is_replacement).map(|node| Reference::node(&node.name));
     let claim = seen.claims.iter().find(|claim| claim.is_replacement).map(|claim| {
         let (name, uid) = (claim.object.name.clone(), claim.object.uid.clone());
         Reference { api_version: "karpenter.sh/v1", kind: "NodeClaim", name, uid, field: None }
@@ -36,7 +38,8 @@ pub(super) fn undo(seen: &Seen, sources: &[String], pods_move: bool) -> Vec<Acti
             actions.push(Action::DeleteReplacement(claim.object.clone()));
         }
     }
-    let is_alone = |node: &&NodeView| node.is_replacement && replacements().all(|claim| claim.provider_id != node.provider_id);
+    let is_alone =
+        |node: &&NodeView| node.is_replacement && replacements().all(|claim| claim.provider_id != node.provider_id);
     actions.extend(seen.nodes.iter().filter(is_alone).map(|node| Action::UnlabelNode(node.name.clone())));
     let tainted = seen.nodes.iter().filter(|node| node.is_tainted).map(|node| &node.name);
     let nodes: BTreeSet<&String> = tainted.chain(sources).collect();

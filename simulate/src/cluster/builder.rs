@@ -75,8 +75,6 @@ pub struct Builder {
     shape_numbers: HashMap<Arc<Shape>, u32>,
     pub(super) types: Vec<InstanceType>,
     pub(super) metrics: KarpenterMetrics,
-    /// The provider's ID of the node that was launched for a command's pods: it takes them at once, and after all others.
-    pub(super) replacement: Option<String>,
     /// Kinds of which there was an object, or that were read and are empty.
     pub(super) seen: std::collections::BTreeSet<Kind>,
 }
@@ -128,21 +126,6 @@ impl Builder {
         let seen = self.seen.clone();
         self.take(object);
         self.seen = seen;
-    }
-
-    /// After all objects: the cluster as a command that is under way has to judge it. Belay's taint on its nodes does not
-    /// count, and the NodeClaim that replaces them waits for no `consolidateAfter` before it takes their pods.
-    pub fn before_command(&mut self, nodes: &[String], replacement: Option<&str>) {
-        for name in nodes {
-            if let Some(node) = self.nodes.get_mut(name) {
-                node.spec.taints.retain(|taint| taint.key != belay_core::taints::CONSOLIDATING);
-            }
-        }
-        self.replacement = replacement.and_then(|name| Some(self.claims.get(name)?.status.provider_id.clone()));
-    }
-
-    pub(super) fn is_replacement(&self, node: &Node) -> bool {
-        self.replacement.as_ref() == Some(&node.spec.provider_id)
     }
 
     /// There may be objects of this kind, and none was left out.

@@ -150,7 +150,7 @@ impl Builder {
         let knows_claims = self.seen.contains(&objects::Kind::NodeClaim);
         sources.sort_by(|one, other| {
             let started = |source: &Source| source.is_initialized(knows_claims);
-            let place = |source: &Source| (!started(source), self.is_replacement(&source.node));
+            let place = |source: &Source| (!started(source), source.is_replacement());
             (place(one), &one.node.metadata.name).cmp(&(place(other), &other.node.metadata.name))
         });
         sources
@@ -243,7 +243,7 @@ impl Builder {
                 is_ready: Condition::true_one(&object.status.conditions, "Ready").is_some(),
                 is_drifted: is_true("Drifted"),
                 created: meta.creation_timestamp,
-                is_settling: is_settling && !self.is_replacement(object),
+                is_settling: is_settling && !source.is_replacement(),
                 // The condition is of the input's moment, which may not be the plan's.
                 is_consolidatable: has_settled.unwrap_or(claim.is_none() || is_true("Consolidatable")),
                 kept_by: [DO_NOT_DISRUPT, SCALE_DOWN_DISABLED]

@@ -23,6 +23,12 @@ impl Source {
         self.is_there && node::is_initialized(&self.node, self.is_managed(knows_claims))
     }
 
+    /// It was launched for the pods of a command: it takes them without waiting for `consolidateAfter`, and after all other
+    /// nodes, as it did in the plan.
+    pub(super) fn is_replacement(&self) -> bool {
+        self.node.metadata.label(belay_core::labels::REPLACEMENT).is_some()
+    }
+
     pub(super) fn is_deleting(&self) -> bool {
         // Karpenter and Cluster Autoscaler say so before they delete anything.
         self.node.spec.taints.iter().any(|taint| REMOVING.contains(&&*taint.key))

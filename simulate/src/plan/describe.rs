@@ -189,7 +189,12 @@ impl Lane {
     }
 }
 
-pub(super) fn obstacle(ground: &Ground<'_>, set: &[usize], refusal: Refusal, simulator: &mut Simulator<'_>) -> Obstacle {
+pub(super) fn obstacle(
+    ground: &Ground<'_>,
+    set: &[usize],
+    refusal: Refusal,
+    simulator: &mut Simulator<'_>,
+) -> Obstacle {
     let cluster = ground.cluster;
     let nodes: Vec<u32> = set.iter().map(|candidate| ground.candidates[*candidate].node).collect();
     let names = ground.names(set).into_iter().map(str::to_owned).collect();

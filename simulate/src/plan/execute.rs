@@ -4,10 +4,12 @@ use super::candidates::{self, Candidates};
 use super::command::{Command, Refusal};
 use super::describe::obstacle;
 use super::node_claim::{self, NodeClaimNeeds};
-use super::{CommandReport, Ground, PlanOptions, plan, refused_pools};
+use super::{CommandReport, Ground, PlanOptions, Unread, plan, refused_pools};
 use crate::Reason;
 use crate::cluster::Cluster;
+use crate::objects::Object;
 use crate::simulation::{Place, Simulator};
+use crate::unread::{Needs, unread};
 
 /// What replaces the nodes of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,8 +81,24 @@ pub fn choose_command(
     })
 }
 
-/// Whether these nodes can go together. Once they are tainted, the cluster is one made with
-/// [`before_command`](crate::Builder::before_command).
+/// Takes Belay's taint off an object that is one of these nodes: with it they would count as gone already.
+pub fn disregard_taint(object: &mut Object, nodes: &[String]) {
+    if let Object::Node(node) = object
+        && nodes.contains(&node.metadata.name)
+    {
+        node.spec.taints.retain(|taint| taint.key != belay_core::taints::CONSOLIDATING);
+    }
+}
+
+/// Why no command is to be carried out: a plan may pass over what was not read, but who deletes nodes may not.
+pub fn unread_for_commands(cluster: &Cluster) -> Option<String> {
+    let Unread { kind, message } = unread(cluster, Needs::Plan).into_iter().next()?;
+    Some(format!(
+        "Belay removes no node while it cannot read the kind {kind} ({message}); grant it in the chart's RBAC"
+    ))
+}
+
+/// Whether these nodes can go together, in a cluster that was told with [`disregard_taint`].
 pub fn validate(
     cluster: &Cluster,
     options: &PlanOptions,

@@ -23,7 +23,9 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-pub use execute::{Invalid, Objection, Replaced, Valid, choose_command, validate};
+pub use execute::{
+    Invalid, Objection, Replaced, Valid, choose_command, disregard_taint, unread_for_commands, validate,
+};
 pub use handed_over::{RefusedPool, refused_pools};
 pub use node_claim::NodeClaimNeeds;
 pub use options::{Coverage, Destinations, Isolation, PlanOptions, Search, ZoneBudget};

@@ -62,7 +62,8 @@ pub(super) fn needs(ground: &Ground<'_>, node: &NewNode, replacement: &Replaceme
 
 fn is_of_a_provider(key: &str) -> bool {
     let Some((domain, _)) = key.split_once('/') else { return false };
-    let is_below = |parent: &&str| domain.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+    let is_below =
+        |parent: &&str| domain.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
     !is_below(&OF_ADMINISTRATORS) && (domain.starts_with("karpenter.") || OF_PROVIDERS.iter().any(is_below))
 }
 

@@ -28,7 +28,8 @@ impl Cleaned {
 
 impl fmt::Display for Cleaned {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}/{}", self.kind, self.namespace, self.name)
+        let slash = if self.namespace.is_empty() { "" } else { "/" };
+        write!(f, "{} {}{slash}{}", self.kind, self.namespace, self.name)
     }
 }
 
@@ -57,7 +58,7 @@ impl Report {
         for object in objects {
             match object.kind {
                 "Pod" => self.pods += 1,
-                "EvictionHold" => {}
+                "EvictionHold" | "Node" | "NodeClaim" | "ConsolidationPlan" => {}
                 _ => self.surges += 1,
             }
             self.objects.push(object);
@@ -77,8 +78,8 @@ impl Report {
 
 impl ForPeople for Report {
     fn write(&self, page: &mut Page) {
-        // What is done already, nobody has to look through.
-        for object in self.objects.iter().filter(|_| self.dry_run) {
+        // What is done already, nobody has to look through; but nodes and NodeClaims are few, and in no count.
+        for object in self.objects.iter().filter(|object| self.dry_run || object.namespace.is_empty()) {
             page.line(0, &format!("{object}: {}", object.keys.join(", ")));
         }
         page.line(0, &self.summary());

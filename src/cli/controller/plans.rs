@@ -6,10 +6,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::watch::Watches;
+use crate::cluster::watch::{RuleHealth, Watches};
 use crate::config::{Consolidation, ConsolidationMode};
-use crate::controllers::Shared;
 use crate::controllers::plan::Planner;
+use crate::controllers::{Shared, execute};
 
 /// The tasks, which end at `terminate`. `winner` is told the nodes of the published plan's command.
 pub(super) fn start(
@@ -17,6 +17,7 @@ pub(super) fn start(
     namespace: &str,
     shared: &Shared,
     watches: &Watches,
+    rule_health: &RuleHealth,
     winner: watch::Sender<Arc<[String]>>,
     terminate: &CancellationToken,
 ) -> Vec<JoinHandle<()>> {
@@ -29,6 +30,8 @@ pub(super) fn start(
     let cache = planner.clone().keep_cache(watches.clone(), namespace.to_owned(), lead, terminate.clone());
     let mut started = vec![tasks.spawn("the planner's cache", cache)];
     drop(winner);
+    let execute = execute::Loop::new(shared.clone(), planner.clone(), config, rule_health.clone());
+    started.push(tasks.spawn("commands", execute.run(terminate.clone())));
 
     started
 }

@@ -276,6 +276,16 @@ impl Index {
         }
     }
 
+    /// The pods that are busy or starting, and those of rules of which `is_known` says that it cannot be told.
+    pub fn pods_at_work(&self, is_known: impl Fn(usize) -> bool, now: Timestamp) -> Vec<(String, String)> {
+        use belay_decide::busy::State::{Busy, Starting};
+        let works = |Governed { number, rule, seen, .. }: Governed<'_>| {
+            !is_known(number) || matches!(belay_decide::busy::judge(rule, &seen, now).state, Busy | Starting)
+        };
+        let keys = self.busy_pods().into_iter().filter(|key| self.busy(key, |facts| facts.governed.is_some_and(works)));
+        keys.map(|key| (key.namespace.into(), key.name.into())).collect()
+    }
+
     fn busy_pods(&self) -> BTreeSet<PodKey> {
         let state = self.state.read();
         let governed =

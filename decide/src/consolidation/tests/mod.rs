@@ -1,5 +1,6 @@
 mod world;
 
+use belay_core::labels::REPLACEMENT;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
@@ -44,7 +45,10 @@ fn whenever_the_leader_dies_and_whatever_else_happens_nothing_of_a_command_is_le
                 let (api, case) = (&world.api, format!("{fault:?} after {fault_after}, dead after {death_after}"));
                 assert_eq!((world.next(None), &api.execution), (Next::Idle, &None), "{case}");
                 assert!(api.nodes.iter().all(|node| !node.is_tainted && !node.is_replacement), "{case}: {api:?}");
-                assert!(api.claims.iter().all(|claim| !claim.is_replacement && claim.is_initialized), "{case}: {api:?}");
+                assert!(
+                    api.claims.iter().all(|claim| !claim.is_replacement && claim.is_initialized),
+                    "{case}: {api:?}"
+                );
                 assert!(world.created <= 1 && world.withdrawn.len() <= 1, "{case}");
                 let nodes = world.nodes();
                 let is_one_gone = SOURCES.iter().any(|source| !nodes.contains(source));
@@ -100,7 +104,6 @@ fn ended(pool: &str, withdrawal: Option<Reason>) -> Execution {
     Execution {
         step: Step::Deleting,
         since: Timestamp::UNIX_EPOCH,
-        step_since: Timestamp::UNIX_EPOCH,
         sources: vec![Source { node: "n1".into(), node_claim: "c1".into(), uid: "u1".into() }],
         node_pools: vec![pool.to_owned()],
         replacement: Some(Replacement { node_pool: pool.to_owned(), node_claim: "new".into() }),
@@ -140,11 +143,12 @@ fn a_replacement_is_made_of_its_pools_template_and_kept_from_karpenter() {
             "taints": [{"key": "t"}], "expireAfter": "1h", "terminationGracePeriod": "2h",
         }}},
     });
-    let needs = Needs { requirements: json!(["few"]), requests: [("cpu".into(), "1".into())].into(), ..Needs::default() };
+    let needs =
+        Needs { requirements: json!(["few"]), requests: [("cpu".into(), "1".into())].into(), ..Needs::default() };
     let claim = node_claim(&pool, "a-1", &needs).unwrap();
     let meta = json!({
         "name": "a-1",
-        "labels": {"team": "x", "karpenter.sh/nodepool": "a", "g/class": "c", REPLACEMENT_LABEL: "do-not-disrupt"},
+        "labels": {"team": "x", "karpenter.sh/nodepool": "a", "g/class": "c", REPLACEMENT: "do-not-disrupt"},
         "annotations": {"karpenter.sh/nodepool-hash": "7", "karpenter.sh/nodepool-hash-version": "v3",
             "karpenter.sh/do-not-disrupt": "true"},
         "ownerReferences": [{"apiVersion": "karpenter.sh/v1", "kind": "NodePool", "name": "a", "uid": "u",
@@ -158,7 +162,7 @@ fn a_replacement_is_made_of_its_pools_template_and_kept_from_karpenter() {
 
     pool["spec"]["template"]["metadata"]["annotations"] = json!({"karpenter.sh/do-not-disrupt": "true"});
     let claim = node_claim(&pool, "a-1", &needs).unwrap();
-    assert!(!added_do_not_disrupt(claim["metadata"]["labels"][REPLACEMENT_LABEL].as_str().unwrap()));
+    assert!(!added_do_not_disrupt(claim["metadata"]["labels"][REPLACEMENT].as_str().unwrap()));
     pool["metadata"]["annotations"] = json!({});
     assert!(node_claim(&pool, "a-1", &needs).unwrap_err().message.contains("nodepool-hash"));
 }

@@ -44,7 +44,12 @@ pub(super) struct World {
 }
 
 fn object(name: &str) -> ObjectRef {
-    ObjectRef { namespace: String::new(), name: name.to_owned(), uid: format!("uid-{name}"), resource_version: "1".into() }
+    ObjectRef {
+        namespace: String::new(),
+        name: name.to_owned(),
+        uid: format!("uid-{name}"),
+        resource_version: "1".into(),
+    }
 }
 
 fn claim(name: &str, provider_id: &str) -> NodeClaimView {
@@ -55,7 +60,12 @@ fn claim(name: &str, provider_id: &str) -> NodeClaimView {
 impl World {
     /// Runs a command until long after its end.
     pub(super) fn run(replaces: bool, fault: Fault, fault_after: usize, death_after: usize) -> Self {
-        let node = |name: &str| NodeView { name: name.into(), provider_id: name.into(), has_pods: true, ..NodeView::default() };
+        let node = |name: &str| NodeView {
+            name: name.into(),
+            provider_id: name.into(),
+            has_pods: true,
+            ..NodeView::default()
+        };
         let (nodes, claims) = (SOURCES.map(node).into(), SOURCES.map(|name| claim(name, name)).into());
         let mut world = Self {
             api: Seen { plan: Some(object("cluster")), execution: None, nodes, claims },
@@ -145,7 +155,7 @@ impl World {
         match self.fault {
             Fault::ApiServerAway => self.away_until = self.second + 400,
             Fault::PlanDeleted => (self.api.plan, self.api.execution) = (None, None),
-            Fault::TaintRemoved => self.api.nodes[0].is_tainted = false,
+            Fault::TaintRemoved => self.node("n1", |node| node.is_tainted = false),
             Fault::SourceSucceeded => {
                 if let Some(claim) = self.api.claims.iter_mut().find(|claim| claim.object.name == "n2") {
                     claim.object.uid = "successor".into();
@@ -185,7 +195,11 @@ impl World {
             Action::DeleteSource { uid, .. } => {
                 let has_started = self.api.claims.iter().any(|claim| claim.is_replacement && claim.is_initialized);
                 assert!(self.created == 0 || has_started, "a node was deleted before its replacement had started");
-                self.api.claims.iter_mut().filter(|claim| claim.object.uid == uid).for_each(|claim| claim.is_deleting = true);
+                self.api
+                    .claims
+                    .iter_mut()
+                    .filter(|claim| claim.object.uid == uid)
+                    .for_each(|claim| claim.is_deleting = true);
             }
             Action::DeleteReplacement(object) => {
                 let is_used = self.api.nodes.iter().any(|node| node.provider_id == object.name && node.has_pods);
@@ -213,7 +227,8 @@ impl World {
             }
         }
         nodes.iter_mut().for_each(|node| node.has_pods |= pods_move || gets_pod);
-        let is_empty = |id: &str| nodes.iter().any(|node| node.provider_id == id && !node.has_pods && !node.is_replacement);
+        let is_empty =
+            |id: &str| nodes.iter().any(|node| node.provider_id == id && !node.has_pods && !node.is_replacement);
         claims.retain(|claim| !is_empty(&claim.provider_id));
         nodes.retain(|node| claims.iter().any(|claim| claim.provider_id == node.provider_id));
     }

@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::objects::Requirement;
-use crate::testing::now;
+use crate::testing::{now, object_of};
 
 fn handing_over() -> Value {
     json!({"nodes": "0", "reasons": ["Underutilized"]})
@@ -30,9 +30,12 @@ fn too_large() -> Scene {
     handed_over(scene).node("n1", "a", &tainted()).pod("web-1", "n1", "1500m", &json!({}))
 }
 
-fn check(scene: &Scene, replaced: &Replaced, replacement: Option<&str>) -> Result<Valid, Invalid> {
+fn check(scene: &Scene, replaced: &Replaced) -> Result<Valid, Invalid> {
     let (mut builder, nodes) = (scene.builder(), ["n1".to_owned()]);
-    builder.before_command(&nodes, replacement);
+    for mut object in scene.objects.iter().map(object_of) {
+        disregard_taint(&mut object, &nodes);
+        builder.take(object);
+    }
     validate(&builder.finish(now(), scene.options.clone()), &executing(), &nodes, replaced)
 }
 
@@ -94,7 +97,7 @@ fn a_node_with_belays_taint_takes_no_pod_and_a_busy_pod_keeps_its_node() {
 #[test]
 fn a_command_holds_until_something_changes_that_it_counted_on() {
     let scene = || handed_over(three_nodes()).change("n1", &tainted());
-    assert_eq!(check(&scene(), &Replaced::ByNothingNew, None).unwrap().pods, ["shop/web-1"]);
+    assert_eq!(check(&scene(), &Replaced::ByNothingNew).unwrap().pods, ["shop/web-1"]);
     let table = [
         (scene().change("a", &budgets(&json!([{"nodes": "100%"}]))), Objection::NotHandedOver),
         (scene().change("a", &budgets(&json!([handing_over(), {"nodes": "0"}]))), Objection::NoBudget),
@@ -102,7 +105,7 @@ fn a_command_holds_until_something_changes_that_it_counted_on() {
         (scene().pod("big-2", "n2", "3", &json!({})).pod("big-3", "n3", "3", &json!({})), Objection::NoPlace),
     ];
     for (scene, reason) in table {
-        assert_eq!(check(&scene, &Replaced::ByNothingNew, None).unwrap_err().reason, reason);
+        assert_eq!(check(&scene, &Replaced::ByNothingNew).unwrap_err().reason, reason);
     }
 }
 
@@ -111,7 +114,7 @@ fn a_replacement_asks_for_the_cheaper_types_and_what_its_pods_need() {
     let teams = json!([{"key": "team", "operator": "In", "values": ["y", "x"]}]);
     let scene = too_large().change("a", &json!({"spec": {"template": {"spec": {"requirements": teams}}}}));
     let scene = scene.daemon_set("logs", "100m", &json!({}));
-    let needs = check(&scene, &Replaced::ByNodeOf("a".into()), None).unwrap().needs.unwrap();
+    let needs = check(&scene, &Replaced::ByNodeOf("a".into())).unwrap().needs.unwrap();
     let expected = [
         Requirement::one_of("karpenter.sh/capacity-type", ["on-demand"]),
         Requirement::one_of("karpenter.sh/nodepool", ["a"]),
@@ -134,7 +137,7 @@ fn a_replacement_is_not_launched_where_it_is_too_small_needless_or_above_the_lim
         (too_large().change("a", &json!({"spec": {"limits": {"cpu": "3"}}})), Objection::PoolLimits),
     ];
     for (scene, reason) in table {
-        assert_eq!(check(&scene, &Replaced::ByNodeOf("a".into()), None).unwrap_err().reason, reason);
+        assert_eq!(check(&scene, &Replaced::ByNodeOf("a".into())).unwrap_err().reason, reason);
     }
 }
 
@@ -144,6 +147,15 @@ fn a_replacement_takes_pods_as_soon_as_it_has_started() {
         .change("a", &json!({"spec": {"disruption": {"consolidateAfter": "1h"}}}))
         .node("new", "a", &json!({}))
         .change("claim-new", &json!({"status": {"lastPodEventTime": crate::testing::NOW}}));
-    assert!(check(&scene, &Replaced::ByNothingNew, Some("claim-new")).is_ok());
-    assert_eq!(check(&scene, &Replaced::ByNothingNew, None).unwrap_err().reason, Objection::NoPlace);
+    assert_eq!(check(&scene, &Replaced::ByNothingNew).unwrap_err().reason, Objection::NoPlace);
+    let scene = scene.change("new", &labelled(&json!({belay_core::labels::REPLACEMENT: "true"})));
+    assert!(check(&scene, &Replaced::ByNothingNew).is_ok());
+}
+
+#[test]
+fn nothing_is_carried_out_where_pod_disruption_budgets_were_not_read() {
+    let read = three_nodes().daemon_set("logs", "0", &json!({}));
+    assert_eq!(unread_for_commands(&read.cluster()), None);
+    let why = unread_for_commands(&read.without(&["PodDisruptionBudget"]).cluster());
+    assert!(why.unwrap().contains("PodDisruptionBudget"));
 }

@@ -1,0 +1,116 @@
+//! Undoes what is left of a consolidation's command, as a controller would whose mode is not `Execute` any more.
+
+use anyhow::bail;
+use belay_core::labels::REPLACEMENT;
+use belay_core::taints::CONSOLIDATING;
+use belay_decide::action::ObjectRef;
+use belay_decide::consolidation::{Action, Input, Next, Step, next};
+use kube::api::{DynamicObject, ListParams};
+use kube::{Api, Client};
+use parking_lot::Mutex;
+
+use super::report::Cleaned;
+use super::{PAGE, PASSES, unreadable};
+use crate::api::ConsolidationPlan;
+use crate::api::consolidation_plan::{NAME, OBJECT};
+use crate::cluster::apply::commands::{in_order, perform, target};
+use crate::cluster::apply::{ApplyError, bounded};
+use crate::cluster::clock::Clock;
+use crate::cluster::commands::{claim_view, look_at_pods, node_claims, node_view, nodes, read, recorded};
+use crate::rate::TokenBucket;
+
+/// What would be taken away.
+pub(super) async fn left(client: &Client) -> anyhow::Result<Vec<Cleaned>> {
+    Ok(actions(client).await?.iter().filter_map(cleaned).collect())
+}
+
+/// Takes it away, and adds to `done` what that was.
+pub(super) async fn undo(client: &Client, rate: &TokenBucket, done: &mut Vec<Cleaned>) -> anyhow::Result<()> {
+    let done = &Mutex::new(done);
+    for _ in 0..PASSES {
+        let actions = actions(client).await?;
+        if actions.is_empty() {
+            return Ok(());
+        }
+        let written = in_order(&actions, |action| async move {
+            let Some(cleaned) = cleaned(action) else { return Ok(()) };
+            rate.take().await;
+            if bounded(cleaned.to_string(), perform(client, action)).await? {
+                done.lock().push(cleaned);
+            }
+            Ok(())
+        });
+        match written.await {
+            Err(error) if !error.is_benign() && !matches!(error, ApplyError::Unreachable { .. }) => {
+                bail!("a consolidation cannot be undone: {error}; mend that and run it again");
+            }
+            _ => {}
+        }
+    }
+    bail!("after {PASSES} passes a consolidation is still under way: is consolidation.mode still Execute?")
+}
+
+async fn actions(client: &Client) -> anyhow::Result<Vec<Action>> {
+    let claims = match all(&node_claims(client), "NodeClaims", |claim| Ok(claim_view(&read(claim)?))).await {
+        Ok(claims) => claims,
+        // Without Karpenter there is no command.
+        Err(ApplyError::Gone { .. }) => return Ok(Vec::new()),
+        // The chart grants this only where commands may have been carried out.
+        Err(ApplyError::Forbidden { message, .. }) => {
+            tracing::info!(%message, "what a consolidation may have left is passed over");
+            return Ok(Vec::new());
+        }
+        Err(error) => return Err(unreadable(error)),
+    };
+    let plans: Api<ConsolidationPlan> = Api::all(client.clone());
+    let mut seen = recorded(bounded(OBJECT.to_owned(), plans.get_opt(NAME)).await.map_err(unreadable)?.as_ref());
+    seen.claims = claims;
+    seen.nodes = all(&nodes(client), "nodes", |node| Ok(node_view(&read(node)?))).await.map_err(unreadable)?;
+    look_at_pods(client, &mut seen).await.map_err(unreadable)?;
+    seen.execution.iter_mut().for_each(|execution| execution.step = Step::Withdrawing);
+    Ok(match next(&Input { seen: &seen, executes: false, refusal: None, verdict: None, now: Clock::wall() }) {
+        Next::Write(actions) => actions,
+        Next::Idle | Next::Wait | Next::Validate(_) => Vec::new(),
+    })
+}
+
+async fn all<V>(
+    api: &Api<DynamicObject>,
+    what: &str,
+    view: impl Fn(&DynamicObject) -> kube::Result<V>,
+) -> Result<Vec<V>, ApplyError> {
+    let (mut page, mut views) = (ListParams::default().limit(PAGE), Vec::new());
+    loop {
+        let list = async {
+            let list = api.list(&page).await?;
+            Ok((list.items.iter().map(&view).collect::<kube::Result<Vec<V>>>()?, list.metadata.continue_))
+        };
+        let (more, token) = bounded(format!("the list of {what}"), list).await?;
+        views.extend(more);
+        match token.filter(|token| !token.is_empty()) {
+            Some(token) => page = page.continue_token(&token),
+            None => return Ok(views),
+        }
+    }
+}
+
+/// Absent for what takes nothing away.
+fn cleaned(action: &Action) -> Option<Cleaned> {
+    let key = match action {
+        Action::Record { .. } => "status.execution",
+        Action::Untaint { .. } => CONSOLIDATING,
+        Action::UnlabelNode(_) | Action::UnlabelNodeClaim(_) => REPLACEMENT,
+        Action::DeleteReplacement(_) => "the unused replacement itself",
+        Action::Taint { .. } | Action::CreateNodeClaim(_) | Action::DeleteSource { .. } | Action::Event(_) => {
+            return None;
+        }
+    };
+    let (kind, name) = target(action);
+    let object = ObjectRef {
+        namespace: String::new(),
+        name: name.to_owned(),
+        uid: String::new(),
+        resource_version: String::new(),
+    };
+    Some(Cleaned::of(kind, &object, [key]))
+}

@@ -1,0 +1,128 @@
+//! The writes of a consolidation's command, for the controller and for `belay cleanup`.
+
+#[cfg(test)]
+mod tests;
+
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
+use belay_core::labels::REPLACEMENT;
+use belay_core::taints::CONSOLIDATING;
+use belay_decide::consolidation::{Action, added_do_not_disrupt};
+use kube::api::{DeleteParams, DynamicObject, Patch, PostParams, Preconditions};
+use kube::{Api, Client, ResourceExt as _};
+use serde_json::{Value, json};
+
+use super::{Applier, ApplyError, FIELD_MANAGER, as_belay, as_it_was};
+use crate::api::ConsolidationPlan;
+use crate::api::execution::Execution;
+use crate::cluster::commands::{node_claims, nodes};
+
+/// The kind and the name of what an action writes.
+pub fn target(action: &Action) -> (&'static str, &str) {
+    match action {
+        Action::Record { plan, .. } => ("ConsolidationPlan", &plan.name),
+        Action::Taint { node, .. } | Action::Untaint { node } | Action::UnlabelNode(node) => ("Node", node),
+        Action::CreateNodeClaim(claim) => ("NodeClaim", claim["metadata"]["name"].as_str().unwrap_or_default()),
+        Action::DeleteSource { name, .. } | Action::UnlabelNodeClaim(name) => ("NodeClaim", name),
+        Action::DeleteReplacement(claim) => ("NodeClaim", &claim.name),
+        Action::Event(event) => ("Event", event.reason),
+    }
+}
+
+/// Performs a sequence, each action by `write`, up to the first that fails. One that undoes something and is refused keeps
+/// only the record from being written, not the others from being undone.
+pub async fn in_order<'a, F: Future<Output = Result<(), ApplyError>>>(
+    actions: &'a [Action],
+    mut write: impl FnMut(&'a Action) -> F,
+) -> Result<(), ApplyError> {
+    let mut refused = None;
+    for action in actions {
+        if refused.is_some() && !action.undoes() {
+            break;
+        }
+        match write(action).await {
+            Ok(()) => {}
+            Err(error @ (ApplyError::Forbidden { .. } | ApplyError::Refused { .. })) if action.undoes() => {
+                refused = Some(error);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    refused.map_or(Ok(()), Err)
+}
+
+impl Applier {
+    /// Performs one action of a command; whether that changed anything.
+    pub async fn command(&self, action: &Action) -> Result<bool, ApplyError> {
+        let (kind, name) = target(action);
+        self.write(kind, format!("{kind} {name}"), perform(&self.client, action)).await
+    }
+}
+
+/// Performs one action but for an Event; whether that changed anything.
+pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
+    match action {
+        Action::Record { plan, execution } => {
+            let patch = json!({
+                "metadata": { "uid": plan.uid, "resourceVersion": plan.resource_version },
+                "status": { "execution": execution.as_ref().map(Execution::from) },
+            });
+            let plans: Api<ConsolidationPlan> = Api::all(client.clone());
+            plans.patch_status(&plan.name, &as_belay(), &Patch::Merge(patch)).await.map(|_| true)
+        }
+        Action::Taint { node, provider_id } => {
+            let is_it = |node: &DynamicObject| node.data["spec"]["providerID"] == **provider_id;
+            change(&nodes(client), node, |node| taints(node, true).filter(|_| is_it(node))).await
+        }
+        Action::Untaint { node } => change(&nodes(client), node, |node| taints(node, false)).await,
+        Action::UnlabelNode(node) => change(&nodes(client), node, unlabelled).await,
+        Action::UnlabelNodeClaim(claim) => change(&node_claims(client), claim, unlabelled).await,
+        Action::CreateNodeClaim(claim) => {
+            let claim = serde_json::from_value(claim.clone()).map_err(kube::Error::SerdeError)?;
+            let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
+            node_claims(client).create(&params, &claim).await.map(|_| true)
+        }
+        Action::DeleteSource { name, uid } => {
+            let preconditions = Some(Preconditions { uid: Some(uid.clone()), resource_version: None });
+            delete(client, name, &DeleteParams { preconditions, ..DeleteParams::default() }).await
+        }
+        Action::DeleteReplacement(claim) => delete(client, &claim.name, &as_it_was(claim)).await,
+        Action::Event(_) => Ok(false),
+    }
+}
+
+async fn delete(client: &Client, name: &str, params: &DeleteParams) -> kube::Result<bool> {
+    match node_claims(client).delete(name, params).await {
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
+        deleted => deleted.map(|_| true),
+    }
+}
+
+/// Reads an object and patches it, with its version as precondition: a merge patch replaces the whole list of taints, and
+/// must not bring back or lose one of somebody else's.
+async fn change(
+    api: &Api<DynamicObject>,
+    name: &str,
+    patch: impl FnOnce(&DynamicObject) -> Option<Value>,
+) -> kube::Result<bool> {
+    let Some(object) = api.get_opt(name).await? else { return Ok(false) };
+    let Some(mut patch) = patch(&object) else { return Ok(false) };
+    patch["metadata"]["resourceVersion"] = json!(object.metadata.resource_version);
+    api.patch(name, &as_belay(), &Patch::Merge(patch)).await.map(|_| true)
+}
+
+/// Absent where the node is as it should be.
+fn taints(node: &DynamicObject, is_wanted: bool) -> Option<Value> {
+    let all = node.data["spec"]["taints"].as_array().into_iter().flatten().cloned();
+    let (ours, mut others): (Vec<Value>, Vec<Value>) = all.partition(|taint| taint["key"] == CONSOLIDATING);
+    others.extend(is_wanted.then(|| json!({ "key": CONSOLIDATING, "effect": "NoSchedule" })));
+    (ours.is_empty() == is_wanted).then(|| json!({ "spec": { "taints": others } }))
+}
+
+/// Absent where it is no replacement.
+fn unlabelled(object: &DynamicObject) -> Option<Value> {
+    let mut patch = json!({ "metadata": { "labels": { REPLACEMENT: null } } });
+    if added_do_not_disrupt(object.labels().get(REPLACEMENT)?) {
+        patch["metadata"]["annotations"] = json!({ DO_NOT_DISRUPT: null });
+    }
+    Some(patch)
+}

@@ -1,0 +1,219 @@
+//! The loop of the mode `Execute`: it chooses one command at a time and carries it out, as `belay_decide::consolidation` says.
+//! In the mode `Advise` it only undoes what it finds.
+
+mod look;
+mod simulate;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use belay_decide::consolidation::{self, Action, Input, Next, Seen, Step, Turns};
+use belay_simulate::plan::PlanOptions;
+use kube::Api;
+use kube::api::Patch;
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
+
+use super::Shared;
+use super::plan::Planner;
+use crate::api::ConsolidationPlan;
+use crate::api::consolidation_plan::{NAME, OBJECT, ensure};
+use crate::api::execution::Refused;
+use crate::cluster::apply::{ApplyError, as_belay, commands};
+use crate::cluster::clock::Clock;
+use crate::cluster::watch::RuleHealth;
+use crate::config::{Consolidation, ConsolidationMode};
+
+/// How often a command that is under way is looked at. A look is a few reads of single objects.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// After a write: enough for its echo to come by the watch.
+const ECHO: Duration = Duration::from_millis(250);
+
+/// After a read or write that failed.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// Where nothing can go: as often as Karpenter looks (`pkg/controllers/disruption/controller.go`) while the cluster changes.
+const IDLE: Duration = Duration::from_secs(10);
+
+/// But searching takes no more than one part in so many of the time.
+const SHARE: u32 = 10;
+
+/// Without a change, for what time alone changes: budgets' schedules, `consolidateAfter`, backoffs, busy pods.
+const UNCHANGED: Duration = Duration::from_mins(1);
+
+/// What the loop works with.
+pub struct Loop {
+    shared: Shared,
+    planner: Planner,
+    rule_health: RuleHealth,
+    options: PlanOptions,
+    executes: bool,
+    deadline: Duration,
+    turns: Turns,
+    /// What the API server said where it refused the last write for good.
+    refusal: Option<String>,
+}
+
+/// When to look again.
+enum Again {
+    After(Duration),
+    /// Not before this, and then once something has changed.
+    AtAChange(Duration),
+    /// When this replica becomes the leader anew.
+    AtTheNextLead,
+}
+
+impl Loop {
+    /// A loop that remembers no command.
+    pub fn new(shared: Shared, planner: Planner, config: &Consolidation, rule_health: RuleHealth) -> Self {
+        let (options, executes) = (config.options(), config.mode == ConsolidationMode::Execute);
+        let (deadline, turns) = (config.deadline, Turns::default());
+        Self { shared, planner, rule_health, options, executes, deadline, turns, refusal: None }
+    }
+
+    /// Runs until `stop`, which may come between any two writes: the next leader goes on.
+    pub async fn run(mut self, stop: CancellationToken) {
+        let (mut leads, mut changes) = (self.shared.leadership.changes(), self.planner.changes());
+        let work = async {
+            loop {
+                changes.mark_unchanged();
+                let again = self.turn().await;
+                let pause = async {
+                    match again {
+                        Again::After(pause) => tokio::time::sleep(pause).await,
+                        Again::AtAChange(pause) => {
+                            tokio::time::sleep(pause).await;
+                            drop(tokio::time::timeout(UNCHANGED, changes.changed()).await);
+                        }
+                        Again::AtTheNextLead => std::future::pending().await,
+                    }
+                };
+                tokio::select! {
+                    () = pause => {}
+                    Ok(()) = leads.changed() => self.refusal = None,
+                }
+            }
+        };
+        stop.run_until_cancelled(work).await;
+    }
+
+    async fn turn(&mut self) -> Again {
+        if !self.shared.leadership.is_leader() || !self.planner.is_synced() {
+            return Again::After(LOOK);
+        }
+        self.act().await.unwrap_or_else(|error| {
+            if error.is_benign() {
+                tracing::debug!(%error, "looking again");
+                return Again::After(ECHO);
+            }
+            tracing::warn!(%error, "a consolidation cannot go on, trying again");
+            Again::After(RETRY)
+        })
+    }
+
+    async fn act(&mut self) -> Result<Again, ApplyError> {
+        let plan = ensure(&self.shared.client, &self.shared.applier).await?;
+        let seen = look::look(&self.shared.client, &self.planner, &plan).await?;
+        // A cache that was lost meanwhile has shown nothing, which is not the same as that all is gone.
+        if !self.planner.is_synced() {
+            return Ok(Again::After(LOOK));
+        }
+        let refusal = self.refusal.as_deref();
+        let input = Input { seen: &seen, executes: self.executes, refusal, verdict: None, now: Clock::wall() };
+        let mut next = consolidation::next(&input);
+        if let Next::Validate(question) = &next {
+            let verdict = self.validate(question).await?;
+            next = consolidation::next(&Input { verdict: verdict.as_ref(), now: Clock::wall(), ..input });
+        }
+        match next {
+            Next::Idle => self.begin().await,
+            Next::Wait | Next::Validate(_) => Ok(Again::After(LOOK)),
+            Next::Write(actions) => self.write(&seen, &actions).await,
+        }
+    }
+
+    /// Begins the next command, where there is one.
+    async fn begin(&mut self) -> Result<Again, ApplyError> {
+        let begun = Instant::now();
+        let chosen = if self.executes { self.choose().await } else { Some((Vec::new(), None)) };
+        let Some((refused, command)) = chosen else { return Ok(Again::After(LOOK)) };
+        // Read again: the search has taken its time, in which a plan may have been published.
+        let mut plan = ensure(&self.shared.client, &self.shared.applier).await?;
+        if plan.status.refused != refused {
+            plan = self.publish(&refused).await?;
+        }
+        let seen = crate::cluster::commands::recorded(Some(&plan));
+        let Some(command) = command else {
+            let pause = IDLE.max(begun.elapsed() * SHARE).min(UNCHANGED);
+            return Ok(if self.executes { Again::AtAChange(pause) } else { Again::AtTheNextLead });
+        };
+        let (Some(object), None, Some(sources)) =
+            (&seen.plan, &seen.execution, look::sources(&self.planner, &command.nodes).await)
+        else {
+            return Ok(Again::After(LOOK));
+        };
+        let replacement = command.replacement.as_ref().map(|replacement| &*replacement.node_pool);
+        let actions = consolidation::begin(object, sources, command.node_pools.clone(), replacement, Clock::wall());
+        let again = self.write(&seen, &actions).await?;
+        command.node_pools.iter().for_each(|pool| self.shared.metrics.command_started(pool, command.decision));
+        Ok(again)
+    }
+
+    async fn publish(&self, refused: &[Refused]) -> Result<ConsolidationPlan, ApplyError> {
+        let plans: Api<ConsolidationPlan> = Api::all(self.shared.client.clone());
+        let patch = Patch::Merge(json!({ "status": { "refused": (!refused.is_empty()).then_some(refused) } }));
+        let params = as_belay();
+        let written = plans.patch_status(NAME, &params, &patch);
+        let plan = self.shared.applier.write("ConsolidationPlan", OBJECT.to_owned(), written).await?;
+        for Refused { node_pool, message } in refused {
+            tracing::warn!(node_pool, why = message, "a pool that is named for Execute is left alone");
+        }
+        Ok(plan)
+    }
+
+    async fn write(&mut self, seen: &Seen, actions: &[Action]) -> Result<Again, ApplyError> {
+        let (has_changed, shared) = (&AtomicBool::new(false), &self.shared);
+        let result = commands::in_order(actions, |action| async move {
+            match action {
+                Action::Event(event) if has_changed.load(Ordering::Relaxed) => {
+                    tracing::info!(reason = event.reason, "{}", event.note);
+                    shared.applier.tell_news(event);
+                }
+                Action::Event(_) => {}
+                _ if shared.applier.command(action).await? => {
+                    has_changed.store(true, Ordering::Relaxed);
+                    count(shared, action);
+                }
+                _ => {}
+            }
+            Ok(())
+        });
+        let result = result.await;
+        match &result {
+            Ok(()) => self.refusal = None,
+            Err(error @ (ApplyError::Forbidden { .. } | ApplyError::Refused { .. })) if seen.execution.is_some() => {
+                self.refusal = Some(error.to_string());
+            }
+            Err(_) => {}
+        }
+        result?;
+        if let Some(ended) = &seen.execution
+            && actions.iter().any(|action| matches!(action, Action::Record { execution: None, .. }))
+        {
+            self.turns.ended(ended, Clock::wall());
+            self.planner.plan_at_once();
+        }
+        Ok(Again::After(if has_changed.load(Ordering::Relaxed) { ECHO } else { LOOK }))
+    }
+}
+
+fn count(shared: &Shared, action: &Action) {
+    match action {
+        Action::DeleteSource { .. } => shared.metrics.node_deleted(),
+        Action::Record { execution: Some(execution), .. } if execution.step == Step::Withdrawing => {
+            execution.withdrawal.iter().for_each(|withdrawal| shared.metrics.command_withdrawn(withdrawal.reason));
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,127 @@
+//! What the loop asks the planner: which command comes next, and whether one still holds.
+
+use std::time::Instant;
+
+use belay_decide::consolidation::{Needs, Question, Reason, Replacement, Verdict, Withdrawal, node_claim};
+use belay_simulate::Cluster;
+use belay_simulate::objects::{Kind, Object};
+use belay_simulate::plan::{
+    CommandReport, Invalid, NodeClaimNeeds, Objection, PlanOptions, RefusedPool, Replaced, choose_command,
+    disregard_taint, refused_pools, unread_for_commands, validate,
+};
+use serde_json::json;
+
+use super::Loop;
+use crate::api::execution::Refused;
+use crate::cluster::apply::{ApplyError, bounded};
+use crate::cluster::clock::Clock;
+use crate::cluster::commands::{live_pods, node_pools};
+
+impl Loop {
+    /// The options with the pods that are busy when it is called, which is on the planner's thread. Absent while it is not
+    /// known which pods the busy rules govern.
+    fn options(&self) -> Option<impl FnOnce() -> PlanOptions + Send + 'static> {
+        let (index, health, options) = (self.shared.index.clone(), self.rule_health.clone(), self.options.clone());
+        health.is_governing_known().then_some(move || PlanOptions {
+            busy_pods: index.pods_at_work(|rule| health.asked(rule).is_ok(), Clock::wall()),
+            ..options
+        })
+    }
+
+    /// The pools that are refused, and the next command of the others. Absent where nothing can be told now.
+    pub(super) async fn choose(&self) -> Option<(Vec<Refused>, Option<CommandReport>)> {
+        let (options, turns, deadline) = (self.options()?, self.turns.clone(), self.deadline);
+        let job = move |cluster: &Cluster, go_on: &mut dyn FnMut() -> bool| {
+            let now = Clock::wall();
+            let options = PlanOptions { except_nodes: turns.nodes_in_backoff(now), ..options() };
+            let refused = refused(cluster, &options.execute_node_pools);
+            let mut pools = options.execute_node_pools.clone();
+            pools.retain(|pool| refused.iter().all(|refused| refused.node_pool != *pool));
+            let failed = turns.replacements_in_backoff(now);
+            let is_wanted = |command: &CommandReport| {
+                command.replacement.as_ref().is_none_or(|new| !failed.contains(&new.node_pool))
+            };
+            let order = turns.order(&pools);
+            let command = order.iter().find_map(|pools| {
+                // No pool uses up the time of those after it.
+                let (begun, share) = (Instant::now(), deadline / order.len() as u32);
+                choose_command(cluster, &options, pools, &is_wanted, &mut || go_on() && begun.elapsed() < share)
+            });
+            (refused, command)
+        };
+        self.planner.on_cluster(|_| true, job).await
+    }
+
+    /// Absent where it cannot be told now: the cache is behind the cluster.
+    pub(super) async fn validate(&self, question: &Question) -> Result<Option<Verdict>, ApplyError> {
+        let Some(options) =
+            self.options().filter(|_| question.started.as_ref().is_none_or(|name| self.has_started(name)))
+        else {
+            return Ok(None);
+        };
+        let (sources, nodes) = (question.nodes.clone(), question.nodes.clone());
+        let launch = question.launch.as_ref();
+        let replaced = launch.map_or(Replaced::ByNothingNew, |new| Replaced::ByNodeOf(new.node_pool.clone()));
+        let edit = move |object: &mut Object| {
+            disregard_taint(object, &sources);
+            true
+        };
+        let job = move |cluster: &Cluster, _: &mut dyn FnMut() -> bool| match unread_for_commands(cluster) {
+            Some(why) => Err(Reason::NoCandidate.because(why)),
+            None => validate(cluster, &options(), &nodes, &replaced).map_err(withdrawal),
+        };
+        let valid = match self.planner.on_cluster(edit, job).await {
+            Some(Ok(valid)) => valid,
+            Some(Err(withdrawal)) => return Ok(Some(Err(withdrawal))),
+            None => return Ok(None),
+        };
+        // Pods and nodes come by two watches: one may have landed before the taint, and not have been simulated.
+        for node in &question.nodes {
+            if live_pods(&self.shared.client, node).await?.iter().any(|pod| !valid.pods.contains(pod)) {
+                return Ok(None);
+            }
+        }
+        match launch.zip(valid.needs) {
+            Some((replacement, needs)) => self.node_claim(replacement, needs).await.map(Some),
+            None => Ok(Some(Ok(None))),
+        }
+    }
+
+    /// The cache shows the node of this NodeClaim as one that takes pods.
+    fn has_started(&self, claim: &str) -> bool {
+        let Some(Object::NodeClaim(claim)) = self.planner.object(Kind::NodeClaim, claim) else { return false };
+        let node = self.planner.object(Kind::Node, &claim.status.node_name);
+        node.is_some_and(|node| node.metadata().label("karpenter.sh/initialized") == Some("true"))
+    }
+
+    /// Of the whole NodePool, of which the cache has only what plans read.
+    async fn node_claim(&self, new: &Replacement, needs: NodeClaimNeeds) -> Result<Verdict, ApplyError> {
+        let (pools, name) = (node_pools(&self.shared.client), &new.node_pool);
+        let Some(pool) = bounded(format!("NodePool {name}"), pools.get_opt(name)).await? else {
+            return Ok(Err(Reason::ReplacementChanged.because(format!("the NodePool {name} is gone"))));
+        };
+        let NodeClaimNeeds { requirements, requests, labels } = needs;
+        let needs = Needs { requirements: json!(requirements), requests, labels };
+        Ok(node_claim(&json!(pool), &new.node_claim, &needs).map(Some))
+    }
+}
+
+fn refused(cluster: &Cluster, pools: &[String]) -> Vec<Refused> {
+    if let Some(message) = unread_for_commands(cluster) {
+        return pools.iter().map(|pool| Refused { node_pool: pool.clone(), message: message.clone() }).collect();
+    }
+    let refused = refused_pools(cluster, pools).into_iter();
+    refused.map(|RefusedPool { node_pool, message }| Refused { node_pool, message }).collect()
+}
+
+fn withdrawal(Invalid { reason, message }: Invalid) -> Withdrawal {
+    let reason = match reason {
+        Objection::NotHandedOver => Reason::NotHandedOver,
+        Objection::NoCandidate => Reason::NoCandidate,
+        Objection::NoBudget => Reason::NoBudget,
+        Objection::NoPlace => Reason::NoPlace,
+        Objection::ReplacementChanged => Reason::ReplacementChanged,
+        Objection::PoolLimits => Reason::PoolLimits,
+    };
+    reason.because(message)
+}

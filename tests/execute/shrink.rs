@@ -1,0 +1,134 @@
+//! Underused pools shrink, and neither controller undoes what the other did.
+
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+use belay_e2e::clock;
+use belay_e2e::karpenter::{Consolidation, Karpenter, Pool, USER};
+use belay_e2e::world::{Cluster, Namespace, USERS, Workload, policy, test_on};
+use jiff::Timestamp;
+
+use crate::scene::{NEVER, PATIENCE, PODS_PER_NODE, Scene, cluster, counted};
+use crate::stage::{
+    delay_nodes, ensure_nothing_is_left, install, launching, nodes_and_money, open, singleton, status, told,
+};
+
+/// Set: larger pools are watched for ten minutes, beside the same cluster with Karpenter alone.
+const LONG: &str = "BELAY_EXECUTE_LONG";
+
+const TEN_MINUTES: Duration = Duration::from_mins(10);
+
+/// Karpenter looks every 10 seconds, and waits 15 before it acts.
+const KARPENTERS_TURN: Duration = Duration::from_secs(25);
+
+/// A pool of which half is used, and one whose only node is too large.
+struct Underused<'a> {
+    shop: Scene<'a>,
+    single: Pool<'a>,
+    web: Workload,
+}
+
+impl<'a> Underused<'a> {
+    async fn set(shop: &'a Namespace, single: &'a Namespace, nodes: usize) -> anyhow::Result<Self> {
+        let (shop, (single, web)) = tokio::try_join!(Scene::set(shop, nodes), singleton(single))?;
+        shop.scale_down([nodes * PODS_PER_NODE / 4; 2]).await?;
+        Ok(Self { shop, single, web })
+    }
+
+    async fn left(&self) -> anyhow::Result<(usize, f64)> {
+        nodes_and_money(&[&self.shop.pool, &self.single]).await
+    }
+}
+
+/// The names of the NodeClaims to which a user has done this since then.
+fn claims(cluster: &Cluster, user: &str, verb: &str, since: Timestamp) -> anyhow::Result<Vec<String>> {
+    let mut writes = cluster.writes_by(user)?;
+    writes
+        .retain(|write| write.at >= since && write.resource == "nodeclaims" && write.verb == verb && write.code < 300);
+    Ok(writes.into_iter().map(|write| write.name).collect())
+}
+
+#[test]
+fn underused_pools_shrink_through_the_death_of_a_leader_and_karpenter_undoes_nothing() {
+    let alone = std::env::var_os(LONG).map(|_| cluster());
+    let (cluster, nodes) = (cluster(), if alone.is_some() { 12 } else { 4 });
+    test_on(&cluster, "shop", async |ns: &Namespace| {
+        let karpenter = Karpenter::start(&cluster, &[]).await?;
+        let (single, kept) = (cluster.namespace("single").await?, cluster.namespace("kept").await?);
+        Pool::create(&kept, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
+        let named = [ns, &single, &kept];
+        let (belay, pools) = tokio::try_join!(install(&cluster, &named), Underused::set(ns, &single, nodes))?;
+        single.apply(&policy("web", "")).await?;
+        single.protected("web", PATIENCE).await?;
+        let beside = match &alone {
+            Some(it) => {
+                Some((Karpenter::start(it, &[]).await?, it.namespace("shop").await?, it.namespace("single").await?))
+            }
+            None => None,
+        };
+        let mut karpenters = None;
+        if let Some((_, shop, single)) = &beside {
+            karpenters = Some(Underused::set(shop, single, nodes).await?);
+            delay_nodes(shop, "10s").await?;
+            tokio::try_join!(open(shop, false), open(single, false))?;
+        }
+
+        let (before, load) = (pools.left().await?, single.load("web", 20).await?);
+        let (since, begun) = (clock::now(), Instant::now());
+        delay_nodes(ns, "10s").await?;
+        tokio::try_join!(open(ns, true), open(&single, true))?;
+        let replacement = launching(ns).await?;
+        belay.kill(&belay.leader().await?)?;
+        ns.eventually("the pools have shrunk", 2 * PATIENCE, async || {
+            let left = pools.left().await?;
+            ensure!(left.0 == nodes / 2 + 1, "{left:?} are left");
+            ensure_nothing_is_left(ns).await
+        })
+        .await?;
+        let shrunk = begun.elapsed();
+        pools.shop.filled(nodes / 2).await?;
+        let (node, name) =
+            (pools.web.only_pod().await?.node, replacement["metadata"]["name"].as_str().unwrap_or_default());
+        ensure!(ns.get("nodeclaim", name).await?["status"]["nodeName"] == *node, "the singleton runs on {node}");
+        let served = load.stop().await;
+        ensure!(served.failed() == 0 && !single.holds().await?.is_empty(), "{served}");
+
+        let watched = if alone.is_some() { TEN_MINUTES.saturating_sub(begun.elapsed()) } else { KARPENTERS_TURN };
+        let (after, rested) = (pools.left().await?, clock::now());
+        ns.throughout("the pools stay as they are", watched, async || {
+            let left = pools.left().await?;
+            ensure!(left == after, "{left:?} are left");
+            Ok(())
+        })
+        .await?;
+        let by_belay = [claims(&cluster, USERS, "create", since)?, claims(&cluster, USERS, "delete", since)?];
+        ensure!(by_belay[0] == [name] && !by_belay[1].contains(&name.to_owned()), "{by_belay:?}");
+        let created = claims(&cluster, USER, "create", since)?;
+        ensure!(created.is_empty(), "Karpenter created {created:?}");
+        let decisions = karpenter.decisions()?;
+        ensure!(decisions.iter().all(|decision| decision.reason == "Empty"), "{decisions:?}");
+        let mut late = cluster.writes_by(USERS)?;
+        late.retain(|write| write.at > rested && write.resource.starts_with("node"));
+        ensure!(late.is_empty(), "{late:?}");
+        let withdrawn = counted(&belay, "belay_consolidation_commands_withdrawn_total", "").await?;
+        let started = told(&cluster, "ConsolidationStarted").await?;
+        ensure!(withdrawn == 0 && started.iter().any(|note| note.starts_with("Removing")), "{started:?}");
+        let refused = &status(ns).await?["refused"];
+        ensure!(refused.as_array().map(Vec::len) == Some(1) && refused[0]["nodePool"] == kept.name(), "{refused}");
+
+        if let Some((karpenters, alone)) = karpenters.zip(alone.as_ref()) {
+            let left = karpenters.left().await?;
+            let by_karpenter =
+                ["create", "delete"].map(|verb| claims(alone, USER, verb, since).map(|all| all.len()).ok());
+            println!(
+                "nodes and money: {before:?} before, {after:?} with Belay after {shrunk:?}, {left:?} with Karpenter alone"
+            );
+            println!(
+                "NodeClaims created and deleted: {:?} by Belay, {by_karpenter:?} by Karpenter alone",
+                by_belay.map(|all| all.len())
+            );
+            ensure!(after.0 <= left.0 && after.1 <= left.1 + 1e-9, "Belay leaves more than Karpenter alone");
+        }
+        Ok(())
+    });
+}

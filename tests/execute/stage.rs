@@ -1,0 +1,134 @@
+//! Words that the tests of commands share.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::karpenter::{ANNOTATION_DO_NOT_DISRUPT, Consolidation, Pool};
+use belay_e2e::world::{Belay, Cluster, Namespace, Workload};
+use kube::ResourceExt as _;
+use serde_json::{Value, json};
+
+use crate::scene::{NEVER, PATIENCE};
+
+const TAINT: &str = "belay.dev/consolidating";
+const LABEL: &str = "belay.dev/replacement";
+
+/// The CPUs of the types that a pool may launch once it is opened; it begins with the largest alone.
+const SIZES: [u32; 3] = [1, 2, 4];
+
+fn type_name(cpus: u32) -> String {
+    format!("c-{cpus}x-amd64-linux")
+}
+
+/// As Karpenter's kwok provider has it.
+fn instance_type(cpus: u32) -> Value {
+    let price = f64::from(cpus) * (0.025 + 0.001 * 2.0 * f64::from(1 << 30) / 1e9);
+    let is = |key: &str, value: &str| json!({"key": key, "operator": "In", "values": [value]});
+    let offerings = ["a", "b", "c", "d"].map(|zone| {
+        let zone = is("topology.kubernetes.io/zone", &format!("test-zone-{zone}"));
+        json!({"Price": price, "Requirements": [is("karpenter.sh/capacity-type", "on-demand"), zone]})
+    });
+    json!({
+        "name": type_name(cpus), "architecture": "amd64", "operatingSystems": ["linux"], "offerings": offerings,
+        "resources": {"cpu": cpus.to_string(), "memory": format!("{}Gi", 2 * cpus), "pods": (16 * cpus).to_string()},
+    })
+}
+
+/// The chart's values.
+pub(crate) fn values(mode: &str, pools: &[&Namespace]) -> Value {
+    let pools: Vec<&str> = pools.iter().map(|ns| ns.name()).collect();
+    json!({"consolidation": {"mode": mode, "executeNodePools": pools, "instanceTypes": "types"}})
+}
+
+/// Installs Belay in the mode `Execute` for the pools of these namespaces.
+pub(crate) async fn install(cluster: &Cluster, pools: &[&Namespace]) -> anyhow::Result<Belay> {
+    let belay = cluster.install_belay(values("Execute", pools)).await?;
+    let types = format!("--from-literal=types.json={}", json!(SIZES.map(instance_type)));
+    cluster.kubectl(["create", "configmap", "types", "--namespace=belay-system", &types]).ok().await?;
+    Ok(belay)
+}
+
+/// One pod on a node that is four times as large as it needs.
+pub(crate) async fn singleton(ns: &Namespace) -> anyhow::Result<(Pool<'_>, Workload)> {
+    let pool = Pool::create(ns, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
+    let web = ns.web("web").ready_after(Duration::from_secs(2)).pre_stop(2).edit(|deployment| {
+        let spec = deployment.spec.template.spec.get_or_insert_default();
+        spec.containers[0].resources = serde_json::from_value(json!({"requests": {"cpu": "500m"}})).ok();
+    });
+    let web = web.create().await?;
+    web.available(PATIENCE).await?;
+    pool.initialized(1, PATIENCE).await?;
+    Ok((pool, web))
+}
+
+/// Lets the pool of a namespace be consolidated, by Belay or by Karpenter, and launch smaller types.
+pub(crate) async fn open(ns: &Namespace, is_handed_over: bool) -> anyhow::Result<()> {
+    let mut budgets = vec![json!({"nodes": "100%"})];
+    budgets.extend(is_handed_over.then(|| json!({"nodes": "0", "reasons": ["Underutilized"]})));
+    let requirements = json!([
+        {"key": "node.kubernetes.io/instance-type", "operator": "In", "values": SIZES.map(type_name)},
+        {"key": "karpenter.sh/capacity-type", "operator": "In", "values": ["on-demand"]},
+    ]);
+    let disruption = json!({"consolidateAfter": "0s", "budgets": budgets});
+    let patch = json!({"spec": {"disruption": disruption, "template": {"spec": {"requirements": requirements}}}});
+    ns.kubectl(["patch", "nodepool", ns.name(), "--type=merge", "-p", &patch.to_string()]).ok().await.map(drop)
+}
+
+/// So long it takes from now on until a NodeClaim that is launched has a node.
+pub(crate) async fn delay_nodes(ns: &Namespace, delay: &str) -> anyhow::Result<()> {
+    let patch = json!({"spec": {"nodeRegistrationDelay": delay}}).to_string();
+    ns.kubectl(["patch", "kwoknodeclass", "default", "--type=merge", "-p", &patch]).ok().await.map(drop)
+}
+
+/// `status` of the ConsolidationPlan.
+pub(crate) async fn status(ns: &Namespace) -> anyhow::Result<Value> {
+    Ok(ns.get("consolidationplan", "cluster").await?["status"].take())
+}
+
+/// Waits until a command waits for its replacement, which exists; answers that NodeClaim.
+pub(crate) async fn launching(ns: &Namespace) -> anyhow::Result<Value> {
+    ns.eventually("a command waits for its replacement", PATIENCE, async || {
+        let status = status(ns).await?;
+        ensure!(status["execution"]["step"] == "Launching", "{status:#}");
+        ns.get("nodeclaim", status["execution"]["replacement"]["nodeClaim"].as_str().context("it has none")?).await
+    })
+    .await
+}
+
+/// There is no record, taint, label or annotation of a command, and no NodeClaim without a node.
+pub(crate) async fn ensure_nothing_is_left(ns: &Namespace) -> anyhow::Result<()> {
+    let execution = &status(ns).await?["execution"];
+    ensure!(execution.is_null(), "{execution}");
+    for object in ns.list("nodes,nodeclaims").await? {
+        let (meta, taints) = (&object["metadata"], object["spec"]["taints"].to_string());
+        let is_marked = !meta["labels"][LABEL].is_null() || !meta["annotations"][ANNOTATION_DO_NOT_DISRUPT].is_null();
+        ensure!(!is_marked && !taints.contains(TAINT), "{meta}: {taints}");
+        ensure!(object["kind"] == "Node" || object["status"]["nodeName"].is_string(), "{} has no node", meta["name"]);
+    }
+    Ok(())
+}
+
+/// The notes of the Events of this reason on the ConsolidationPlan.
+pub(crate) async fn told(cluster: &Cluster, reason: &str) -> anyhow::Result<Vec<String>> {
+    let of = format!("--field-selector=involvedObject.kind=ConsolidationPlan,reason={reason}");
+    let notes = r#"--output=jsonpath={range .items[*]}{.message}{"\n"}{end}"#;
+    let exit = cluster.kubectl(["get", "events", "--all-namespaces", &of, notes]).output().await?;
+    ensure!(exit.success(), "{exit}");
+    Ok(exit.stdout().lines().map(str::to_owned).collect())
+}
+
+/// How many nodes these pools have, and what they cost an hour.
+pub(crate) async fn nodes_and_money(pools: &[&Pool<'_>]) -> anyhow::Result<(usize, f64)> {
+    let (mut nodes, mut money) = (0, 0.0);
+    for pool in pools {
+        for node in pool.nodes().await? {
+            nodes += 1;
+            money += node
+                .labels()
+                .get("eks-node-viewer/instance-price")
+                .context("a node without a price")?
+                .parse::<f64>()?;
+        }
+    }
+    Ok((nodes, money))
+}
