@@ -5,6 +5,7 @@ mod beginning;
 mod certificates;
 mod commands;
 mod costs;
+mod plans;
 mod probe;
 
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use certificates::Certificates;
 pub use certificates::Role;
 use commands::Commands;
 use costs::Costs;
+use plans::Plans;
 use probe::Probe;
 
 /// An eviction review, by answer and reason.
@@ -95,6 +97,7 @@ pub struct Metrics {
     certificates: Certificates,
     commands: Commands,
     probe: Probe,
+    plans: Plans,
 }
 
 /// What is watched.
@@ -190,7 +193,7 @@ impl Default for Metrics {
         );
         let costs = Costs::register(&mut registry);
         let commands = Commands::register(&mut registry);
-        let probe = Probe::register(&mut registry);
+        let (probe, plans) = (Probe::register(&mut registry), Plans::register(&mut registry));
         beginning::from_zero(&evictions, &records, &writes, &handovers, &busy_holds_ended);
         let certificates = Certificates::register(&mut registry);
         Self {
@@ -216,6 +219,7 @@ impl Default for Metrics {
             certificates,
             commands,
             probe,
+            plans,
         }
     }
 }
@@ -342,6 +346,9 @@ impl Metrics {
         self.rotation_step(Some("Publish"));
         self.certificate_step_failed("Damaged");
         self.probed("Reached", Some(true), jiff::Timestamp::UNIX_EPOCH);
+        self.planned(jiff::Timestamp::UNIX_EPOCH, std::time::Duration::ZERO);
+        self.pools_chosen(&["general".to_owned()]);
+        self.plans.count_everything();
     }
 
     /// Whether this replica leads.

@@ -14,7 +14,9 @@ mod execute;
 mod handed_over;
 mod lanes;
 mod node_claim;
+mod moment;
 mod options;
+mod pools;
 mod report;
 mod room;
 mod search;
@@ -28,7 +30,10 @@ pub use execute::{
 };
 pub use handed_over::{RefusedPool, refused_pools};
 pub use node_claim::NodeClaimNeeds;
+pub use diagnosis::TIME_WAS_UP;
+pub use moment::next_moment;
 pub use options::{Coverage, Destinations, Isolation, PlanOptions, Search, ZoneBudget};
+pub use pools::{KeptBy, Outcome, PoolSummary, Tally, by_pool};
 pub use report::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport, Unread,
 };

@@ -7,8 +7,10 @@ mod diagnosis;
 mod execute;
 mod instance_types;
 mod lanes;
+mod moment;
 mod node_groups;
 mod placement;
+mod pools;
 mod properties;
 
 use super::*;
