@@ -170,7 +170,7 @@ deletionCost:
 consolidation:
   # What the controller does with plans of which nodes could go: `Off`, it makes none; `Advise`, it keeps the ConsolidationPlan `cluster` current; `Execute`, it also carries it out in `executeNodePools`.
   mode: "Off"
-  # The NodePools of which `Execute` removes nodes.
+  # The NodePools of which `Execute` removes nodes. Leave them named in the upgrade that ends `Execute`: its cleanup Job may then undo a command that is under way.
   executeNodePools: []
   # A ConfigMap of the release namespace whose one key has what could be launched, in the format of `belay plan --instance-types`. Without it Karpenter's metrics count (`rbac.karpenterNamespace`), else the nodes that exist.
   instanceTypes: ""

@@ -100,8 +100,15 @@ pub(super) async fn run(
         remembered,
     };
     let (winner, _winning_nodes) = tokio::sync::watch::channel(Arc::<[String]>::default());
-    let plans =
-        plans::start(&config.consolidation, (&args.namespace, plan_owner), &shared, &watches, &rule_health, winner, &terminate);
+    let plans = plans::start(
+        &config.consolidation,
+        (&args.namespace, plan_owner),
+        &shared,
+        &watches,
+        &rule_health,
+        winner,
+        &terminate,
+    );
     let cost_writes = config.deletion_cost.writes_per_second;
     let ranking = costs.clone().map(|Filled { costs, health, .. }| {
         costs::Loop::new(shared.clone(), costs, health, own_pod(&args), cost_writes)

@@ -1,6 +1,7 @@
 //! The controller's loops: each watches what changed, decides with `belay-decide`, and has the applier write.
 
 pub mod busy;
+pub mod busy_pods;
 pub mod certificates;
 pub mod costs;
 pub mod execute;

@@ -40,7 +40,7 @@ const REFUSED: [&str; 2] = ["Forbidden", "Refused"];
 const FULL: &str = "QueueFull";
 
 /// Kinds of writes, as `docs/operations.md` lists them.
-const KINDS: [&str; 8] = [
+const KINDS: [&str; 10] = [
     "EvictionHoldStatus",
     "EvictionHold",
     "EvictionStatus",
@@ -49,6 +49,8 @@ const KINDS: [&str; 8] = [
     "Owner",
     "HandoverPolicyStatus",
     "Certificates",
+    "Node",
+    "NodeClaim",
 ];
 
 /// Makes those series.

@@ -32,7 +32,7 @@ impl Commands {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let commands = Self::default();
         let Self { chosen, withdrawn, deleted } = &commands;
-        registry.register("consolidation_pools_chosen", "Commands begun, for each pool of their nodes", chosen.clone());
+        registry.register("consolidation_commands", "Commands begun, for each pool of their nodes", chosen.clone());
         registry.register("consolidation_commands_withdrawn", "Commands that were undone", withdrawn.clone());
         registry.register("consolidation_nodes_deleted", "Nodes whose NodeClaim a command deleted", deleted.clone());
         for reason in Reason::ALL {

@@ -14,7 +14,7 @@ fn while_the_mode_is_off_however_it_is_written_nothing_of_it_is_rendered() {
     let text = |values: &Value| chart::template(values, &[]).expect("the values are right");
     // `false` is what Helm makes of `Off` without quotation marks.
     for mode in [json!("Off"), json!(false)] {
-        let off = json!({"mode": mode, "executeNodePools": ["general"], "instanceTypes": "types", "interval": "5s"});
+        let off = json!({"mode": mode, "instanceTypes": "types", "interval": "5s"});
         assert_eq!(text(&json!({"consolidation": off, "rbac": {"karpenterNamespace": "karpenter"}})), text(&json!({})));
     }
 }
@@ -53,8 +53,12 @@ fn each_mode_gives_the_controller_exactly_what_it_needs_and_the_webhook_nothing(
         "rbac.authorization.k8s.io/clusterroles[belay-planner]: get",
     ];
     assert_eq!(&advise[1] - &off[1], grant("cluster", &read));
-    let write =
-        ["nodes: patch", "karpenter.sh/nodeclaims: create patch delete", "karpenter.sh/nodepools/finalizers: update"];
+    let write = [
+        "nodes: get patch",
+        "karpenter.sh/nodeclaims: get create patch delete",
+        "karpenter.sh/nodepools: get",
+        "karpenter.sh/nodepools/finalizers: update",
+    ];
     assert_eq!(&execute[1] - &advise[1], grant("cluster", &write));
     assert_eq!([&advise[0], &execute[0]], [&off[0]; 2]);
     let typed = components(&render(&json!({"mode": "Advise", "instanceTypes": "types"})));
@@ -68,4 +72,19 @@ fn pods_are_asked_for_metrics_only_in_the_namespace_that_is_named() {
     let role = objects.get("Role", "belay-planner");
     assert_eq!(role["metadata"]["namespace"], "karpenter");
     assert_eq!(role["rules"], json!([{"apiGroups": [""], "resources": ["pods/proxy"], "verbs": ["get"]}]));
+}
+
+#[test]
+fn a_cleanup_job_may_touch_nodes_only_where_a_command_may_be_left() {
+    let table = [
+        (json!({"mode": "Advise"}), [false, false]),
+        (json!({"mode": "Execute", "executeNodePools": ["a"]}), [false, true]),
+        (json!({"mode": "Advise", "executeNodePools": ["a"]}), [true, true]),
+        (json!({"mode": false, "executeNodePools": ["a"]}), [true, true]),
+    ];
+    for (values, expected) in table {
+        let objects = render(&values);
+        let may = |role| objects.get("ClusterRole", role)["rules"].to_string().contains("nodeclaims");
+        assert_eq!(["belay-leftovers", "belay-cleanup"].map(may), expected, "{values}");
+    }
 }

@@ -40,7 +40,7 @@ fn a_replacement_that_never_comes_is_withdrawn_and_a_switch_to_advise_leaves_not
         launching(ns).await?;
         let found = belay.run(["cleanup", "--dry-run"]).await?.output().await?;
         ensure!(found.stdout().contains(&format!("Node {}: belay.dev/consolidating", pod.node)), "{found}");
-        belay.upgrade(values("Advise", &[])).await?;
+        belay.upgrade(values("Advise", &named)).await?;
         ns.eventually("nothing is left", PATIENCE, async || ensure_nothing_is_left(ns).await).await?;
         ensure!(pool.initialized(1, PATIENCE).await? == [&*pod.node], "the node has changed");
         ensure!(web.only_pod().await?.name == pod.name, "the pod has changed");

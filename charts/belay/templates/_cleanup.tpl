@@ -20,9 +20,9 @@ both have names of their own: to Argo CD and Kustomize two objects of one name a
 {{- if include "belay.enabled" . -}}
 {{- $jobs = append $jobs (dict "component" "cleanup" "hook" "pre-delete" "args" (list "--stop-controller")) -}}
 {{- end -}}
-{{- if and .Values.cleanup.onUpgrade (not (and $scales $busy)) -}}
+{{- if and .Values.cleanup.onUpgrade (or (not (and $scales $busy)) (include "belay.executedBefore" .)) -}}
 {{- $args := list -}}
-{{- range $flag, $is := dict "--keep-busy-hints" $busy "--keep-deletion-costs" $cost "--keep-handovers" $scales "--keep-holds" (and $hold (not $scales)) -}}
+{{- range $flag, $is := dict "--keep-busy-hints" $busy "--keep-consolidation" (eq (toString .Values.consolidation.mode) "Execute") "--keep-deletion-costs" $cost "--keep-handovers" $scales "--keep-holds" (and $hold (not $scales)) -}}
 {{- if $is -}}
 {{- $args = append $args $flag -}}
 {{- end -}}

@@ -313,12 +313,18 @@ away what would write again.
 {{- if not .Values.evictionHold.enabled }}
 {{ include "belay.rules.cleanup.holds" . }}
 {{- end }}
+{{- if include "belay.executedBefore" . }}
+{{ include "belay.rules.cleanup.command" . }}
+{{- end }}
 {{- end -}}
 
 {{- define "belay.rules.cluster.pre-delete" -}}
 {{ include "belay.rules.cleanup.pods" . }}
 {{ include "belay.rules.cleanup.surges" . }}
 {{ include "belay.rules.cleanup.holds" . }}
+{{- if or (eq (toString .Values.consolidation.mode) "Execute") (include "belay.executedBefore" .) }}
+{{ include "belay.rules.cleanup.command" . }}
+{{- end }}
 - apiGroups: [admissionregistration.k8s.io]
   resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
   resourceNames: [{{ include "belay.fullname" . | quote }}]

@@ -47,16 +47,46 @@
 # The taint of the nodes that go.
 - apiGroups: [""]
   resources: [nodes]
-  verbs: [patch]
+  verbs: [get, patch]
 # The node that replaces them, and their own end.
 - apiGroups: [karpenter.sh]
   resources: [nodeclaims]
-  verbs: [create, patch, delete]
+  verbs: [get, create, patch, delete]
+# The template of that node.
+- apiGroups: [karpenter.sh]
+  resources: [nodepools]
+  verbs: [get]
 # A NodeClaim names its NodePool as an owner whose deletion waits for it.
 - apiGroups: [karpenter.sh]
   resources: [nodepools/finalizers]
   verbs: [update]
 {{- end }}
+{{- end -}}
+
+{{/*
+"true" where the mode is not Execute and pools are still named: a command may be left, which the controller has lost the
+rights to undo. Templates ask no cluster, so nothing else tells.
+*/}}
+{{- define "belay.executedBefore" -}}
+{{- if and (ne (toString .Values.consolidation.mode) "Execute") .Values.consolidation.executeNodePools -}}true{{- end -}}
+{{- end -}}
+
+{{- define "belay.rules.cleanup.command" -}}
+# Undoes what is left of a consolidation: taints, a replacement, the record.
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [get, list, patch]
+- apiGroups: [karpenter.sh]
+  resources: [nodeclaims]
+  verbs: [get, list, patch, delete]
+- apiGroups: [belay.dev]
+  resources: [consolidationplans]
+  resourceNames: [cluster]
+  verbs: [get]
+- apiGroups: [belay.dev]
+  resources: [consolidationplans/status]
+  resourceNames: [cluster]
+  verbs: [patch]
 {{- end -}}
 
 {{- define "belay.rules.instanceTypes" -}}

@@ -13,8 +13,8 @@ mod diagnosis;
 mod execute;
 mod handed_over;
 mod lanes;
-mod node_claim;
 mod moment;
+mod node_claim;
 mod options;
 mod pools;
 mod report;
@@ -25,13 +25,13 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+pub use diagnosis::TIME_WAS_UP;
 pub use execute::{
     Invalid, Objection, Replaced, Valid, choose_command, disregard_taint, unread_for_commands, validate,
 };
 pub use handed_over::{RefusedPool, refused_pools};
-pub use node_claim::NodeClaimNeeds;
-pub use diagnosis::TIME_WAS_UP;
 pub use moment::next_moment;
+pub use node_claim::NodeClaimNeeds;
 pub use options::{Coverage, Destinations, Isolation, PlanOptions, Search, ZoneBudget};
 pub use pools::{KeptBy, Outcome, PoolSummary, Tally, by_pool};
 pub use report::{

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::watch::{RuleHealth, Watches};
 use crate::config::{Consolidation, ConsolidationMode};
+use crate::controllers::busy_pods::BusyPods;
 use crate::controllers::plan::{Loop, Planner, Publisher};
 use crate::controllers::{Shared, execute};
 
@@ -30,7 +31,9 @@ pub(super) fn start(
     let cache = planner.clone().keep_cache(watches.clone(), namespace.to_owned(), lead, terminate.clone());
     let mut started = vec![tasks.spawn("the planner's cache", cache)];
 
+    let busy_pods = BusyPods { index: shared.index.clone(), health: rule_health.clone() };
     let plans = Loop {
+        busy_pods: busy_pods.clone(),
         planner: planner.clone(),
         publisher: Publisher { client: shared.client.clone(), applier: Arc::clone(&shared.applier), owner },
         config: config.clone(),
@@ -39,7 +42,7 @@ pub(super) fn start(
         winner,
     };
     started.push(tasks.spawn("plans", plans.run(terminate.clone())));
-    let execute = execute::Loop::new(shared.clone(), planner.clone(), config, rule_health.clone());
+    let execute = execute::Loop::new(shared.clone(), planner.clone(), config, busy_pods);
     started.push(tasks.spawn("commands", execute.run(terminate.clone())));
 
     started

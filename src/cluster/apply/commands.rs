@@ -54,7 +54,8 @@ impl Applier {
     /// Performs one action of a command; whether that changed anything.
     pub async fn command(&self, action: &Action) -> Result<bool, ApplyError> {
         let (kind, name) = target(action);
-        self.write(kind, format!("{kind} {name}"), perform(&self.client, action)).await
+        let counted = if matches!(action, Action::Record { .. }) { "ConsolidationPlanStatus" } else { kind };
+        self.write(counted, format!("{kind} {name}"), perform(&self.client, action)).await
     }
 }
 

@@ -15,13 +15,13 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
+use super::busy_pods::BusyPods;
 use super::plan::Planner;
 use crate::api::ConsolidationPlan;
 use crate::api::consolidation_plan::{NAME, OBJECT, ensure};
 use crate::api::execution::Refused;
 use crate::cluster::apply::{ApplyError, as_belay, commands};
 use crate::cluster::clock::Clock;
-use crate::cluster::watch::RuleHealth;
 use crate::config::{Consolidation, ConsolidationMode};
 
 /// How often a command that is under way is looked at. A look is a few reads of single objects.
@@ -46,7 +46,7 @@ const UNCHANGED: Duration = Duration::from_mins(1);
 pub struct Loop {
     shared: Shared,
     planner: Planner,
-    rule_health: RuleHealth,
+    busy_pods: BusyPods,
     options: PlanOptions,
     executes: bool,
     deadline: Duration,
@@ -66,10 +66,10 @@ enum Again {
 
 impl Loop {
     /// A loop that remembers no command.
-    pub fn new(shared: Shared, planner: Planner, config: &Consolidation, rule_health: RuleHealth) -> Self {
+    pub fn new(shared: Shared, planner: Planner, config: &Consolidation, busy_pods: BusyPods) -> Self {
         let (options, executes) = (config.options(), config.mode == ConsolidationMode::Execute);
         let (deadline, turns) = (config.deadline, Turns::default());
-        Self { shared, planner, rule_health, options, executes, deadline, turns, refusal: None }
+        Self { shared, planner, busy_pods, options, executes, deadline, turns, refusal: None }
     }
 
     /// Runs until `stop`, which may come between any two writes: the next leader goes on.
@@ -165,7 +165,7 @@ impl Loop {
         let patch = Patch::Merge(json!({ "status": { "refused": (!refused.is_empty()).then_some(refused) } }));
         let params = as_belay();
         let written = plans.patch_status(NAME, &params, &patch);
-        let plan = self.shared.applier.write("ConsolidationPlan", OBJECT.to_owned(), written).await?;
+        let plan = self.shared.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), written).await?;
         for Refused { node_pool, message } in refused {
             tracing::warn!(node_pool, why = message, "a pool that is named for Execute is left alone");
         }
@@ -177,7 +177,7 @@ impl Loop {
         let result = commands::in_order(actions, |action| async move {
             match action {
                 Action::Event(event) if has_changed.load(Ordering::Relaxed) => {
-                    tracing::info!(reason = event.reason, "{}", event.note);
+                    tracing::info!(reason = event.reason, note = event.note, "consolidation");
                     shared.applier.tell_news(event);
                 }
                 Action::Event(_) => {}

@@ -21,11 +21,8 @@ impl Loop {
     /// The options with the pods that are busy when it is called, which is on the planner's thread. Absent while it is not
     /// known which pods the busy rules govern.
     fn options(&self) -> Option<impl FnOnce() -> PlanOptions + Send + 'static> {
-        let (index, health, options) = (self.shared.index.clone(), self.rule_health.clone(), self.options.clone());
-        health.is_governing_known().then_some(move || PlanOptions {
-            busy_pods: index.pods_at_work(|rule| health.asked(rule).is_ok(), Clock::wall()),
-            ..options
-        })
+        let (busy_pods, options) = (self.busy_pods.clone(), self.options.clone());
+        busy_pods.are_known().then_some(move || PlanOptions { busy_pods: busy_pods.now(), ..options })
     }
 
     /// The pools that are refused, and the next command of the others. Absent where nothing can be told now.

@@ -50,6 +50,8 @@ const BESIDES: [(&str, &str); 2] = [
 pub struct Loop {
     /// What plans.
     pub planner: Planner,
+    /// The pods that keep their nodes.
+    pub busy_pods: super::busy_pods::BusyPods,
     /// What writes.
     pub publisher: Publisher,
     /// What is searched, and how often.
@@ -147,10 +149,12 @@ impl Loop {
     }
 
     async fn make(&self, options: PlanOptions) -> Result<Made, String> {
+        let busy_pods = self.busy_pods.clone();
         let job = self.planner.run(
             |_| true,
             move |cluster, about, go_on| {
                 let begun = Instant::now();
+                let options = PlanOptions { busy_pods: busy_pods.now(), ..options };
                 let mut plan = plan(cluster, &options, go_on);
                 about.tell_why(&BESIDES, &mut plan.unread);
                 let pools = by_pool(cluster, &options, &plan);

@@ -1,0 +1,26 @@
+//! Which pods keep their nodes out of a plan because a busy rule finds them at work.
+
+use crate::cluster::clock::Clock;
+use crate::cluster::index::Index;
+use crate::cluster::watch::RuleHealth;
+
+/// Tells them. Cheap to clone.
+#[derive(Clone)]
+pub struct BusyPods {
+    /// The cache.
+    pub index: Index,
+    /// The watches of the rules.
+    pub health: RuleHealth,
+}
+
+impl BusyPods {
+    /// It is known which pods the rules govern; until then [`BusyPods::now`] may miss some.
+    pub fn are_known(&self) -> bool {
+        self.health.is_governing_known()
+    }
+
+    /// Their namespaces and names. It evaluates the rules for every governed pod, so it belongs on the planner's thread.
+    pub fn now(&self) -> Vec<(String, String)> {
+        self.index.pods_at_work(|rule| self.health.asked(rule).is_ok(), Clock::wall())
+    }
+}
