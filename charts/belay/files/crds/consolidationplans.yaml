@@ -166,19 +166,70 @@ spec:
                   message:
                     description: The same in a sentence.
                     type: string
+                  nodeClaims:
+                    default: []
+                    description: The NodeClaims of these nodes, in the same order.
+                    items:
+                      description: The NodeClaim of a node that goes.
+                      properties:
+                        name:
+                          description: Its name.
+                          type: string
+                        uid:
+                          description: "Its UID: a successor of the same name is not deleted."
+                          type: string
+                      required:
+                      - name
+                      - uid
+                      type: object
+                    type: array
+                  nodePools:
+                    default: []
+                    description: Their pools.
+                    items:
+                      type: string
+                    type: array
                   nodes:
                     default: []
                     description: The nodes that go.
                     items:
                       type: string
                     type: array
+                  replacement:
+                    description: The node that comes.
+                    nullable: true
+                    properties:
+                      nodeClaim:
+                        description: The name of its NodeClaim.
+                        type: string
+                      nodePool:
+                        description: Its pool.
+                        type: string
+                    required:
+                    - nodeClaim
+                    - nodePool
+                    type: object
                   since:
                     description: When the step began.
                     format: date-time
                     type: string
                   step:
-                    description: How far it is.
+                    description: "How far it is: Tainting, Validating, Launching, Deleting or Withdrawing."
                     type: string
+                  withdrawal:
+                    description: Why the command is undone.
+                    nullable: true
+                    properties:
+                      message:
+                        description: In a sentence.
+                        type: string
+                      reason:
+                        description: In a word.
+                        type: string
+                    required:
+                    - message
+                    - reason
+                    type: object
                 required:
                 - message
                 - since
