@@ -34,10 +34,10 @@ fn instance_type(cpus: u32) -> Value {
     })
 }
 
-/// The chart's values.
+/// The chart's values. Each pool is searched for itself, or one command would do for all of them.
 pub(crate) fn values(mode: &str, pools: &[&Namespace]) -> Value {
     let pools: Vec<&str> = pools.iter().map(|ns| ns.name()).collect();
-    json!({"consolidation": {"mode": mode, "executeNodePools": pools, "instanceTypes": "types"}})
+    json!({"consolidation": {"mode": mode, "executeNodePools": pools, "instanceTypes": "types", "coverage": "NodePool"}})
 }
 
 /// Installs Belay in the mode `Execute` for the pools of these namespaces.
