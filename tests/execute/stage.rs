@@ -99,6 +99,11 @@ pub(crate) async fn launching(ns: &Namespace) -> anyhow::Result<Value> {
 pub(crate) async fn ensure_nothing_is_left(ns: &Namespace) -> anyhow::Result<()> {
     let execution = &status(ns).await?["execution"];
     ensure!(execution.is_null(), "{execution}");
+    ensure_nodes_are_clean(ns).await
+}
+
+/// The same where there may be no ConsolidationPlan.
+pub(crate) async fn ensure_nodes_are_clean(ns: &Namespace) -> anyhow::Result<()> {
     for object in ns.list("nodes,nodeclaims").await? {
         let (meta, taints) = (&object["metadata"], object["spec"]["taints"].to_string());
         let is_marked = !meta["labels"][LABEL].is_null() || !meta["annotations"][ANNOTATION_DO_NOT_DISRUPT].is_null();

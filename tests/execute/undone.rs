@@ -5,10 +5,12 @@ use belay_e2e::karpenter::{ANNOTATION_DO_NOT_DISRUPT, Karpenter};
 use belay_e2e::world::{Namespace, test_on};
 
 use crate::scene::{PATIENCE, cluster, counted};
-use crate::stage::{delay_nodes, ensure_nothing_is_left, install, launching, open, singleton, told, values};
+use crate::stage::{
+    delay_nodes, ensure_nodes_are_clean, ensure_nothing_is_left, install, launching, open, singleton, told, values,
+};
 
 #[test]
-fn a_replacement_that_never_comes_is_withdrawn_and_a_switch_to_advise_leaves_nothing_behind() {
+fn a_replacement_that_never_comes_is_withdrawn_and_neither_advise_nor_an_uninstallation_leaves_anything_behind() {
     let cluster = cluster();
     test_on(&cluster, "undone", async |ns: &Namespace| {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
@@ -42,6 +44,11 @@ fn a_replacement_that_never_comes_is_withdrawn_and_a_switch_to_advise_leaves_not
         ensure!(found.stdout().contains(&format!("Node {}: belay.dev/consolidating", pod.node)), "{found}");
         belay.upgrade(values("Advise", &named)).await?;
         ns.eventually("nothing is left", PATIENCE, async || ensure_nothing_is_left(ns).await).await?;
+
+        belay.upgrade(values("Execute", &named)).await?;
+        launching(ns).await?;
+        belay.uninstall().await?;
+        ns.eventually("nothing is left", PATIENCE, async || ensure_nodes_are_clean(ns).await).await?;
         ensure!(pool.initialized(1, PATIENCE).await? == [&*pod.node], "the node has changed");
         ensure!(web.only_pod().await?.name == pod.name, "the pod has changed");
         Ok(())
