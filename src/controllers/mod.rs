@@ -1,8 +1,10 @@
 //! The controller's loops: each watches what changed, decides with `belay-decide`, and has the applier write.
 
 pub mod busy;
+pub mod busy_pods;
 pub mod certificates;
 pub mod costs;
+pub mod execute;
 pub mod handover;
 pub mod mistakes;
 pub mod plan;

@@ -151,7 +151,8 @@ impl Builder {
         let knows_claims = self.seen.contains(&objects::Kind::NodeClaim);
         sources.sort_by(|one, other| {
             let started = |source: &Source| source.is_initialized(knows_claims);
-            (!started(one), &one.node.metadata.name).cmp(&(!started(other), &other.node.metadata.name))
+            let place = |source: &Source| (!started(source), source.is_replacement());
+            (place(one), &one.node.metadata.name).cmp(&(place(other), &other.node.metadata.name))
         });
         sources
     }
@@ -243,7 +244,7 @@ impl Builder {
                 is_ready: Condition::true_one(&object.status.conditions, "Ready").is_some(),
                 is_drifted: is_true("Drifted"),
                 created: meta.creation_timestamp,
-                is_settling,
+                is_settling: is_settling && !source.is_replacement(),
                 settles_at: after.zip(settled).and_then(|(after, since)| since.checked_add(after).ok()),
                 // The condition is of the input's moment, which may not be the plan's.
                 is_consolidatable: has_settled.unwrap_or(claim.is_none() || is_true("Consolidatable")),

@@ -10,8 +10,11 @@ mod candidates;
 mod command;
 mod describe;
 mod diagnosis;
+mod execute;
+mod handed_over;
 mod lanes;
 mod moment;
+mod node_claim;
 mod options;
 mod pools;
 mod report;
@@ -23,7 +26,12 @@ mod tests;
 use std::collections::BTreeMap;
 
 pub use diagnosis::TIME_WAS_UP;
+pub use execute::{
+    Invalid, Objection, Replaced, Valid, choose_command, disregard_taint, unread_for_commands, validate,
+};
+pub use handed_over::{RefusedPool, refused_pools};
 pub use moment::next_moment;
+pub use node_claim::NodeClaimNeeds;
 pub use options::{Coverage, Destinations, Isolation, PlanOptions, Search, ZoneBudget};
 pub use pools::{KeptBy, Outcome, PoolSummary, Tally, by_pool};
 pub use report::{
@@ -53,7 +61,7 @@ pub(crate) struct Ground<'a> {
 
 impl<'a> Ground<'a> {
     fn new(cluster: &'a Cluster, options: &'a PlanOptions, candidates: &'a [Candidate]) -> Self {
-        let budgets = Budgets::new(cluster, UNDERUTILIZED, &options.zone_budgets);
+        let budgets = Budgets::new(cluster, UNDERUTILIZED, options);
         let limits = budgets.met_by(cluster, candidates);
         let (totals, room) = (balanced::totals(cluster), Room::new(cluster, candidates));
         Self { cluster, options, candidates, budgets, limits, totals, room }

@@ -6,10 +6,11 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::watch::Watches;
+use crate::cluster::watch::{RuleHealth, Watches};
 use crate::config::{Consolidation, ConsolidationMode};
-use crate::controllers::Shared;
+use crate::controllers::busy_pods::BusyPods;
 use crate::controllers::plan::{Loop, Planner, Publisher};
+use crate::controllers::{Shared, execute};
 
 /// The tasks, which end at `terminate`. `winner` is told the nodes of the published plan's command.
 pub(super) fn start(
@@ -17,6 +18,7 @@ pub(super) fn start(
     (namespace, owner): (&str, Option<String>),
     shared: &Shared,
     watches: &Watches,
+    rule_health: &RuleHealth,
     winner: watch::Sender<Arc<[String]>>,
     terminate: &CancellationToken,
 ) -> Vec<JoinHandle<()>> {
@@ -29,7 +31,9 @@ pub(super) fn start(
     let cache = planner.clone().keep_cache(watches.clone(), namespace.to_owned(), lead, terminate.clone());
     let mut started = vec![tasks.spawn("the planner's cache", cache)];
 
+    let busy_pods = BusyPods { index: shared.index.clone(), health: rule_health.clone() };
     let plans = Loop {
+        busy_pods: busy_pods.clone(),
         planner: planner.clone(),
         publisher: Publisher { client: shared.client.clone(), applier: Arc::clone(&shared.applier), owner },
         config: config.clone(),
@@ -38,6 +42,8 @@ pub(super) fn start(
         winner,
     };
     started.push(tasks.spawn("plans", plans.run(terminate.clone())));
+    let execute = execute::Loop::new(shared.clone(), planner.clone(), config, busy_pods);
+    started.push(tasks.spawn("commands", execute.run(terminate.clone())));
 
     started
 }
