@@ -83,16 +83,8 @@ pub(super) async fn run(
     let left_out = LeftOut::of(config.rules(&args.namespace), &selects, shared.index.rules());
     let handover = handover::Loop::new(shared.clone(), left_out);
     let busy = hinting(&args, &shared, selects, &rule_health);
-    let (winner, _winning_nodes) = tokio::sync::watch::channel(Arc::<[String]>::default());
-    let plans = plans::start(
-        &config.consolidation,
-        (&args.namespace, plan_owner),
-        &shared,
-        &watches,
-        &rule_health,
-        winner,
-        &terminate,
-    );
+    let plans =
+        plans::start(&config.consolidation, (&args.namespace, plan_owner), &shared, &watches, &rule_health, &terminate);
     let cost_writes = config.deletion_cost.writes_per_second;
     let ranking = costs.clone().map(|Filled { costs, health, .. }| {
         costs::Loop::new(shared.clone(), costs, health, own_pod(&args), cost_writes)

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -12,14 +11,13 @@ use crate::controllers::busy_pods::BusyPods;
 use crate::controllers::plan::{Loop, Planner, Publisher};
 use crate::controllers::{Shared, execute};
 
-/// The tasks, which end at `terminate`. `winner` is told the nodes of the published plan's command.
+/// The tasks, which end at `terminate`.
 pub(super) fn start(
     config: &Consolidation,
     (namespace, owner): (&str, Option<String>),
     shared: &Shared,
     watches: &Watches,
     rule_health: &RuleHealth,
-    winner: watch::Sender<Arc<[String]>>,
     terminate: &CancellationToken,
 ) -> Vec<JoinHandle<()>> {
     let tasks = &watches.tasks;
@@ -39,7 +37,7 @@ pub(super) fn start(
         config: config.clone(),
         leadership: Arc::clone(&shared.leadership),
         metrics: Arc::clone(&shared.metrics),
-        winner,
+        winner: parking_lot::Mutex::default(),
     };
     started.push(tasks.spawn("plans", plans.run(terminate.clone())));
     let execute = execute::Loop::new(shared.clone(), planner.clone(), config, busy_pods);

@@ -61,8 +61,8 @@ pub struct Loop {
     pub leadership: Arc<Leadership>,
     /// The counters.
     pub metrics: Arc<Metrics>,
-    /// Is told the nodes of the published winner; none while another replica leads.
-    pub winner: watch::Sender<Arc<[String]>>,
+    /// The nodes of the command that was published last; none while another replica leads.
+    pub winner: parking_lot::Mutex<Vec<String>>,
 }
 
 /// What comes of planning once.
@@ -89,7 +89,7 @@ impl Loop {
             }
             health.absent();
             self.metrics.no_plan();
-            self.winner.send_replace(Arc::default());
+            self.winner.lock().clear();
         }
     }
 
@@ -176,8 +176,8 @@ impl Loop {
         };
         self.metrics.published(&made.plan, &made.pools);
         let command = made.plan.command.as_ref();
-        let nodes: Arc<[String]> = command.iter().flat_map(|command| command.nodes.clone()).collect();
-        let is_another = self.winner.send_if_modified(|old| std::mem::replace(old, Arc::clone(&nodes)) != nodes);
+        let nodes: Vec<String> = command.iter().flat_map(|command| command.nodes.clone()).collect();
+        let is_another = std::mem::replace(&mut *self.winner.lock(), nodes.clone()) != nodes;
         if is_written {
             tracing::debug!(nodes = published.total.nodes, "plan published");
             command.filter(|_| is_another).inspect(|command| self.metrics.pools_chosen(&command.node_pools));
