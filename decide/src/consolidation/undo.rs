@@ -17,8 +17,8 @@ pub(super) fn leftovers(seen: &Seen) -> Vec<Action> {
         Reference { api_version: "karpenter.sh/v1", kind: "NodeClaim", name, uid, field: None }
     });
     if let Some(regarding) = node.or(claim).filter(|_| !actions.is_empty()) {
-        let note = "Undid what was left of a command of which the ConsolidationPlan has no record".to_owned();
-        actions.push(Action::event(regarding, true, "ConsolidationWithdrawn", note));
+        let words = "Undid what was left of a command of which the ConsolidationPlan has no record".to_owned();
+        actions.push(Action::event(regarding, true, "ConsolidationWithdrawn", words));
     }
     actions
 }

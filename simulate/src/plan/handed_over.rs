@@ -34,14 +34,14 @@ pub(super) fn is_handed_over(pool: &Pool) -> bool {
 /// Those of these pools of which Belay removes no node.
 pub fn refused_pools(cluster: &Cluster, names: &[String]) -> Vec<RefusedPool> {
     let refusal = |name: &String| {
-        let named = || cluster.pools.iter().filter(|pool| cluster.text(pool.name) == name);
-        let message = match named().find(|pool| pool.object.is_some()) {
+        let pools = || cluster.pools.iter().filter(|pool| cluster.text(pool.name) == name);
+        let message = match pools().find(|pool| pool.object.is_some()) {
             Some(pool) if is_handed_over(pool) => return None,
             Some(_) => format!(
                 "Karpenter may consolidate the NodePool {name} itself; to hand it over, add to its \
                  spec.disruption.budgets: {ENTRY}"
             ),
-            None if named().any(|pool| pool.kind == PoolKind::NodeGroup) => format!(
+            None if pools().any(|pool| pool.kind == PoolKind::NodeGroup) => format!(
                 "{name} is a node group, and Belay removes only Karpenter's nodes; take it out of \
                  consolidation.executeNodePools"
             ),

@@ -95,7 +95,7 @@ impl Loop {
                 }
             }
         };
-        stop.run_until_cancelled(work).await;
+        stop.run_until_cancelled(Box::pin(work)).await;
     }
 
     async fn turn(&mut self) -> Again {

@@ -216,7 +216,7 @@ impl World {
         let (fault, gets_pod) = (self.fault, self.has(Fault::PodLandsOnReplacementAndBudgetCloses));
         let Seen { nodes, claims, .. } = &mut self.api;
         let pods_move = claims.iter().any(|claim| claim.is_deleting && !claim.is_replacement);
-        claims.retain(|claim| !claim.is_deleting && !(claim.is_replacement && fault == Fault::NoCapacity));
+        claims.retain(|claim| !(claim.is_deleting || (claim.is_replacement && fault == Fault::NoCapacity)));
         for claim in claims.iter_mut().filter(|claim| fault != Fault::NeverLaunched && !claim.is_initialized) {
             if claim.provider_id.is_empty() {
                 claim.provider_id.clone_from(&claim.object.name);
@@ -226,7 +226,9 @@ impl World {
                 claim.is_initialized = fault != Fault::NeverInitialized;
             }
         }
-        nodes.iter_mut().for_each(|node| node.has_pods |= pods_move || gets_pod);
+        for node in &mut *nodes {
+            node.has_pods |= pods_move || gets_pod;
+        }
         let is_empty =
             |id: &str| nodes.iter().any(|node| node.provider_id == id && !node.has_pods && !node.is_replacement);
         claims.retain(|claim| !is_empty(&claim.provider_id));
