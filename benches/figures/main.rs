@@ -1,12 +1,12 @@
 //! What Belay costs, printed beside what it may cost. `cargo xtask bench` runs it from a release build. Nothing here
 //! decides whether a test passes: a busy machine only prints worse figures.
 
-mod advise;
 mod cluster;
 mod costs;
 mod load;
 mod machine;
 mod memory;
+mod planner;
 mod ready;
 mod served;
 mod table;
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
     {
         match what.as_str() {
             memory::CHILD => return memory::child(pods),
-            advise::CHILD => return advise::child(pods),
+            planner::CHILD => return planner::child(pods),
             served::CHILD => return served::child(pods),
             _ => {}
         }
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
         ("memory", memory::measure),
         ("costs", costs::measure),
         ("waits", waits::measure),
-        ("advise", advise::measure),
+        ("planner", planner::measure),
     ];
     // Cargo adds an argument of its own to all benchmarks.
     let asked: Vec<_> = args.iter().filter(|arg| *arg != "--bench").collect();

@@ -157,10 +157,13 @@ pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
     // Most clusters have nothing to be cleaned after an upgrade, and should not wait for anything.
     let found = Passes::run(&client, None, args.keep).await?;
     let holds = holds(&client, None, &args).await?;
-    let command = if args.keep_consolidation { Vec::new() } else { commands::left(&client).await? };
-    if args.dry_run || found.found() + holds.found + command.len() == 0 {
-        let objects = [found.surges.objects, found.pods.objects, holds.objects, command].concat();
-        return args.output.print(&Report::of(args.dry_run, objects));
+    let command = if args.keep_consolidation { Ok(None) } else { commands::left(&client).await };
+    // A hook may look only where the leader before may have been carrying commands out, and that one may still begin one.
+    let may_have_command = matches!(&command, Ok(Some(left)) if args.as_hook || !left.is_empty());
+    if args.dry_run || (found.found() + holds.found == 0 && !may_have_command) {
+        let left = command.as_ref().ok().cloned().flatten().unwrap_or_default();
+        let objects = [found.surges.objects, found.pods.objects, holds.objects, left].concat();
+        return args.output.print(&Report::of(args.dry_run, objects)).and(command.map(drop));
     }
     release.await_rollout().await?;
     let cleaned = clean(&client, &args).await;

@@ -1,5 +1,6 @@
 //! What a command is decided from: views of nodes and NodeClaims, and reads of what no cache may be trusted with.
 
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::REPLACEMENT;
 use belay_core::taints::CONSOLIDATING;
 use belay_decide::action::ObjectRef;
@@ -51,6 +52,7 @@ pub fn node_view(node: &objects::Node) -> NodeView {
         name: node.metadata.name.clone(),
         provider_id: node.spec.provider_id.clone(),
         is_tainted: node.spec.taints.iter().any(|taint| taint.key == CONSOLIDATING),
+        do_not_disrupt: node.metadata.annotation(DO_NOT_DISRUPT) == Some("true"),
         is_replacement: node.metadata.label(REPLACEMENT).is_some(),
         has_pods: false,
     }
@@ -80,8 +82,14 @@ pub async fn live_node(client: &Client, name: &str) -> Result<Option<NodeView>, 
     Ok(bounded(format!("Node {name}"), get).await?.as_ref().map(node_view))
 }
 
-/// The pods that a drain of a node would evict now, as `NAMESPACE/NAME`.
-pub async fn live_pods(client: &Client, node: &str) -> Result<Vec<String>, ApplyError> {
+/// A NodePool as it is now.
+pub async fn live_pool(client: &Client, name: &str) -> Result<Option<objects::NodePool>, ApplyError> {
+    let get = async { node_pools(client).get_opt(name).await?.as_ref().map(read).transpose() };
+    bounded(format!("NodePool {name}"), get).await
+}
+
+/// The pods that a drain of a node would evict now.
+pub async fn live_pods(client: &Client, node: &str) -> Result<Vec<ObjectMeta>, ApplyError> {
     let on_node = format!("spec.nodeName={node},status.phase!=Succeeded,status.phase!=Failed");
     let (pods, on_node) = (Api::<Pod>::all(client.clone()), ListParams::default().fields(&on_node));
     let pods = bounded(format!("the pods of {node}"), pods.list_metadata(&on_node)).await?;
@@ -89,8 +97,7 @@ pub async fn live_pods(client: &Client, node: &str) -> Result<Vec<String>, Apply
         let mut owners = meta.owner_references.iter().flatten();
         meta.deletion_timestamp.is_none() && !owners.any(|owner| matches!(&*owner.kind, "DaemonSet" | "Node"))
     };
-    let evicted = pods.items.iter().filter(|pod| is_evicted(&pod.metadata)).map(|pod| object_ref(&pod.metadata));
-    Ok(evicted.map(|pod| format!("{}/{}", pod.namespace, pod.name)).collect())
+    Ok(pods.items.into_iter().map(|pod| pod.metadata).filter(is_evicted).collect())
 }
 
 /// Finds out which replacements have pods.

@@ -47,6 +47,7 @@ fn each_mode_gives_the_controller_exactly_what_it_needs_and_the_webhook_nothing(
         "resource.k8s.io/resourceslices, resource.k8s.io/resourceclaims, resource.k8s.io/deviceclasses: list watch",
         "resource.k8s.io/resourceclaimtemplates, resource.k8s.io/devicetaintrules: list watch",
         "karpenter.sh/nodepools, karpenter.sh/nodeclaims: list watch",
+        "nodes, karpenter.sh/nodeclaims: get",
         "belay.dev/consolidationplans: create",
         "belay.dev/consolidationplans[cluster]: get list watch patch delete",
         "belay.dev/consolidationplans/status[cluster]: patch",
@@ -54,8 +55,8 @@ fn each_mode_gives_the_controller_exactly_what_it_needs_and_the_webhook_nothing(
     ];
     assert_eq!(&advise[1] - &off[1], grant("cluster", &read));
     let write = [
-        "nodes: get patch",
-        "karpenter.sh/nodeclaims: get create patch delete",
+        "nodes: patch",
+        "karpenter.sh/nodeclaims: create patch delete",
         "karpenter.sh/nodepools: get",
         "karpenter.sh/nodepools/finalizers: update",
     ];
@@ -86,5 +87,14 @@ fn a_cleanup_job_may_touch_nodes_only_where_a_command_may_be_left() {
         let objects = render(&values);
         let may = |role| objects.get("ClusterRole", role)["rules"].to_string().contains("nodeclaims");
         assert_eq!(["belay-leftovers", "belay-cleanup"].map(may), expected, "{values}");
+    }
+}
+
+#[test]
+fn an_upgrade_to_advise_may_undo_a_command_though_no_pool_is_named_any_more() {
+    for (mode, expected) in [("Advise", true), ("Off", false)] {
+        let text =
+            chart::template(&json!({"consolidation": {"mode": mode}}), &["--is-upgrade"]).expect("it is rendered");
+        assert_eq!(text.contains("Undoes what is left of a consolidation"), expected, "{mode}");
     }
 }

@@ -4,6 +4,7 @@
 
 #![expect(clippy::expect_used, reason = "a helper that cannot go on fails the test that called it")]
 
+mod leader;
 #[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
 #[path = "../karpenter/scene.rs"]
 mod scene;

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 
 use crate::scene::{NEVER, PATIENCE, PODS_PER_NODE, Scene, cluster, counted};
 use crate::stage::{
-    delay_nodes, ensure_nothing_is_left, install, launching, nodes_and_money, open, singleton, status, told,
+    ensure_nothing_is_left, install, launching, nodes_and_money, open, singleton, start_nodes, status, told,
 };
 
 /// Set: larger pools are watched for ten minutes, beside the same cluster with Karpenter alone.
@@ -49,7 +49,7 @@ fn claims(cluster: &Cluster, user: &str, verb: &str, since: Timestamp) -> anyhow
 }
 
 #[test]
-fn underused_pools_shrink_through_the_death_of_a_leader_and_karpenter_undoes_nothing() {
+fn underused_pools_shrink_a_held_pod_loses_no_request_and_karpenter_undoes_nothing() {
     let alone = std::env::var_os(LONG).map(|_| cluster());
     let (cluster, nodes) = (cluster(), if alone.is_some() { 12 } else { 4 });
     test_on(&cluster, "shop", async |ns: &Namespace| {
@@ -69,23 +69,31 @@ fn underused_pools_shrink_through_the_death_of_a_leader_and_karpenter_undoes_not
         let mut karpenters = None;
         if let Some((_, shop, single)) = &beside {
             karpenters = Some(Underused::set(shop, single, nodes).await?);
-            delay_nodes(shop, "10s").await?;
-            tokio::try_join!(open(shop, false), open(single, false))?;
         }
 
         let (before, load) = (pools.left().await?, single.load("web", 20).await?);
         let (since, begun) = (clock::now(), Instant::now());
-        delay_nodes(ns, "10s").await?;
-        tokio::try_join!(open(ns, true), open(&single, true))?;
-        let replacement = launching(ns).await?;
-        belay.kill(&belay.leader().await?)?;
-        ns.eventually("the pools have shrunk", 2 * PATIENCE, async || {
-            let left = pools.left().await?;
-            ensure!(left.0 == nodes / 2 + 1, "{left:?} are left");
-            ensure_nothing_is_left(ns).await
-        })
-        .await?;
-        let shrunk = begun.elapsed();
+        let by_karpenter = async {
+            let Some((_, shop, single)) = &beside else { return Ok(()) };
+            tokio::try_join!(open(shop, false), open(single, false))?;
+            single
+                .eventually("Karpenter replaces the node", TEN_MINUTES, async || start_nodes(single).await)
+                .await
+                .map(drop)
+        };
+        let by_belay = async {
+            tokio::try_join!(open(ns, true), open(&single, true))?;
+            let replacement = launching(ns).await?;
+            start_nodes(&single).await?;
+            ns.eventually("the pools have shrunk", 2 * PATIENCE, async || {
+                let left = pools.left().await?;
+                ensure!(left.0 == nodes / 2 + 1, "{left:?} are left");
+                ensure_nothing_is_left(ns).await
+            })
+            .await?;
+            Ok((replacement, begun.elapsed()))
+        };
+        let ((replacement, shrunk), ()) = tokio::try_join!(by_belay, by_karpenter)?;
         pools.shop.filled(nodes / 2).await?;
         let (node, name) =
             (pools.web.only_pod().await?.node, replacement["metadata"]["name"].as_str().unwrap_or_default());

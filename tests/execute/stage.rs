@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::scene::{NEVER, PATIENCE};
 
 const TAINT: &str = "belay.dev/consolidating";
+const STARTING: &str = "example.com/starting";
 const LABEL: &str = "belay.dev/replacement";
 
 /// The CPUs of the types that a pool may launch once it is opened; it begins with the largest alone.
@@ -48,14 +49,19 @@ pub(crate) async fn install(cluster: &Cluster, pools: &[&Namespace]) -> anyhow::
     Ok(belay)
 }
 
-/// One pod on a node that is four times as large as it needs.
+/// One pod on a node that is four times as large as it and its stand-in need. A further node of its pool has started when the
+/// test [says so](start_nodes), and not before.
 pub(crate) async fn singleton(ns: &Namespace) -> anyhow::Result<(Pool<'_>, Workload)> {
     let pool = Pool::create(ns, Consolidation::WhenEmptyOrUnderutilized, NEVER).await?;
+    let taints =
+        json!({"spec": {"template": {"spec": {"startupTaints": [{"key": STARTING, "effect": "NoSchedule"}]}}}});
+    patch(ns, "nodepool", ns.name(), &taints).await?;
     let web = ns.web("web").ready_after(Duration::from_secs(2)).pre_stop(2).edit(|deployment| {
         let spec = deployment.spec.template.spec.get_or_insert_default();
-        spec.containers[0].resources = serde_json::from_value(json!({"requests": {"cpu": "500m"}})).ok();
+        spec.containers[0].resources = serde_json::from_value(json!({"requests": {"cpu": "400m"}})).ok();
     });
     let web = web.create().await?;
+    start_nodes(ns).await?;
     web.available(PATIENCE).await?;
     pool.initialized(1, PATIENCE).await?;
     Ok((pool, web))
@@ -70,14 +76,55 @@ pub(crate) async fn open(ns: &Namespace, is_handed_over: bool) -> anyhow::Result
         {"key": "karpenter.sh/capacity-type", "operator": "In", "values": ["on-demand"]},
     ]);
     let disruption = json!({"consolidateAfter": "0s", "budgets": budgets});
-    let patch = json!({"spec": {"disruption": disruption, "template": {"spec": {"requirements": requirements}}}});
-    ns.kubectl(["patch", "nodepool", ns.name(), "--type=merge", "-p", &patch.to_string()]).ok().await.map(drop)
+    let opened = json!({"spec": {"disruption": disruption, "template": {"spec": {"requirements": requirements}}}});
+    patch(ns, "nodepool", ns.name(), &opened).await
 }
 
-/// So long it takes from now on until a NodeClaim that is launched has a node.
-pub(crate) async fn delay_nodes(ns: &Namespace, delay: &str) -> anyhow::Result<()> {
-    let patch = json!({"spec": {"nodeRegistrationDelay": delay}}).to_string();
-    ns.kubectl(["patch", "kwoknodeclass", "default", "--type=merge", "-p", &patch]).ok().await.map(drop)
+pub(crate) async fn patch(ns: &Namespace, resource: &str, name: &str, patch: &Value) -> anyhow::Result<()> {
+    ns.kubectl(["patch", resource, name, "--type=merge", "-p", &patch.to_string()]).ok().await.map(drop)
+}
+
+/// Waits until a node of the singleton's pool is starting, and lets it have started; answers its name.
+pub(crate) async fn start_nodes(ns: &Namespace) -> anyhow::Result<String> {
+    ns.eventually("a node is starting", PATIENCE, async || start_node(ns).await?.context("none is")).await
+}
+
+/// The same without waiting.
+pub(crate) async fn start_node(ns: &Namespace) -> anyhow::Result<Option<String>> {
+    let nodes = ns.list("nodes").await?;
+    let starts = |node: &&Value| {
+        let (labels, taints) = (&node["metadata"]["labels"], node["spec"]["taints"].to_string());
+        let stays = node["metadata"]["deletionTimestamp"].is_null() && !taints.contains("karpenter.sh/disrupted");
+        labels["karpenter.sh/nodepool"] == ns.name()
+            && labels["karpenter.sh/registered"] == "true"
+            && taints.contains(STARTING)
+            && stays
+    };
+    let Some(name) = nodes.iter().find(starts).and_then(|node| node["metadata"]["name"].as_str()) else {
+        return Ok(None);
+    };
+    ns.kubectl(["taint", "node", name, &format!("{STARTING}-")]).ok().await?;
+    Ok(Some(name.to_owned()))
+}
+
+/// Ends the leader with SIGKILL, and frees its Lease, so that nobody waits for that to run out. The next leader knows of no
+/// backoff.
+pub(crate) async fn kill_the_leader(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+    belay.lose(&ns.eventually("somebody leads", PATIENCE, async || belay.leader().await).await?).await?;
+    let free = ["delete", "lease/belay-controller", "--namespace=belay-system"];
+    ns.cluster().kubectl(free).ok().await.map(drop)
+}
+
+/// Waits until nothing is left of a command, and one more Event than `before` tells of a withdrawal; answers its note.
+pub(crate) async fn withdrawn(ns: &Namespace, before: &[String]) -> anyhow::Result<String> {
+    ns.eventually("the command is withdrawn, and that is told once", PATIENCE, async || {
+        ensure_nothing_is_left(ns).await?;
+        let mut notes = told(ns.cluster(), "ConsolidationWithdrawn").await?;
+        notes.retain(|note| !before.contains(note));
+        ensure!(notes.len() == 1, "{notes:?}");
+        Ok(notes.swap_remove(0))
+    })
+    .await
 }
 
 /// `status` of the ConsolidationPlan.
@@ -108,6 +155,7 @@ pub(crate) async fn ensure_nodes_are_clean(ns: &Namespace) -> anyhow::Result<()>
         let (meta, taints) = (&object["metadata"], object["spec"]["taints"].to_string());
         let is_marked = !meta["labels"][LABEL].is_null() || !meta["annotations"][ANNOTATION_DO_NOT_DISRUPT].is_null();
         ensure!(!is_marked && !taints.contains(TAINT), "{meta}: {taints}");
+        ensure!(!taints.contains(STARTING) && meta["deletionTimestamp"].is_null(), "{} comes or goes", meta["name"]);
         ensure!(object["kind"] == "Node" || object["status"]["nodeName"].is_string(), "{} has no node", meta["name"]);
     }
     Ok(())

@@ -2,47 +2,36 @@
 
 use anyhow::ensure;
 use belay_e2e::karpenter::{ANNOTATION_DO_NOT_DISRUPT, Karpenter};
-use belay_e2e::world::{Namespace, test_on};
+use belay_e2e::world::{Belay, Namespace, test_on};
+use k8s_openapi::api::core::v1::PodSpec;
+use serde_json::{Value, json};
 
 use crate::scene::{PATIENCE, cluster, counted};
 use crate::stage::{
-    delay_nodes, ensure_nodes_are_clean, ensure_nothing_is_left, install, launching, open, singleton, told, values,
+    ensure_nodes_are_clean, ensure_nothing_is_left, install, kill_the_leader, launching, open, patch, singleton,
+    start_nodes, values, withdrawn,
 };
 
 #[test]
-fn a_replacement_that_never_comes_is_withdrawn_and_neither_advise_nor_an_uninstallation_leaves_anything_behind() {
+fn whatever_ends_a_command_before_its_nodes_are_deleted_keeps_them_and_leaves_nothing_behind() {
     let cluster = cluster();
     test_on(&cluster, "undone", async |ns: &Namespace| {
         let _karpenter = Karpenter::start(&cluster, &[]).await?;
         let named = [ns];
         let (belay, (pool, web)) = tokio::try_join!(install(&cluster, &named), singleton(ns))?;
         let pod = web.only_pod().await?;
-        delay_nodes(ns, "1h").await?;
         open(ns, true).await?;
-        let claim = launching(ns).await?;
-        let (meta, node_pool) = (&claim["metadata"], ns.get("nodepool", ns.name()).await?);
-        let hash = "karpenter.sh/nodepool-hash";
-        ensure!(meta["annotations"][hash] == node_pool["metadata"]["annotations"][hash], "{claim:#}");
-        ensure!(meta["annotations"][ANNOTATION_DO_NOT_DISRUPT] == "true", "{claim:#}");
 
-        // As Karpenter does when there is no capacity, or its patience ends.
-        ns.kubectl(["delete", "nodeclaim", meta["name"].as_str().unwrap_or_default(), "--wait=false"]).ok().await?;
-        ns.eventually("the command is withdrawn, and that is told once", PATIENCE, async || {
-            ensure_nothing_is_left(ns).await?;
-            let notes = told(&cluster, "ConsolidationWithdrawn").await?;
-            ensure!(matches!(&notes[..], [note] if note.contains("ReplacementFailed")), "{notes:?}");
-            Ok(())
-        })
-        .await?;
-        let withdrawn = counted(&belay, "belay_consolidation_commands_withdrawn_total", "ReplacementFailed").await?;
-        ensure!(withdrawn == 1, "{withdrawn} are counted");
+        let mut told = vec![the_replacement_never_comes(ns, &belay).await?];
+        told.push(somebody_stops_it(ns, &belay, &pod.node, &told).await?);
+        told.push(a_pod_lands_on_the_tainted_node(ns, &belay, &pod.node, &told).await?);
+        the_budget_closes(ns, &belay, &told).await?;
 
-        // The next leader knows of no backoff.
-        belay.kill(&belay.leader().await?)?;
+        kill_the_leader(ns, &belay).await?;
         launching(ns).await?;
         let found = belay.run(["cleanup", "--dry-run"]).await?.output().await?;
         ensure!(found.stdout().contains(&format!("Node {}: belay.dev/consolidating", pod.node)), "{found}");
-        belay.upgrade(values("Advise", &named)).await?;
+        belay.upgrade(values("Advise", &[])).await?;
         ns.eventually("nothing is left", PATIENCE, async || ensure_nothing_is_left(ns).await).await?;
 
         belay.upgrade(values("Execute", &named)).await?;
@@ -53,4 +42,68 @@ fn a_replacement_that_never_comes_is_withdrawn_and_neither_advise_nor_an_uninsta
         ensure!(web.only_pod().await?.name == pod.name, "the pod has changed");
         Ok(())
     });
+}
+
+async fn the_replacement_never_comes(ns: &Namespace, belay: &Belay) -> anyhow::Result<String> {
+    let claim = launching(ns).await?;
+    let (meta, node_pool) = (&claim["metadata"], ns.get("nodepool", ns.name()).await?);
+    let hash = "karpenter.sh/nodepool-hash";
+    ensure!(meta["annotations"][hash] == node_pool["metadata"]["annotations"][hash], "{claim:#}");
+    // As Karpenter does when there is no capacity, or its patience ends.
+    ns.kubectl(["delete", "nodeclaim", meta["name"].as_str().unwrap_or_default(), "--wait=false"]).ok().await?;
+    let note = withdrawn(ns, &[]).await?;
+    let count = counted(belay, "belay_consolidation_commands_withdrawn_total", "ReplacementFailed").await?;
+    ensure!(note.contains("(ReplacementFailed)") && count == 1, "{count} are counted: {note}");
+    Ok(note)
+}
+
+/// As `belay plan` says that it is done, while the replacement is far from having started.
+async fn somebody_stops_it(ns: &Namespace, belay: &Belay, node: &str, told: &[String]) -> anyhow::Result<String> {
+    kill_the_leader(ns, belay).await?;
+    launching(ns).await?;
+    let said = belay.run(["plan"]).await?.ok().await?;
+    ensure!(said.contains("Being carried out: Launching") && said.contains(ANNOTATION_DO_NOT_DISRUPT), "{said}");
+    ns.kubectl(["annotate", "node", node, &format!("{ANNOTATION_DO_NOT_DISRUPT}=true")]).ok().await?;
+    ns.eventually("the taint is off, and the annotation stays", PATIENCE, async || {
+        let node = ns.get("node", node).await?;
+        ensure!(!node["spec"]["taints"].to_string().contains("belay.dev/consolidating"), "{node}");
+        ensure!(node["metadata"]["annotations"][ANNOTATION_DO_NOT_DISRUPT] == "true", "{node}");
+        Ok(())
+    })
+    .await?;
+    ns.kubectl(["annotate", "node", node, &format!("{ANNOTATION_DO_NOT_DISRUPT}-")]).ok().await?;
+    let note = withdrawn(ns, told).await?;
+    ensure!(note.contains("(NoCandidate)"), "{note}");
+    Ok(note)
+}
+
+async fn a_pod_lands_on_the_tainted_node(
+    ns: &Namespace,
+    belay: &Belay,
+    node: &str,
+    told: &[String],
+) -> anyhow::Result<String> {
+    kill_the_leader(ns, belay).await?;
+    launching(ns).await?;
+    let container = json!({"name": "main", "image": "idle", "resources": {"requests": {"cpu": "3"}}});
+    let mut spec: PodSpec = serde_json::from_value(json!({"nodeName": node, "containers": [container]}))?;
+    ns.pin(&mut spec);
+    ns.apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "large"}, "spec": spec}).to_string())
+        .await?;
+    start_nodes(ns).await?;
+    let note = withdrawn(ns, told).await?;
+    ensure!(note.contains("(NoPlace)") && note.contains("/large"), "{note}");
+    ns.kubectl(["delete", "pod/large", "--grace-period=0", "--force"]).ok().await?;
+    Ok(note)
+}
+
+async fn the_budget_closes(ns: &Namespace, belay: &Belay, told: &[String]) -> anyhow::Result<()> {
+    kill_the_leader(ns, belay).await?;
+    launching(ns).await?;
+    let budgets: Value = json!([{"nodes": "0", "reasons": ["Underutilized"]}, {"nodes": "0"}]);
+    patch(ns, "nodepool", ns.name(), &json!({"spec": {"disruption": {"budgets": budgets}}})).await?;
+    start_nodes(ns).await?;
+    let note = withdrawn(ns, told).await?;
+    ensure!(note.contains("(NoBudget)"), "{note}");
+    open(ns, true).await
 }

@@ -13,6 +13,7 @@
 compile_error!("the test cluster runs on Linux only: it needs all of 127.0.0.0/8, setpriv and /proc");
 
 mod account;
+pub mod admission;
 pub mod arc;
 pub mod audit;
 pub mod availability;

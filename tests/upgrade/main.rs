@@ -92,13 +92,26 @@ fn holds_and_surges_go_on_through_an_upgrade_and_through_a_rollback() {
         held(ns, &victim).await?;
 
         let chart = Belay::chart()?;
-        helm(ns, &["upgrade", "belay", &chart, "--reset-then-reuse-values", "--set=image.repository=belay"]).await?;
+        let new = "--set=image.repository=belay,consolidation.mode=Execute,consolidation.executeNodePools={general}";
+        helm(ns, &["upgrade", "belay", &chart, "--reset-then-reuse-values", new]).await?;
+        ns.eventually("a plan is published, and says that there is no such pool", SOON, async || {
+            let status = &ns.get("consolidationplan", "cluster").await?["status"];
+            ensure!(status["plannedFor"].is_string() && status["refused"][0]["nodePool"] == "general", "{status}");
+            Ok(())
+        })
+        .await?;
         goes_on(ns, &victim).await?;
         let victim = web.only_pod().await?;
         held(ns, &victim).await?;
 
         helm(ns, &["rollback", "belay", "1"]).await?;
         goes_on(ns, &victim).await?;
+        ns.eventually("no plan is left", SOON, async || {
+            let plans = ns.list("consolidationplans").await?;
+            ensure!(plans.is_empty(), "{plans:?}");
+            Ok(())
+        })
+        .await?;
         Belay::of(ns.cluster()).uninstall().await
     });
 }

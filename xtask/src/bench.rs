@@ -14,15 +14,15 @@ const MARKS: [&str; 2] = ["<!-- figures: cargo xtask bench --write -->\n", "<!--
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct BenchArgs {
-    /// Only these figures: load, ready, memory, costs, waits, advise, plan, devices.
+    /// Only these figures: load, ready, memory, costs, waits, planner, plan, devices, advise.
     parts: Vec<String>,
     /// Put the table into docs/measurements.md. On a machine that does nothing else meanwhile.
     #[arg(long, conflicts_with = "parts")]
     write: bool,
 }
 
-/// The parts that are measured beside upstream's own code, each by a program of its own.
-const BESIDE_UPSTREAM: [&str; 2] = ["plan", "devices"];
+/// The parts that are measured beside upstream's own code or on its control plane, each by a program of its own.
+const BESIDE_UPSTREAM: [&str; 3] = ["plan", "devices", "advise"];
 
 /// Builds and runs it.
 pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {

@@ -38,6 +38,13 @@
   resources: [consolidationplans/status]
   resourceNames: [cluster]
   verbs: [patch]
+# What a command is decided from, and whether anything is left of one.
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [get]
+- apiGroups: [karpenter.sh]
+  resources: [nodeclaims]
+  verbs: [get]
 # The plan's owner.
 - apiGroups: [rbac.authorization.k8s.io]
   resources: [clusterroles]
@@ -47,11 +54,11 @@
 # The taint of the nodes that go.
 - apiGroups: [""]
   resources: [nodes]
-  verbs: [get, patch]
+  verbs: [patch]
 # The node that replaces them, and their own end.
 - apiGroups: [karpenter.sh]
   resources: [nodeclaims]
-  verbs: [get, create, patch, delete]
+  verbs: [create, patch, delete]
 # The template of that node.
 - apiGroups: [karpenter.sh]
   resources: [nodepools]
@@ -64,11 +71,12 @@
 {{- end -}}
 
 {{/*
-"true" where the mode is not Execute and pools are still named: a command may be left, which the controller has lost the
-rights to undo. Templates ask no cluster, so nothing else tells.
+"true" where the mode may have been Execute until now: a command may be left, which the controller has lost the rights to
+undo. Templates ask no cluster, so only an upgrade to Advise tells, or pools that are still named.
 */}}
 {{- define "belay.executedBefore" -}}
-{{- if and (ne (toString .Values.consolidation.mode) "Execute") .Values.consolidation.executeNodePools -}}true{{- end -}}
+{{- $mode := toString .Values.consolidation.mode -}}
+{{- if or (and (eq $mode "Advise") .Release.IsUpgrade) (and (ne $mode "Execute") .Values.consolidation.executeNodePools) -}}true{{- end -}}
 {{- end -}}
 
 {{- define "belay.rules.cleanup.command" -}}

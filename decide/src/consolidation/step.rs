@@ -1,5 +1,6 @@
 //! What a command does next.
 
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value as Json;
 
@@ -24,6 +25,8 @@ const START: SignedDuration = SignedDuration::from_mins(10);
 /// A drain that something blocks must not keep all other commands for ever. It goes on, and counts against the budgets.
 const DRAIN: SignedDuration = SignedDuration::from_mins(30);
 
+const MODE_CHANGED: &str = "consolidation.mode is not Execute any more, or `belay cleanup` was run";
+
 /// What [`next`] decides from.
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a> {
@@ -47,6 +50,8 @@ pub type Verdict = Result<Option<Json>, Withdrawal>;
 pub struct Question {
     /// Their names.
     pub nodes: Vec<String>,
+    /// Their pools.
+    pub node_pools: Vec<String>,
     /// With this replacement, which is yet to be created.
     pub launch: Option<Replacement>,
     /// With the NodeClaim of this name, which has started.
@@ -97,6 +102,7 @@ pub fn next(input: &Input<'_>) -> Next {
     let next = match execution.step {
         Step::Withdrawing => Ok(Next::Write(command.end())),
         Step::Deleting if !execution.sources.iter().any(|source| input.seen.stays(source)) => Ok(command.drain()),
+        Step::Deleting if !input.executes => Ok(command.leave()),
         _ => command.advance(),
     };
     next.unwrap_or_else(|withdrawal| {
@@ -130,7 +136,7 @@ impl Command<'_> {
     fn advance(&self) -> Result<Next, Withdrawal> {
         let Self { input, execution, .. } = *self;
         if !input.executes {
-            return Err(Reason::ModeChanged.because("consolidation.mode is not Execute any more"));
+            return Err(Reason::ModeChanged.because(MODE_CHANGED));
         }
         if let Some(refusal) = input.refusal {
             return Err(Reason::WriteRefused.because(refusal));
@@ -151,8 +157,9 @@ impl Command<'_> {
             return Ok(Next::Write(taints));
         }
         let nodes = sources.iter().map(|source| source.node.clone()).collect();
+        let question = Question { nodes, node_pools: execution.node_pools.clone(), launch: None, started: None };
         if execution.step == Step::Tainting {
-            return self.first_look(nodes);
+            return self.first_look(question);
         }
         let replacement = self.replacement()?;
         let is_early = execution.step == Step::Validating && self.waited() < BINDINGS;
@@ -162,7 +169,7 @@ impl Command<'_> {
         // Also for a leader that finds some nodes deleted: what its predecessor saw may be long ago.
         let Some(verdict) = input.verdict else {
             let started = replacement.map(|claim| claim.object.name.clone());
-            return Ok(Next::Validate(Question { nodes, launch: None, started }));
+            return Ok(Next::Validate(Question { started, ..question }));
         };
         verdict.clone()?;
         let delete =
@@ -180,6 +187,10 @@ impl Command<'_> {
             let node = seen.claim_of(source).and_then(|claim| seen.node_of(claim));
             let node = node.filter(|node| node.name == source.node);
             match node.ok_or_else(|| Reason::NoCandidate.because(format!("{} is gone", source.node)))? {
+                // The way to stop a command, which should not have to wait until the replacement has started.
+                node if node.do_not_disrupt => {
+                    return Err(Reason::NoCandidate.because(format!("{} has {DO_NOT_DISRUPT}", node.name)));
+                }
                 node if node.is_tainted => {}
                 node if self.execution.step == Step::Tainting => {
                     taints.push(Action::Taint { node: node.name.clone(), provider_id: node.provider_id.clone() });
@@ -191,9 +202,9 @@ impl Command<'_> {
     }
 
     /// The step is recorded before the NodeClaim is created: one that is missing then is never asked for a second time.
-    fn first_look(&self, nodes: Vec<String>) -> Result<Next, Withdrawal> {
+    fn first_look(&self, question: Question) -> Result<Next, Withdrawal> {
         let Some(verdict) = self.input.verdict else {
-            return Ok(Next::Validate(Question { nodes, launch: self.execution.replacement.clone(), started: None }));
+            return Ok(Next::Validate(Question { launch: self.execution.replacement.clone(), ..question }));
         };
         Ok(Next::Write(match verdict.clone()? {
             Some(claim) => vec![self.enter(Step::Launching), Action::CreateNodeClaim(claim)],
@@ -236,10 +247,18 @@ impl Command<'_> {
         Next::Write(self.end().into_iter().chain([event]).collect())
     }
 
+    /// A leader that was told to delete the nodes may be doing so this moment, so the replacement stays.
+    fn leave(&self) -> Next {
+        let note = format!("The removal of {} is left where it is: {MODE_CHANGED}", self.execution.named());
+        let event = Action::event(regarding(self.plan), true, "ConsolidationWithdrawn", note);
+        Next::Write(self.end().into_iter().chain([event]).collect())
+    }
+
     /// The record goes last.
     fn end(&self) -> Vec<Action> {
         let seen = self.input.seen;
-        let pods_move = self.execution.sources.iter().any(|source| !seen.stays(source));
+        let Execution { step, sources, .. } = self.execution;
+        let pods_move = *step == Step::Deleting || sources.iter().any(|source| !seen.stays(source));
         let mut actions = undo(seen, &self.execution.nodes(), pods_move);
         actions.push(Action::Record { plan: self.plan.clone(), execution: None });
         actions

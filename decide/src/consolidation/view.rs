@@ -18,6 +18,7 @@ pub struct Seen {
 
 /// A Node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub struct NodeView {
     /// `metadata.name`.
     pub name: String,
@@ -25,6 +26,8 @@ pub struct NodeView {
     pub provider_id: String,
     /// It has Belay's taint.
     pub is_tainted: bool,
+    /// It has `karpenter.sh/do-not-disrupt: "true"`.
+    pub do_not_disrupt: bool,
     /// It has the label of a replacement, which Karpenter copies from the NodeClaim.
     pub is_replacement: bool,
     /// Pods run on it that a drain would evict. Told of replacements only.

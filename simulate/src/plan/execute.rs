@@ -20,15 +20,6 @@ pub enum Replaced {
     ByNodeOf(String),
 }
 
-/// A command holds.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Valid {
-    /// For the node that is to be launched.
-    pub needs: Option<NodeClaimNeeds>,
-    /// The pods that were known on its nodes, as `NAMESPACE/NAME`: of another one nothing is said.
-    pub pods: Vec<String>,
-}
-
 /// A command does not hold any more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invalid {
@@ -98,13 +89,14 @@ pub fn unread_for_commands(cluster: &Cluster) -> Option<String> {
     ))
 }
 
-/// Whether these nodes can go together, in a cluster that was told with [`disregard_taint`].
+/// Whether these nodes can go together, in a cluster that was told with [`disregard_taint`]; with what the node needs that
+/// is to be launched.
 pub fn validate(
     cluster: &Cluster,
     options: &PlanOptions,
     nodes: &[String],
     replaced: &Replaced,
-) -> Result<Valid, Invalid> {
+) -> Result<Option<NodeClaimNeeds>, Invalid> {
     let options = PlanOptions { node_pools: Vec::new(), except_nodes: Vec::new(), ..options.clone() };
     let candidates = candidates::find(cluster, &options);
     let set: Vec<usize> =
@@ -119,12 +111,10 @@ pub fn validate(
     let mut simulator = Simulator::new(cluster);
     simulator.limit(&options);
     let numbers: Vec<u32> = set.iter().map(|one| candidates.eligible[*one].node).collect();
-    let needs = match replaced {
+    match replaced {
         Replaced::ByNothingNew => without_a_new_node(&ground, &mut simulator, &set, &numbers).map(|()| None),
         Replaced::ByNodeOf(pool) => with_a_new_node(&ground, &mut simulator, &set, pool).map(Some),
-    }?;
-    let pods = numbers.iter().flat_map(|node| &cluster.nodes[*node as usize].pods);
-    Ok(Valid { needs, pods: pods.map(|pod| cluster.pod_name(*pod)).collect() })
+    }
 }
 
 /// The number of a node among the candidates.

@@ -26,9 +26,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 pub use diagnosis::TIME_WAS_UP;
-pub use execute::{
-    Invalid, Objection, Replaced, Valid, choose_command, disregard_taint, unread_for_commands, validate,
-};
+pub use execute::{Invalid, Objection, Replaced, choose_command, disregard_taint, unread_for_commands, validate};
 pub use handed_over::{RefusedPool, refused_pools};
 pub use moment::next_moment;
 pub use node_claim::NodeClaimNeeds;

@@ -4,7 +4,7 @@ use anyhow::bail;
 use belay_core::labels::REPLACEMENT;
 use belay_core::taints::CONSOLIDATING;
 use belay_decide::action::ObjectRef;
-use belay_decide::consolidation::{Action, Input, Next, Step, next};
+use belay_decide::consolidation::{Action, Input, Next, Seen, Step, next};
 use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
 use parking_lot::Mutex;
@@ -19,24 +19,28 @@ use crate::cluster::clock::Clock;
 use crate::cluster::commands::{claim_view, look_at_pods, node_claims, node_view, nodes, read, recorded};
 use crate::rate::TokenBucket;
 
-/// What would be taken away.
-pub(super) async fn left(client: &Client) -> anyhow::Result<Vec<Cleaned>> {
-    Ok(actions(client).await?.iter().filter_map(cleaned).collect())
+/// What would be taken away. Absent where there is no Karpenter, or no right to look.
+pub(super) async fn left(client: &Client) -> anyhow::Result<Option<Vec<Cleaned>>> {
+    let Some(mut seen) = look(client).await? else { return Ok(None) };
+    // What is written after the record of the withdrawal.
+    seen.execution.iter_mut().filter(|it| it.step != Step::Deleting).for_each(|it| it.step = Step::Withdrawing);
+    Ok(Some(actions(&seen).iter().filter_map(cleaned).collect()))
 }
 
-/// Takes it away, and adds to `done` what that was.
+/// Takes it away, and adds to `done` what that was. As in the controller, the withdrawal is recorded first: a leader that is
+/// still at work finds the record changed, and deletes no node whose replacement is taken away here.
 pub(super) async fn undo(client: &Client, rate: &TokenBucket, done: &mut Vec<Cleaned>) -> anyhow::Result<()> {
     let done = &Mutex::new(done);
     for _ in 0..PASSES {
-        let actions = actions(client).await?;
+        let actions = look(client).await?.as_ref().map(actions).unwrap_or_default();
         if actions.is_empty() {
             return Ok(());
         }
         let written = in_order(&actions, |action| async move {
-            let Some(cleaned) = cleaned(action) else { return Ok(()) };
             rate.take().await;
-            if bounded(cleaned.to_string(), perform(client, action)).await? {
-                done.lock().push(cleaned);
+            let (kind, name) = target(action);
+            if bounded(format!("{kind} {name}"), perform(client, action)).await? {
+                done.lock().extend(cleaned(action));
             }
             Ok(())
         });
@@ -50,28 +54,32 @@ pub(super) async fn undo(client: &Client, rate: &TokenBucket, done: &mut Vec<Cle
     bail!("after {PASSES} passes a consolidation is still under way: is consolidation.mode still Execute?")
 }
 
-async fn actions(client: &Client) -> anyhow::Result<Vec<Action>> {
-    let claims = match all(&node_claims(client), "NodeClaims", |claim| Ok(claim_view(&read(claim)?))).await {
-        Ok(claims) => claims,
+fn actions(seen: &Seen) -> Vec<Action> {
+    match next(&Input { seen, executes: false, refusal: None, verdict: None, now: Clock::wall() }) {
+        Next::Write(actions) => actions,
+        Next::Idle | Next::Wait | Next::Validate(_) => Vec::new(),
+    }
+}
+
+async fn look(client: &Client) -> anyhow::Result<Option<Seen>> {
+    let seen = async {
+        let claims = all(&node_claims(client), "NodeClaims", |claim| Ok(claim_view(&read(claim)?))).await?;
+        let nodes = all(&nodes(client), "nodes", |node| Ok(node_view(&read(node)?))).await?;
+        let plan = bounded(OBJECT.to_owned(), Api::<ConsolidationPlan>::all(client.clone()).get_opt(NAME)).await?;
+        let mut seen = Seen { nodes, claims, ..recorded(plan.as_ref()) };
+        look_at_pods(client, &mut seen).await.map(|()| seen)
+    };
+    match seen.await {
+        Ok(seen) => Ok(Some(seen)),
         // Without Karpenter there is no command.
-        Err(ApplyError::Gone { .. }) => return Ok(Vec::new()),
+        Err(ApplyError::Gone { .. }) => Ok(None),
         // The chart grants this only where commands may have been carried out.
         Err(ApplyError::Forbidden { message, .. }) => {
             tracing::info!(%message, "what a consolidation may have left is passed over");
-            return Ok(Vec::new());
+            Ok(None)
         }
-        Err(error) => return Err(unreadable(error)),
-    };
-    let plans: Api<ConsolidationPlan> = Api::all(client.clone());
-    let mut seen = recorded(bounded(OBJECT.to_owned(), plans.get_opt(NAME)).await.map_err(unreadable)?.as_ref());
-    seen.claims = claims;
-    seen.nodes = all(&nodes(client), "nodes", |node| Ok(node_view(&read(node)?))).await.map_err(unreadable)?;
-    look_at_pods(client, &mut seen).await.map_err(unreadable)?;
-    seen.execution.iter_mut().for_each(|execution| execution.step = Step::Withdrawing);
-    Ok(match next(&Input { seen: &seen, executes: false, refusal: None, verdict: None, now: Clock::wall() }) {
-        Next::Write(actions) => actions,
-        Next::Idle | Next::Wait | Next::Validate(_) => Vec::new(),
-    })
+        Err(error) => Err(unreadable(error).context("with --keep-consolidation this is passed over")),
+    }
 }
 
 async fn all<V>(
@@ -97,11 +105,15 @@ async fn all<V>(
 /// Absent for what takes nothing away.
 fn cleaned(action: &Action) -> Option<Cleaned> {
     let key = match action {
-        Action::Record { .. } => "status.execution",
+        Action::Record { execution: None, .. } => "status.execution",
         Action::Untaint { .. } => CONSOLIDATING,
         Action::UnlabelNode(_) | Action::UnlabelNodeClaim(_) => REPLACEMENT,
         Action::DeleteReplacement(_) => "the unused replacement itself",
-        Action::Taint { .. } | Action::CreateNodeClaim(_) | Action::DeleteSource { .. } | Action::Event(_) => {
+        Action::Record { .. }
+        | Action::Taint { .. }
+        | Action::CreateNodeClaim(_)
+        | Action::DeleteSource { .. }
+        | Action::Event(_) => {
             return None;
         }
     };

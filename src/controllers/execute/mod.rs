@@ -1,6 +1,7 @@
 //! The loop of the mode `Execute`: it chooses one command at a time and carries it out, as `belay_decide::consolidation` says.
 //! In the mode `Advise` it only undoes what it finds.
 
+mod basis;
 mod look;
 mod simulate;
 
@@ -32,6 +33,9 @@ const ECHO: Duration = Duration::from_millis(250);
 
 /// After a read or write that failed.
 const RETRY: Duration = Duration::from_secs(5);
+
+/// After a write that the mode has no right to: it is the cleanup Job's then, or a person's.
+const WITHOUT_RIGHTS: Duration = Duration::from_mins(5);
 
 /// Where nothing can go: as often as Karpenter looks (`pkg/controllers/disruption/controller.go`) while the cluster changes.
 const IDLE: Duration = Duration::from_secs(10);
@@ -106,6 +110,10 @@ impl Loop {
             if error.is_benign() {
                 tracing::debug!(%error, "looking again");
                 return Again::After(ECHO);
+            }
+            if !self.executes && matches!(error, ApplyError::Forbidden { .. }) {
+                tracing::warn!(%error, "what is left of a consolidation may not be undone in this mode; run belay cleanup");
+                return Again::After(WITHOUT_RIGHTS);
             }
             tracing::warn!(%error, "a consolidation cannot go on, trying again");
             Again::After(RETRY)

@@ -1,5 +1,6 @@
 //! What the loop asks the planner: which command comes next, and whether one still holds.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use belay_decide::consolidation::{Needs, Question, Reason, Replacement, Verdict, Withdrawal, node_claim};
@@ -9,13 +10,15 @@ use belay_simulate::plan::{
     CommandReport, Invalid, NodeClaimNeeds, Objection, PlanOptions, RefusedPool, Replaced, choose_command,
     disregard_taint, refused_pools, unread_for_commands, validate,
 };
+use parking_lot::Mutex;
 use serde_json::json;
 
 use super::Loop;
+use super::basis::Basis;
 use crate::api::execution::Refused;
 use crate::cluster::apply::{ApplyError, bounded};
 use crate::cluster::clock::Clock;
-use crate::cluster::commands::{live_pods, node_pools};
+use crate::cluster::commands::node_pools;
 
 impl Loop {
     /// The options with the pods that are busy when it is called, which is on the planner's thread. Absent while it is not
@@ -56,29 +59,29 @@ impl Loop {
         else {
             return Ok(None);
         };
-        let (sources, nodes) = (question.nodes.clone(), question.nodes.clone());
+        let (asked, nodes, basis) = (question.clone(), question.nodes.clone(), Arc::<Mutex<Basis>>::default());
         let launch = question.launch.as_ref();
         let replaced = launch.map_or(Replaced::ByNothingNew, |new| Replaced::ByNodeOf(new.node_pool.clone()));
+        let noted = Arc::clone(&basis);
         let edit = move |object: &mut Object| {
-            disregard_taint(object, &sources);
+            noted.lock().note(&asked, object);
+            disregard_taint(object, &asked.nodes);
             true
         };
         let job = move |cluster: &Cluster, _: &mut dyn FnMut() -> bool| match unread_for_commands(cluster) {
             Some(why) => Err(Reason::NoCandidate.because(why)),
             None => validate(cluster, &options(), &nodes, &replaced).map_err(withdrawal),
         };
-        let valid = match self.planner.on_cluster(edit, job).await {
-            Some(Ok(valid)) => valid,
+        let needs = match self.planner.on_cluster(edit, job).await {
+            Some(Ok(needs)) => needs,
             Some(Err(withdrawal)) => return Ok(Some(Err(withdrawal))),
             None => return Ok(None),
         };
-        // Pods and nodes come by two watches: one may have landed before the taint, and not have been simulated.
-        for node in &question.nodes {
-            if live_pods(&self.shared.client, node).await?.iter().any(|pod| !valid.pods.contains(pod)) {
-                return Ok(None);
-            }
+        let basis = std::mem::take(&mut *basis.lock());
+        if !basis.is_current(&self.shared.client).await? {
+            return Ok(None);
         }
-        match launch.zip(valid.needs) {
+        match launch.zip(needs) {
             Some((replacement, needs)) => self.node_claim(replacement, needs).await.map(Some),
             None => Ok(Some(Ok(None))),
         }

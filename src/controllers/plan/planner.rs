@@ -81,6 +81,7 @@ impl Planner {
         let _cancel_when_dropped = cancelled.clone().drop_guard();
         let work = move || {
             let _turn = turn;
+            give_way();
             let mut builder = Builder::default();
             builder.instance_types(types);
             let result = fill(&mut builder, entries, &about, edit).and_then(|()| {
@@ -177,6 +178,18 @@ async fn look_after(cache: &Cache) {
             drop(cache.besides().await);
         }
         tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// Lets the process' other threads go first where they want the core that this one has. On Linux each thread has a niceness of
+/// its own (`setpriority(2)`).
+fn give_way() {
+    /// About a tenth of the weight of the others: a plan still ends on a core that is never idle.
+    #[cfg(target_os = "linux")]
+    const NICENESS: i32 = 10;
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::process::nice(NICENESS) {
+        tracing::debug!(%error, "the planner's thread keeps its priority");
     }
 }
 

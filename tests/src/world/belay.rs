@@ -333,6 +333,8 @@ fn binary() -> anyhow::Result<PathBuf> {
     let output = Command::new(cargo)
         .current_dir(workspace())
         .args(["build", "--quiet", "--package", "belay", "--bin", "belay"])
+        // A benchmark measures the release.
+        .args((!cfg!(debug_assertions)).then_some("--release"))
         .arg("--message-format=json-render-diagnostics")
         .output()
         .context("cannot run cargo")?;

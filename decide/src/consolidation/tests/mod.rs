@@ -10,7 +10,7 @@ use world::{Fault, SOURCES, World};
 /// No write has this number.
 const NEVER: usize = 0;
 
-const FAULTS: [Fault; 13] = [
+const FAULTS: [Fault; 14] = [
     Fault::None,
     Fault::ApiServerAway,
     Fault::NeverLaunched,
@@ -22,6 +22,7 @@ const FAULTS: [Fault; 13] = [
     Fault::PlanDeleted,
     Fault::ModeChanged,
     Fault::TaintRemoved,
+    Fault::AnnotatedAndNeverInitialized,
     Fault::DeletionRefused,
     Fault::SourceSucceeded,
 ];
@@ -80,6 +81,7 @@ fn what_fails_while_the_replacement_starts_keeps_the_nodes_and_is_told_once() {
         (Fault::BudgetCloses, Reason::NoBudget),
         (Fault::ModeChanged, Reason::ModeChanged),
         (Fault::TaintRemoved, Reason::TaintRemoved),
+        (Fault::AnnotatedAndNeverInitialized, Reason::NoCandidate),
         (Fault::DeletionRefused, Reason::WriteRefused),
         (Fault::SourceSucceeded, Reason::NoCandidate),
     ];
@@ -98,6 +100,27 @@ fn a_leader_that_finds_a_command_half_deleted_looks_again_before_it_deletes_the_
     const HALF: usize = 6;
     assert_eq!(World::run(false, Fault::BudgetCloses, HALF, HALF).nodes(), ["n2"]);
     assert_eq!(World::run(false, Fault::ApiServerAway, HALF, NEVER).withdrawn, [Reason::TimedOut]);
+}
+
+#[test]
+fn who_undoes_a_command_beside_its_leader_never_takes_the_replacement_of_nodes_that_are_about_to_be_deleted() {
+    let node = |name: &str| NodeView { name: name.into(), provider_id: name.into(), ..NodeView::default() };
+    let old = NodeClaimView { object: world::object("c1"), ..world::claim("n1", "n1") };
+    let new = NodeClaimView { is_replacement: true, ..world::claim("new", "new") };
+    let undone = |step| {
+        let mut execution = Execution { step, ..ended("a", None) };
+        execution.sources[0].uid.clone_from(&old.object.uid);
+        let (nodes, claims) = (vec![node("n1"), node("new")], vec![old.clone(), new.clone()]);
+        let seen = Seen { plan: Some(world::object("cluster")), execution: Some(execution), nodes, claims };
+        let input = Input { seen: &seen, executes: false, refusal: None, verdict: None, now: Timestamp::UNIX_EPOCH };
+        let Next::Write(actions) = next(&input) else { panic!("nothing is undone") };
+        actions
+    };
+    // The record has a precondition, so the leader's own fails after it.
+    assert!(matches!(&undone(Step::Launching)[..], [Action::Record { execution: Some(_), .. }, Action::Event(_)]));
+    let left = undone(Step::Deleting);
+    assert!(left.contains(&Action::UnlabelNodeClaim("new".into())), "{left:?}");
+    assert!(!left.iter().any(|action| matches!(action, Action::DeleteReplacement(_))), "{left:?}");
 }
 
 fn ended(pool: &str, withdrawal: Option<Reason>) -> Execution {

@@ -22,6 +22,7 @@ pub(super) enum Fault {
     PlanDeleted,
     ModeChanged,
     TaintRemoved,
+    AnnotatedAndNeverInitialized,
     DeletionRefused,
     SourceSucceeded,
 }
@@ -43,7 +44,7 @@ pub(super) struct World {
     second: i64,
 }
 
-fn object(name: &str) -> ObjectRef {
+pub(super) fn object(name: &str) -> ObjectRef {
     ObjectRef {
         namespace: String::new(),
         name: name.to_owned(),
@@ -52,7 +53,7 @@ fn object(name: &str) -> ObjectRef {
     }
 }
 
-fn claim(name: &str, provider_id: &str) -> NodeClaimView {
+pub(super) fn claim(name: &str, provider_id: &str) -> NodeClaimView {
     let (object, provider_id, is_old) = (object(name), provider_id.to_owned(), !provider_id.is_empty());
     NodeClaimView { object, provider_id, is_deleting: false, is_initialized: is_old, is_replacement: !is_old }
 }
@@ -156,6 +157,7 @@ impl World {
             Fault::ApiServerAway => self.away_until = self.second + 400,
             Fault::PlanDeleted => (self.api.plan, self.api.execution) = (None, None),
             Fault::TaintRemoved => self.node("n1", |node| node.is_tainted = false),
+            Fault::AnnotatedAndNeverInitialized => self.node("n2", |node| node.do_not_disrupt = true),
             Fault::SourceSucceeded => {
                 if let Some(claim) = self.api.claims.iter_mut().find(|claim| claim.object.name == "n2") {
                     claim.object.uid = "successor".into();
@@ -223,7 +225,7 @@ impl World {
                 let (name, provider_id) = ("new".to_owned(), claim.provider_id.clone());
                 nodes.push(NodeView { name, provider_id, is_replacement: true, ..NodeView::default() });
             } else {
-                claim.is_initialized = fault != Fault::NeverInitialized;
+                claim.is_initialized = !matches!(fault, Fault::NeverInitialized | Fault::AnnotatedAndNeverInitialized);
             }
         }
         for node in &mut *nodes {

@@ -30,7 +30,7 @@ fn too_large() -> Scene {
     handed_over(scene).node("n1", "a", &tainted()).pod("web-1", "n1", "1500m", &json!({}))
 }
 
-fn check(scene: &Scene, replaced: &Replaced) -> Result<Valid, Invalid> {
+fn check(scene: &Scene, replaced: &Replaced) -> Result<Option<NodeClaimNeeds>, Invalid> {
     let (mut builder, nodes) = (scene.builder(), ["n1".to_owned()]);
     for mut object in scene.objects.iter().map(object_of) {
         disregard_taint(&mut object, &nodes);
@@ -97,7 +97,7 @@ fn a_node_with_belays_taint_takes_no_pod_and_a_busy_pod_keeps_its_node() {
 #[test]
 fn a_command_holds_until_something_changes_that_it_counted_on() {
     let scene = || handed_over(three_nodes()).change("n1", &tainted());
-    assert_eq!(check(&scene(), &Replaced::ByNothingNew).unwrap().pods, ["shop/web-1"]);
+    assert_eq!(check(&scene(), &Replaced::ByNothingNew), Ok(None));
     let table = [
         (scene().change("a", &budgets(&json!([{"nodes": "100%"}]))), Objection::NotHandedOver),
         (scene().change("a", &budgets(&json!([handing_over(), {"nodes": "0"}]))), Objection::NoBudget),
@@ -114,7 +114,7 @@ fn a_replacement_asks_for_the_cheaper_types_and_what_its_pods_need() {
     let teams = json!([{"key": "team", "operator": "In", "values": ["y", "x"]}]);
     let scene = too_large().change("a", &json!({"spec": {"template": {"spec": {"requirements": teams}}}}));
     let scene = scene.daemon_set("logs", "100m", &json!({}));
-    let needs = check(&scene, &Replaced::ByNodeOf("a".into())).unwrap().needs.unwrap();
+    let needs = check(&scene, &Replaced::ByNodeOf("a".into())).unwrap().unwrap();
     let expected = [
         Requirement::one_of("karpenter.sh/capacity-type", ["on-demand"]),
         Requirement::one_of("karpenter.sh/nodepool", ["a"]),

@@ -1,11 +1,10 @@
-//! What `consolidation.mode: Advise` adds to a controller: the planner's cache, and a plan beside the other work.
+//! What `consolidation.mode: Advise` adds to a controller's memory: the planner's cache, and a plan.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use belay::cluster::objects::Objects;
 use belay::cluster::watch::Sink as _;
-use belay_decide::policy::DefaultPolicy;
 use belay_simulate::objects::{Kind, Node, Pod};
 use belay_simulate::plan::{PlanOptions, plan};
 use belay_simulate::{Builder, Options};
@@ -13,7 +12,7 @@ use serde_json::json;
 
 use crate::cluster::{Size, filled, node_json, now, pod_json, read};
 use crate::memory::{self, Resident, status};
-use crate::table::{Table, Times, millis};
+use crate::table::Table;
 
 /// By which a child is told to fill the caches and to plan.
 pub(crate) const CHILD: &str = "plan-beside-caches";
@@ -23,14 +22,8 @@ const POOLS: usize = 9;
 /// Pods, and the most that the whole program may need with them, in MiB.
 const TARGETS: [(usize, f64); 2] = [(10_000, 64.0), (50_000, 128.0)];
 
-/// On 500 nodes.
-const ASKED: Size = Size { pods: 15_000 };
-
 /// What a search needs it has by then.
 const DEADLINE: Duration = Duration::from_secs(5);
-
-/// Between two questions: a thousand a second.
-const PAUSE: Duration = Duration::from_millis(1);
 
 pub(crate) fn measure(table: &mut Table) {
     for (pods, most) in TARGETS {
@@ -41,21 +34,6 @@ pub(crate) fn measure(table: &mut Table) {
             }
             Err(problem) => table.note(&format!("a plan of {pods} pods"), format!("not measured: {problem}")),
         }
-    }
-    let ((index, _), objects) = (filled(ASKED), cache(ASKED));
-    let default = DefaultPolicy::default();
-    let ask = || {
-        let begun = Instant::now();
-        std::thread::sleep(PAUSE);
-        index.victim("team-0", "service-0-6d4cf56db6-00000", &default, true, |facts| facts.victim.is_some());
-        millis(begun.elapsed().saturating_sub(PAUSE))
-    };
-    let planner = std::thread::spawn(move || planned(&objects));
-    let beside: Vec<f64> = std::iter::from_fn(|| (!planner.is_finished()).then(ask)).collect();
-    let alone: Vec<f64> = beside.iter().map(|_| ask()).collect();
-    for (times, how) in [(alone, "without a plan"), (beside, "beside a plan of 500 nodes in 9 pools")] {
-        let what = format!("a thread wakes and looks a victim up, 99 of 100, {how}");
-        table.note(&what, format!("{:.3} ms", Times::from(times).percentile(99)));
     }
 }
 

@@ -1,0 +1,90 @@
+//! What a validation counted on, to be held against the API server before anything is done about it.
+//!
+//! Each kind comes by a watch of its own, and any of them may be late. Who annotates a node or a pod, or closes a budget, and
+//! has the API server's answer must be able to rely on it.
+
+use std::collections::BTreeMap;
+
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
+use belay_decide::consolidation::{NodeView, Question};
+use belay_simulate::objects::{NodePool, Object};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::Client;
+
+use crate::cluster::apply::ApplyError;
+use crate::cluster::commands::{live_node, live_pods, live_pool, node_view};
+
+/// The nodes of a question, their pools and their pods, as they were simulated.
+#[derive(Debug, Default)]
+pub(super) struct Basis {
+    nodes: Vec<NodeView>,
+    pools: Vec<NodePool>,
+    /// `karpenter.sh/do-not-disrupt`, by the pods' UIDs.
+    pods: BTreeMap<String, Option<String>>,
+}
+
+impl Basis {
+    /// Notes an object that is simulated, where the question is about it.
+    pub(super) fn note(&mut self, question: &Question, object: &Object) {
+        match object {
+            Object::Node(node) if question.nodes.contains(&node.metadata.name) => self.nodes.push(node_view(node)),
+            Object::NodePool(pool) if question.node_pools.contains(&pool.metadata.name) => {
+                self.pools.push(NodePool::clone(pool));
+            }
+            Object::Pod(pod) if question.nodes.contains(&pod.spec.node_name) => {
+                self.pods.insert(pod.metadata.uid.clone(), pod.metadata.annotation(DO_NOT_DISRUPT).map(str::to_owned));
+            }
+            _ => {}
+        }
+    }
+
+    /// The API server says the same now, but for pods that have left.
+    pub(super) async fn is_current(&self, client: &Client) -> Result<bool, ApplyError> {
+        for pool in &self.pools {
+            if live_pool(client, &pool.metadata.name).await?.is_none_or(|live| live.spec != pool.spec) {
+                return Ok(false);
+            }
+        }
+        for node in &self.nodes {
+            if live_node(client, &node.name).await?.as_ref() != Some(node)
+                || !live_pods(client, &node.name).await?.iter().all(|pod| self.has(pod))
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn has(&self, pod: &ObjectMeta) -> bool {
+        let annotation = pod.annotations.as_ref().and_then(|all| all.get(DO_NOT_DISRUPT));
+        pod.uid.as_ref().and_then(|uid| self.pods.get(uid)).is_some_and(|simulated| simulated.as_ref() == annotation)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use belay_simulate::objects::Pod;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_pod_was_simulated_only_with_the_same_uid_and_the_same_annotation_on_one_of_the_nodes() {
+        let question = Question { nodes: vec!["n1".into()], node_pools: Vec::new(), launch: None, started: None };
+        let meta = |uid: &str, annotations: Value| json!({"name": "db-0", "uid": uid, "annotations": annotations});
+        let mut basis = Basis::default();
+        for (uid, node) in [("old", "n1"), ("elsewhere", "n2")] {
+            let pod = json!({"metadata": meta(uid, json!({})), "spec": {"nodeName": node}});
+            basis.note(&question, &serde_json::from_value::<Pod>(pod).unwrap().into());
+        }
+        let table = [
+            (meta("old", json!({"other": "1"})), true),
+            (meta("old", json!({DO_NOT_DISRUPT: "true"})), false),
+            (meta("successor", json!({})), false),
+            (meta("elsewhere", json!({})), false),
+        ];
+        for (live, expected) in table {
+            assert_eq!(basis.has(&serde_json::from_value(live.clone()).unwrap()), expected, "{live}");
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! What `consolidation.mode: Advise` costs a cluster of 500 nodes in 9 pools, on the real control plane: writes at rest, and the
+//! time in which an eviction is held. `cargo xtask bench advise` runs it.
+
+#![allow(dead_code, reason = "the table is that of all benchmarks, and not every word is needed here")]
+
+#[path = "../../benches/figures/table.rs"]
+mod table;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{bail, ensure};
+use belay_e2e::metrics;
+use belay_e2e::node_agent::SIMULATED;
+use belay_e2e::world::{Belay, Namespace, USERS, policy, test_alone};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use k8s_openapi::api::core::v1::{Node, Pod};
+use kube::Api;
+use kube::api::{EvictParams, Patch, PatchParams, PostParams};
+use serde_json::{Value, json};
+use table::{Table, Times, millis};
+
+const NODES: usize = 500;
+const POOLS: usize = 9;
+const PODS_PER_NODE: usize = 6;
+const SOON: Duration = Duration::from_mins(3);
+
+/// Longer than the pause between two plans is by default.
+const REST: Duration = Duration::from_secs(70);
+
+/// Each mode has so many turns, in alternation, so that a drift of the machine meets both.
+const TURNS: usize = 3;
+
+/// Evictions in a turn, and the time between two.
+const EVICTIONS: (u32, Duration) = (1000, Duration::from_millis(20));
+
+/// What two measurements of the same mode differ by.
+const NOISE: f64 = 1.1;
+
+/// A plan each second, sixty times as often as by default.
+fn values(mode: &str) -> Value {
+    json!({"consolidation": {"mode": mode, "interval": "1s"}})
+}
+
+/// Nodes that are half full.
+async fn fill(ns: &Namespace) -> anyhow::Result<()> {
+    let (nodes, pods) = (&Api::<Node>::all(ns.client()), &ns.api::<Pod>());
+    let make = async |number: usize| {
+        let (name, params) = (format!("node-{number}"), PostParams::default());
+        let labels = json!({"eks.amazonaws.com/nodegroup": format!("pool-{}", number % POOLS), "kubernetes.io/hostname": name,
+            "topology.kubernetes.io/zone": format!("zone-{}", number % 4), "eks-node-viewer/instance-price": "0.25",
+            "node.kubernetes.io/instance-type": "m8", SIMULATED: "true"});
+        let has = json!({"cpu": "8", "memory": "32Gi", "pods": "110"});
+        let node =
+            json!({"metadata": {"name": name, "labels": labels}, "status": {"capacity": has, "allocatable": has}});
+        nodes.create(&params, &serde_json::from_value(node)?).await?;
+        for pod in 0..PODS_PER_NODE {
+            let container = json!({"name": "main", "image": "idle", "resources": {"requests": {"cpu": "650m"}}});
+            let pod = json!({"metadata": {"name": format!("{name}-{pod}")}, "spec": {"nodeName": name, "containers": [container]}});
+            pods.create(&params, &serde_json::from_value(pod)?).await?;
+        }
+        anyhow::Ok(())
+    };
+    stream::iter(0..NODES).map(make).buffer_unordered(4).try_collect::<()>().await?;
+    ns.eventually("all pods run", 3 * SOON, async || {
+        let waiting =
+            pods.list_metadata(&kube::api::ListParams::default().fields("status.phase!=Running").limit(1)).await?;
+        ensure!(waiting.items.is_empty(), "some do not");
+        Ok(())
+    })
+    .await
+}
+
+async fn plans(belay: &Belay) -> anyhow::Result<f64> {
+    metrics::sum(&belay.metrics(&belay.leader().await?).await?, "belay_plan_duration_seconds_count", "")
+}
+
+/// Milliseconds until the API server has answered, while a node changes twice a second.
+async fn held(ns: &Namespace, victim: &str) -> anyhow::Result<Vec<f64>> {
+    let (pods, nodes) = (ns.api::<Pod>(), Api::<Node>::all(ns.client()));
+    let (mut times, mut ticks) = (Vec::new(), tokio::time::interval(EVICTIONS.1));
+    for number in 0..EVICTIONS.0 {
+        if number % 25 == 0 {
+            let patch = Patch::Merge(json!({"metadata": {"labels": {"turn": number.to_string()}}}));
+            nodes.patch("node-0", &PatchParams::default(), &patch).await?;
+        }
+        ticks.tick().await;
+        let begun = Instant::now();
+        match pods.evict(victim, &EvictParams::default()).await {
+            Err(kube::Error::Api(status)) if status.message.contains("belay: holding") => {
+                times.push(millis(begun.elapsed()))
+            }
+            other => bail!("the eviction was not held: {other:?}"),
+        }
+    }
+    Ok(times)
+}
+
+async fn measure(ns: &Namespace) -> anyhow::Result<Table> {
+    let (mut table, belay) = (Table::default(), ns.cluster().install_belay(values("Advise")).await?);
+    ns.nodes(1).await?;
+    let web = ns.web("web").create().await?;
+    web.available(SOON).await?;
+    let victim = web.only_pod().await?;
+    ns.apply(&policy("web", "readinessDeadlineSeconds: 3600")).await?;
+    // Its replacement has no node, so it is held to the end.
+    ns.cordon(&victim.node).await?;
+    fill(ns).await?;
+    ns.eventually("the plan is that of all nodes", SOON, async || {
+        let status = &ns.get("consolidationplan", "cluster").await?["status"];
+        ensure!(status["exhausted"] == true && status["total"]["nodes"].as_u64() > Some(100), "{}", status["total"]);
+        Ok(())
+    })
+    .await?;
+
+    let writes = || {
+        anyhow::Ok(
+            ns.cluster()
+                .writes_by(USERS)?
+                .iter()
+                .filter(|it| it.resource != "leases" && !it.dry_run && it.code < 300)
+                .count(),
+        )
+    };
+    let before = writes()?;
+    tokio::time::sleep(REST).await;
+    let what =
+        format!("Advise on {NODES} nodes in {POOLS} pools at rest, writes in {} s but for the Lease", REST.as_secs());
+    table.at_most(&what, (writes()? - before) as f64, 0.0, "writes");
+
+    let (mut off, mut advise, mut planned) = (Vec::new(), Vec::new(), 0.0);
+    for _ in 0..TURNS {
+        for (mode, times) in [("Off", &mut off), ("Advise", &mut advise)] {
+            belay.upgrade(values(mode)).await?;
+            belay.whole(SOON).await?;
+            belay.held_by_all(ns, &victim.name, SOON).await?;
+            ns.eventually("the first plan is made", SOON, async || {
+                ensure!(mode == "Off" || plans(&belay).await? > 0.0);
+                Ok(())
+            })
+            .await?;
+            let before = plans(&belay).await?;
+            times.extend(held(ns, &victim.name).await?);
+            planned += plans(&belay).await? - before;
+        }
+    }
+    let (off, advise) = (Times::from(off), Times::from(advise));
+    for (percentile, name) in [(50, "median"), (99, "99 of 100")] {
+        let (without, with) = (off.percentile(percentile), advise.percentile(percentile));
+        let what = format!(
+            "an eviction is held, through the API server, {name}: {with:.2} ms beside {planned} plans, {without:.2} ms with the mode Off"
+        );
+        table.at_most(&what, with / without, NOISE, "times as long");
+    }
+    Ok(table)
+}
+
+fn main() {
+    test_alone("advise", async |ns: &Namespace| {
+        print!("{}", measure(ns).await?);
+        Ok(())
+    });
+}

@@ -1,0 +1,186 @@
+//! A command outlives its leaders, and the API server.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use belay_e2e::admission::Webhook;
+use belay_e2e::karpenter::{Karpenter, Pool};
+use belay_e2e::world::{Belay, Namespace, USERS, test_on};
+use serde_json::{Value, json};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::scene::{PATIENCE, cluster};
+use crate::stage::{
+    ensure_nothing_is_left, install, kill_the_leader, launching, open, singleton, start_node, start_nodes, status,
+};
+
+/// A write of Belay's that waits in the API server, in words; it is made if the sender says so.
+type Asked = (String, oneshot::Sender<()>);
+
+/// How often is looked for a node to start, or for the end, while nothing is written.
+const LOOK: Duration = Duration::from_millis(500);
+
+/// In their order. The first command ends after the step that precedes the creation of its replacement, since the next leader
+/// cannot know whether that was asked for.
+const WRITES: [&str; 12] = [
+    "record: none to Tainting",
+    "Node: tainted",
+    "record: Tainting to Launching",
+    "NodeClaim: CREATE",
+    "record: Launching to Withdrawing",
+    "Node: not tainted",
+    "record: Withdrawing to none",
+    "record: Launching to Deleting",
+    "NodeClaim: DELETE",
+    "Node: unlabelled",
+    "NodeClaim: UPDATE",
+    "record: Deleting to none",
+];
+
+/// Absent for a write that is none of a command's, or repeats its step.
+fn in_words(request: &Value) -> Option<String> {
+    let (old, new) = (&request["oldObject"], &request["object"]);
+    let step = |plan: &Value| plan["status"]["execution"]["step"].as_str().unwrap_or("none").to_owned();
+    let is_tainted = |node: &Value| node["spec"]["taints"].to_string().contains("belay.dev/consolidating");
+    match request["kind"]["kind"].as_str()? {
+        "ConsolidationPlan" => (step(old) != step(new)).then(|| format!("record: {} to {}", step(old), step(new))),
+        "Node" if is_tainted(new) => Some("Node: tainted".to_owned()),
+        "Node" if is_tainted(old) => Some("Node: not tainted".to_owned()),
+        "Node" => Some("Node: unlabelled".to_owned()),
+        kind => Some(format!("{kind}: {}", request["operation"].as_str()?)),
+    }
+}
+
+/// Has each write of a command wait for the test.
+async fn intercept(ns: &Namespace) -> anyhow::Result<(Webhook, mpsc::UnboundedReceiver<Asked>)> {
+    let (sender, asked) = mpsc::unbounded_channel();
+    let refusal = move |request: Value| {
+        let sender = sender.clone();
+        async move {
+            if request["dryRun"] == true {
+                return Some(json!({"code": 400, "message": "intercepted"}));
+            }
+            let (allow, allowed) = oneshot::channel();
+            sender.send((in_words(&request)?, allow)).ok()?;
+            allowed.await.err().map(|_| json!({"code": 503, "message": "who asked has died"}))
+        }
+    };
+    let webhook = Webhook::serve(ns, "writes", refusal).await?;
+    let rule = json!({"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"],
+        "resources": ["nodes", "nodeclaims", "consolidationplans/status"]});
+    let of_belay = format!("request.userInfo.username.startsWith('{USERS}') || request.dryRun");
+    let configuration = json!({
+        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration", "metadata": {"name": "writes"},
+        "webhooks": [{"name": "writes.example.com", "clientConfig": webhook.client_config, "rules": [rule],
+            "matchConditions": [{"name": "belay", "expression": of_belay}],
+            "admissionReviewVersions": ["v1"], "sideEffects": "None", "timeoutSeconds": 30}],
+    });
+    ns.apply(&configuration.to_string()).await?;
+    ns.eventually("writes are intercepted", PATIENCE, async || {
+        let exit = ns.kubectl(["label", "node/system-1", "probe=1", "--dry-run=server"]).output().await?;
+        ensure!(exit.text().contains("intercepted"), "{exit}");
+        Ok(())
+    })
+    .await?;
+    Ok((webhook, asked))
+}
+
+async fn is_replaced(ns: &Namespace, pool: &Pool<'_>, old: &str) -> anyhow::Result<()> {
+    let nodes = pool.nodes().await?;
+    ensure!(matches!(&nodes[..], [node] if node.metadata.name.as_deref() != Some(old)), "{} nodes", nodes.len());
+    ensure_nothing_is_left(ns).await
+}
+
+/// Kills the leader whenever it is about to make a write that none has tried before, which is just after the write before.
+#[test]
+fn a_command_is_completed_or_undone_by_the_next_leader_after_every_single_write() {
+    let cluster = cluster();
+    test_on(&cluster, "leaders", async |ns: &Namespace| {
+        let _karpenter = Karpenter::start(&cluster, &[]).await?;
+        let named = [ns];
+        let (belay, (pool, web)) = tokio::try_join!(install(&cluster, &named), singleton(ns))?;
+        let (old, (_webhook, mut asked)) = (web.only_pod().await?.node, intercept(ns).await?);
+        open(ns, true).await?;
+
+        let (mut tried, mut passed) = (Vec::new(), BTreeSet::new());
+        let work = async {
+            while tried.len() < WRITES.len() || is_replaced(ns, &pool, &old).await.is_err() {
+                let Ok(write) = tokio::time::timeout(LOOK, asked.recv()).await else {
+                    // Karpenter may have changed the node meanwhile; then it is met again.
+                    drop(start_node(ns).await);
+                    continue;
+                };
+                let (write, allow) = write.context("the webhook has ended")?;
+                if !tried.contains(&write) {
+                    kill_the_leader(ns, &belay).await?;
+                    tried.push(write);
+                } else if allow.send(()).is_ok() && passed.insert(write.clone()) && write.contains("Withdrawing to") {
+                    after_the_withdrawal(ns, &belay).await?;
+                }
+            }
+            anyhow::Ok(())
+        };
+        let ended = tokio::time::timeout(4 * PATIENCE, work).await;
+        ended.with_context(|| format!("the node is not replaced; tried were {tried:?}"))??;
+        ensure!(tried == WRITES, "{tried:?}");
+        web.available(PATIENCE).await?;
+        let mut made = cluster.writes_by(USERS)?;
+        made.retain(|write| write.resource == "nodeclaims" && write.verb == "create" && write.code < 300);
+        ensure!(made.len() == 1, "{made:?}");
+        Ok(())
+    });
+}
+
+/// The leader that has ended it would leave the node alone for minutes.
+async fn after_the_withdrawal(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
+    ns.eventually("nothing is left", PATIENCE, async || ensure_nothing_is_left(ns).await).await?;
+    kill_the_leader(ns, belay).await
+}
+
+#[test]
+fn karpenter_keeps_a_replacement_that_is_still_empty_and_the_command_goes_on_after_the_api_server_was_away() {
+    let cluster = cluster();
+    test_on(&cluster, "outage", async |ns: &Namespace| {
+        let karpenter = Karpenter::start(&cluster, &[]).await?;
+        let named = [ns];
+        let (belay, (pool, web)) = tokio::try_join!(install(&cluster, &named), singleton(ns))?;
+        let old = web.only_pod().await?.node;
+        open(ns, true).await?;
+        launching(ns).await?;
+
+        belay.scale(ns, "controller", 0, PATIENCE).await?;
+        let new = start_nodes(ns).await?;
+        ns.eventually("Karpenter has looked at the empty node, and says that it may not go", PATIENCE, async || {
+            let of = format!("--field-selector=reason=DisruptionBlocked,involvedObject.name={new}");
+            let told = cluster.kubectl(["get", "events", "--all-namespaces", &of]).ok().await?;
+            ensure!(told.contains("karpenter.sh/do-not-disrupt"), "{told}");
+            Ok(())
+        })
+        .await?;
+        ensure!(karpenter.decisions()?.is_empty() && status(ns).await?["execution"]["step"] == "Launching");
+
+        // The outage comes when the leader has decided to delete the node.
+        let (webhook, mut asked) = intercept(ns).await?;
+        belay.scale(ns, "controller", 2, PATIENCE).await?;
+        let waiting = tokio::time::timeout(PATIENCE, async {
+            while let Some((write, allow)) = asked.recv().await {
+                if write == "NodeClaim: DELETE" {
+                    return Some(allow);
+                }
+                allow.send(()).ok()?;
+            }
+            None
+        });
+        let waiting = waiting.await?.context("no node was to be deleted")?;
+        cluster.control_plane().lose_machine().await?;
+        drop((waiting, asked));
+        cluster.control_plane().raise_machine().await?;
+
+        ns.eventually("the node is replaced", 2 * PATIENCE, async || is_replaced(ns, &pool, &old).await).await?;
+        drop(webhook);
+        web.available(PATIENCE).await?;
+        ensure!(web.only_pod().await?.node == new, "the pod is not on the replacement");
+        Ok(())
+    });
+}

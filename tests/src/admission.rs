@@ -1,0 +1,72 @@
+//! A validating webhook that a test plays itself: it sees each write that it is registered for, and says whether that may pass.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use k8s_openapi::ByteString;
+use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
+use serde_json::{Value, json};
+use tokio_rustls::TlsAcceptor;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::world::Namespace;
+
+/// The server, behind a Service of the test's namespace; it ends when dropped.
+pub struct Webhook {
+    /// `clientConfig` for its registration.
+    pub client_config: Value,
+    _server: AbortOnDropHandle<()>,
+}
+
+impl Webhook {
+    /// Serves `refusal`, which is given the `request` of a review and answers the `status` that refuses it, or nothing.
+    ///
+    /// # Errors
+    /// When the API server refuses the Service.
+    pub async fn serve<F: Future<Output = Option<Value>> + Send + 'static>(
+        ns: &Namespace,
+        service: &str,
+        refusal: impl Fn(Value) -> F + Clone + Send + Sync + 'static,
+    ) -> anyhow::Result<Self> {
+        let certified = rcgen::generate_simple_self_signed([format!("{service}.{}.svc", ns.name())])?;
+        let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der()));
+        let config = rustls::ServerConfig::builder()
+            .with_no_client_auth()
+            .with_single_cert(vec![certified.cert.der().clone()], key)?;
+        let (acceptor, listener) = (TlsAcceptor::from(Arc::new(config)), ns.endpoint(service, 443).await?);
+        let server = tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let (acceptor, refusal) = (acceptor.clone(), refusal.clone());
+                tokio::spawn(async move {
+                    let Ok(stream) = acceptor.accept(stream).await else { return };
+                    let service = service_fn(move |request| review(request, refusal.clone()));
+                    // The API server hangs up when who asked is gone.
+                    drop(
+                        hyper::server::conn::http1::Builder::new()
+                            .serve_connection(TokioIo::new(stream), service)
+                            .await,
+                    );
+                });
+            }
+        });
+        let authority = ByteString(certified.cert.pem().into_bytes());
+        let client_config = json!({"service": {"namespace": ns.name(), "name": service}, "caBundle": authority});
+        Ok(Self { client_config, _server: AbortOnDropHandle::new(server) })
+    }
+}
+
+async fn review<F: Future<Output = Option<Value>>>(
+    request: http::Request<Incoming>,
+    refusal: impl Fn(Value) -> F,
+) -> anyhow::Result<http::Response<Full<Bytes>>> {
+    let mut review: Value = serde_json::from_slice(&request.into_body().collect().await?.to_bytes())?;
+    let uid = review["request"]["uid"].clone();
+    let status = refusal(review["request"].take()).await;
+    let response = json!({"uid": uid, "allowed": status.is_none(), "status": status});
+    let answer = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response});
+    Ok(http::Response::new(Full::new(Bytes::from(answer.to_string()))))
+}
