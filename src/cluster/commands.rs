@@ -37,7 +37,7 @@ fn of_karpenter(client: &Client, kind: &str, plural: &str) -> Api<DynamicObject>
 
 /// An object as the planner reads it.
 pub fn read<T: DeserializeOwned>(object: &DynamicObject) -> kube::Result<T> {
-    serde_json::to_value(object).and_then(serde_json::from_value).map_err(kube::Error::SerdeError)
+    serde_json::to_string(object).and_then(|json| serde_json::from_str(&json)).map_err(kube::Error::SerdeError)
 }
 
 /// The record, without nodes and NodeClaims.

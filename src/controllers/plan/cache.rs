@@ -146,13 +146,9 @@ impl Cache {
 }
 
 fn entry(objects: &Objects, kind: Kind, object: &DynamicObject) -> Entry {
-    /// An object without a copy of its fields.
-    fn read(kind: Kind, object: &DynamicObject) -> serde_json::Result<belay_simulate::objects::Object> {
-        let metadata = serde_json::to_value(&object.metadata)?;
-        let fields = object.data.as_object().into_iter().flatten().map(|(key, value)| (key.as_str(), value));
-        kind.deserialize(serde::de::value::MapDeserializer::new(fields.chain([("metadata", &metadata)])))
-    }
-    read(kind, object).map_or_else(
+    // By way of text, for which the readers of all kinds are compiled already: those for values would add megabytes.
+    let json = serde_json::to_string(object);
+    json.and_then(|json| kind.deserialize(&mut serde_json::Deserializer::from_str(&json))).map_or_else(
         |error| {
             let [namespace, name] = [&object.metadata.namespace, &object.metadata.name].map(Option::as_deref);
             Entry::unreadable(kind, namespace.unwrap_or_default(), name.unwrap_or_default(), &error.to_string())
