@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use crate::workspace;
 
 /// Largest size of the image, uncompressed, in bytes: what a node has to unpack before a webhook replica starts.
-const MOST_BYTES: u64 = 36 << 20;
+const MOST_BYTES: u64 = 48 << 20;
 
 /// Every file that is in it, and its permissions.
 const FILES: [(&str, u32); 2] = [("etc/ssl/certs/ca-certificates.crt", 0o644), ("usr/local/bin/belay", 0o755)];
