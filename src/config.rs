@@ -28,7 +28,9 @@ use crate::cluster::index::WorkloadKey;
 use crate::cluster::lease::Timing;
 pub use busy::{BusyHints, Selects};
 pub use certs::{Certs, CertsMode};
-pub use consolidation::{Consolidation, ConsolidationMode, CoverageConfig, DestinationsConfig, IsolationConfig};
+pub use consolidation::{
+    Consolidation, ConsolidationMode, CoverageConfig, DestinationsConfig, IsolationConfig, PreferencesConfig,
+};
 pub use costs::DeletionCost;
 pub use doom::Doom;
 pub use handover::{DefaultPolicyConfig, ScaleConfig};

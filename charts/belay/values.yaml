@@ -186,6 +186,10 @@ consolidation:
   deadline: 1m
   # Limits beside those of Karpenter's budgets, as `[{nodePool: general, zone: eu-west-1a, nodes: "1"}]`: so many nodes of the pool and zone may be away at once, as a number or a percentage. Without `zone` it holds for each.
   zoneBudgets: []
+  # As Karpenter's `PREFERENCE_POLICY`: `Respect`, what pods prefer counts as a rule while a new node could fulfil it; `Ignore`.
+  preferences: Respect
+  # As Karpenter's feature gate `SpotToSpotConsolidation`: spot nodes may be replaced by cheaper spot nodes.
+  spotToSpot: false
 
 probe:
   # Ask again and again, by the leading controller, whether the API server reaches the webhook (a dry-run eviction of a pod that does not exist), and tell by metrics, an Event and the log when it does not. Only where evictions are held.

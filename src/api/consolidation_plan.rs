@@ -12,8 +12,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::{ClusterResourceScope, Metadata, Resource};
 use kube::api::PostParams;
 use kube::{Api, Client};
-use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
+use schemars::transform::RecursiveTransform;
+use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -184,7 +185,14 @@ fn schema() -> Option<JSONSchemaProps> {
         settings.inline_subschemas = true;
         settings.meta_schema = None;
     });
-    let generator = settings.with_transform(kube::core::schema::StructuralSchemaRewriter).into_generator();
+    // The API server warns of a format that it does not know.
+    let counts = RecursiveTransform(|schema: &mut Schema| {
+        if schema.get("format").and_then(|format| format.as_str()).is_some_and(|format| format.starts_with("uint")) {
+            schema.insert("format".to_owned(), "int64".into());
+        }
+    });
+    let generator =
+        settings.with_transform(counts).with_transform(kube::core::schema::StructuralSchemaRewriter).into_generator();
     let mut status = generator.into_root_schema_for::<ConsolidationPlanStatus>();
     // The plan and its execution are written apart, and either may come first.
     status.remove("required");

@@ -5,14 +5,15 @@ use std::path::PathBuf;
 
 use belay_simulate::devices::Features;
 use belay_simulate::objects::Object;
-use belay_simulate::{Builder, KubernetesVersion, Options, Preferences};
-use clap::{Args, ValueEnum, ValueHint};
+use belay_simulate::{Builder, KubernetesVersion, Options};
+use clap::{Args, ValueHint};
 use jiff::Timestamp;
 
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::output::write_err;
 use super::source::SourceArgs;
 use crate::cluster::clock::Clock;
+use crate::config::PreferencesConfig;
 use crate::snapshot::{Cluster, Read, instance_types, karpenter_metrics};
 
 /// Karpenter's feature gate by which it replaces spot nodes by others.
@@ -32,9 +33,9 @@ pub(super) struct InputArgs {
     /// The label that names a node's group, where Karpenter did not make the node.
     #[arg(long, value_name = "KEY", help_heading = "Input")]
     group_label: Option<String>,
-    /// What wishes of pods count for, as Karpenter's PREFERENCE_POLICY.
-    #[arg(long, value_name = "POLICY", default_value = "Respect", help_heading = "Input")]
-    preferences: PreferencesArg,
+    /// What wishes of pods count for, as Karpenter's PREFERENCE_POLICY; by default Respect, for a plan as configured.
+    #[arg(long, value_name = "POLICY", help_heading = "Input")]
+    preferences: Option<PreferencesConfig>,
     /// Feature gates that are not as the release has them: Kubernetes' for devices, as in DRADeviceTaints=true, and
     /// Karpenter's SpotToSpotConsolidation.
     #[arg(long, value_name = "NAME=BOOL", value_delimiter = ',', value_parser = gate, help_heading = "Input")]
@@ -42,15 +43,6 @@ pub(super) struct InputArgs {
     /// The release that the cluster runs, as in 1.36; by default the API server's, else that of the newest kubelet.
     #[arg(long, value_name = "VERSION", help_heading = "Input")]
     kubernetes_version: Option<KubernetesVersion>,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-#[value(rename_all = "PascalCase")]
-enum PreferencesArg {
-    /// As a rule, as long as a new node could fulfil them.
-    Respect,
-    /// For nothing.
-    Ignore,
 }
 
 fn gate(text: &str) -> Result<(String, bool), String> {
@@ -83,16 +75,23 @@ impl InputArgs {
         input.builder.instance_types(types.unwrap_or_default().into_iter().map(Into::into).collect());
         input.now = self.at.unwrap_or(input.now);
         input.options = Options {
-            preferences: match self.preferences {
-                PreferencesArg::Respect => Preferences::Respect,
-                PreferencesArg::Ignore => Preferences::Ignore,
-            },
-            spot_to_spot: self.feature_gates.iter().rfind(|(name, _)| name == SPOT_TO_SPOT).is_some_and(|gate| gate.1),
             kubernetes_version: self.kubernetes_version.or(input.options.kubernetes_version),
             group_label: self.group_label.clone(),
             feature_gates: self.feature_gates.clone(),
+            ..input.options
         };
+        input.options = self.over(input.options);
         Ok(input)
+    }
+
+    /// These rules, but for what the flags say of Karpenter.
+    pub(super) fn over(&self, options: Options) -> Options {
+        let gate = self.feature_gates.iter().rfind(|(name, _)| name == SPOT_TO_SPOT);
+        Options {
+            preferences: self.preferences.map_or(options.preferences, Into::into),
+            spot_to_spot: gate.map_or(options.spot_to_spot, |gate| gate.1),
+            ..options
+        }
     }
 
     /// Names the gates that change nothing: a whole list may be pasted, and a slip of the pen is still seen.

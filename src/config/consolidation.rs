@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use belay_simulate::plan::{Coverage, Destinations, Isolation, PlanOptions, ZoneBudget};
+use belay_simulate::{Options, Preferences};
 use serde::Deserialize;
 
 use super::{Config, ConfigError, duration};
@@ -35,6 +36,10 @@ pub struct Consolidation {
     pub deadline: Duration,
     /// More limits than Karpenter's.
     pub zone_budgets: Vec<ZoneBudgetConfig>,
+    /// Karpenter's `PREFERENCE_POLICY`.
+    pub preferences: PreferencesConfig,
+    /// Karpenter's feature gate `SpotToSpotConsolidation`.
+    pub spot_to_spot: bool,
 }
 
 /// Keys that say what a controller does with plans. The command passes over them.
@@ -78,6 +83,8 @@ impl Default for Consolidation {
             // As long as Karpenter itself searches for several nodes.
             deadline: Duration::from_mins(1),
             zone_budgets: Vec::new(),
+            preferences: PreferencesConfig::default(),
+            spot_to_spot: false,
         }
     }
 }
@@ -182,6 +189,26 @@ impl From<DestinationsConfig> for Destinations {
     }
 }
 
+/// `preferences`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
+#[value(rename_all = "PascalCase")]
+pub enum PreferencesConfig {
+    /// As a rule, as long as a new node could fulfil them.
+    #[default]
+    Respect,
+    /// For nothing.
+    Ignore,
+}
+
+impl From<PreferencesConfig> for Preferences {
+    fn from(preferences: PreferencesConfig) -> Self {
+        match preferences {
+            PreferencesConfig::Respect => Self::Respect,
+            PreferencesConfig::Ignore => Self::Ignore,
+        }
+    }
+}
+
 /// At most so many nodes of a pool and zone away at once.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -219,6 +246,11 @@ impl Consolidation {
             }
         }
         Ok(())
+    }
+
+    /// These rules of a cluster, with what is said here of its Karpenter.
+    pub fn rules(&self, options: Options) -> Options {
+        Options { preferences: self.preferences.into(), spot_to_spot: self.spot_to_spot, ..options }
     }
 
     /// What a plan is asked for.

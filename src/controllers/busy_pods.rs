@@ -19,8 +19,10 @@ impl BusyPods {
         self.health.is_governing_known()
     }
 
-    /// Their namespaces and names. It evaluates the rules for every governed pod, so it belongs on the planner's thread.
+    /// Their namespaces and names, sorted. It evaluates the rules for every governed pod, so it belongs on the planner's thread.
     pub fn now(&self) -> Vec<(String, String)> {
-        self.index.pods_at_work(|rule| self.health.asked(rule).is_ok(), Clock::wall())
+        let mut pods = self.index.pods_at_work(|rule| self.health.asked(rule).is_ok(), Clock::wall());
+        pods.sort_unstable();
+        pods
     }
 }

@@ -71,7 +71,7 @@ async fn fill(ns: &Namespace) -> anyhow::Result<()> {
 }
 
 async fn plans(belay: &Belay) -> anyhow::Result<f64> {
-    metrics::sum(&belay.metrics(&belay.leader().await?).await?, "belay_plan_duration_seconds_count", "")
+    metrics::sum(&belay.metrics(&belay.leader().await?).await?, "belay_plans_total", "")
 }
 
 /// Milliseconds until the API server has answered, while a node changes twice a second.
@@ -87,7 +87,7 @@ async fn held(ns: &Namespace, victim: &str) -> anyhow::Result<Vec<f64>> {
         let begun = Instant::now();
         match pods.evict(victim, &EvictParams::default()).await {
             Err(kube::Error::Api(status)) if status.message.contains("belay: holding") => {
-                times.push(millis(begun.elapsed()))
+                times.push(millis(begun.elapsed()));
             }
             other => bail!("the eviction was not held: {other:?}"),
         }

@@ -30,6 +30,7 @@ fn what_cannot_work_is_refused_by_its_key() {
     for (values, key) in [
         (json!({"mode": true}), "mode"),
         (json!({"mode": "Advise", "interval": "0s"}), "interval"),
+        (json!({"deadline": "0s"}), "deadline"),
         (json!({"mode": "Advise", "instanceTypes": "kube-system/types"}), "instanceTypes"),
     ] {
         let refusal = chart::template(&json!({ "consolidation": values }), &[]).expect_err("it is refused");

@@ -1,5 +1,6 @@
 //! Underused pools shrink, and neither controller undoes what the other did.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -45,7 +46,7 @@ fn claims(cluster: &Cluster, user: &str, verb: &str, since: Timestamp) -> anyhow
     let mut writes = cluster.writes_by(user)?;
     writes
         .retain(|write| write.at >= since && write.resource == "nodeclaims" && write.verb == verb && write.code < 300);
-    Ok(writes.into_iter().map(|write| write.name).collect())
+    Ok(writes.into_iter().map(|write| write.name).collect::<BTreeSet<_>>().into_iter().collect())
 }
 
 #[test]

@@ -35,10 +35,11 @@ fn instance_type(cpus: u32) -> Value {
     })
 }
 
-/// The chart's values. Each pool is searched for itself, or one command would do for all of them.
+/// The chart's values. Of several pools each is searched for itself, or one command would do for all of them.
 pub(crate) fn values(mode: &str, pools: &[&Namespace]) -> Value {
     let pools: Vec<&str> = pools.iter().map(|ns| ns.name()).collect();
-    json!({"consolidation": {"mode": mode, "executeNodePools": pools, "instanceTypes": "types", "coverage": "NodePool"}})
+    let coverage = if pools.len() > 1 { "NodePool" } else { "Cluster" };
+    json!({"consolidation": {"mode": mode, "executeNodePools": pools, "instanceTypes": "types", "coverage": coverage}})
 }
 
 /// Installs Belay in the mode `Execute` for the pools of these namespaces.

@@ -72,9 +72,9 @@ async fn somebody_stops_it(ns: &Namespace, belay: &Belay, node: &str, told: &[St
     })
     .await?;
     ns.kubectl(["annotate", "node", node, &format!("{ANNOTATION_DO_NOT_DISRUPT}-")]).ok().await?;
-    let note = withdrawn(ns, told).await?;
-    ensure!(note.contains("(NoCandidate)"), "{note}");
-    Ok(note)
+    let why = withdrawn(ns, told).await?;
+    ensure!(why.contains("(NoCandidate)"), "{why}");
+    Ok(why)
 }
 
 async fn a_pod_lands_on_the_tainted_node(
@@ -91,10 +91,10 @@ async fn a_pod_lands_on_the_tainted_node(
     ns.apply(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "large"}, "spec": spec}).to_string())
         .await?;
     start_nodes(ns).await?;
-    let note = withdrawn(ns, told).await?;
-    ensure!(note.contains("(NoPlace)") && note.contains("/large"), "{note}");
+    let why = withdrawn(ns, told).await?;
+    ensure!(why.contains("(NoPlace)") && why.contains("/large"), "{why}");
     ns.kubectl(["delete", "pod/large", "--grace-period=0", "--force"]).ok().await?;
-    Ok(note)
+    Ok(why)
 }
 
 async fn the_budget_closes(ns: &Namespace, belay: &Belay, told: &[String]) -> anyhow::Result<()> {
@@ -103,7 +103,7 @@ async fn the_budget_closes(ns: &Namespace, belay: &Belay, told: &[String]) -> an
     let budgets: Value = json!([{"nodes": "0", "reasons": ["Underutilized"]}, {"nodes": "0"}]);
     patch(ns, "nodepool", ns.name(), &json!({"spec": {"disruption": {"budgets": budgets}}})).await?;
     start_nodes(ns).await?;
-    let note = withdrawn(ns, told).await?;
-    ensure!(note.contains("(NoBudget)"), "{note}");
+    let why = withdrawn(ns, told).await?;
+    ensure!(why.contains("(NoBudget)"), "{why}");
     open(ns, true).await
 }

@@ -79,6 +79,7 @@ impl Case {
             topology.clear();
         }
         let facts = NodeFacts {
+            planned: false,
             node: NodeView { name: name.clone().into(), ..NodeView::default() },
             created: self.now - age,
             pool: None,

@@ -75,7 +75,7 @@ writesPerSecond: {{ int .Values.writesPerSecond }}
 
 {{/* Only what is no default: a program from before these keys, to which `kubectl rollout undo` may lead, reads the rest. */}}
 {{- define "belay.config.consolidation" -}}
-{{- $default := dict "coverage" "Cluster" "isolation" "None" "destinations" "Cluster" "deadline" "1m" "zoneBudgets" list -}}
+{{- $default := dict "coverage" "Cluster" "isolation" "None" "destinations" "Cluster" "deadline" "1m" "zoneBudgets" list "preferences" "Respect" "spotToSpot" false -}}
 {{- /* While the mode is off, these count as defaults whatever they are. */ -}}
 {{- $ofController := dict "mode" "Off" "executeNodePools" list "instanceTypes" "" "interval" "1m" -}}
 {{- $values := .Values.consolidation -}}

@@ -142,6 +142,9 @@ without Belay. Each message names the value and the way out. Rendered by config.
 {{- if and (include "belay.plans" .) (lt (include "belay.seconds" .Values.consolidation.interval | int) 1) -}}
 {{- fail (printf "consolidation.interval is %s: it must be at least 1s" .Values.consolidation.interval) -}}
 {{- end -}}
+{{- if not (regexMatch "[1-9]" (toString .Values.consolidation.deadline)) -}}
+{{- fail (printf "consolidation.deadline is %s: it must be more than that" .Values.consolidation.deadline) -}}
+{{- end -}}
 {{- include "belay.validate.certs" . -}}
 
 {{- $election := .Values.controller.leaderElection -}}

@@ -165,7 +165,7 @@ impl Execution {
 
     /// What is being done, and how to stop it.
     pub fn message(&self) -> String {
-        const STOP: &str = "To stop this command, annotate one of its nodes with karpenter.sh/do-not-disrupt=true; \
+        const STOP: &str = "To stop this command, annotate one of the nodes that go with karpenter.sh/do-not-disrupt=true; \
                             to stop all, set consolidation.mode: Advise";
         let nodes = self.named();
         match (self.step, &self.replacement) {
@@ -180,7 +180,9 @@ impl Execution {
             ),
             (Step::Withdrawing, _) => {
                 let why = self.withdrawal.as_ref().map_or("", |withdrawal| &withdrawal.message);
-                format!("The removal of {nodes} is withdrawn: {why}")
+                let is_of_mode = self.withdrawal.as_ref().is_some_and(|it| it.reason == Reason::ModeChanged);
+                let help = if is_of_mode { ". Where its taints stay, run belay cleanup" } else { "" };
+                format!("The removal of {nodes} is being withdrawn: {why}{help}")
             }
         }
     }

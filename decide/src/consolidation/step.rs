@@ -25,7 +25,7 @@ const START: SignedDuration = SignedDuration::from_mins(10);
 /// A drain that something blocks must not keep all other commands for ever. It goes on, and counts against the budgets.
 const DRAIN: SignedDuration = SignedDuration::from_mins(30);
 
-const MODE_CHANGED: &str = "consolidation.mode is not Execute any more, or `belay cleanup` was run";
+const MODE_CHANGED: &str = "consolidation.mode is not Execute any more, or a cleanup has asked for it";
 
 /// What [`next`] decides from.
 #[derive(Clone, Copy, Debug)]
@@ -79,17 +79,21 @@ pub fn begin(
     replacement: Option<&str>,
     now: Timestamp,
 ) -> Vec<Action> {
-    // One command at a time, so the time makes the name one of a kind.
-    let replacement = replacement.map(|pool| Replacement {
-        node_pool: pool.to_owned(),
-        node_claim: format!("{pool}-{:x}", now.as_millisecond()),
-    });
+    let replacement =
+        replacement.map(|pool| Replacement { node_pool: pool.to_owned(), node_claim: claim_name(pool, now) });
     let execution = Execution { step: Step::Tainting, since: now, sources, node_pools, replacement, withdrawal: None };
     let note = match &execution.replacement {
         Some(new) => format!("Replacing {} by the NodeClaim {}", execution.named(), new.node_claim),
         None => format!("Removing {}", execution.named()),
     };
     vec![record(plan, execution), Action::event(regarding(plan), false, "ConsolidationStarted", note)]
+}
+
+/// One command at a time, so the time makes it one of a kind. Providers put it into a label, whose value has 63 letters at most.
+fn claim_name(pool: &str, now: Timestamp) -> String {
+    let suffix = format!("-{:x}", now.as_millisecond());
+    let prefix: String = pool.chars().take(63 - suffix.len()).collect();
+    format!("{}{suffix}", prefix.trim_end_matches(['.', '-']))
 }
 
 /// What to do now.

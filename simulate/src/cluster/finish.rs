@@ -240,6 +240,8 @@ impl Builder {
                 is_managed: source.is_managed(knows_claims),
                 is_initialized,
                 is_deleting: source.is_deleting(),
+                is_consolidating: source.is_consolidating(),
+                is_replacement: source.is_replacement(),
                 is_terminated: is_true("InstanceTerminating"),
                 is_ready: Condition::true_one(&object.status.conditions, "Ready").is_some(),
                 is_drifted: is_true("Drifted"),

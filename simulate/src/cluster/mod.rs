@@ -110,6 +110,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// Karpenter's `RescheduleDisruptionCost` (`pkg/utils/disruption/disruption.go`); at 1 it takes the node for empty.
+    pub(crate) fn disruption_cost(&self, node: &Node) -> f64 {
+        let pods = node.pods.iter().map(|pod| &self.pods[*pod as usize]);
+        1.0 + pods.filter(|pod| pod.is_movable).map(|pod| pod.cost.max(0.0)).sum::<f64>()
+    }
+
     /// What a node has left.
     pub(crate) fn free_of(&self, node: u32) -> &[i64] {
         let width = self.resources.len();

@@ -40,6 +40,10 @@ pub(crate) struct Node {
     pub(crate) is_initialized: bool,
     /// It is being removed.
     pub(crate) is_deleting: bool,
+    /// It has Belay's taint, and nobody has deleted it.
+    pub(crate) is_consolidating: bool,
+    /// Belay has launched it for the pods of a command that is under way.
+    pub(crate) is_replacement: bool,
     /// Karpenter's node is gone at its provider, and only the object is left.
     pub(crate) is_terminated: bool,
     pub(crate) is_ready: bool,

@@ -36,6 +36,11 @@ impl Source {
             || self.is_deleted()
     }
 
+    pub(super) fn is_consolidating(&self) -> bool {
+        let is_tainted = self.node.spec.taints.iter().any(|taint| taint.key == belay_core::taints::CONSOLIDATING);
+        is_tainted && self.node.metadata.deletion_timestamp.is_none() && !self.is_deleted()
+    }
+
     fn is_deleted(&self) -> bool {
         match &self.claim {
             Some(claim) => {

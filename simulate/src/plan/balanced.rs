@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use super::candidates;
 use super::{Candidate, Ground};
 use crate::cluster::{Cluster, Node, Policy};
 
@@ -37,7 +36,7 @@ fn disruption(cluster: &Cluster, node: &Node) -> f64 {
     let pods = || node.pods.iter().map(|pod| &cluster.pods[*pod as usize]);
     let can_go = node.is_managed && node.is_initialized && !node.is_deleting && node.nominated_for.is_none();
     if can_go && node.kept_by.is_none() && !pods().any(|pod| pod.do_not_disrupt.is_some() || pod.blocked_by.is_some()) {
-        return candidates::disruption(cluster, node);
+        return cluster.disruption_cost(node);
     }
     1.0 + pods().filter(|pod| !pod.is_daemon()).map(|pod| pod.cost.max(0.0)).sum::<f64>()
 }

@@ -53,7 +53,7 @@ pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
         if options.except_nodes.iter().any(|name| name == cluster.text(node.name)) {
             continue;
         }
-        let disruption = disruption(cluster, node);
+        let disruption = cluster.disruption_cost(node);
         let kept = keeps(cluster, node).or_else(|| busy(cluster, node, &busy_pods));
         match first(exclusion(cluster, node, pool, disruption, options.search).into_iter().chain(kept)) {
             None => eligible.push(Candidate {
@@ -72,12 +72,6 @@ pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
     });
     excluded.sort_by_key(|(node, _)| cluster.node_name(*node));
     Candidates { eligible, excluded }
-}
-
-/// `RescheduleDisruptionCost` (`pkg/utils/disruption/disruption.go`).
-pub(super) fn disruption(cluster: &Cluster, node: &Node) -> f64 {
-    let pods = node.pods.iter().map(|pod| &cluster.pods[*pod as usize]);
-    1.0 + pods.filter(|pod| pod.is_movable).map(|pod| pod.cost.max(0.0)).sum::<f64>()
 }
 
 /// Why a node is no candidate.
@@ -104,6 +98,9 @@ type Exclusion = Option<Kept>;
 fn exclusion(cluster: &Cluster, node: &Node, pool: Option<&Pool>, disruption: f64, search: Search) -> Exclusion {
     let is = |reason: Reason, message: &str| Some(Kept::new(reason, message));
     let group = pool.filter(|pool| pool.kind == PoolKind::NodeGroup);
+    if node.is_consolidating {
+        return is(Reason::Deleting, "Belay has tainted it for a command; if none is under way, run belay cleanup");
+    }
     if node.is_deleting {
         return is(Reason::Deleting, "it is being removed");
     }

@@ -11,6 +11,9 @@ use crate::objects::Object;
 use crate::simulation::{Place, Simulator};
 use crate::unread::{Needs, unread};
 
+/// So many nodes go at once, as with Karpenter; the record of more would not fit into the ConsolidationPlan beside a large plan.
+const LARGEST_COMMAND: usize = 100;
+
 /// What replaces the nodes of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Replaced {
@@ -64,12 +67,24 @@ pub fn choose_command(
     if pools.is_empty() {
         return None;
     }
-    let options = PlanOptions { node_pools: pools.to_vec(), ..options.clone() };
-    let found = plan(cluster, &options, go_on);
-    found.command.into_iter().chain(found.further).filter(is_wanted).find(|command| {
-        let pool = command.replacement.as_ref().map(|replacement| replacement.node_pool.clone());
-        validate(cluster, &options, &command.nodes, &pool.map_or(Replaced::ByNothingNew, Replaced::ByNodeOf)).is_ok()
-    })
+    let mut first = |only_deletes: bool| {
+        let options =
+            PlanOptions { node_pools: pools.to_vec(), avoids_empty_nodes: true, only_deletes, ..options.clone() };
+        let found = plan(cluster, &options, go_on);
+        let is_found = found.command.is_some();
+        let chosen = found.command.into_iter().chain(found.further).filter(is_wanted).find_map(|mut command| {
+            command.nodes.truncate(LARGEST_COMMAND);
+            let pool = command.replacement.as_ref().map(|replacement| replacement.node_pool.clone());
+            let replaced = pool.map_or(Replaced::ByNothingNew, Replaced::ByNodeOf);
+            validate(cluster, &options, &command.nodes, &replaced).is_ok().then_some(command)
+        });
+        (is_found, chosen)
+    };
+    match first(false) {
+        // A replacement that cannot be launched may have used up the budget of nodes that need none.
+        (true, None) => first(true).1,
+        (_, chosen) => chosen,
+    }
 }
 
 /// Takes Belay's taint off an object that is one of these nodes: with it they would count as gone already.
@@ -97,7 +112,9 @@ pub fn validate(
     nodes: &[String],
     replaced: &Replaced,
 ) -> Result<Option<NodeClaimNeeds>, Invalid> {
-    let options = PlanOptions { node_pools: Vec::new(), except_nodes: Vec::new(), ..options.clone() };
+    let (node_pools, except_nodes) = (Vec::new(), Vec::new());
+    let options =
+        PlanOptions { node_pools, except_nodes, avoids_empty_nodes: true, only_deletes: false, ..options.clone() };
     let candidates = candidates::find(cluster, &options);
     let set: Vec<usize> =
         nodes.iter().map(|name| candidate(cluster, &options, &candidates, name)).collect::<Result<_, _>>()?;

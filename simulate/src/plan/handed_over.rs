@@ -38,8 +38,8 @@ pub fn refused_pools(cluster: &Cluster, names: &[String]) -> Vec<RefusedPool> {
         let message = match pools().find(|pool| pool.object.is_some()) {
             Some(pool) if is_handed_over(pool) => return None,
             Some(_) => format!(
-                "Karpenter may consolidate the NodePool {name} itself; to hand it over, add to its \
-                 spec.disruption.budgets: {ENTRY}"
+                "the NodePool {name} is not handed over; keep the entries of its spec.disruption.budgets (Karpenter's \
+                 default is {{nodes: \"10%\"}}) and add: {ENTRY}"
             ),
             None if pools().any(|pool| pool.kind == PoolKind::NodeGroup) => format!(
                 "{name} is a node group, and Belay removes only Karpenter's nodes; take it out of \

@@ -21,6 +21,10 @@ pub struct PlanOptions {
     pub busy_pods: Vec<(String, String)>,
     /// Nodes that are passed over without a word.
     pub except_nodes: Vec<String>,
+    /// Pods move to no empty node that Karpenter may be about to remove.
+    pub avoids_empty_nodes: bool,
+    /// No node is launched.
+    pub only_deletes: bool,
     /// The lane that was to be searched next when time was up.
     pub begin_with: Option<String>,
 }

@@ -81,6 +81,8 @@ impl Simulator<'_> {
                 (Reason::NodeAffinity, "of another pool (destinations: NodePool)")
             } else if !self.takes_all.contains(node) {
                 (Reason::Unschedulable, "inside its consolidateAfter")
+            } else if self.bounds.avoided.as_ref().is_some_and(|avoided| avoided.contains(node)) {
+                (Reason::Unschedulable, "empty, and Karpenter may be about to remove it")
             } else {
                 return None;
             };

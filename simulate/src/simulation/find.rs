@@ -22,6 +22,9 @@ impl Simulator<'_> {
         let mut open = std::mem::take(&mut self.open);
         open.copy_from(&level.open);
         open.keep(if of.is_pending || self.moves_anyway(of) { &self.takes_some } else { &self.takes_all });
+        if let Some(avoided) = self.bounds.avoided.as_ref().filter(|_| !of.is_pending && !self.moves_anyway(of)) {
+            open.take_out(avoided);
+        }
         if let Some(own) = self.own_pool(of) {
             open.keep(own);
         }

@@ -83,6 +83,9 @@ struct Bounds {
     isolation: Isolation,
     /// Pods that claim devices go nowhere, as with Karpenter by default (`--ignore-dra-requests`).
     keeps_claims: bool,
+    /// Empty nodes that take no pods, where there are such.
+    avoided: Option<NodeSet>,
+    only_deletes: bool,
 }
 
 /// Simulates, again and again, on one cluster.
@@ -173,12 +176,20 @@ impl<'a> Simulator<'a> {
 
     /// Keeps pods where a plan wants them kept.
     pub(crate) fn limit(&mut self, options: &PlanOptions) {
-        let PlanOptions { destinations, isolation, search, .. } = *options;
-        let nodes = &self.cluster.nodes;
-        let of_pool = |pool: usize| NodeSet::of(nodes.len(), |node| nodes[node].pool == Some(pool as u32));
+        let PlanOptions { destinations, isolation, search, only_deletes, .. } = *options;
+        let (cluster, nodes) = (self.cluster, &self.cluster.nodes);
+        // A replacement takes the pods that it was launched for, as it did while it was only planned.
+        let of_pool = |pool: usize| {
+            NodeSet::of(nodes.len(), |node| nodes[node].pool == Some(pool as u32) || nodes[node].is_replacement)
+        };
+        let may_go_as_empty = |node: &crate::cluster::Node| {
+            node.is_managed && node.kept_by.is_none() && !node.is_replacement && cluster.disruption_cost(node) <= 1.0
+        };
+        let avoided =
+            options.avoids_empty_nodes.then(|| NodeSet::of(nodes.len(), |node| may_go_as_empty(&nodes[node])));
         let pools =
             (destinations == Destinations::NodePool).then(|| (0..self.cluster.pools.len()).map(of_pool).collect());
-        self.bounds = Bounds { pools, isolation, keeps_claims: search == Search::Prefixes };
+        self.bounds = Bounds { pools, isolation, keeps_claims: search == Search::Prefixes, avoided, only_deletes };
     }
 
     /// These nodes are gone from now on, and their pods are where they fit. Nodes that got pods stay as they are.
@@ -328,7 +339,7 @@ impl<'a> Simulator<'a> {
             return Err(Cause::NoPlace);
         }
         // For a pending pod that claims devices Karpenter launches nothing by default.
-        let may_launch = self.is_karpenters && !(of.is_waiting && self.has_claims(pod));
+        let may_launch = self.is_karpenters && !self.bounds.only_deletes && !(of.is_waiting && self.has_claims(pod));
         let levels = self.levels_of(of.shape);
         for level in &*levels {
             if let Some(node) = self.find(pod, level) {

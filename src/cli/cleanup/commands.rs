@@ -75,7 +75,7 @@ async fn look(client: &Client) -> anyhow::Result<Option<Seen>> {
         Err(ApplyError::Gone { .. }) => Ok(None),
         // The chart grants this only where commands may have been carried out.
         Err(ApplyError::Forbidden { message, .. }) => {
-            tracing::info!(%message, "what a consolidation may have left is passed over");
+            tracing::info!(why = message, "what a consolidation may have left is passed over");
             Ok(None)
         }
         Err(error) => Err(unreadable(error).context("with --keep-consolidation this is passed over")),
@@ -108,7 +108,7 @@ fn cleaned(action: &Action) -> Option<Cleaned> {
         Action::Record { execution: None, .. } => "status.execution",
         Action::Untaint { .. } => CONSOLIDATING,
         Action::UnlabelNode(_) | Action::UnlabelNodeClaim(_) => REPLACEMENT,
-        Action::DeleteReplacement(_) => "the unused replacement itself",
+        Action::DeleteReplacement(_) => "the whole NodeClaim, a replacement that no pod uses",
         Action::Record { .. }
         | Action::Taint { .. }
         | Action::CreateNodeClaim(_)

@@ -68,10 +68,12 @@ impl Report {
     /// In one line.
     pub(super) fn summary(&self) -> String {
         let Self { pods, surges, .. } = self;
+        let has_command = self.objects.iter().any(|object| object.namespace.is_empty());
+        let command = if has_command { ", and a consolidation undone" } else { "" };
         if self.dry_run {
-            format!("{pods} pods would be cleaned and {surges} surges put back; nothing was changed")
+            format!("{pods} pods would be cleaned and {surges} surges put back{command}; nothing was changed")
         } else {
-            format!("{pods} pods cleaned, {surges} surges put back")
+            format!("{pods} pods cleaned, {surges} surges put back{command}")
         }
     }
 }

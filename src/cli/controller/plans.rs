@@ -33,7 +33,12 @@ pub(super) fn start(
     let plans = Loop {
         busy_pods: busy_pods.clone(),
         planner: planner.clone(),
-        publisher: Publisher { client: shared.client.clone(), applier: Arc::clone(&shared.applier), owner },
+        publisher: Publisher {
+            client: shared.client.clone(),
+            applier: Arc::clone(&shared.applier),
+            owner,
+            told: parking_lot::Mutex::default(),
+        },
         config: config.clone(),
         leadership: Arc::clone(&shared.leadership),
         metrics: Arc::clone(&shared.metrics),

@@ -70,7 +70,7 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
         Some(configured) => configured,
         None => configuration::found(&about.configurations, &args.belay.belay_namespace)?.unwrap_or_default(),
     };
-    let cluster = builder.finish(now, options);
+    let cluster = builder.finish(now, args.input.over(consolidation.rules(options)));
     let options = args.search.options(&consolidation);
     let pools = cluster.pool_names();
     if let Some(unknown) = options.node_pools.iter().find(|name| !pools.contains(&name.as_str())) {

@@ -16,6 +16,7 @@ fn parse(section: &str) -> Result<Consolidation, String> {
 fn each_word_has_its_meaning() {
     let read = parse(
         "{coverage: NodePoolAZ, isolation: NodePoolAZStrict, destinations: NodePool, deadline: 5s,
+          preferences: Ignore, spotToSpot: true,
           zoneBudgets: [{nodePool: general, zone: a, nodes: '1'}, {nodePool: general, nodes: 10%}]}",
     );
     let read = read.unwrap();
@@ -25,6 +26,8 @@ fn each_word_has_its_meaning() {
     assert_eq!(options.isolation, Isolation::NodePoolAzStrict);
     assert_eq!(options.destinations, Destinations::NodePool);
     assert_eq!(options.zone_budgets.len(), 2);
+    let rules = read.rules(Options::default());
+    assert_eq!((rules.preferences, rules.spot_to_spot), (Preferences::Ignore, true));
     assert_eq!(parse("{}").unwrap(), Consolidation::default());
 }
 

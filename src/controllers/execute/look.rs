@@ -4,8 +4,9 @@
 //! NodeClaim that Belay may have written is there or going is read from the API server: a replacement must not be taken for
 //! failed, or for unused, because a watch is late.
 
+use belay_core::node_pool::KARPENTER;
 use belay_decide::consolidation::{Execution, NodeClaimView, NodeView, Seen, Source, Step};
-use belay_simulate::objects::{Kind, Object};
+use belay_simulate::objects::{Kind, Meta, Object};
 use kube::Client;
 
 use crate::api::ConsolidationPlan;
@@ -81,6 +82,28 @@ pub(super) async fn sources(planner: &Planner, names: &[String]) -> Option<Vec<S
         Some(Source { node: name.clone(), node_claim: claim.name.clone(), uid: claim.uid.clone() })
     };
     names.iter().map(source).collect()
+}
+
+/// The NodeClaims that others have created in the pools of a command since its nodes were deleted.
+pub(super) async fn unplanned(planner: &Planner, command: &Execution) -> Vec<String> {
+    let (planner, command) = (planner.clone(), command.clone());
+    let read = move || {
+        let is_unplanned = |meta: &&Meta| {
+            command.step == Step::Deleting
+                && meta.creation_timestamp >= Some(command.since)
+                && command.node_pools.iter().any(|pool| meta.label(KARPENTER) == Some(pool))
+                && command.replacement.as_ref().is_none_or(|new| new.node_claim != meta.name)
+        };
+        let claims = planner.objects(Kind::NodeClaim);
+        claims.iter().map(Object::metadata).filter(is_unplanned).map(|meta| meta.name.clone()).collect()
+    };
+    tokio::task::spawn_blocking(read).await.unwrap_or_default()
+}
+
+/// The name of a NodeClaim's node, where it has one.
+pub(super) fn node_of(planner: &Planner, claim: &str) -> Option<String> {
+    let Object::NodeClaim(claim) = planner.object(Kind::NodeClaim, claim)? else { return None };
+    Some(claim.status.node_name)
 }
 
 /// Beside the runtime's threads: the cache keeps its objects packed, and there may be thousands.

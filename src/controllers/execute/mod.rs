@@ -8,7 +8,8 @@ mod simulate;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use belay_decide::consolidation::{self, Action, Input, Next, Seen, Step, Turns};
+use belay_decide::consolidation::{self, Action, Input, Next, Replacement, Seen, Step, Turns};
+use belay_simulate::objects::Kind;
 use belay_simulate::plan::PlanOptions;
 use kube::Api;
 use kube::api::Patch;
@@ -144,8 +145,9 @@ impl Loop {
     /// Begins the next command, where there is one.
     async fn begin(&mut self) -> Result<Again, ApplyError> {
         let begun = Instant::now();
+        self.look_back();
         let chosen = if self.executes { self.choose().await } else { Some((Vec::new(), None)) };
-        let Some((refused, command)) = chosen else { return Ok(Again::After(LOOK)) };
+        let Some((refused, command)) = chosen else { return Ok(Again::After(RETRY)) };
         // Read again: the search has taken its time, in which a plan may have been published.
         let mut plan = ensure(&self.shared.client, &self.shared.applier).await?;
         if plan.status.refused != refused {
@@ -166,6 +168,18 @@ impl Loop {
         let again = self.write(&seen, &actions).await?;
         command.node_pools.iter().for_each(|pool| self.shared.metrics.command_started(pool, command.decision));
         Ok(again)
+    }
+
+    /// Karpenter consolidates only the pools that are not Belay's.
+    fn look_back(&mut self) {
+        let is_undone = |new: &Replacement| {
+            let claim = self.planner.object(Kind::NodeClaim, &new.node_claim);
+            !self.options.execute_node_pools.contains(&new.node_pool)
+                && claim.is_none_or(|claim| claim.metadata().deletion_timestamp.is_some())
+        };
+        for Replacement { node_pool, node_claim } in self.turns.back_off_from_undone(is_undone, Clock::wall()) {
+            tracing::warn!(node_pool, node_claim, "a replacement was removed again; its pool gets none for a while");
+        }
     }
 
     async fn publish(&self, refused: &[Refused]) -> Result<ConsolidationPlan, ApplyError> {
@@ -209,7 +223,8 @@ impl Loop {
         if let Some(ended) = &seen.execution
             && actions.iter().any(|action| matches!(action, Action::Record { execution: None, .. }))
         {
-            self.turns.ended(ended, Clock::wall());
+            let unplanned = look::unplanned(&self.planner, ended).await;
+            self.turns.ended(ended, &unplanned, Clock::wall());
             self.planner.plan_at_once();
         }
         Ok(Again::After(if has_changed.load(Ordering::Relaxed) { ECHO } else { LOOK }))

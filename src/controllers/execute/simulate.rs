@@ -15,6 +15,7 @@ use serde_json::json;
 
 use super::Loop;
 use super::basis::Basis;
+use super::look::node_of;
 use crate::api::execution::Refused;
 use crate::cluster::apply::{ApplyError, bounded};
 use crate::cluster::clock::Clock;
@@ -31,9 +32,11 @@ impl Loop {
     /// The pools that are refused, and the next command of the others. Absent where nothing can be told now.
     pub(super) async fn choose(&self) -> Option<(Vec<Refused>, Option<CommandReport>)> {
         let (options, turns, deadline) = (self.options()?, self.turns.clone(), self.deadline);
+        let waiting = turns.claims_in_backoff(Clock::wall());
+        let except_nodes = waiting.iter().filter_map(|claim| node_of(&self.planner, claim)).collect();
         let job = move |cluster: &Cluster, go_on: &mut dyn FnMut() -> bool| {
             let now = Clock::wall();
-            let options = PlanOptions { except_nodes: turns.nodes_in_backoff(now), ..options() };
+            let options = PlanOptions { except_nodes, ..options() };
             let refused = refused(cluster, &options.execute_node_pools);
             let mut pools = options.execute_node_pools.clone();
             pools.retain(|pool| refused.iter().all(|refused| refused.node_pool != *pool));
@@ -89,8 +92,7 @@ impl Loop {
 
     /// The cache shows the node of this NodeClaim as one that takes pods.
     fn has_started(&self, claim: &str) -> bool {
-        let Some(Object::NodeClaim(claim)) = self.planner.object(Kind::NodeClaim, claim) else { return false };
-        let node = self.planner.object(Kind::Node, &claim.status.node_name);
+        let node = node_of(&self.planner, claim).and_then(|node| self.planner.object(Kind::Node, &node));
         node.is_some_and(|node| node.metadata().label("karpenter.sh/initialized") == Some("true"))
     }
 

@@ -159,6 +159,11 @@ fn entry(objects: &Objects, kind: Kind, object: &DynamicObject) -> Entry {
 
 fn types_of(name: &str, map: &ConfigMap) -> Types {
     let texts: Vec<&String> = map.data.iter().flat_map(|data| data.values()).collect();
+    if texts.is_empty() && map.binary_data.is_some() {
+        return Err(format!(
+            "{name} has binaryData alone, as of a file that is not UTF-8; save it so, and create it anew"
+        ));
+    }
     let [text] = texts[..] else {
         return Err(format!("{name} has {} keys in its data; give it one, with the types", texts.len()));
     };

@@ -70,7 +70,18 @@ struct Made {
     plan: Plan,
     pools: BTreeMap<String, PoolSummary>,
     next_moment: Option<Timestamp>,
+    /// The pods that it took for busy.
+    busy_pods: Vec<(String, String)>,
+    /// The count of the cache's changes when it was begun.
+    changes: u64,
     took: Duration,
+}
+
+impl Made {
+    fn is_of_the_same_cluster(&self, later: &Self) -> bool {
+        (self.changes, &self.busy_pods) == (later.changes, &later.busy_pods)
+            && self.next_moment.is_none_or(|moment| later.plan.planned_for < moment)
+    }
 }
 
 impl Loop {
@@ -95,19 +106,27 @@ impl Loop {
 
     async fn lead(&self, gone: &Notify) {
         let (mut changes, mut options) = (self.planner.changes(), self.config.options());
+        let mut standing: Option<Made> = None;
         loop {
-            let made = self.make_when_possible(&options, &mut changes).await;
-            let pause = sleep(self.config.interval);
-            options.begin_with.clone_from(&made.plan.next_lane);
+            let new = self.make_when_possible(&options, &mut changes).await;
+            let (pause, is_cut) = (sleep(self.config.interval), new.plan.next_lane.is_some());
+            options.begin_with.clone_from(&new.plan.next_lane);
+            let made = &*match standing.take() {
+                Some(old) if old.is_of_the_same_cluster(&new) && status::is_no_better(&old.plan, &new.plan) => {
+                    standing.insert(old)
+                }
+                _ => standing.insert(new),
+            };
             let published =
                 status::published(&made.plan, made.pools.values().filter_map(|it| it.kept_by.clone()).collect());
-            let mut is_published = self.publish(&made, &published).await;
+            let mut is_published = self.publish(made, &published).await;
             let due = async {
                 pause.await;
-                if made.plan.next_lane.is_none() {
+                if !is_cut {
                     tokio::select! {
                         _ = changes.changed() => {}
                         () = until(made.next_moment) => {}
+                        () = self.other_pods_are_busy(&made.busy_pods) => {}
                     }
                 }
             };
@@ -119,8 +138,19 @@ impl Loop {
                     () = gone.notified() => {}
                     () = sleep(RETRY), if !is_published => {}
                 }
-                is_published = self.publish(&made, &published).await;
+                is_published = self.publish(made, &published).await;
             }
+        }
+    }
+
+    /// A pod's state may come from objects that the planner does not watch, and from time alone.
+    async fn other_pods_are_busy(&self, known: &[(String, String)]) {
+        loop {
+            let busy_pods = self.busy_pods.clone();
+            if tokio::task::spawn_blocking(move || busy_pods.now()).await.is_ok_and(|now| now != known) {
+                return;
+            }
+            sleep(self.config.interval).await;
         }
     }
 
@@ -147,7 +177,7 @@ impl Loop {
     }
 
     async fn make(&self, options: PlanOptions) -> Result<Made, String> {
-        let busy_pods = self.busy_pods.clone();
+        let (busy_pods, changes) = (self.busy_pods.clone(), *self.planner.changes().borrow());
         let job = self.planner.run(
             |_| true,
             move |cluster, about, go_on| {
@@ -156,7 +186,8 @@ impl Loop {
                 let mut plan = plan(cluster, &options, go_on);
                 about.tell_why(&BESIDES, &mut plan.unread);
                 let pools = by_pool(cluster, &options, &plan);
-                Made { plan, pools, next_moment: next_moment(cluster), took: begun.elapsed() }
+                let (next_moment, busy_pods) = (next_moment(cluster), options.busy_pods);
+                Made { plan, pools, next_moment, busy_pods, changes, took: begun.elapsed() }
             },
         );
         let Done { result: mut made, is_current } = job.await?;

@@ -76,7 +76,7 @@ impl Planner {
         let (cache, cancelled) = (&kept.0, kept.1.child_token());
         let Besides { about, types } = cache.besides().await?;
         let changes = *self.0.changes.borrow();
-        let (entries, deadline) = (cache.objects.all(), self.0.config.deadline);
+        let (entries, config) = (cache.objects.all(), self.0.config.clone());
         let (done, result) = oneshot::channel();
         let _cancel_when_dropped = cancelled.clone().drop_guard();
         let work = move || {
@@ -85,7 +85,7 @@ impl Planner {
             let mut builder = Builder::default();
             builder.instance_types(types);
             let result = fill(&mut builder, entries, &about, edit).and_then(|()| {
-                let options = about.inform(&mut builder);
+                let (options, deadline) = (config.rules(about.inform(&mut builder)), config.deadline);
                 let (cluster, begun) = (builder.finish(Clock::wall(), options), Instant::now());
                 let result = job(&cluster, &about, &mut || !cancelled.is_cancelled() && begun.elapsed() < deadline);
                 if cancelled.is_cancelled() { Err("it was cancelled".to_owned()) } else { Ok(result) }

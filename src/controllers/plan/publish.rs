@@ -1,6 +1,8 @@
 //! Writes a plan into the ConsolidationPlan, and tells what keeps a pool.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use belay_decide::action::{Event, Reference};
 use belay_simulate::plan::KeptBy;
@@ -9,6 +11,7 @@ use k8s_openapi::api::rbac::v1::ClusterRole;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::Patch;
 use kube::{Api, Client};
+use parking_lot::Mutex;
 use serde_json::json;
 
 use super::status;
@@ -19,6 +22,9 @@ use crate::cluster::apply::{Applier, ApplyError, as_belay, bounded};
 /// Letters of an Event's note, of which the API server takes 1,024 bytes.
 const NOTE: usize = 1000;
 
+/// So long the API server keeps an Event by default (`--event-ttl`).
+const EVENT_TTL: Duration = Duration::from_hours(1);
+
 /// What writes the plan.
 pub struct Publisher {
     /// The client.
@@ -28,6 +34,8 @@ pub struct Publisher {
     /// A ClusterRole that exists as long as plans are made. As the object's owner it takes it along, so that no plan
     /// stays behind as if it were current, whichever release runs then, or none.
     pub owner: Option<String>,
+    /// When was told that something keeps a pool, by the two. While other nodes go, a plan may say so and not so in turn.
+    pub told: Mutex<BTreeMap<(String, String), Instant>>,
 }
 
 impl Publisher {
@@ -46,8 +54,13 @@ impl Publisher {
         let patch = Patch::Merge(json!({"metadata": {"uid": uid}, "status": status}));
         let write = api.patch_status(NAME, &params, &patch);
         self.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), write).await?;
+        let mut told = self.told.lock();
+        told.retain(|_, at| at.elapsed() < EVENT_TTL);
         for kept in status::news(&standing.status.plan, plan) {
-            self.applier.tell_news(&event(&uid, kept));
+            told.entry((kept.node_pool.clone(), kept.by.clone())).or_insert_with(|| {
+                self.applier.tell_news(&event(&uid, kept));
+                Instant::now()
+            });
         }
         Ok(true)
     }

@@ -28,9 +28,8 @@ enum List {
 
 /// A plan as it is published. While it is too large, the list that takes most room loses its second half.
 pub(super) fn published(plan: &Plan, kept_by: Vec<KeptBy>) -> Published {
-    let nodes = commands(plan).map(|command| command.nodes.len()).sum();
-    let savings = commands(plan).map(|command| command.savings_per_hour.as_ref()?.parse::<f64>().ok());
-    let savings_per_hour = savings.sum::<Option<f64>>().map(|savings| format!("{:.4}", savings.abs()));
+    let (savings, nodes) = worth(plan);
+    let savings_per_hour = savings.map(|savings| format!("{:.4}", savings.abs()));
     let (total, pools) = (Total { nodes, savings_per_hour }, kept_by.len());
     let mut cut = Published { plan: plan.clone(), total, kept_by, left_out: None };
     let mut is_cut = false;
@@ -42,6 +41,18 @@ pub(super) fn published(plan: &Plan, kept_by: Vec<KeptBy>) -> Published {
     }
     cut.left_out = is_cut.then(|| LeftOut { kept_by: pools - cut.kept_by.len(), ..left_out(plan, &cut.plan) });
     cut
+}
+
+/// What all its commands save, where that is known, and how many nodes they remove.
+fn worth(plan: &Plan) -> (Option<f64>, usize) {
+    let savings = commands(plan).map(|command| command.savings_per_hour.as_ref()?.parse::<f64>().ok());
+    (savings.sum(), commands(plan).map(|command| command.nodes.len()).sum())
+}
+
+/// Of two plans of one cluster, the new one was cut short and has found no more. Such searches begin with another lane each
+/// time and end by the clock, so that they would differ for ever.
+pub(super) fn is_no_better(old: &Plan, new: &Plan) -> bool {
+    new.next_lane.is_some() && worth(new) <= worth(old)
 }
 
 impl List {

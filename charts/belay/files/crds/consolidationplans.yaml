@@ -353,7 +353,7 @@ spec:
                           type: string
                         left:
                           description: So many.
-                          format: uint
+                          format: int64
                           minimum: 0.0
                           type: integer
                       required:
@@ -362,7 +362,7 @@ spec:
                       type: object
                     candidates:
                       description: How many nodes may go at all.
-                      format: uint
+                      format: int64
                       minimum: 0.0
                       type: integer
                     name:
@@ -396,7 +396,7 @@ spec:
                       type: array
                     obstaclesLeftOut:
                       description: How many more there were, of which nothing is told.
-                      format: uint
+                      format: int64
                       minimum: 0.0
                       type: integer
                     result:
@@ -414,7 +414,7 @@ spec:
                       type: boolean
                     sets:
                       description: How many sets were simulated.
-                      format: uint
+                      format: int64
                       minimum: 0.0
                       type: integer
                   required:
@@ -435,42 +435,42 @@ spec:
                 properties:
                   diagnosis:
                     description: Of `diagnosis`.
-                    format: uint
+                    format: int64
                     minimum: 0.0
                     type: integer
                   excluded:
                     description: Of `excluded`.
-                    format: uint
+                    format: int64
                     minimum: 0.0
                     type: integer
                   further:
                     description: Of `further`.
-                    format: uint
+                    format: int64
                     minimum: 0.0
                     type: integer
                   instanceTypes:
                     description: Of the `instanceTypes` of their replacements.
-                    format: uint
+                    format: int64
                     minimum: 0.0
                     type: integer
                   keptBy:
                     description: Of `keptBy`.
-                    format: uint
+                    format: int64
                     minimum: 0.0
                     type: integer
                   lanes:
                     description: Of `lanes`.
-                    format: uint
+                    format: int64
                     minimum: 0.0
                     type: integer
                   moves:
                     description: Of the `moves` of the commands that are there.
-                    format: uint
+                    format: int64
                     minimum: 0.0
                     type: integer
                   nodes:
                     description: Of the `nodes` of the commands that are there.
-                    format: uint
+                    format: int64
                     minimum: 0.0
                     type: integer
                 required:
@@ -507,7 +507,7 @@ spec:
                 properties:
                   nodes:
                     description: So many nodes.
-                    format: uint
+                    format: int64
                     minimum: 0.0
                     type: integer
                   savingsPerHour:

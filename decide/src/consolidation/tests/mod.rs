@@ -140,7 +140,7 @@ fn after_a_command_of_one_pool_the_others_come_first() {
     let order = |turns: &Turns| turns.order(&pools).iter().map(|set| set.concat()).collect::<Vec<_>>().join(" ");
     assert_eq!(order(&turns), "abc");
     for (pool, expected) in [("b", "ac b abc"), ("a", "c b a abc"), ("c", "b a c abc"), ("b", "a c b abc")] {
-        turns.ended(&ended(pool, None), Timestamp::UNIX_EPOCH);
+        turns.ended(&ended(pool, None), &[], Timestamp::UNIX_EPOCH);
         assert_eq!(order(&turns), expected);
     }
 }
@@ -148,12 +148,47 @@ fn after_a_command_of_one_pool_the_others_come_first() {
 #[test]
 fn a_command_that_was_withdrawn_waits_longer_each_time() {
     let (mut turns, at) = (Turns::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
-    turns.ended(&ended("a", Some(Reason::NoPlace)), at(0));
-    assert_eq!([1, 2].map(|minute| turns.nodes_in_backoff(at(minute)).len()), [1, 0]);
+    turns.ended(&ended("a", Some(Reason::NoBudget)), &[], at(0));
+    assert_eq!([1, 2].map(|minute| turns.claims_in_backoff(at(minute)).len()), [1, 0]);
     assert!(turns.replacements_in_backoff(at(1)).is_empty());
-    turns.ended(&ended("a", Some(Reason::ReplacementFailed)), at(2));
-    assert_eq!([5, 6].map(|minute| turns.nodes_in_backoff(at(minute)).len()), [1, 0]);
+    turns.ended(&ended("a", Some(Reason::ReplacementFailed)), &[], at(2));
+    assert_eq!([5, 6].map(|minute| turns.claims_in_backoff(at(minute)).len()), [1, 0]);
     assert_eq!(turns.replacements_in_backoff(at(3)), ["a"]);
+}
+
+#[test]
+fn a_node_that_came_during_a_drain_is_left_alone_twice_as_long_as_the_one_whose_drain_that_was() {
+    let (mut turns, at) = (Turns::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
+    let mut command = ended("a", None);
+    for (now, until, next) in [(0, 2, "c2"), (2, 6, "c3"), (6, 14, "c4")] {
+        turns.ended(&command, &[next.to_owned()], at(now));
+        assert_eq!(turns.claims_in_backoff(at(until - 1)), [next]);
+        assert!(turns.claims_in_backoff(at(until)).is_empty());
+        command.sources[0].node_claim = next.to_owned();
+    }
+}
+
+#[test]
+fn a_pool_whose_replacement_karpenter_has_removed_again_gets_the_next_one_later_each_time() {
+    let (mut turns, at) = (Turns::default(), |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes));
+    for (now, until) in [(0, 2), (2, 6), (6, 14)] {
+        turns.ended(&ended("a", None), &[], at(now));
+        assert!(turns.back_off_from_undone(|_| false, at(now)).is_empty());
+        assert_eq!([1, 0], [0; 2].map(|_| turns.back_off_from_undone(|_| true, at(now)).len()));
+        assert_eq!([until - 1, until].map(|minute| turns.replacements_in_backoff(at(minute)).len()), [1, 0]);
+    }
+    turns.ended(&ended("a", None), &[], at(20));
+    assert!(turns.back_off_from_undone(|_| true, at(80)).is_empty(), "after an hour a node may go for any reason");
+}
+
+#[test]
+fn the_name_of_a_replacement_fits_into_a_label() {
+    let now: Timestamp = "2026-12-24T12:00:00Z".parse().unwrap();
+    for (pool, length) in [("a".to_owned(), 13), ("a".repeat(63), 63), (format!("{}.b", "a".repeat(50)), 62)] {
+        let actions = begin(&world::object("cluster"), Vec::new(), Vec::new(), Some(&pool), now);
+        let Action::Record { execution: Some(execution), .. } = &actions[0] else { panic!("{actions:?}") };
+        assert_eq!(execution.replacement.as_ref().unwrap().node_claim.len(), length);
+    }
 }
 
 #[test]

@@ -132,7 +132,7 @@ fn a_replacement_asks_for_the_cheaper_types_and_what_its_pods_need() {
 fn a_replacement_is_not_launched_where_it_is_too_small_needless_or_above_the_limits() {
     let table = [
         (too_large().pod("web-2", "n1", "1", &json!({})), Objection::ReplacementChanged),
-        (too_large().node("n2", "a", &json!({})), Objection::ReplacementChanged),
+        (too_large().node("n2", "a", &json!({})).pod("web-2", "n2", "1", &json!({})), Objection::ReplacementChanged),
         (too_large().change("a", &json!({"spec": {"limits": {"cpu": "1"}}})), Objection::PoolLimits),
         (too_large().change("a", &json!({"spec": {"limits": {"cpu": "3"}}})), Objection::PoolLimits),
     ];
@@ -154,8 +154,64 @@ fn a_replacement_takes_pods_as_soon_as_it_has_started() {
 
 #[test]
 fn nothing_is_carried_out_where_pod_disruption_budgets_were_not_read() {
-    let read = three_nodes().daemon_set("logs", "0", &json!({}));
+    let read =
+        three_nodes().daemon_set("logs", "0", &json!({})).with(json!({"kind": "Event", "metadata": {"name": "e"}}));
     assert_eq!(unread_for_commands(&read.cluster()), None);
     let why = unread_for_commands(&read.without(&["PodDisruptionBudget"]).cluster());
     assert!(why.unwrap().contains("PodDisruptionBudget"));
+}
+
+fn chosen(scene: &Scene, is_wanted: &dyn Fn(&CommandReport) -> bool) -> Option<CommandReport> {
+    choose_command(&scene.cluster(), &executing(), &["a".to_owned()], is_wanted, &mut || true)
+}
+
+#[test]
+fn a_replacement_of_another_pool_takes_its_pods_though_pods_stay_in_their_pools() {
+    let scene = too_large().pool("b", &json!({})).node(
+        "new",
+        "b",
+        &labelled(&json!({belay_core::labels::REPLACEMENT: "true"})),
+    );
+    let (mut builder, nodes) = (scene.builder(), ["n1".to_owned()]);
+    for mut object in scene.objects.iter().map(object_of) {
+        disregard_taint(&mut object, &nodes);
+        builder.take(object);
+    }
+    let options = PlanOptions { destinations: Destinations::NodePool, ..executing() };
+    let cluster = builder.finish(now(), scene.options.clone());
+    assert_eq!(validate(&cluster, &options, &nodes, &Replaced::ByNothingNew), Ok(None));
+}
+
+#[test]
+fn no_command_counts_on_an_empty_node_that_karpenter_may_remove() {
+    let scene = |empty: &Value| {
+        let scene = handed_over(Scene::default().pool("a", &json!({})));
+        scene.node("n1", "a", &tainted()).pod("web-1", "n1", "1", &json!({})).node("n2", "a", empty)
+    };
+    assert_eq!(check(&scene(&json!({})), &Replaced::ByNothingNew).unwrap_err().reason, Objection::NoPlace);
+    assert_eq!(check(&scene(&do_not_disrupt()), &Replaced::ByNothingNew), Ok(None));
+}
+
+#[test]
+fn a_replacement_that_may_not_be_launched_does_not_keep_a_node_that_needs_none() {
+    let scene = Scene::default().pool("a", &json!({})).offer("m4", 4, 0.1, &["a"]).offer("m2", 2, 0.01, &["a"]);
+    let scene = scene
+        .change("a", &budgets(&json!([handing_over(), {"nodes": "1"}])))
+        .offer("small", 4, 0.02, &["a"])
+        .node("n1", "a", &json!({}))
+        .pod("web-1", "n1", "1500m", &json!({}))
+        .node("n2", "a", &labelled(&json!({"node.kubernetes.io/instance-type": "small"})))
+        .pod("web-2", "n2", "1", &json!({}));
+    let scene = scene.change("web-1", &json!({"spec": {"nodeSelector": {"node.kubernetes.io/instance-type": "m2"}}}));
+    assert_eq!(chosen(&scene, &|_| true).unwrap().decision, "Replace");
+    assert_eq!(chosen(&scene, &|command| command.replacement.is_none()).unwrap().nodes, ["n2"]);
+}
+
+#[test]
+fn a_command_has_a_hundred_nodes_at_most() {
+    let scene = (0..130).fold(handed_over(Scene::default().pool("a", &json!({}))), |scene, number| {
+        let node = format!("n{number}");
+        scene.node(&node, "a", &json!({})).pod(&format!("web-{number}"), &node, "100m", &json!({}))
+    });
+    assert_eq!(chosen(&scene, &|_| true).unwrap().nodes.len(), 100);
 }

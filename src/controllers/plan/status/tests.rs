@@ -100,3 +100,11 @@ fn what_keeps_a_pool_is_news_once_however_it_is_worded() {
     let new = published(&plan(1), vec![kept("the pod a/b", "otherwise"), kept("the pod a/c", "so")]);
     assert_eq!(news(&standing, &new), [&kept("the pod a/c", "so")]);
 }
+
+#[test]
+fn a_search_that_was_cut_short_takes_the_place_of_another_only_where_it_has_found_more() {
+    let cut = |entries| Plan { next_lane: Some("Cluster".into()), ..plan(entries) };
+    for (new, expected) in [(cut(2), true), (cut(3), true), (cut(4), false), (plan(2), false)] {
+        assert_eq!(is_no_better(&cut(3), &new), expected);
+    }
+}
