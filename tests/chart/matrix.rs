@@ -294,6 +294,8 @@ fn everything_but_monitoring() -> Value {
             "isolation": "NodePoolAZStrict",
             "destinations": "NodePool",
             "deadline": "90s",
+            "preferences": "Ignore",
+            "spotToSpot": true,
             "zoneBudgets": [{ "nodePool": "on", "zone": "7", "nodes": "1" }, { "nodePool": "general", "nodes": "10%" }],
         },
         "probe": { "interval": "2m" },

@@ -48,7 +48,7 @@ fn each_mode_gives_the_controller_exactly_what_it_needs_and_the_webhook_nothing(
         "resource.k8s.io/resourceslices, resource.k8s.io/resourceclaims, resource.k8s.io/deviceclasses: list watch",
         "resource.k8s.io/resourceclaimtemplates, resource.k8s.io/devicetaintrules: list watch",
         "karpenter.sh/nodepools, karpenter.sh/nodeclaims: list watch",
-        "nodes, karpenter.sh/nodeclaims: get",
+        "karpenter.sh/nodeclaims: get",
         "belay.dev/consolidationplans: create",
         "belay.dev/consolidationplans[cluster]: get list watch patch delete",
         "belay.dev/consolidationplans/status[cluster]: patch",

@@ -142,8 +142,8 @@ fn stages() -> anyhow::Result<Vec<Stage>> {
             _ => format!("on a real control plane: {target}"),
         };
         let mut args = vec!["test", "--package", "belay-e2e", "--test", &target];
-        if matches!(&*target, "e2e" | "handover" | "install") {
-            // Its tests mostly wait for others, each in a namespace of its own: more of them than cores is no load.
+        if matches!(&*target, "e2e" | "execute" | "handover" | "install") {
+            // Its tests mostly wait for others, each in a namespace or cluster of its own: more of them than cores is no load.
             args.extend(["--", "--test-threads=4"]);
         } else if target == "setbacks" {
             // Six of its tests wait for `abandonAfter`, and the others pass that time.
