@@ -16,13 +16,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 use std::path::{Path, PathBuf};
 
+use belay_decide::answer::{Allowed, Held};
 use belay_decide::doom::{Place, SIGNALS, Signal};
 use belay_decide::handover::Situation;
 use belay_decide::handover::scale::Awaited;
 use belay_decide::handover::situation::Replacement;
-use belay_decide::hold::{Allowed, Held, Outcome, Phase};
 use belay_decide::policy::{PolicyView, Protection, Settings, Source, Unsupported};
 use belay_decide::policy_status;
+use belay_decide::view::hold::{Outcome, Phase};
 use belay_decide::view::{DeploymentStatus, DeploymentView, IntOrPercent, Mark, PodPhase, PodView, Strategy};
 use jiff::Timestamp;
 
@@ -116,31 +117,29 @@ fn unsupported() -> Vec<Unsupported> {
 }
 
 fn allowed() -> Vec<Allowed> {
-    let all =
-        successors(
-            Some(Allowed::DryRun(Box::new(belay_decide::hold::Answer::Allow(Allowed::Idle)))),
-            |last| match last {
-                Allowed::DryRun { .. } => Some(Allowed::ExcludedNamespace),
-                Allowed::ExcludedNamespace => Some(Allowed::NotSynced),
-                Allowed::NotSynced => Some(Allowed::UnknownPod),
-                Allowed::UnknownPod => Some(Allowed::UidMismatch),
-                Allowed::UidMismatch => Some(Allowed::Terminating),
-                Allowed::Terminating => Some(Allowed::Finished),
-                Allowed::Finished => Some(Allowed::Pending),
-                Allowed::Pending => Some(Allowed::NotReady),
-                Allowed::NotReady => Some(Allowed::NotProtected),
-                Allowed::NotProtected | Allowed::OptedInInVain(_) => Some(Allowed::IgnoredEvictor),
-                Allowed::IgnoredEvictor => Some(Allowed::NoController),
-                Allowed::NoController => Some(Allowed::Released),
-                Allowed::Released | Allowed::ReleasedUnreplaced(_) => Some(Allowed::DeadlinePassed),
-                Allowed::DeadlinePassed => Some(Allowed::NotRecorded),
-                Allowed::NotRecorded => Some(Allowed::ReplacementAvailable { replacement: "web-2".into() }),
-                Allowed::ReplacementAvailable { .. } => Some(Allowed::Reverted),
-                Allowed::Reverted => Some(Allowed::Idle),
-                Allowed::Idle => Some(Allowed::Unsupported(Unsupported::Paused)),
-                Allowed::Unsupported(_) => None,
-            },
-        );
+    let all = successors(Some(Allowed::DryRun(Box::new(belay_decide::answer::Answer::Allow(Allowed::Idle)))), |last| {
+        match last {
+            Allowed::DryRun { .. } => Some(Allowed::ExcludedNamespace),
+            Allowed::ExcludedNamespace => Some(Allowed::NotSynced),
+            Allowed::NotSynced => Some(Allowed::UnknownPod),
+            Allowed::UnknownPod => Some(Allowed::UidMismatch),
+            Allowed::UidMismatch => Some(Allowed::Terminating),
+            Allowed::Terminating => Some(Allowed::Finished),
+            Allowed::Finished => Some(Allowed::Pending),
+            Allowed::Pending => Some(Allowed::NotReady),
+            Allowed::NotReady => Some(Allowed::NotProtected),
+            Allowed::NotProtected | Allowed::OptedInInVain(_) => Some(Allowed::IgnoredEvictor),
+            Allowed::IgnoredEvictor => Some(Allowed::NoController),
+            Allowed::NoController => Some(Allowed::Released),
+            Allowed::Released | Allowed::ReleasedUnreplaced(_) => Some(Allowed::DeadlinePassed),
+            Allowed::DeadlinePassed => Some(Allowed::NotRecorded),
+            Allowed::NotRecorded => Some(Allowed::ReplacementAvailable { replacement: "web-2".into() }),
+            Allowed::ReplacementAvailable { .. } => Some(Allowed::Reverted),
+            Allowed::Reverted => Some(Allowed::Idle),
+            Allowed::Idle => Some(Allowed::Unsupported(Unsupported::Paused)),
+            Allowed::Unsupported(_) => None,
+        }
+    });
     all.chain(unsupported().into_iter().map(Allowed::Unsupported)).collect()
 }
 

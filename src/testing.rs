@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use belay_decide::busy::Rule;
-use belay_decide::handover::surge::SurgeRecord;
+use belay_decide::view::surge::SurgeRecord;
 use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 

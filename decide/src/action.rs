@@ -8,26 +8,11 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use crate::busy::GroupKind;
-use crate::handover::record::HandoverRecord;
-use crate::handover::surge::SurgeRecord;
-use crate::hold::{HoldSpec, HoldStatus};
-use crate::lifecycle::Report;
 use crate::ownership::Key;
-use crate::view::{DeploymentView, Governor, WorkloadKind};
-
-/// An object as it was when the decision was made.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ObjectRef {
-    /// Its namespace.
-    pub namespace: String,
-    /// Its name.
-    pub name: String,
-    /// Its UID: a successor of the same name is not touched.
-    pub uid: String,
-    /// Its version: a write meets a conflict where somebody wrote in between.
-    pub resource_version: String,
-}
+use crate::view::handover::HandoverRecord;
+use crate::view::hold::{HoldSpec, HoldStatus};
+use crate::view::surge::SurgeRecord;
+use crate::view::{DeploymentView, Governor, GroupKind, ObjectRef, WorkloadKind};
 
 /// One write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,6 +125,19 @@ pub enum Action {
     },
     /// Tell people.
     Event(Event),
+}
+
+/// What is to be reported to an Eviction. Absent fields stay as they are. All times are of whole seconds, as they stand in the API.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// `heartbeatTime`.
+    pub heartbeat: Option<Timestamp>,
+    /// `expectedCompletionTime`.
+    pub expected: Option<Timestamp>,
+    /// `completionTime`.
+    pub completed: Option<Timestamp>,
+    /// `message`.
+    pub message: String,
 }
 
 /// An object that an Event is about.

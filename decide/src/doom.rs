@@ -17,7 +17,7 @@ use std::borrow::Cow;
 use belay_core::taints;
 use jiff::{SignedDuration, Timestamp};
 
-use crate::view::NodeView;
+use crate::view::{NodeView, Preemption};
 
 /// A node that is about to go, or may be.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,29 +95,6 @@ const AZURE_STOP: SignedDuration = SignedDuration::from_secs(10);
 
 /// The condition by which AKS tells of a Spot VM's end, and of a mere advice to leave it.
 pub const PREEMPTION_SCHEDULED: &str = "PreemptionScheduled";
-
-/// What [`PREEMPTION_SCHEDULED`] means. Only its message tells (Azure/karpenter-provider-azure
-/// `pkg/controllers/node/interruption`, `controller.go` and `preemption.go`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Preemption {
-    /// `SpotRebalanceRecommendation`, or whatever else is no preemption: the VM may go on for days.
-    Advisory,
-    /// The VM goes; not before this time, where one is named.
-    Notice(Option<Timestamp>),
-}
-
-impl Preemption {
-    /// Reads a message such as `Preempt Scheduled: Sat, 01 Aug 2026 05:41:02 GMT. For more information…`. A condition
-    /// without one means what its name says.
-    pub fn read(message: &str) -> Self {
-        let message = message.trim();
-        if !message.is_empty() && !message.starts_with("Preempt") {
-            return Self::Advisory;
-        }
-        let time = message.split_once(':').and_then(|(_, rest)| rest.split_inclusive("GMT").next());
-        Self::Notice(time.and_then(|time| jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(time.trim()).ok()))
-    }
-}
 
 const fn taint(key: &'static str, by: &'static str, source: &'static str) -> Signal {
     Signal { place: Place::Taint, key, by, soft: false, notice: None, source }

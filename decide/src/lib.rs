@@ -5,15 +5,18 @@
 //! [`action::Action`]s (for the controller). The same input gives the same output, byte for byte, which is what
 //! makes the rules testable as tables and properties, and an answer in production reproducible from a log line.
 //!
-//! The way of one eviction: [`hold::decide`] answers the request from the views; the recorded hold wakes the
+//! The way of one eviction: [`eviction::decide`] answers the request from the views; the recorded hold wakes the
 //! controller, whose [`handover::reconcile`] says what to write; both read the state of the workload through
 //! the one function [`handover::situation`], so they cannot disagree about whether a replacement serves.
 
 pub mod action;
+pub mod answer;
 pub mod busy;
 pub mod consolidation;
 pub mod cost;
 pub mod doom;
+pub mod drain;
+pub mod eviction;
 pub mod evictors;
 pub mod handover;
 pub mod hold;

@@ -258,6 +258,13 @@ pub fn release(record: &Record, present: &BTreeMap<Key, String>) -> BTreeMap<Key
 }
 
 impl Outcome {
+    /// The one write of a pod that had the record `before`: the changes, together with the record of them. Neither is ever
+    /// written without the other, or a value would be nobody's.
+    pub fn write_of_pod(&self, before: &Record) -> BTreeMap<Key, Option<String>> {
+        let record = (self.record != *before).then(|| (Key::annotation(MANAGED_ANNOTATION), self.record.render()));
+        self.changes.clone().into_iter().chain(record).collect()
+    }
+
     fn write(&mut self, key: &Key, value: &str) {
         self.changes.insert(key.clone(), Some(value.to_owned()));
         self.record.insert(key.clone(), value.to_owned());

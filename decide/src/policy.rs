@@ -328,7 +328,7 @@ fn supports_restart(deployment: &DeploymentView, autoscaler: Option<&AutoscalerV
     let ours = surges
         .into_iter()
         .flatten()
-        .find(|surge| surge.surge > 0 && surge.workload == deployment.uid && surge.raised() == deployment.replicas);
+        .find(|surge| surge.is_raised() && surge.workload == deployment.uid && surge.raised() == deployment.replicas);
     let replicas = ours.map_or(deployment.replicas, |surge| surge.base);
     if replicas > 1 {
         return Err(Unsupported::MoreThanOneReplica(replicas));

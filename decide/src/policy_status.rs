@@ -4,8 +4,8 @@
 
 use jiff::SignedDuration;
 
-use crate::hold::{HoldView, Outcome};
 use crate::policy::{self, Mode, PolicyView, Protection, Settings, Source, Trigger, Unsupported};
+use crate::view::hold::{HoldView, Outcome};
 use crate::view::{AutoscalerView, DeploymentView, Strategy};
 
 /// How many Deployments a message names; the rest is counted.

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::action::{Action, ObjectRef};
+use crate::action::Action;
 use crate::ownership::Key;
+use crate::view::ObjectRef;
 
 /// The label by which the two Services select.
 pub const STANDBY_LABEL: &str = "belay.dev/standby";

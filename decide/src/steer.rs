@@ -12,9 +12,11 @@
 use std::collections::BTreeSet;
 
 use belay_core::labels::HOSTNAME;
+use json_patch::AddOperation;
+use json_patch::jsonptr::PointerBuf;
 use serde_json::{Map, Value, json};
 
-use crate::hold::{HoldView, Phase};
+use crate::view::hold::{HoldView, Phase};
 
 /// Label that a Deployment's ReplicaSets put on their pods.
 pub const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
@@ -33,15 +35,6 @@ const WEIGHT: u64 = 100;
 
 /// How often the term is repeated at most: each repeats the list of nodes.
 const MOST_TERMS: usize = 5;
-
-/// One JSON Patch operation `add`.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Add {
-    /// JSON Pointer.
-    pub path: String,
-    /// What to add.
-    pub value: Value,
-}
 
 /// The workload of a new pod, and its handovers.
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +64,7 @@ pub fn avoid(workload: &Replacing<'_>) -> BTreeSet<String> {
 /// Only `add` of what is absent, or at the end of a list that is there: such a patch cannot be refused, which
 /// matters because a refused patch blocks the pod's creation even under `failurePolicy: Ignore`. Where the
 /// affinity has a shape that the API would refuse anyway, the pod is left alone.
-pub fn patch(nodes: &BTreeSet<String>, affinity: Option<&Value>) -> Vec<Add> {
+pub fn patch(nodes: &BTreeSet<String>, affinity: Option<&Value>) -> Vec<AddOperation> {
     if nodes.is_empty() {
         return Vec::new();
     }
@@ -88,8 +81,8 @@ pub fn patch(nodes: &BTreeSet<String>, affinity: Option<&Value>) -> Vec<Add> {
 }
 
 /// Appends to a list two levels below the affinity, creating what is absent.
-fn append(root: &Value, list: [&str; 2], term: Value) -> Option<Add> {
-    let mut path = "/spec/affinity".to_owned();
+fn append(root: &Value, list: [&str; 2], term: Value) -> Option<AddOperation> {
+    let mut path = PointerBuf::from_tokens(["spec", "affinity"]);
     let mut place = root;
     for (depth, key) in list.iter().enumerate() {
         if place.is_null() {
@@ -98,21 +91,22 @@ fn append(root: &Value, list: [&str; 2], term: Value) -> Option<Add> {
                 .skip(depth)
                 .rev()
                 .fold(json!([term]), |inner, key| Value::Object(Map::from_iter([((*key).to_owned(), inner)])));
-            return Some(Add { path, value });
+            return Some(AddOperation { path, value });
         }
-        path = format!("{path}/{key}");
+        path.push_back(*key);
         place = place.as_object()?.get(*key).unwrap_or(&Value::Null);
     }
     if place.is_null() {
         let value = json!([term]);
-        return Some(Add { path, value });
+        return Some(AddOperation { path, value });
     }
     let terms = place.as_array()?;
     if terms.contains(&term) {
         // The API server asks again when a later webhook changed the pod.
         return None;
     }
-    Some(Add { path: format!("{path}/-"), value: term })
+    path.push_back("-");
+    Some(AddOperation { path, value: term })
 }
 
 #[cfg(test)]
@@ -134,7 +128,10 @@ mod tests {
         }]}});
         for phase in [Phase::Pending, Phase::Active, Phase::Released] {
             let nodes = avoided(phase, &["node-7"]);
-            assert_eq!(patch(&nodes, None), [Add { path: "/spec/affinity".into(), value: expected.clone() }]);
+            assert_eq!(
+                patch(&nodes, None),
+                [AddOperation { path: "/spec/affinity".parse().unwrap(), value: expected.clone() }]
+            );
             assert_eq!(patch(&nodes, Some(&expected)), [], "asked again it adds nothing");
         }
         assert_eq!(patch(&avoided(Phase::Completed, &["node-7"]), None), [], "no handover runs");
@@ -160,7 +157,7 @@ mod tests {
             ("a shape that the API refuses, deeper", json!({"nodeAffinity": {PREFERRED: {}}}), None),
         ];
         for (name, affinity, expected) in table {
-            let path = patch(&avoided(Phase::Active, &[]), Some(&affinity)).pop().map(|add| add.path);
+            let path = patch(&avoided(Phase::Active, &[]), Some(&affinity)).pop().map(|add| add.path.to_string());
             assert_eq!(path.as_deref(), expected, "{name}");
         }
     }

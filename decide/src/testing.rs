@@ -10,11 +10,12 @@ use proptest::test_runner::{Config, RngSeed};
 
 use crate::action::Action;
 use crate::doom::Doomed;
-use crate::handover::reconcile::{Input, Plan, reconcile};
-use crate::handover::record::HandoverRecord;
+use crate::handover::plan::{Input, Plan};
+use crate::handover::reconcile::reconcile;
 use crate::handover::{HandoverRules, Situation, Workload, situation};
-use crate::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
 use crate::policy::{Protection, Settings, Source};
+use crate::view::handover::HandoverRecord;
+use crate::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
 use crate::view::{DeploymentStatus, DeploymentView, IntOrPercent, Mark, PodPhase, PodView, ReplicaSetView, Strategy};
 
 /// The time at which every test starts: 2026-11-30 14:00:00Z.
@@ -190,7 +191,7 @@ impl Scene {
         scene.deployment.generation = 2;
         scene.deployment.records = vec![record()];
         scene.holds[0].status = HoldStatus {
-            phase: crate::hold::Phase::Active,
+            phase: crate::view::hold::Phase::Active,
             reason: "Restarting".into(),
             message: format!("restarting Deployment web to replace {VICTIM}"),
             from_revision: Some(1),
@@ -348,4 +349,17 @@ pub(crate) fn cordoned_long_ago() -> Doomed {
         deadline: None,
         only_cordoned: false,
     }
+}
+
+/// The policy's decision, with its answer as the evictor is told it.
+pub(crate) fn decide_eviction(
+    request: &crate::hold::Request<'_>,
+    rules: &crate::hold::Rules,
+    facts: &crate::hold::Facts<'_>,
+    memory: Option<&crate::drain::Memory>,
+    now: crate::drain::Moment,
+) -> crate::hold::Decision {
+    let decision = crate::hold::decide(request, rules, facts, memory, now);
+    let verdict = crate::eviction::decide(crate::eviction::ByRule::NoRule, || Some(decision.clone()));
+    crate::hold::Decision { answer: verdict.answer_to(request, None).expect("a policy was asked"), ..decision }
 }

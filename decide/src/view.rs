@@ -1,7 +1,15 @@
-//! Small projections of API objects: exactly what decisions read, and nothing else.
+//! Plain data, below all decisions: small projections of API objects with exactly what decisions read, and the records that
+//! Belay keeps on them.
 //!
 //! Tens of thousands of pods stand in memory as [`PodView`]s, so their strings are shared ones, of which each stands
 //! there once, and whole sub-objects (containers, volumes, managed fields) never get here.
+
+pub mod cost;
+pub mod handover;
+pub mod hold;
+mod node;
+mod object;
+pub mod surge;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -10,13 +18,12 @@ use std::sync::Arc;
 pub use belay_core::PodPhase;
 use jiff::{SignedDuration, Timestamp};
 
-use crate::action::ObjectRef;
-use crate::cost::{self, COST_ANNOTATION, Standing, VICTIM};
-use crate::doom::Preemption;
-use crate::handover::record::HandoverRecord;
-use crate::handover::surge::SurgeRecord;
-use crate::hold::HoldView;
-use crate::ownership::{Key, Record};
+pub use self::cost::Mark;
+use self::handover::HandoverRecord;
+use self::hold::HoldView;
+pub use self::node::{NodeView, Preemption};
+pub use self::object::{GroupKind, ObjectRef};
+use self::surge::SurgeRecord;
 
 /// A pod, as far as decisions care.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,34 +54,6 @@ pub struct PodView {
     pub mark: Mark,
 }
 
-/// Whether a pod is marked to go first in a scale-down, as victims of the Scale handover are
-/// ([`crate::cost::VICTIM`]).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Mark {
-    /// It is not, and may be.
-    #[default]
-    Free,
-    /// It is.
-    Lowest,
-    /// It was, and somebody took that away.
-    Stripped,
-    /// Its deletion cost is somebody else's.
-    Taken,
-}
-
-impl Mark {
-    /// Reads it off what stands on the pod: the annotation's value, and the record of what Belay wrote.
-    pub fn read(cost: Option<&str>, record: &Record) -> Self {
-        let victim = record.written(&Key::annotation(COST_ANNOTATION)).and_then(cost::view::parse_cost) == Some(VICTIM);
-        match (Standing::read(cost, record), victim) {
-            (Standing::OtherPart(_), true) if cost.is_none() => Self::Stripped,
-            (Standing::OtherPart(_), true) => Self::Lowest,
-            (Standing::Theirs { .. } | Standing::GivenUp | Standing::OtherPart(_), _) => Self::Taken,
-            (Standing::Absent | Standing::Ours(_) | Standing::Stripped(_), _) => Self::Free,
-        }
-    }
-}
-
 impl PodView {
     /// When the pod counts as available: ready for `min_ready_seconds` without a break.
     ///
@@ -93,23 +72,6 @@ impl PodView {
     pub fn is_finished(&self) -> bool {
         self.phase.is_finished()
     }
-}
-
-/// A node, as far as decisions care.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NodeView {
-    /// `metadata.name`.
-    pub name: Arc<str>,
-    /// `spec.unschedulable`: the node is cordoned.
-    pub unschedulable: bool,
-    /// Keys of the node's taints, in the order of the object.
-    pub taints: Vec<Box<str>>,
-    /// Types of the node's conditions that are true, in the order of the object, without `Ready`.
-    pub conditions: Vec<Box<str>>,
-    /// What the message of AKS' condition `PreemptionScheduled` says, where that is true.
-    pub preemption: Option<Preemption>,
-    /// Its kubelet does not answer: `Ready` is unknown, or it is tainted so.
-    pub unreachable: bool,
 }
 
 /// A ReplicaSet of a Deployment.

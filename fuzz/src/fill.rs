@@ -8,9 +8,9 @@ use belay::cluster::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSet
 use belay::cluster::watch::Sink as _;
 use belay::cluster::{project, project_busy, project_cost};
 use belay::config::DeletionCost;
-use belay_decide::busy::GroupKind;
 use belay_decide::cost::cluster::Cluster;
-use belay_decide::handover::record::RECORDS_ANNOTATION;
+use belay_decide::view::GroupKind;
+use belay_decide::view::handover::RECORDS_ANNOTATION;
 use jiff::SignedDuration;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@
 //! Written by Belay alone. Its spec is what was known when the eviction was first held and never changes; that
 //! makes the deadline durable.
 
-use belay_decide::hold as decided;
+use belay_decide::view::hold as decided;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;

@@ -16,9 +16,9 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, anyhow, bail};
 use belay_decide::busy::hints;
-use belay_decide::cost::view::parse_cost;
 use belay_decide::cost::{COST_ANNOTATION, VICTIM};
 use belay_decide::ownership::{Key, MANAGED_ANNOTATION, Record, release};
+use belay_decide::view::cost::parse_cost;
 use clap::Args;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;

@@ -6,10 +6,11 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use belay_decide::busy::{GroupKind, Rule};
-use belay_decide::hold::{HoldView, Rules};
+use belay_decide::busy::Rule;
+use belay_decide::hold::Rules;
 use belay_decide::lifecycle;
-use belay_decide::view::{Governor, WorkloadKind};
+use belay_decide::view::hold::HoldView;
+use belay_decide::view::{Governor, GroupKind, WorkloadKind};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::DynamicObject;

@@ -15,13 +15,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use belay_decide::action::{Action, Event, ObjectRef, Reference};
-use belay_decide::busy::GroupKind;
-use belay_decide::handover::record;
-use belay_decide::hold::hold_name;
-use belay_decide::lifecycle::{self, Report};
+use belay_decide::action::{Action, Event, Reference, Report};
+use belay_decide::lifecycle;
 use belay_decide::ownership::Key;
-use belay_decide::view::Governor;
+use belay_decide::view::hold::hold_name;
+use belay_decide::view::{Governor, GroupKind, ObjectRef, handover};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
@@ -368,14 +366,18 @@ fn of_hold(hold: &ObjectRef) -> String {
 }
 
 /// One merge patch: the template's slot and the records on the Deployment, with both preconditions.
-fn template_patch(deployment: &ObjectRef, slot: Option<&str>, records: &[record::HandoverRecord]) -> serde_json::Value {
+fn template_patch(
+    deployment: &ObjectRef,
+    slot: Option<&str>,
+    records: &[handover::HandoverRecord],
+) -> serde_json::Value {
     json!({
         "metadata": {
             "uid": deployment.uid,
             "resourceVersion": deployment.resource_version,
-            "annotations": { record::RECORDS_ANNOTATION: record::render(records) },
+            "annotations": { handover::RECORDS_ANNOTATION: handover::render(records) },
         },
-        "spec": { "template": { "metadata": { "annotations": { record::SLOT_ANNOTATION: slot } } } },
+        "spec": { "template": { "metadata": { "annotations": { handover::SLOT_ANNOTATION: slot } } } },
     })
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use belay_decide::hold::Moment;
+use belay_decide::drain::Moment;
 use jiff::Timestamp;
 
 /// Reads wall time and uptime.

@@ -3,8 +3,8 @@
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::REPLACEMENT;
 use belay_core::taints::CONSOLIDATING;
-use belay_decide::action::ObjectRef;
 use belay_decide::consolidation::{NodeClaimView, NodeView, Seen};
+use belay_decide::view::ObjectRef;
 use belay_simulate::objects::{self, Condition};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;

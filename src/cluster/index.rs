@@ -23,8 +23,8 @@ use std::sync::Arc;
 
 use belay_decide::busy::Rule;
 use belay_decide::doom::Doomed;
-use belay_decide::hold::HoldView;
 use belay_decide::policy::{DefaultPolicy, PolicyView, Protection, protection};
+use belay_decide::view::hold::HoldView;
 use belay_decide::view::{DeploymentView, PodView, ReplicaSetView};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use parking_lot::RwLock;

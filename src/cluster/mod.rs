@@ -1,6 +1,7 @@
 //! Input from and output to the cluster: watches and the lean cache, the one applier of writes, leader election.
 
 pub mod apply;
+pub mod busy_rule;
 pub mod client;
 pub mod clock;
 pub mod commands;

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use belay_decide::busy::GroupKind;
+use belay_decide::view::GroupKind;
 use k8s_openapi::NamespaceResourceScope;
 use kube::api::DynamicObject;
 use kube::core::{ApiResource, GroupVersionKind};

@@ -8,18 +8,17 @@ mod tests;
 
 use belay_decide::busy::hints;
 use belay_decide::cost::COST_ANNOTATION;
-use belay_decide::doom::{PREEMPTION_SCHEDULED, Preemption};
-use belay_decide::handover::record;
-use belay_decide::handover::surge::{self, Raised, SURGE_LABEL, SurgeRecord};
-use belay_decide::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef};
+use belay_decide::doom::PREEMPTION_SCHEDULED;
 use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
 use belay_decide::policy::{
     HANDOVER_ANNOTATION, Mode, OnFailure, PolicyView, Settings, Trigger, opted_in_stateful_set,
 };
 use belay_decide::steer::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_decide::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef};
+use belay_decide::view::surge::{self, Raised, SURGE_LABEL, SurgeRecord};
 use belay_decide::view::{
-    DeploymentStatus, DeploymentView, IntOrPercent, Mark, NodeView, PodPhase, PodView, ReplicaSetView, Strategy,
-    WorkloadKind,
+    DeploymentStatus, DeploymentView, IntOrPercent, Mark, NodeView, PodPhase, PodView, Preemption, ReplicaSetView,
+    Strategy, WorkloadKind, handover,
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
@@ -178,7 +177,7 @@ pub fn replica_set(set: &ReplicaSetSubset) -> ReplicaSetView {
         failure: message(&set.status.conditions, "ReplicaFailure", "True").map(|why| quote(why).into()),
         revision: revision(meta),
         template_hash: template_hash(meta),
-        slot: set.spec.template.metadata.annotations.get(record::SLOT_ANNOTATION).map(|slot| slot.as_str().into()),
+        slot: set.spec.template.metadata.annotations.get(handover::SLOT_ANNOTATION).map(|slot| slot.as_str().into()),
     }
 }
 
@@ -244,7 +243,7 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
         labels: meta.labels.clone().unwrap_or_default(),
         query: query(&spec.selector),
         handover: annotation(meta, HANDOVER_ANNOTATION).map(str::to_owned),
-        records: record::parse(annotation(meta, record::RECORDS_ANNOTATION)),
+        records: handover::parse(annotation(meta, handover::RECORDS_ANNOTATION)),
         surge,
         autoscaler_surge,
         claims: claims.map(str::to_owned).collect(),
@@ -253,7 +252,7 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
         paused: spec.paused,
         min_ready_seconds: spec.min_ready_seconds,
         strategy,
-        slot: spec.template.metadata.annotations.get(record::SLOT_ANNOTATION).cloned(),
+        slot: spec.template.metadata.annotations.get(handover::SLOT_ANNOTATION).cloned(),
         revision: revision(meta),
         status: DeploymentStatus {
             observed_generation: status.observed_generation.unwrap_or_default(),

@@ -3,8 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use belay_decide::handover::surge;
-use belay_decide::view::{AutoscalerView, Governor, WorkloadKind};
+use belay_decide::view::{AutoscalerView, Governor, WorkloadKind, surge};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
 

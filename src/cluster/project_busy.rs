@@ -8,9 +8,9 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use belay_decide::busy::{BusyPod, ControllerRef, Fields, GroupKind, Owner, Rule, hints};
+use belay_decide::busy::{BusyPod, ControllerRef, Fields, Owner, Rule, hints};
 use belay_decide::ownership::{Key, MANAGED_ANNOTATION};
-use belay_decide::view::PodPhase;
+use belay_decide::view::{GroupKind, PodPhase};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta};
 use kube::api::DynamicObject;

@@ -49,7 +49,7 @@ fn part<T: DeserializeOwned>(object: &DynamicObject, name: &str) -> Option<T> {
 
 #[cfg(test)]
 mod tests {
-    use belay_decide::action::ObjectRef;
+    use belay_decide::view::ObjectRef;
     use serde_json::{Value, json};
 
     use super::*;

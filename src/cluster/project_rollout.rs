@@ -1,9 +1,8 @@
 //! From a Rollout of Argo Rollouts to the Deployment that it is like at rest (argoproj/argo-rollouts
 //! `pkg/apis/rollouts/v1alpha1/types.go`).
 
-use belay_decide::busy::GroupKind;
 use belay_decide::steer::ROLLOUT_HASH_LABEL;
-use belay_decide::view::{DeploymentView, WorkloadKind};
+use belay_decide::view::{DeploymentView, GroupKind, WorkloadKind};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::DynamicObject;
 use serde::Deserialize;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use belay_decide::busy::GroupKind;
+use belay_decide::view::GroupKind;
 use kube::Client;
 use serde_json::Value;
 

@@ -3,8 +3,8 @@
 //! A whole Pod decodes to tens of kilobytes of which decisions read a handful of fields; these types make the
 //! decoder skip the rest. They inherit the real types' group, version and paths.
 
-use belay_decide::handover::record::SLOT_ANNOTATION;
 use belay_decide::steer::TEMPLATE_HASH_LABEL;
+use belay_decide::view::handover::SLOT_ANNOTATION;
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod, ReplicationController, TopologySpreadConstraint};

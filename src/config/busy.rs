@@ -8,7 +8,8 @@ mod tests;
 
 use std::time::Duration;
 
-use belay_decide::busy::{GroupKind, HintSwitches, OnBusy, OnIdle, OnUnknown, OwnerRule, Rule, RuleSpec, State};
+use belay_decide::busy::{HintSwitches, OnBusy, OnIdle, OnUnknown, OwnerRule, Rule, RuleSpec, State};
+use belay_decide::view::GroupKind;
 use jiff::SignedDuration;
 use kube::core::{Selector, SelectorExt as _};
 use serde::Deserialize;

@@ -9,8 +9,9 @@ use std::collections::HashSet;
 use std::fmt;
 
 use belay_core::names::{is_dns_label, is_dns_subdomain};
-use belay_decide::busy::{GroupKind, Rule};
+use belay_decide::busy::Rule;
 use belay_decide::cost::pools;
+use belay_decide::view::GroupKind;
 
 use super::busy::{OwnerConfig, RuleConfig};
 use super::{ALWAYS_EXCLUDED, Config, Schemas};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use belay_decide::busy::GroupKind;
 use belay_decide::busy::expression::Schema;
+use belay_decide::view::GroupKind;
 use serde_json::{Value, json};
 
 /// Pods and their usual owners, by kind and group. The test below writes it from the API's types, without their

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use belay_decide::action::Action;
 use belay_decide::busy::reconcile::{self, Input, Memory, NodeDrain, Plan};
 use belay_decide::busy::{Seen, State};
-use belay_decide::hold::HoldStatus;
+use belay_decide::view::hold::HoldStatus;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
@@ -199,7 +199,7 @@ impl Loop {
                     tracing::info!(pod = %key, %kind, owner = %owner.name, "owner deleted to retire an idle pod");
                 }
                 Action::UpdateHold { hold, status } if is_ending(status) => {
-                    let outcome = status.outcome.map_or("Released", belay_decide::hold::Outcome::as_str);
+                    let outcome = status.outcome.map_or("Released", belay_decide::view::hold::Outcome::as_str);
                     self.shared.metrics.busy_hold_ended(outcome);
                     tracing::info!(pod = %key, hold = %hold.name, outcome, why = %status.message, "hold ended");
                 }

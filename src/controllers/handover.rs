@@ -13,9 +13,10 @@ use std::sync::Arc;
 
 use belay_decide::action::{Action, Event, Reference};
 use belay_decide::handover::close::ClosePod;
-use belay_decide::handover::{Plan, Workload, reconcile, reconcile::Input, scale};
-use belay_decide::hold::Phase;
+use belay_decide::handover::plan::Input;
+use belay_decide::handover::{Plan, Workload, reconcile, scale};
 use belay_decide::view::WorkloadKind;
+use belay_decide::view::hold::Phase;
 use jiff::Timestamp;
 use kube::Api;
 use kube::api::ListParams;
@@ -223,7 +224,7 @@ impl Loop {
                 {
                     // What the next drain meets is found out, and told, anew.
                     self.refusals.forget(key);
-                    let outcome = status.outcome.map_or("Released", belay_decide::hold::Outcome::as_str);
+                    let outcome = status.outcome.map_or("Released", belay_decide::view::hold::Outcome::as_str);
                     self.shared.metrics.handover(outcome);
                     tracing::info!(workload = %key, hold = %hold.name, outcome, why = %status.message, "eviction released");
                 }

@@ -161,7 +161,7 @@ fn desired(state: &PolicyState<'_>, excluded: bool, abandon_after: SignedDuratio
     let last = state.last.map(|hold| api::LastHandover {
         victim: hold.spec.victim_name.clone(),
         workload: hold.spec.workload.name.clone(),
-        outcome: hold.status.outcome.map_or("Released", belay_decide::hold::Outcome::as_str).to_owned(),
+        outcome: hold.status.outcome.map_or("Released", belay_decide::view::hold::Outcome::as_str).to_owned(),
         message: Some(hold.status.message.clone()),
         released_at: Time(hold.status.released_at.unwrap_or(now)),
     });

@@ -12,20 +12,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use belay_decide::action::Action;
-use belay_decide::busy::eviction::{self as busy_eviction, Step};
-use belay_decide::hold::{self, Allowed, Answer, HoldSpec, HoldView, Moment};
+use belay_decide::busy::eviction as busy_eviction;
+use belay_decide::drain::Moment;
+use belay_decide::eviction::{self, Verdict};
+use belay_decide::hold;
 use belay_decide::lifecycle::{Asked, EvictionView, Input, Plan, has_begun, respond, withdrawn};
+use belay_decide::view::hold::HoldView;
 use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
 use super::work::{self, RETRY, Work, Written};
 use crate::cluster::apply::ApplyError;
+use crate::cluster::busy_rule::RuleQuery;
 use crate::cluster::clock::Clock;
 use crate::cluster::index::{PodKey, Requested};
 use crate::cluster::watch::{Health, RuleHealth, settled};
-use crate::settings::Settings;
-use crate::webhook::eviction::{AskRule, left_to_policies};
 use crate::webhook::live::LiveReader;
 
 /// What the loop works with.
@@ -147,52 +149,16 @@ impl Loop {
             dry_run: false,
             evictor: &eviction.requesters,
         };
-        let by_rule = match self.ask_rule(&request, &settings, moment).await {
-            (Ok(by_rule), _) => by_rule,
-            (Err(answer), record) => return Asked { answer, record },
+        let (index, rules) = (&self.shared.index, &settings.rules);
+        let query = RuleQuery { index, health: &self.rule_health, live: Some(&self.live), rules, now };
+        let by_rule = query.ask(&request, |facts| busy_eviction::decide(&request, rules, facts, None, moment)).await;
+        let by_policy = || {
+            index.victim(request.namespace, request.name, &settings.default_policy, true, |facts| {
+                hold::decide(&request, rules, facts, None, moment)
+            })
         };
-        let (answer, record) = self.ask_policy(&request, &settings, moment);
-        match answer {
-            Answer::Allow(Allowed::NotProtected) => Asked { answer: Answer::Allow(by_rule), record: None },
-            answer => Asked { answer, record },
-        }
-    }
-
-    async fn ask_rule(
-        &self,
-        request: &hold::Request<'_>,
-        settings: &Settings,
-        now: Moment,
-    ) -> (Result<Allowed, Answer>, Option<HoldSpec>) {
-        if settings.rules.excludes(request.namespace) {
-            return (Ok(Allowed::NotProtected), None);
-        }
-        if !self.rule_health.is_governing_known() {
-            return (Ok(Allowed::NotSynced), None);
-        }
-        let (index, health) = (&self.shared.index, &self.rule_health);
-        let asking = AskRule { index, health, live: Some(&self.live), now: now.wall };
-        let mut record = None;
-        let step = asking.of(request, |facts| {
-            let step = busy_eviction::decide(request, &settings.rules, facts, None, now);
-            if let Step::Decided(decision) = &step {
-                record.clone_from(&decision.record);
-            }
-            step
-        });
-        let step = step.await;
-        (left_to_policies(step), record)
-    }
-
-    fn ask_policy(&self, request: &hold::Request<'_>, settings: &Settings, now: Moment) -> (Answer, Option<HoldSpec>) {
-        if !settings.hold_enabled {
-            return (Answer::Allow(Allowed::NotProtected), None);
-        }
-        let (namespace, name) = (request.namespace, request.name);
-        self.shared.index.victim(namespace, name, &settings.default_policy, true, |facts| {
-            let decision = hold::decide(request, &settings.rules, facts, None, now);
-            (decision.answer, decision.record)
-        })
+        let Verdict { answer, record, .. } = eviction::decide(by_rule, || settings.hold_enabled.then(by_policy));
+        Asked { answer, record }
     }
 
     /// One log line for each turn that began or ended.

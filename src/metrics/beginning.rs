@@ -1,7 +1,8 @@
 //! The series that alerts watch, and whose increase the dashboard shows, served from 0 on: `increase` does not see the first
 //! step of a series that begins with it, so the first failure of a process would alert nobody.
 
-use belay_decide::hold::{Allowed, Outcome as HoldOutcome};
+use belay_decide::answer::Allowed;
+use belay_decide::view::hold::Outcome as HoldOutcome;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 

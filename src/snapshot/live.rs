@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use belay_decide::busy::GroupKind;
+use belay_decide::view::GroupKind;
 use belay_simulate::objects::Kind;
 use futures::future::join_all;
 use jiff::Timestamp;

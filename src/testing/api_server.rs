@@ -7,7 +7,7 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
-use belay_decide::busy::GroupKind;
+use belay_decide::view::GroupKind;
 use http::{HeaderValue, StatusCode, header};
 use http_body_util::BodyExt as _;
 use kube::{Client, Config};

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use belay_decide::cost::bind_annotations;
 use belay_decide::cost::cluster::KnownPod;
-use belay_decide::steer::Add;
+use json_patch::AddOperation;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::json;
@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use super::Handlers;
 use super::busy::has_room;
 use super::live::LiveReader;
-use super::pods::encode;
+use super::pods::{add_to_metadata, encode};
 use super::review::{Answer, Request};
 use crate::cluster::costs::Costs;
 use crate::cluster::project_cost::{self, LeftOut};
@@ -106,11 +106,11 @@ struct Target<'a> {
 
 /// Answers one bind.
 pub async fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
-    let patch = stamp(handlers, request).await.and_then(|adds| encode(&adds));
+    let patch = stamp(handlers, request).await.and_then(|adds| encode(adds));
     Answer { patch, ..Answer::default() }
 }
 
-async fn stamp(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<Add>> {
+async fn stamp(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOperation>> {
     let bind_time = handlers.bind_time.as_ref()?;
     if !bind_time.is_trusted() {
         return None;
@@ -153,18 +153,15 @@ async fn stamp(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<Add>> {
 }
 
 /// What to add to the Binding; nothing where the pod carries a value, or the Binding such annotations already.
-fn patch(known: &KnownPod, binding: &Meta<'_>, value: i32) -> Option<Vec<Add>> {
+fn patch(known: &KnownPod, binding: &Meta<'_>, value: i32) -> Option<Vec<AddOperation>> {
     let annotations = bind_annotations(value, known.managed.as_deref());
     let taken = |key: &str| binding.annotations.as_ref().is_some_and(|present| present.contains_key(key));
     if known.present.is_some() || annotations.keys().any(|key| taken(key)) {
         return None;
     }
-    let version = Add { path: "/metadata/resourceVersion".to_owned(), value: json!(known.resource_version) };
-    let map = Add { path: "/metadata/annotations".to_owned(), value: json!({}) };
+    let version = add_to_metadata(&["resourceVersion"], json!(known.resource_version));
+    let map = add_to_metadata(&["annotations"], json!({}));
     let map = binding.annotations.is_none().then_some(map);
-    let values = annotations.into_iter().map(|(key, value)| {
-        let key = key.replace('~', "~0").replace('/', "~1");
-        Add { path: format!("/metadata/annotations/{key}"), value: json!(value) }
-    });
+    let values = annotations.into_iter().map(|(key, value)| add_to_metadata(&["annotations", key], json!(value)));
     Some([version].into_iter().chain(map).chain(values).collect())
 }

@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_decide::busy::{Seen, create};
 use belay_decide::lifecycle;
 use belay_decide::ownership::Key;
-use belay_decide::steer::Add;
+use json_patch::AddOperation;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
 use serde_json::json;
 
 use super::Handlers;
-use super::pods::encode;
+use super::pods::{add_to_metadata, encode};
 use super::review::{Answer, Request};
 use crate::cluster::project_busy::{self, MIRROR_ANNOTATION};
 
@@ -37,7 +37,7 @@ pub fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
     if adds.is_empty() {
         return Answer::default();
     }
-    Answer { patch: encode(&adds), ..Answer::default() }
+    Answer { patch: encode(adds), ..Answer::default() }
 }
 
 /// The number of the rule that governs a pod.
@@ -52,7 +52,7 @@ pub(super) fn governing(handlers: &Handlers, pod: &ObjectMeta) -> Option<usize> 
 }
 
 /// The entry by which a governed pod names Belay as a responder.
-fn responder(handlers: &Handlers, pod: &DynamicObject) -> Option<Add> {
+fn responder(handlers: &Handlers, pod: &DynamicObject) -> Option<AddOperation> {
     let is_mirror = pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(MIRROR_ANNOTATION));
     if is_mirror || !handlers.is_responding() {
         return None;
@@ -93,7 +93,7 @@ pub(super) fn has_room(meta: &ObjectMeta) -> bool {
 }
 
 /// What to add; the maps are made where they are absent or null.
-fn patch(meta: &ObjectMeta, marks: &BTreeMap<Key, String>) -> Vec<Add> {
+fn patch(meta: &ObjectMeta, marks: &BTreeMap<Key, String>) -> Vec<AddOperation> {
     let field = |key: &Key| match key {
         Key::Label(_) => "labels",
         Key::Annotation(_) => "annotations",
@@ -101,10 +101,7 @@ fn patch(meta: &ObjectMeta, marks: &BTreeMap<Key, String>) -> Vec<Add> {
     let present = [("labels", meta.labels.is_some()), ("annotations", meta.annotations.is_some())];
     let used: BTreeSet<_> = marks.keys().map(field).collect();
     let missing = present.iter().filter(|(name, present)| !present && used.contains(name));
-    let maps = missing.map(|(name, _)| Add { path: format!("/metadata/{name}"), value: json!({}) });
-    let values = marks.iter().map(|(key, value)| {
-        let name = key.name().replace('~', "~0").replace('/', "~1");
-        Add { path: format!("/metadata/{}/{name}", field(key)), value: json!(value) }
-    });
+    let maps = missing.map(|(name, _)| add_to_metadata(&[name], json!({})));
+    let values = marks.iter().map(|(key, value)| add_to_metadata(&[field(key), key.name()], json!(value)));
     maps.chain(values).collect()
 }

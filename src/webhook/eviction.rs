@@ -1,16 +1,17 @@
 //! `POST /validate/eviction`: may this pod be evicted now?
 //!
-//! A busy rule is asked first, from the cache and, for an idle pod, once more from the API server; then handover
-//! policies.
+//! The questions and their order are [`belay_decide::eviction`]'s. Here they get this replica's cache and memory, and what
+//! comes of them is remembered, queued for recording, and counted.
 
 use std::time::Duration;
 
-use belay_decide::busy::{Rule, Seen, eviction as busy_eviction};
+use belay_decide::answer::{Answer as Decided, Held};
+use belay_decide::busy::eviction::{self as busy_eviction, Facts, Step};
+use belay_decide::drain::{Drain, Memory, Moment};
+use belay_decide::eviction::{self, ByRule};
 use belay_decide::evictors::pace::Pace;
-use belay_decide::hold::drain::Drain;
-use belay_decide::hold::{self, Allowed, Answer as Decided, Held, HoldReason, HoldView, Phase};
-use busy_eviction::{Facts, Passed, Read, Step};
-use jiff::Timestamp;
+use belay_decide::hold;
+use belay_decide::view::hold::{HoldView, Phase};
 use tokio::time::Instant;
 
 use super::Handlers;
@@ -18,8 +19,8 @@ use super::live::{LiveReader, PATIENCE};
 use super::memory::Locked;
 use super::review::{Answer, Eviction, Refusal, Request};
 use super::unseen;
-use crate::cluster::index::{BusyFacts, Governed, Index, PodKey, hold_of};
-use crate::cluster::watch::{self, RuleHealth};
+use crate::cluster::busy_rule::RuleQuery;
+use crate::cluster::watch;
 use crate::settings::Settings;
 
 /// By which entry of the webhook configuration a review came.
@@ -54,112 +55,31 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
     }
     let settings = handlers.settings.load_full();
     let live = || handlers.live.as_ref().map(|live| live.after(started.elapsed()));
-    let step = ask_rule(handlers, entry, &settings, &asked, live().as_ref()).await;
-    let is_judged = step.as_ref().is_some_and(Step::is_judged);
-    let by_rule = match left_to_policies(step) {
-        // A rule may govern it, and nobody knows: fail open, and say so.
-        Ok(Allowed::NotProtected) if !handlers.is_governing_known() => Allowed::NotSynced,
-        Ok(by_rule) => by_rule,
-        Err(answer) => {
-            handlers.index.victim(namespace, name, &settings.default_policy, true, |facts| {
-                note_request(handlers, &settings, &asked, facts, &mut handlers.victims.lock(), handlers.clock.now());
-            });
-            let unseen = unseen::held(handlers, &settings, &asked, is_judged, &answer, live().as_ref()).await;
-            return reply(handlers, entry, &asked, unseen.map_or(answer, Decided::Hold));
-        }
-    };
-    let by_policy = ask_policy(handlers, entry, &settings, &asked);
-    let is_counted = by_policy.is_some() || by_rule != Allowed::NotProtected;
-    let answer = match by_policy {
-        None | Some(Decided::Allow(Allowed::NotProtected)) => Decided::Allow(by_rule),
-        Some(answer) => answer,
-    };
-    match unseen::held(handlers, &settings, &asked, is_judged, &answer, live().as_ref()).await {
-        Some(held) => reply(handlers, entry, &asked, Decided::Hold(held)),
-        None if is_counted => reply(handlers, entry, &asked, answer),
-        None => Answer::default(),
+    let by_rule = ask_rule(handlers, entry, &settings, &asked, live().as_ref()).await;
+    let verdict = eviction::decide(by_rule, || ask_policy(handlers, entry, &settings, &asked));
+    if verdict.is_of_rule {
+        handlers.index.victim(namespace, name, &settings.default_policy, true, |facts| {
+            note_request(handlers, &settings, &asked, facts, &mut handlers.victims.lock(), handlers.clock.now());
+        });
     }
+    let unseen = unseen::held(handlers, &settings, &asked, verdict.is_judged, &verdict.answer, live().as_ref()).await;
+    verdict.answer_to(&asked, unseen).map_or_else(Answer::default, |answer| reply(handlers, entry, &asked, answer))
 }
 
-/// What a rule leaves to handover policies: why the pod goes where none protects it. Else the answer that the rule has.
-pub(crate) fn left_to_policies(step: Option<Step>) -> Result<Allowed, Decided> {
-    match step {
-        // Released by its rule, it may still be its Deployment's only one.
-        Some(Step::Decided(decision)) => decision.release().cloned().ok_or(decision.answer),
-        Some(Step::Pass(Passed::Idle | Passed::NotBegun)) => Ok(Allowed::Idle),
-        Some(Step::Pass(Passed::NotHeld) | Step::ReadLive) | None => Ok(Allowed::NotProtected),
-    }
-}
-
-/// Asks the busy rule that governs the pod; absent where none does.
+/// Asks the busy rule that governs the pod, with this replica's memory.
 async fn ask_rule(
     handlers: &Handlers,
     entry: Entry,
     settings: &Settings,
     asked: &hold::Request<'_>,
     live: Option<&LiveReader>,
-) -> Option<Step> {
+) -> ByRule {
+    if !handlers.is_synced() {
+        return ByRule::NotSynced;
+    }
     let (index, health) = (&handlers.index, &handlers.rule_health);
-    let asking = AskRule { index, health, live, now: handlers.clock.now().wall };
-    if settings.rules.excludes(asked.namespace) || !handlers.is_governing_known() {
-        return None;
-    }
-    asking.of(asked, |facts| decide(handlers, entry, settings, asked, facts)).await
-}
-
-/// What the busy rule of a pod is asked with.
-pub(crate) struct AskRule<'a> {
-    /// The cache.
-    pub(crate) index: &'a Index,
-    /// The watches that busy rules need.
-    pub(crate) health: &'a RuleHealth,
-    /// Reads what an idle pod's state depends on; absent where there is no API server.
-    pub(crate) live: Option<&'a LiveReader>,
-    /// The time.
-    pub(crate) now: Timestamp,
-}
-
-impl AskRule<'_> {
-    /// Asks the rule that governs the pod; absent where none does. `decide` is asked once more where it says that the
-    /// facts have to be read live.
-    pub(crate) async fn of(
-        &self,
-        asked: &hold::Request<'_>,
-        mut decide: impl FnMut(&Facts<'_>) -> Step,
-    ) -> Option<Step> {
-        if self.index.rules().is_empty() {
-            return None;
-        }
-        let key = PodKey::new(asked.namespace, asked.name);
-        let (step, pod, number) = self.index.busy(&key, |BusyFacts { governed, holds, .. }| {
-            let Governed { number, rule, seen, .. } = governed?;
-            let pod = seen.pod.clone();
-            let asked_known = self.health.asked(number);
-            let read = asked_known.as_ref().err().map_or(Read::Cached, |problem| Read::Failed(problem));
-            let facts = facts(rule, seen, &holds, read);
-            Some((decide(&facts), pod, number))
-        })?;
-        let Step::ReadLive = step else { return Some(step) };
-        let rule = self.index.rules().get(number)?;
-        let read = match self.live {
-            Some(live) => live.read(rule, &pod, self.now).await,
-            None => Err("there is no API server to ask".to_owned()),
-        };
-        self.index.busy(&key, |BusyFacts { governed, holds, .. }| {
-            let (seen, read) = match (&read, governed) {
-                (Ok(live), _) => (live.seen(rule), Read::Live),
-                (Err(problem), Some(cached)) => (cached.seen, Read::Failed(problem)),
-                (Err(_), None) => return None,
-            };
-            Some(decide(&facts(rule, seen, &holds, read)))
-        })
-    }
-}
-
-/// What is known about a pod, its holds among those of its name.
-pub(crate) fn facts<'a>(rule: &'a Rule, seen: Seen<'a>, holds: &[&'a HoldView], read: Read<'a>) -> Facts<'a> {
-    let of = |reason| hold_of(holds, reason, seen.pod);
-    Facts { rule, busy: of(HoldReason::Busy), retire: of(HoldReason::Retire), seen, read }
+    let query = RuleQuery { index, health, live, rules: &settings.rules, now: handlers.clock.now().wall };
+    query.ask(asked, |facts| decide(handlers, entry, settings, asked, facts)).await
 }
 
 fn decide(
@@ -173,9 +93,7 @@ fn decide(
     let mut memory = handlers.busy_victims.lock();
     let uid = &facts.seen.pod.uid;
     let step = busy_eviction::decide(asked, &settings.rules, facts, memory.get(uid).as_ref(), now);
-    if let Step::Decided(decision) = &step
-        && !asked.dry_run
-    {
+    if let Step::Decided(decision) = &step {
         if let Some(new) = decision.memory.filter(|_| entry == Entry::First || decision.release().is_none()) {
             memory.put(uid, new);
         }
@@ -187,33 +105,34 @@ fn decide(
 }
 
 /// Asks the policy that protects the pod's Deployment; absent where handovers are switched off.
-fn ask_policy(handlers: &Handlers, entry: Entry, settings: &Settings, asked: &hold::Request<'_>) -> Option<Decided> {
+fn ask_policy(
+    handlers: &Handlers,
+    entry: Entry,
+    settings: &Settings,
+    asked: &hold::Request<'_>,
+) -> Option<hold::Decision> {
     if !settings.hold_enabled {
         return None;
     }
     let (namespace, name) = (asked.namespace, asked.name);
     let now = handlers.clock.now();
-    // The words of a dry run are put on at the end, the same for rules and policies.
-    let wet = hold::Request { dry_run: false, ..*asked };
-    let answer = handlers.index.victim(namespace, name, &settings.default_policy, handlers.is_synced(), |facts| {
+    let decision = handlers.index.victim(namespace, name, &settings.default_policy, handlers.is_synced(), |facts| {
         let mut memory = handlers.victims.lock();
         let remembered = facts.victim.and_then(|victim| memory.get(&victim.uid));
-        let decision = hold::decide(&wet, &settings.rules, facts, remembered.as_ref(), now);
-        let Some(victim) = facts.victim.filter(|_| !asked.dry_run) else { return decision.answer };
-        match decision.record {
+        let mut decision = hold::decide(asked, &settings.rules, facts, remembered.as_ref(), now);
+        let Some(victim) = facts.victim else { return decision };
+        match decision.record.take() {
             Some(spec) => handlers.recorder.replace(namespace, facts.hold.map(HoldView::object), spec),
             None => note_request(handlers, settings, asked, facts, &mut memory, now),
         }
         if let Some(new) = decision.memory {
             let was_released = remembered.is_some_and(|memory| memory.released);
-            memory.put(
-                &victim.uid,
-                hold::Memory { released: new.released && (entry == Entry::First || was_released), ..new },
-            );
+            memory
+                .put(&victim.uid, Memory { released: new.released && (entry == Entry::First || was_released), ..new });
         }
-        decision.answer
+        decision
     });
-    Some(answer)
+    Some(decision)
 }
 
 /// Counts a request for the drain that its pod's handover is in, where there is one. That goes on for as long as anybody
@@ -223,8 +142,8 @@ fn note_request(
     settings: &Settings,
     asked: &hold::Request<'_>,
     facts: &hold::Facts<'_>,
-    memory: &mut Locked<'_, hold::Memory>,
-    now: hold::Moment,
+    memory: &mut Locked<'_, Memory>,
+    now: Moment,
 ) {
     let (Some(victim), Some(workload)) = (facts.victim, facts.workload) else { return };
     if asked.dry_run || victim.terminating || asked.uid.is_some_and(|uid| uid != &*victim.uid) {
@@ -233,7 +152,7 @@ fn note_request(
     let (remembered, abandon_after) = (memory.get(&victim.uid), settings.rules.abandon_after);
     let drain = Drain::of(&victim.uid, remembered.as_ref(), facts.hold, workload.deployment, abandon_after, now);
     if let Some(known) = drain.memory {
-        memory.put(&victim.uid, hold::Memory { last: now.uptime, ..known });
+        memory.put(&victim.uid, Memory { last: now.uptime, ..known });
     }
     if let Some(hold) = drain.hold.filter(|hold| hold.status.phase != Phase::Completed) {
         handlers.recorder.asked_again(hold, now);
@@ -242,8 +161,6 @@ fn note_request(
 
 fn reply(handlers: &Handlers, entry: Entry, asked: &hold::Request<'_>, answer: Decided) -> Answer {
     let (namespace, name) = (asked.namespace, asked.name);
-    let is_open = !matches!(answer, Decided::Allow(Allowed::ExcludedNamespace | Allowed::NotSynced));
-    let answer = if asked.dry_run && is_open { hold::dry_run(&answer) } else { answer };
     match answer {
         Decided::Allow(_) if entry == Entry::Standby => Answer::default(),
         Decided::Hold(held) if entry == Entry::Standby => refusal(held, Pace::after(None, Duration::ZERO), asked),

@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 
-use belay_decide::busy::{BusyPod, ControllerRef, Found, GroupKind, Owner, Rule, Seen};
+use belay_decide::busy::{BusyPod, ControllerRef, Found, Owner, Rule, Seen};
+use belay_decide::view::GroupKind;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DynamicObject, ListParams};

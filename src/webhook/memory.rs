@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use belay_decide::evictors::pace::Pace;
-use belay_decide::{busy, hold};
+use belay_decide::{busy, drain};
 use parking_lot::{Mutex, MutexGuard};
 
 /// How many victims are remembered. A full drain of the largest clusters Kubernetes supports touches 150,000
@@ -20,7 +20,7 @@ pub trait Aged: Copy {
     fn first(&self) -> Duration;
 }
 
-impl Aged for hold::Memory {
+impl Aged for drain::Memory {
     fn first(&self) -> Duration {
         self.first.uptime
     }
@@ -40,7 +40,7 @@ impl Aged for Pace {
 
 /// When this replica was first asked about a pod that it did not see as it is.
 #[derive(Clone, Copy, Debug)]
-pub struct Unseen(pub hold::Moment);
+pub struct Unseen(pub drain::Moment);
 
 impl Aged for Unseen {
     fn first(&self) -> Duration {
@@ -97,7 +97,7 @@ impl<M: Aged> Locked<'_, M> {
 
 #[cfg(test)]
 mod tests {
-    use belay_decide::hold::{Memory, Moment};
+    use belay_decide::drain::{Memory, Moment};
     use jiff::Timestamp;
 
     use super::*;

@@ -74,7 +74,7 @@ pub struct Handlers {
     /// The configuration in force.
     pub settings: Arc<ArcSwap<Settings>>,
     /// What this replica remembers of victims.
-    pub victims: Victims<belay_decide::hold::Memory>,
+    pub victims: Victims<belay_decide::drain::Memory>,
     /// What it remembers of busy ones.
     pub busy_victims: Victims<belay_decide::busy::eviction::Memory>,
     /// What it remembers of those that its cache was behind with.

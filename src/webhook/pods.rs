@@ -9,10 +9,12 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use belay_decide::lifecycle;
-use belay_decide::steer::{self, Add};
+use belay_decide::steer;
+use json_patch::jsonptr::PointerBuf;
+use json_patch::{AddOperation, PatchOperation};
 use serde::Deserialize;
+use serde_json::Value;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 
 use super::Handlers;
 use super::review::{Answer, Request};
@@ -83,7 +85,7 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> Answer {
     if adds.is_empty() {
         return Answer::default();
     }
-    Answer { patch: encode(&adds), ..Answer::default() }
+    Answer { patch: encode(adds), ..Answer::default() }
 }
 
 impl Pod<'_> {
@@ -99,7 +101,7 @@ impl Pod<'_> {
     }
 }
 
-fn steer(handlers: &Handlers, request: &Request<'_, Pod<'_>>, pod: &Pod<'_>) -> Option<Vec<Add>> {
+fn steer(handlers: &Handlers, request: &Request<'_, Pod<'_>>, pod: &Pod<'_>) -> Option<Vec<AddOperation>> {
     if pod.is_mirror() || pod.spec.node_name.is_some() {
         return None;
     }
@@ -112,7 +114,12 @@ fn steer(handlers: &Handlers, request: &Request<'_, Pod<'_>>, pod: &Pod<'_>) -> 
 }
 
 /// The entry by which a protected pod names Belay as a responder.
-fn responder(handlers: &Handlers, settings: &Settings, request: &Request<'_, Pod<'_>>, pod: &Pod<'_>) -> Option<Add> {
+fn responder(
+    handlers: &Handlers,
+    settings: &Settings,
+    request: &Request<'_, Pod<'_>>,
+    pod: &Pod<'_>,
+) -> Option<AddOperation> {
     if !handlers.is_responding() || pod.is_mirror() {
         return None;
     }
@@ -126,8 +133,12 @@ fn responder(handlers: &Handlers, settings: &Settings, request: &Request<'_, Pod
 }
 
 /// The JSON Patch.
-pub(super) fn encode(adds: &[Add]) -> Option<Vec<u8>> {
-    let operations: Vec<_> =
-        adds.iter().map(|add| json!({ "op": "add", "path": add.path, "value": add.value })).collect();
+pub(super) fn encode(adds: Vec<AddOperation>) -> Option<Vec<u8>> {
+    let operations: Vec<_> = adds.into_iter().map(PatchOperation::Add).collect();
     serde_json::to_vec(&operations).ok()
+}
+
+/// Adds a value below `metadata`, by these keys.
+pub(super) fn add_to_metadata(keys: &[&str], value: Value) -> AddOperation {
+    AddOperation { path: PointerBuf::from_tokens(["metadata"].iter().chain(keys).copied()), value }
 }

@@ -14,9 +14,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use belay_decide::action::ObjectRef;
-use belay_decide::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Moment, hold_name};
+use belay_decide::drain::Moment;
 use belay_decide::policy::DefaultPolicy;
+use belay_decide::view::ObjectRef;
+use belay_decide::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, hold_name};
 use jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use parking_lot::Mutex;

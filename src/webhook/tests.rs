@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use axum::body::Body;
-use belay_decide::handover::record::RECORDS_ANNOTATION;
+use belay_decide::view::handover::RECORDS_ANNOTATION;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};

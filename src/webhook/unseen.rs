@@ -1,8 +1,9 @@
 //! An eviction that passes by the cache, and would not by what is: the pod is read once more where that may be.
 
+use belay_decide::answer::{Allowed, Answer as Decided, Held};
 use belay_decide::busy::OnBusy;
+use belay_decide::hold;
 use belay_decide::hold::unseen::{self, Concern};
-use belay_decide::hold::{self, Allowed, Answer as Decided, Held};
 use belay_decide::view::Strategy;
 use jiff::Timestamp;
 

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::hints::{self, Told};
 use super::rule::{Rule, State};
 use super::state::{Because, Seen, judge};
-use crate::ownership::{self, Key, MANAGED_ANNOTATION, Record, Removals};
+use crate::ownership::{self, Key, Record, Removals};
 
 /// The labels and annotations to add to a new pod, the record included; none where all are somebody's already.
 ///
@@ -29,9 +29,5 @@ pub fn first_hints(rule: &Rule, seen: &Seen<'_>, now: Timestamp) -> BTreeMap<Key
     };
     let (desired, _) = hints::desired(&rule.spec.hints, told, now);
     let outcome = ownership::reconcile(&Record::default(), &pod.marks, &desired, &mut Removals::default(), now);
-    let mut adds: BTreeMap<_, _> = outcome.changes.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
-    if let Some(record) = outcome.record.render() {
-        adds.insert(Key::annotation(MANAGED_ANNOTATION), record);
-    }
-    adds
+    outcome.write_of_pod(&Record::default()).into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
 }

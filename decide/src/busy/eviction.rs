@@ -12,12 +12,12 @@ use super::patience::impatience;
 use super::reconcile::{FORGOTTEN_AFTER, since};
 use super::rule::{OnBusy, OnIdle, Rule, State};
 use super::state::{Because, Found, Seen, Verdict, judge, later};
-use crate::hold::{
-    Allowed, Answer, Held, HoldReason, HoldSpec, HoldTrigger, HoldView, Moment, Phase, Request, Rules,
-    UNRECORDED_GRACE, WorkloadRef, deadline, moment,
-};
+use crate::answer::{Allowed, Answer, Held, moment};
+use crate::drain::Moment;
+use crate::hold::{Request, Rules, UNRECORDED_GRACE};
 use crate::policy::evictor_matches;
 use crate::view::PodPhase;
+use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Phase, WorkloadRef, deadline};
 
 /// A pod that is seen busy is told as busy within seconds, by the controller's clock.
 const TOLD_WITHIN: SignedDuration = SignedDuration::from_secs(60);
@@ -125,9 +125,24 @@ impl Decision {
     }
 }
 
-/// Answers one eviction request, or says what else must be known. The request is not a dry run's alone: for one, the
-/// caller keeps nothing and words the answer (`hold::dry_run`).
+/// What the rule says of one eviction request, or what else must be known. Of a dry run nothing is kept;
+/// [`crate::eviction`] words its answer.
 pub fn decide(request: &Request<'_>, rules: &Rules, facts: &Facts<'_>, memory: Option<&Memory>, now: Moment) -> Step {
+    match decide_for_pod(request, rules, facts, memory, now) {
+        Step::Decided(decision) if request.dry_run => {
+            Step::decided(Decision { memory: None, record: None, ..*decision })
+        }
+        step => step,
+    }
+}
+
+fn decide_for_pod(
+    request: &Request<'_>,
+    rules: &Rules,
+    facts: &Facts<'_>,
+    memory: Option<&Memory>,
+    now: Moment,
+) -> Step {
     let (rule, seen) = (facts.rule, &facts.seen);
     let pod = seen.pod;
     let allow = |reason| Step::decided(Decision { answer: Answer::Allow(reason), memory: None, record: None });
@@ -245,7 +260,7 @@ impl Context<'_> {
 
     fn spec(&self, reason: HoldReason, requested_at: Timestamp, until: Timestamp) -> HoldSpec {
         let pod = self.facts.seen.pod;
-        let named = |kind: &super::GroupKind, name: &str, uid: &str| WorkloadRef {
+        let named = |kind: &crate::view::GroupKind, name: &str, uid: &str| WorkloadRef {
             group: kind.group.to_string(),
             kind: kind.kind.to_string(),
             name: name.to_owned(),

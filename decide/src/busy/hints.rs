@@ -9,8 +9,8 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::rule::{AutoscalerHint, HintSwitches};
 use crate::cost::VICTIM;
-use crate::cost::view::parse_cost;
 use crate::ownership::{Holder, Key, Record, holder};
+use crate::view::cost::parse_cost;
 
 /// When its job was first seen: what bounds how long it counts as busy, for any replica and after any restart.
 pub const BUSY_SINCE: &str = "belay.dev/busy-since";

@@ -23,7 +23,6 @@ mod tests;
 
 pub use fields::Fields;
 pub use rule::{
-    AutoscalerHint, GroupKind, HintSwitches, LONGEST_BUSY, OnBusy, OnIdle, OnUnknown, OwnerRule, Rule, RuleError,
-    RuleSpec, State,
+    AutoscalerHint, HintSwitches, LONGEST_BUSY, OnBusy, OnIdle, OnUnknown, OwnerRule, Rule, RuleError, RuleSpec, State,
 };
 pub use state::{Because, BusyPod, ControllerRef, Found, Owner, Seen, Verdict, judge};

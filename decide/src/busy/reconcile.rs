@@ -10,9 +10,10 @@ use jiff::{SignedDuration, Timestamp};
 use super::hints::{self, BUSY_SINCE, DELETION_COST, Told};
 use super::rule::{OnBusy, Rule, State};
 use super::state::{BusyPod, Seen, Verdict, judge, later};
-use crate::action::{Action, Event, ObjectRef, Reference};
-use crate::hold::HoldView;
+use crate::action::{Action, Event, Reference};
 use crate::ownership::{self, Holder, Key, MANAGED_ANNOTATION, Record, Removals};
+use crate::view::ObjectRef;
+use crate::view::hold::HoldView;
 
 mod holds;
 
@@ -236,10 +237,7 @@ fn write(
     memory.removals.look_at(&pod.resource_version);
     let outcome = ownership::reconcile(&record, &pod.marks, &desired, &mut memory.removals, now);
     plan.yielded += outcome.yielded.len();
-    let mut changes = outcome.changes;
-    if outcome.record != record {
-        changes.insert(Key::annotation(MANAGED_ANNOTATION), outcome.record.render());
-    }
+    let changes = outcome.write_of_pod(&record);
     if changes.is_empty() {
         return;
     }
@@ -311,12 +309,8 @@ pub fn forget(
     let record = Record::parse(managed);
     let keys = hints::own_keys(costs_are_ranked).into_iter().filter(|key| !hints::is_victims(key, &record));
     let desired: BTreeMap<_, _> = keys.map(|key| (key, None)).collect();
-    let outcome = ownership::reconcile(&record, marks, &desired, &mut Removals::default(), Timestamp::UNIX_EPOCH);
-    let mut kept = outcome.record.clone();
-    kept.drop_given_up(&desired);
-    let mut changes = outcome.changes;
-    if kept != record {
-        changes.insert(Key::annotation(MANAGED_ANNOTATION), kept.render());
-    }
+    let mut outcome = ownership::reconcile(&record, marks, &desired, &mut Removals::default(), Timestamp::UNIX_EPOCH);
+    outcome.record.drop_given_up(&desired);
+    let changes = outcome.write_of_pod(&record);
     (!changes.is_empty()).then(|| Action::PatchPod { pod: pod.clone(), changes })
 }

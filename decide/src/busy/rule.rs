@@ -9,6 +9,7 @@ use thiserror::Error;
 
 use super::expression::{CompileError, Expression, VARIABLES};
 use super::fields::Fields;
+use crate::view::GroupKind;
 
 /// Longest `maxBusy`: GitHub ends a self-hosted runner's job after five days, the longest limit that any of the known
 /// systems has.
@@ -53,28 +54,6 @@ pub enum OnUnknown {
     Busy,
     /// It may go.
     Idle,
-}
-
-/// A kind of object; its version is discovered.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct GroupKind {
-    /// API group; empty for the core.
-    pub group: Box<str>,
-    /// Kind.
-    pub kind: Box<str>,
-}
-
-impl GroupKind {
-    /// The kind of this name in this group.
-    pub fn new(group: &str, kind: &str) -> Self {
-        Self { group: group.into(), kind: kind.into() }
-    }
-}
-
-impl std::fmt::Display for GroupKind {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if self.group.is_empty() { f.write_str(&self.kind) } else { write!(f, "{}.{}", self.kind, self.group) }
-    }
 }
 
 /// Whom to ask about a pod.

@@ -6,9 +6,9 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::Value as Json;
 
 use super::expression::{EvaluationError, Inputs};
-use super::rule::{GroupKind, OnUnknown, Rule, State};
+use super::rule::{OnUnknown, Rule, State};
 use crate::ownership::Key;
-use crate::view::PodPhase;
+use crate::view::{GroupKind, PodPhase};
 
 /// A pod that a rule selects.
 #[derive(Clone, Debug, PartialEq, Eq)]

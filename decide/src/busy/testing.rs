@@ -12,14 +12,15 @@ use serde_json::{Value as Json, json};
 
 use super::reconcile::{Input, Memory, NodeDrain, Plan, reconcile};
 use super::{
-    AutoscalerHint, BusyPod, ControllerRef, Found, GroupKind, HintSwitches, OnBusy, OnIdle, OnUnknown, Owner,
-    OwnerRule, Rule, RuleSpec, Seen, State, Verdict, judge,
+    AutoscalerHint, BusyPod, ControllerRef, Found, HintSwitches, OnBusy, OnIdle, OnUnknown, Owner, OwnerRule, Rule,
+    RuleSpec, Seen, State, Verdict, judge,
 };
 use crate::action::Action;
-use crate::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Moment, WorkloadRef, hold_name};
+use crate::drain::Moment;
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::testing::after;
-use crate::view::PodPhase;
+use crate::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
+use crate::view::{GroupKind, PodPhase};
 
 /// The kind of the worker's owner.
 pub(crate) fn runner_kind() -> GroupKind {

@@ -3,7 +3,8 @@
 use serde_json::Value as Json;
 
 use super::Execution;
-use crate::action::{Event, ObjectRef, Reference};
+use crate::action::{Event, Reference};
+use crate::view::ObjectRef;
 
 /// One write. Each may be performed twice.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use super::action::regarding;
 use super::undo::{leftovers, undo};
 use super::{Action, Execution, NodeClaimView, Reason, Replacement, Seen, Source, Step, Withdrawal};
-use crate::action::ObjectRef;
+use crate::view::ObjectRef;
 
 /// kube-scheduler may still bind a pod for which it chose the node before it saw the taint. The record has whole seconds, so
 /// this is two at least.

@@ -1,7 +1,7 @@
 //! What a command is decided from.
 
 use super::{Execution, Source};
-use crate::action::ObjectRef;
+use crate::view::ObjectRef;
 
 /// The record, and the nodes and NodeClaims that it names or that carry something of Belay's.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

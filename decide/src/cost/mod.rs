@@ -46,18 +46,15 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
+pub use crate::view::cost::Standing;
+pub use crate::view::cost::{BOUND, COST_ANNOTATION, VICTIM};
 pub use group::{Group, Occupancy, Protection};
 pub use nodes::Nodes;
 pub use pass::{Input, Pass, pass, pass_remembering};
 pub use ranking::{Freed, Occupancies, Ranked, Ranking, Remembered, Verdict, rank};
 pub use values::{Ground, Withheld, at_bind, desired, spread_over, withheld};
-pub use view::{
-    Constraint, CostPod, Keep, LeftAlone, NodeFacts, Options, PodHold, Readiness, SetKind, SetView, Standing,
-};
+pub use view::{Constraint, CostPod, Keep, LeftAlone, NodeFacts, Options, PodHold, Readiness, SetKind, SetView};
 pub use write::{Write, bind_annotations, write};
-
-/// The annotation that a ReplicaSet's scale-down reads.
-pub const COST_ANNOTATION: &str = belay_core::annotations::DELETION_COST;
 
 /// The annotation by which a workload keeps ranks off its pods, with the value `Off`.
 pub const OPT_OUT: &str = "belay.dev/deletion-cost";
@@ -66,11 +63,3 @@ pub const OPT_OUT: &str = "belay.dev/deletion-cost";
 pub fn opts_out(value: Option<&str>) -> bool {
     value.is_some_and(|value| !["", "on", "true"].iter().any(|on| value.trim().eq_ignore_ascii_case(on)))
 }
-
-/// No value of ours is further from nothing than this. See the module's words on Karpenter: at 2^27 a pod would be
-/// free.
-pub const BOUND: i32 = 1 << 20;
-
-/// The value of a victim of the Scale handover: it goes before every pod that says nothing or carries a rank. No rank is
-/// as low, so whoever reads it back knows whose it is.
-pub const VICTIM: i32 = -BOUND;

@@ -9,8 +9,9 @@ use super::code::{self, Code};
 use super::nodes::Nodes;
 use super::ranking::{Ranking, Verdict};
 use super::spread::{self, Member, Place};
-use super::view::{Constraint, CostPod, LOWEST_PRIORITY, LeftAlone, NodeFacts, Options, SetView, Standing};
+use super::view::{Constraint, CostPod, LOWEST_PRIORITY, LeftAlone, NodeFacts, Options, SetView};
 use super::{BOUND, VICTIM};
+use crate::view::cost::Standing;
 
 /// What values are decided on.
 #[derive(Clone, Copy, Debug)]

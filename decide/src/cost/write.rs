@@ -6,8 +6,9 @@ use jiff::Timestamp;
 
 use super::COST_ANNOTATION;
 use super::cluster::KnownPod;
-use crate::action::{Action, Event, ObjectRef, Reference};
+use crate::action::{Action, Event, Reference};
 use crate::ownership::{self, Key, MANAGED_ANNOTATION, Record, Removals};
+use crate::view::ObjectRef;
 
 #[cfg(test)]
 mod tests;
@@ -30,10 +31,7 @@ pub fn write(known: &KnownPod, desired: Option<i32>, removals: &mut Removals, no
     let desired = BTreeMap::from([(key.clone(), desired.map(|value| value.to_string()))]);
     removals.look_at(&known.resource_version);
     let outcome = ownership::reconcile(&record, &present, &desired, removals, now);
-    let mut changes = outcome.changes;
-    if outcome.record != record {
-        changes.insert(Key::annotation(MANAGED_ANNOTATION), outcome.record.render());
-    }
+    let changes = outcome.write_of_pod(&record);
     if changes.is_empty() {
         return None;
     }

@@ -7,14 +7,16 @@
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
-use super::reconcile::{Input, NODE_STAYED, Plan};
+use super::hold_status::NODE_STAYED;
+use super::plan::{Input, Plan};
 use super::{Situation, Workload, situation};
 use crate::action::{Action, Event, Reference};
+use crate::answer::moment;
 use crate::doom::Doomed;
-use crate::hold::{
-    self, HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef, drain::nobody_asked,
-};
+use crate::drain::nobody_asked;
 use crate::policy::{self, Mode, Protection, Trigger};
+use crate::view::hold::deadline;
+use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef};
 use crate::view::{PodView, Strategy};
 
 /// The holds, none of which lasts longer than its victim's node does.
@@ -115,7 +117,7 @@ fn begin(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, pl
             plan.wake(at);
             continue;
         }
-        let deadline = hold::deadline(input.now, protection.settings.readiness_deadline_seconds);
+        let deadline = deadline(input.now, protection.settings.readiness_deadline_seconds);
         let deadline = doomed.until().map_or(deadline, |until| until.min(deadline));
         if input.now < deadline {
             let earlier = input.holds.iter().filter(|(hold, _)| hold.spec.victim_uid == *pod.uid);
@@ -188,7 +190,7 @@ fn announce(
         "Node {node} is about to go ({}): {} is handed over before its eviction is asked for, until {} at the latest",
         doomed.by,
         pod.name,
-        hold::moment(deadline, input.now)
+        moment(deadline, input.now)
     );
     let told = event(workload, &spec, "NodeAboutToGo", "Hold", words);
     vec![Action::CreateHold { namespace: deployment.namespace.clone(), spec }, told]
@@ -232,7 +234,7 @@ fn withdraw(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection,
     let note = format!(
         "No stand-in of {} was available by {}; it stays held, and its handover begins anew while its node is about to go",
         hold.spec.victim_name,
-        hold::moment(hold.spec.deadline, input.now)
+        moment(hold.spec.deadline, input.now)
     );
     let told = event(workload, &hold.spec, "HandoverPutOff", "Withdraw", note);
     vec![Action::DeleteHold { hold: hold.object() }, told]

@@ -5,17 +5,19 @@
 
 pub mod close;
 mod doomed;
+mod held;
+mod hold_status;
+pub mod plan;
 pub mod reconcile;
-pub mod record;
 mod restart;
 mod revisions;
 pub mod scale;
 pub mod situation;
-pub mod surge;
 #[cfg(test)]
 mod tests;
 
+pub use self::plan::{HandoverRules, Plan};
 pub use close::ClosePod;
 pub use doomed::has_begun;
-pub use reconcile::{HandoverRules, Plan, reconcile};
+pub use reconcile::reconcile;
 pub use situation::{Situation, Workload, situation};

@@ -2,17 +2,19 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::reconcile::{
-    Input, NODE_STAYED, Plan, abandon, complete, completed, event, held_event, is_abandoned, note_awaited, outlived,
-    release, with_remark,
+use super::hold_status::{
+    NODE_STAYED, abandon, complete, completed, event, held_event, is_abandoned, note_awaited, outlived, release,
+    with_remark,
 };
-use super::record::{self, HandoverRecord};
+use super::plan::{Input, Plan};
 use super::scale::object_of;
 use super::situation::Replacement;
 use super::{Situation, Workload, doomed, revisions, situation};
 use crate::action::Action;
-use crate::hold::{Held, HoldStatus, HoldView, Outcome, Phase, REFUSED};
+use crate::answer::Held;
 use crate::policy::{self, OnFailure, Protection, Settings};
+use crate::view::handover::{self, HandoverRecord};
+use crate::view::hold::{HoldStatus, HoldView, Outcome, Phase, REFUSED};
 use crate::view::{DeploymentView, PodView, Strategy};
 
 /// The Deployment controller counts `minReadySeconds` by its own clock, which may be so far ahead of this one.
@@ -159,7 +161,7 @@ fn restart(
         deadline: hold.spec.deadline,
         restarted_at: now,
         from: deployment.slot.clone(),
-        to: record::next_slot(deployment.slot.as_deref()).to_owned(),
+        to: handover::next_slot(deployment.slot.as_deref()).to_owned(),
         revision: deployment.revision,
         second_try: status.reverted_at.is_some(),
         rolled_back: false,
@@ -181,7 +183,7 @@ fn restart(
     steps.push(Action::PatchTemplate {
         deployment: object_of(deployment),
         slot: Some(record.to.clone()),
-        records: record::with(&deployment.records, record),
+        records: handover::with(&deployment.records, record),
         field_manager: protection.settings.field_manager.clone(),
     });
     steps.push(told);

@@ -4,13 +4,14 @@
 //! complete makes `kubectl rollout undo` go from a release to itself.
 
 use super::Workload;
-use super::reconcile::{Input, Plan, event, is_drain_over, with_remark};
-use super::record::HandoverRecord;
+use super::hold_status::{event, is_drain_over, with_remark};
+use super::plan::{Input, Plan};
 use super::scale::object_of;
 use super::situation::{self, Replacement};
-use crate::action::{Action, ObjectRef};
-use crate::hold::{HoldStatus, HoldView, Outcome, Phase};
-use crate::view::{PodView, ReplicaSetView, Strategy, WorkloadKind};
+use crate::action::Action;
+use crate::view::handover::HandoverRecord;
+use crate::view::hold::{HoldStatus, HoldView, Outcome, Phase};
+use crate::view::{ObjectRef, PodView, ReplicaSetView, Strategy, WorkloadKind};
 
 /// Takes our own restart back, once, where nobody has released over it: the hold's new status, the template, and a
 /// word about it.

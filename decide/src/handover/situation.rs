@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use crate::doom::Doomed;
-use crate::hold::REFUSED;
+use crate::view::hold::REFUSED;
 use crate::view::{AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, Strategy, WorkloadKind};
 
 /// A Deployment with what belongs to it.

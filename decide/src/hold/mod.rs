@@ -1,34 +1,26 @@
-//! The answer to one eviction request.
+//! What the policy of a workload says of the eviction of one of its pods.
 //!
 //! [`decide`] is what every webhook replica computes, from its cache and its own short memory, without asking
 //! anybody: so a hold ends in time with the leader dead, the API server away or the record lost. The order of
 //! the questions is the order of `docs/eviction-hold.md`; each answer names its reason, which is the metric
 //! label, and what an operator reads at the drainer.
 
-mod answer;
-pub mod drain;
 #[cfg(test)]
 mod properties;
 #[cfg(test)]
 mod tests;
 pub mod unseen;
-mod view;
 
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-pub use answer::{Allowed, Answer, Held, moment};
-pub use view::{
-    HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef, deadline, hold_name,
-};
-
-pub(crate) use view::REFUSED;
-
-use self::drain::Drain;
+use crate::answer::{Allowed, Answer, Held};
+use crate::drain::{self, Drain, Memory, Moment};
 use crate::evictors;
 use crate::handover::{Situation, Workload, scale, situation};
 use crate::policy::{self, Mode, Protection, Unsupported};
+use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, WorkloadRef, deadline};
 use crate::view::{PodPhase, PodView, Strategy};
 
 /// How long a replica holds a victim whose record it cannot see in the API.
@@ -37,16 +29,6 @@ use crate::view::{PodPhase, PodView, Strategy};
 /// API server refusing), a hold has only this replica's memory, so it must be short: long enough for a write
 /// that is retried through an API server restart (under 10 s measured), far shorter than any drainer's patience.
 pub const UNRECORDED_GRACE: Duration = Duration::from_secs(30);
-
-/// A moment by two clocks. Wall time compares with what other replicas wrote; uptime cannot jump, so a wall
-/// clock set back cannot prolong a hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Moment {
-    /// Wall clock.
-    pub wall: Timestamp,
-    /// Monotonic time since the process started.
-    pub uptime: Duration,
-}
 
 /// An eviction request, as far as the decision cares.
 #[derive(Clone, Copy, Debug)]
@@ -119,20 +101,6 @@ pub struct Facts<'a> {
     pub controller_is_stopped: bool,
 }
 
-/// What a replica remembers of a victim that it held. Lost with the process; everything that must outlive it is
-/// in the API.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Memory {
-    /// When this replica was first asked.
-    pub first: Moment,
-    /// Its uptime when it was last asked.
-    pub last: Duration,
-    /// The longest hold that the policy allowed then.
-    pub limit: Duration,
-    /// Released by this replica: stays released in this drain, even where a PodDisruptionBudget refused after us.
-    pub released: bool,
-}
-
 /// The decision: what to answer, and what to keep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
@@ -150,7 +118,7 @@ impl Decision {
     }
 }
 
-/// Answers one eviction request.
+/// What the policy says of one eviction request. Of a dry run nothing is kept; [`crate::eviction`] words its answer.
 pub fn decide(
     request: &Request<'_>,
     rules: &Rules,
@@ -164,21 +132,16 @@ pub fn decide(
     if !facts.synced {
         return Decision::allow(Allowed::NotSynced);
     }
-    let mut decision = decide_wet(request, rules, facts, memory, now);
+    let mut decision = decide_for_pod(request, rules, facts, memory, now);
     if let Answer::Hold(held) = &mut decision.answer
         && facts.controller_is_stopped
     {
         held.message.push_str("; note: Belay's controller is scaled to zero");
     }
-    if request.dry_run { Decision { answer: dry_run(&decision.answer), memory: None, record: None } } else { decision }
+    if request.dry_run { Decision { memory: None, record: None, ..decision } } else { decision }
 }
 
-/// What a dry run is told of the answer that the request itself would get.
-pub fn dry_run(answer: &Answer) -> Answer {
-    Answer::Allow(Allowed::DryRun(Box::new(answer.clone())))
-}
-
-fn decide_wet(
+fn decide_for_pod(
     request: &Request<'_>,
     rules: &Rules,
     facts: &Facts<'_>,

@@ -10,6 +10,7 @@ use proptest::strategy::Strategy;
 
 use super::*;
 use crate::testing::{OLD, Scene, VICTIM, after, hold, record, runner};
+use crate::view::hold::Phase;
 
 /// One request, and the world as the cache shows it.
 #[derive(Clone, Debug)]
@@ -49,7 +50,7 @@ impl Question {
             scene.holds.push(hold);
         }
         if let Some((requested, rolled_back)) = self.record {
-            scene.deployment.records.push(crate::handover::record::HandoverRecord {
+            scene.deployment.records.push(crate::view::handover::HandoverRecord {
                 requested_at: after(requested),
                 deadline: after(requested + i64::from(self.limit)),
                 rolled_back,
@@ -92,7 +93,7 @@ impl Question {
             controller_is_stopped: false,
         };
         let request = Request { namespace: "shop", name: VICTIM, uid: None, dry_run: self.dry_run, evictor: "drainer" };
-        decide(&request, &Rules::default(), &facts, memory, now)
+        crate::testing::decide_eviction(&request, &Rules::default(), &facts, memory, now)
     }
 }
 

@@ -9,9 +9,10 @@ use jiff::SignedDuration;
 
 use super::*;
 use crate::doom::Doomed;
-use crate::handover::record::HandoverRecord;
 use crate::policy::Unsupported;
 use crate::testing::{NEW, OLD, REPLACEMENT, Scene, VICTIM, after, hold, record};
+use crate::view::handover::HandoverRecord;
+use crate::view::hold::{HoldStatus, Phase};
 use crate::view::{IntOrPercent, Strategy};
 
 /// A request, and everything that the replica knows when it comes.
@@ -41,7 +42,7 @@ impl Case {
                 excluded_namespaces: vec!["kube-system".into(), "belay-system".into()],
                 ignore_evictors: vec!["vpa".into()],
                 ignore_restarters: true,
-                abandon_after: crate::hold::drain::DEFAULT_ABANDON_AFTER,
+                abandon_after: crate::drain::DEFAULT_ABANDON_AFTER,
             },
             node: None,
             synced: true,
@@ -85,7 +86,7 @@ impl Case {
         let dooms = self.node.iter().map(|doomed| ("node-1", doomed)).collect();
         let workload = Workload { dooms, ..self.scene.workload() };
         let known = self.known && !self.scene.pods.is_empty();
-        decide(
+        crate::testing::decide_eviction(
             &Request {
                 namespace: self.namespace,
                 name: VICTIM,

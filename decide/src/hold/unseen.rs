@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Allowed, Answer, Held, Moment, Request, Rules, needs_no_protection};
+use super::{Request, Rules, needs_no_protection};
+use crate::answer::{Allowed, Answer, Held};
+use crate::drain::Moment;
 use crate::policy;
 use crate::view::{PodPhase, PodView};
 

@@ -22,8 +22,7 @@ pub use respond::{Asked, Input, Plan, respond, withdrawn};
 
 pub use crate::handover::has_begun;
 
-use crate::action::ObjectRef;
-use crate::busy::GroupKind;
+use crate::view::{GroupKind, ObjectRef};
 
 /// The version whose meaning is known here. An alpha API may change all of it.
 pub const VERSION: &str = "v1alpha1";
@@ -109,19 +108,6 @@ impl State {
 pub struct Reported {
     /// `startTime`, which the evictionrequest-controller sets when it makes a responder active.
     pub started: Option<Timestamp>,
-    /// `heartbeatTime`.
-    pub heartbeat: Option<Timestamp>,
-    /// `expectedCompletionTime`.
-    pub expected: Option<Timestamp>,
-    /// `completionTime`.
-    pub completed: Option<Timestamp>,
-    /// `message`.
-    pub message: String,
-}
-
-/// What is to be reported. Absent fields stay as they are. All times are of whole seconds, as they stand in the API.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Report {
     /// `heartbeatTime`.
     pub heartbeat: Option<Timestamp>,
     /// `expectedCompletionTime`.

@@ -6,9 +6,10 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{EvictionView, Report};
-use crate::action::{Action, Event, Reference};
-use crate::hold::{Allowed, Answer, HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase};
+use super::EvictionView;
+use crate::action::{Action, Event, Reference, Report};
+use crate::answer::{Allowed, Answer};
+use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase};
 
 /// The least time between two reports: "responders should avoid heartbeats more frequent than 20 seconds"
 /// (`k8s.io/api/lifecycle/v1alpha1`, `ResponderStatus`). Completion is reported at once.

@@ -6,11 +6,13 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::respond::{Asked, Input, Plan};
 use super::{EvictionView, Reported, State, has_begun, respond, withdrawn};
-use crate::action::{Action, ObjectRef};
-use crate::handover::surge::SurgeRecord;
-use crate::hold::{Allowed, Answer, Held, HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase};
+use crate::action::Action;
+use crate::answer::{Allowed, Answer, Held};
 use crate::policy::Unsupported;
 use crate::testing::{OLD, START, Scene, VICTIM, after, hold};
+use crate::view::ObjectRef;
+use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase};
+use crate::view::surge::SurgeRecord;
 
 /// The Eviction, of which it has been Belay's turn since [`START`].
 fn active() -> EvictionView {
@@ -76,7 +78,7 @@ fn words(plan: &Plan) -> Vec<Vec<String>> {
 }
 
 /// What the only sequence of a plan reports.
-fn report(plan: &Plan) -> &super::Report {
+fn report(plan: &Plan) -> &crate::action::Report {
     match plan.sequences.as_slice() {
         [sequence] => match sequence.last() {
             Some(Action::Respond { eviction, report }) => {
@@ -98,7 +100,7 @@ fn a_turn_begins_with_the_hold_that_the_webhook_would_have_made_and_a_first_repo
     let Action::CreateHold { namespace, spec } = &plan.sequences[0][0] else { panic!("{plan:?}") };
     let as_recorded = HoldSpec { trigger: HoldTrigger::EvictionRequest, ..hold(VICTIM, OLD).spec };
     assert_eq!((&**namespace, spec), ("shop", &as_recorded));
-    let made = HoldView { status: crate::hold::HoldStatus::default(), ..taken_up("") };
+    let made = HoldView { status: crate::view::hold::HoldStatus::default(), ..taken_up("") };
     let plan = look(&active(), &[&made], None, after(1));
     let report = report(&plan);
     assert_eq!(report.message, "the hold is recorded and will be taken up in a moment");

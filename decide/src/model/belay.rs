@@ -7,12 +7,17 @@ use jiff::{SignedDuration, Timestamp};
 use super::cluster::{Cache, Lag, Seen};
 use super::laws::{watch_hold, watch_plan};
 use super::{ByUid, Queue, World};
-use crate::action::{Action, ObjectRef};
+use crate::action::Action;
+use crate::answer::{Allowed, Answer};
+use crate::drain::{Memory, Moment};
 use crate::handover::HandoverRules;
-use crate::handover::reconcile::{Input, Plan, reconcile};
-use crate::hold::{Allowed, Answer, Decision, Facts, Memory, Moment, Phase, Request, Rules, decide};
+use crate::handover::plan::{Input, Plan};
+use crate::handover::reconcile::reconcile;
+use crate::hold::{Decision, Facts, Request, Rules};
 use crate::policy::{Protection, Settings, Source};
 use crate::testing::after;
+use crate::view::ObjectRef;
+use crate::view::hold::Phase;
 
 /// How long completed holds are kept here.
 pub(super) const HISTORY: SignedDuration = SignedDuration::from_hours(1);
@@ -82,7 +87,7 @@ impl World {
         };
         let victim = seen.pods.iter().find(|pod| pod.name == target.name);
         let workload = seen.workload(reversed);
-        let decision = decide(
+        let decision = crate::testing::decide_eviction(
             &Request {
                 namespace: "shop",
                 name: &target.name,
@@ -124,7 +129,7 @@ impl World {
                 .holds
                 .iter()
                 .find(|hold| hold.spec.victim_uid == spec.victim_uid)
-                .map(crate::hold::HoldView::object);
+                .map(crate::view::hold::HoldView::object);
             // By an old view of an earlier drain's hold it is not replaced, and this record is lost.
             let stays = self.api.hold_of(&spec.victim_uid).filter(|hold| Some(hold.object()) != earlier);
             self.laws.durable &= stays.is_none_or(|hold| after(self.time) < hold.spec.deadline);

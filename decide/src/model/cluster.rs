@@ -6,12 +6,11 @@ use std::rc::Rc;
 use jiff::Timestamp;
 
 use super::Config;
-use crate::action::ObjectRef;
 use crate::handover::Workload;
-use crate::handover::record::HandoverRecord;
-use crate::hold::{HoldSpec, HoldStatus, HoldView, Phase, hold_name};
 use crate::testing::deployment;
-use crate::view::{DeploymentView, IntOrPercent, PodPhase, PodView, ReplicaSetView, Strategy};
+use crate::view::handover::HandoverRecord;
+use crate::view::hold::{HoldSpec, HoldStatus, HoldView, Phase, hold_name};
+use crate::view::{DeploymentView, IntOrPercent, ObjectRef, PodPhase, PodView, ReplicaSetView, Strategy};
 
 /// The nodes there are.
 pub(super) const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];

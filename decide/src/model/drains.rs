@@ -8,11 +8,12 @@ use super::cluster::NODES;
 use super::histories::{Step, configs, lags};
 use super::people::Deed;
 use super::{Config, World};
-use crate::handover::record::MAX_RECORDS;
-use crate::hold::{Allowed, Answer, Outcome, Phase};
+use crate::answer::{Allowed, Answer};
 use crate::policy::OnFailure;
 use crate::testing::{after, runner};
 use crate::view::PodView;
+use crate::view::handover::MAX_RECORDS;
+use crate::view::hold::{Outcome, Phase};
 
 /// What goes on within one second where nothing fails: controllers in any order, more than once, on caches that lag.
 fn bustle() -> impl Strategy<Value = Vec<Step>> {

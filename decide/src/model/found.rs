@@ -4,8 +4,8 @@ use super::belay::Ask;
 use super::cluster::Lag;
 use super::people::Deed;
 use super::{Config, World};
-use crate::hold::{Outcome, Phase};
 use crate::policy::OnFailure;
+use crate::view::hold::{Outcome, Phase};
 
 const FRESH: Lag = [0; 5];
 

@@ -10,10 +10,10 @@ use super::belay::{Ask, Fault, HISTORY};
 use super::cluster::{Lag, NODES};
 use super::people::Deed;
 use super::{Config, World};
-use crate::handover::record::MAX_RECORDS;
-use crate::hold::Outcome;
 use crate::policy::OnFailure;
 use crate::testing::runner;
+use crate::view::handover::MAX_RECORDS;
+use crate::view::hold::Outcome;
 
 /// One step of a history.
 #[derive(Clone, Copy, Debug)]

@@ -6,12 +6,14 @@ use std::time::Duration;
 use super::World;
 use super::belay::{Ask, is_release};
 use super::cluster::Seen;
+use crate::answer::{Allowed, Answer};
+use crate::drain::{DEFAULT_ABANDON_AFTER, Drain, Moment};
 use crate::handover::Plan;
-use crate::handover::record::HandoverRecord;
-use crate::hold::drain::{DEFAULT_ABANDON_AFTER, Drain};
-use crate::hold::{Allowed, Answer, Decision, HoldStatus, Moment, Outcome, UNRECORDED_GRACE};
+use crate::hold::{Decision, UNRECORDED_GRACE};
 use crate::testing::after;
 use crate::view::PodView;
+use crate::view::handover::HandoverRecord;
+use crate::view::hold::{HoldStatus, Outcome};
 
 /// A replica's life, and a victim.
 type Held = (usize, u32, String);

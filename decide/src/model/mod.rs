@@ -25,8 +25,8 @@ use belay::{Leader, Replica};
 use cluster::{Api, Seen};
 use laws::Laws;
 
-use crate::hold::HoldSpec;
 use crate::policy::OnFailure;
+use crate::view::hold::HoldSpec;
 
 /// What stays the same during one history.
 #[derive(Clone, Debug)]
@@ -101,7 +101,7 @@ impl World {
 }
 
 /// Holds that a replica has not recorded yet, oldest first.
-type Queue = Vec<(Option<crate::action::ObjectRef>, HoldSpec)>;
+type Queue = Vec<(Option<crate::view::ObjectRef>, HoldSpec)>;
 
 /// By UID.
 type ByUid<T> = BTreeMap<String, T>;

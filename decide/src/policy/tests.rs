@@ -1,8 +1,7 @@
 use super::*;
-use crate::action::ObjectRef;
-use crate::handover::surge::{self, SurgeRecord};
 use crate::testing::{START, deployment};
-use crate::view::{Governor, IntOrPercent};
+use crate::view::surge::{self, SurgeRecord};
+use crate::view::{Governor, IntOrPercent, ObjectRef};
 
 type Case<'a> = (&'a str, Option<&'a str>, &'a [&'a PolicyView], &'a DefaultPolicy, Option<Source>);
 

@@ -1,8 +1,7 @@
 use super::*;
-use crate::action::ObjectRef;
-use crate::handover::surge::SurgeRecord;
 use crate::testing::{deployment, protection};
-use crate::view::{Governor, IntOrPercent};
+use crate::view::surge::SurgeRecord;
+use crate::view::{Governor, IntOrPercent, ObjectRef};
 
 type Case<'a> = (&'a str, Option<&'a str>, Vec<Target<'a>>, [(Option<bool>, &'a str); 3]);
 

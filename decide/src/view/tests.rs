@@ -1,4 +1,5 @@
 use super::*;
+use crate::ownership::Record;
 use IntOrPercent::{Int, Percent};
 
 #[test]

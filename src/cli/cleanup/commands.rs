@@ -3,8 +3,8 @@
 use anyhow::bail;
 use belay_core::labels::REPLACEMENT;
 use belay_core::taints::CONSOLIDATING;
-use belay_decide::action::ObjectRef;
 use belay_decide::consolidation::{Action, Input, Next, Seen, Step, next};
+use belay_decide::view::ObjectRef;
 use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
 use parking_lot::Mutex;

@@ -1,6 +1,6 @@
 //! Deletes the holds of handovers that nobody is left to carry on, so that they count for nothing when Belay is back.
 
-use belay_decide::hold::{HoldReason, Phase};
+use belay_decide::view::hold::{HoldReason, Phase};
 use kube::api::ListParams;
 use kube::{Api, Client};
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use belay_decide::action::ObjectRef;
+use belay_decide::view::ObjectRef;
 use serde::Serialize;
 
 use crate::cli::page::{ForPeople, Page};

@@ -4,8 +4,8 @@
 //! the number must be the one of the version that is written to.
 
 use anyhow::Context as _;
-use belay_decide::handover::surge::{self, SURGE_ANNOTATION, SURGE_LABEL, SurgeRecord};
 use belay_decide::view::Governor;
+use belay_decide::view::surge::{self, SURGE_ANNOTATION, SURGE_LABEL, SurgeRecord};
 use kube::api::{DynamicObject, ListParams, ObjectMeta};
 use kube::{Api, Client, ResourceExt as _};
 

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
-use belay_decide::busy::{BusyPod, GroupKind, Rule, Seen};
+use belay_decide::busy::{BusyPod, Rule, Seen};
 use belay_decide::cost::cluster::{Budget, Cluster};
-use belay_decide::hold::HoldView;
 use belay_decide::removers::looks_for_controller;
-use belay_decide::view::Governor;
+use belay_decide::view::hold::HoldView;
+use belay_decide::view::{Governor, GroupKind};
 use jiff::Timestamp;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Pod};

@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use belay_decide::action::Action;
+use belay_decide::answer::Answer;
 use belay_decide::busy::reconcile::{Input, NodeDrain, reconcile};
 use belay_decide::busy::{Because, Found, eviction as busy_eviction, hints, judge};
-use belay_decide::hold::{self, Allowed, Answer, HoldView, Moment};
+use belay_decide::drain::Moment;
+use belay_decide::eviction::{self, ByRule};
+use belay_decide::hold;
 use belay_decide::ownership::{Holder, Key, Record, holder};
 use belay_decide::removers::{Budgets, LocalVolume, LocalVolumeKind, Outlook, PodFacts, Verdict, must_stay, outlooks};
+use belay_decide::view::hold::HoldView;
 use belay_simulate::fit::FitReport;
 use jiff::{SignedDuration, Timestamp};
 use kube::{Client, ResourceExt as _};
@@ -19,8 +23,8 @@ use super::gather::SeenPod;
 use super::node::why_it_stays;
 use crate::cli::fit;
 use crate::cli::page::{ForPeople, Page, Row, Tone};
+use crate::cluster::busy_rule::facts;
 use crate::cluster::{project_busy, project_removers};
-use crate::webhook::eviction::{facts, left_to_policies};
 
 /// What there is to say about a pod.
 #[derive(Debug, Serialize)]
@@ -233,17 +237,11 @@ fn eviction(pod: &SeenPod, now: Timestamp) -> EvictionReport {
     });
     let by_policy = || {
         pod.index.victim(&namespace, &name, &pod.settings.default_policy, true, |facts| {
-            hold::decide(&request, &pod.settings.rules, facts, None, moment).answer
+            hold::decide(&request, &pod.settings.rules, facts, None, moment)
         })
     };
-    let answer = match left_to_policies(by_rule) {
-        Err(answer) => answer,
-        Ok(by_rule) => match by_policy() {
-            Answer::Allow(Allowed::NotProtected) => Answer::Allow(by_rule),
-            other => other,
-        },
-    };
-    EvictionReport::of(&answer)
+    let by_rule = by_rule.map_or(ByRule::NoRule, ByRule::Says);
+    EvictionReport::of(&eviction::decide(by_rule, || Some(by_policy())).answer)
 }
 
 impl EvictionReport {

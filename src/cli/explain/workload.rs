@@ -1,10 +1,12 @@
 //! The explanation of a Deployment: what protects it, and what the next eviction of each of its pods would bring about.
 
+use belay_decide::drain::Moment;
 use belay_decide::handover::Workload;
-use belay_decide::hold::{self, HoldView, Moment};
+use belay_decide::hold;
 use belay_decide::policy::{PolicyView, Protection, Source, mistyped};
 use belay_decide::policy_status::conditions;
 use belay_decide::view::Strategy;
+use belay_decide::view::hold::HoldView;
 use jiff::Timestamp;
 use serde::Serialize;
 

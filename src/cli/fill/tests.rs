@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use belay_decide::busy::{Found, GroupKind};
+use belay_decide::busy::Found;
 use belay_decide::cost::cluster::Cluster;
-use belay_decide::handover::surge::SURGE_ANNOTATION;
 use belay_decide::policy::DefaultPolicy;
+use belay_decide::view::GroupKind;
+use belay_decide::view::surge::SURGE_ANNOTATION;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 

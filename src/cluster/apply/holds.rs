@@ -1,7 +1,7 @@
 //! Writes of EvictionHolds, as the applier makes them and the webhook's recorder.
 
-use belay_decide::action::ObjectRef;
-use belay_decide::hold::{HoldSpec, HoldStatus, Outcome, Phase};
+use belay_decide::view::ObjectRef;
+use belay_decide::view::hold::{HoldSpec, HoldStatus, Outcome, Phase};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta, Time};
 use kube::api::{Patch, PostParams};

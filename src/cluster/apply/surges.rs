@@ -1,9 +1,7 @@
 //! Writes of the number that a workload's replicas follow, and of the surge's record beside it.
 
-use belay_decide::action::ObjectRef;
-use belay_decide::busy::GroupKind;
-use belay_decide::handover::surge::{self, Raised, SURGE_LABEL};
-use belay_decide::view::Governor;
+use belay_decide::view::surge::{self, Raised, SURGE_LABEL};
+use belay_decide::view::{Governor, GroupKind, ObjectRef};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;

@@ -1,6 +1,6 @@
 //! Writes, before a server on the loopback.
 
-use belay_decide::hold::{HoldStatus, Phase};
+use belay_decide::view::hold::{HoldStatus, Phase};
 use jiff::Timestamp;
 
 use super::*;

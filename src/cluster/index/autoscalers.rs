@@ -7,8 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use belay_decide::action::ObjectRef;
-use belay_decide::view::{AutoscalerView, Governor};
+use belay_decide::view::{AutoscalerView, Governor, ObjectRef};
 
 use super::sinks::Touched;
 use super::{Index, State, WorkloadKey, get};

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use belay_decide::busy::reconcile::NodeDrain;
-use belay_decide::busy::{BusyPod, ControllerRef, Found, GroupKind, OnIdle, Owner, Rule, Seen};
-use belay_decide::hold::{HoldReason, HoldView, hold_name};
-use belay_decide::view::PodView;
+use belay_decide::busy::{BusyPod, ControllerRef, Found, OnIdle, Owner, Rule, Seen};
+use belay_decide::view::hold::{HoldReason, HoldView, hold_name};
+use belay_decide::view::{GroupKind, PodView};
 use jiff::Timestamp;
 
 use super::sinks::Touched;

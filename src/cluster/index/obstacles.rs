@@ -1,9 +1,9 @@
 //! What is known only to tell people why a handover will not work: volumes that one node has at a time, and annotations
 //! that protect nothing.
 
-use belay_decide::action::{ObjectRef, Reference};
+use belay_decide::action::Reference;
 use belay_decide::policy;
-use belay_decide::view::{DeploymentView, PodView};
+use belay_decide::view::{DeploymentView, ObjectRef, PodView};
 
 use super::sinks::{Kind, Touched};
 use super::{Index, State, get, insert, remove};

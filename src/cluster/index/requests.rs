@@ -6,8 +6,8 @@
 use std::collections::{BTreeSet, HashMap};
 
 use belay_decide::handover::Workload;
-use belay_decide::hold::{HoldReason, HoldTrigger, HoldView, hold_name};
 use belay_decide::lifecycle::EvictionView;
+use belay_decide::view::hold::{HoldReason, HoldTrigger, HoldView, hold_name};
 
 use super::sinks::{Kind, Touched, victim_of};
 use super::{Index, Named, PodKey, State, forget, get, insert, remove};

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use belay_decide::hold::{HoldReason, HoldView};
+use belay_decide::view::hold::{HoldReason, HoldView};
 use belay_decide::view::{DeploymentView, PodView, ReplicaSetView, WorkloadKind};
 
 use super::busy::living;

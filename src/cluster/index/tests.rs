@@ -4,9 +4,7 @@ mod autoscalers;
 mod nodes;
 mod requests;
 
-use belay_decide::action::ObjectRef;
-use belay_decide::handover::surge;
-use belay_decide::view::{AutoscalerView, Governor, Mark, NodeView, PodPhase};
+use belay_decide::view::{AutoscalerView, Governor, Mark, NodeView, ObjectRef, PodPhase, surge};
 use jiff::Timestamp;
 use proptest::prelude::*;
 use proptest::sample::select;

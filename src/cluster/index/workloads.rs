@@ -4,11 +4,12 @@ use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 
 use belay_decide::handover::Workload;
-use belay_decide::hold::{Facts, HoldReason, HoldView, Phase, drain, hold_name};
+use belay_decide::hold::Facts;
 use belay_decide::policy::{Trigger, evictor_matches, supported};
-use belay_decide::policy_status;
 use belay_decide::steer::{ROLLOUT_HASH_LABEL, Replacing, TEMPLATE_HASH_LABEL};
+use belay_decide::view::hold::{HoldReason, HoldView, Phase, hold_name};
 use belay_decide::view::{AutoscalerView, PodView, Strategy, WorkloadKind};
+use belay_decide::{drain, policy_status};
 use jiff::{SignedDuration, Timestamp};
 use kube::core::{Selector, SelectorExt};
 

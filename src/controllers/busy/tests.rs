@@ -1,8 +1,8 @@
 //! The loop's looks, one by one, before a server on the loopback that keeps one pod as an API server does.
 
 use arc_swap::ArcSwap;
-use belay_decide::busy::GroupKind;
-use belay_decide::hold::{HoldReason, hold_name};
+use belay_decide::view::GroupKind;
+use belay_decide::view::hold::{HoldReason, hold_name};
 use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use belay_decide::action::Action;
-use belay_decide::handover::surge::Raised;
+use belay_decide::view::surge::Raised;
 use parking_lot::Mutex;
 
 use crate::cluster::index::WorkloadKey;

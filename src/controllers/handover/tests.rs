@@ -3,9 +3,8 @@
 mod surge;
 
 use arc_swap::ArcSwap;
-use belay_decide::action::ObjectRef;
-use belay_decide::handover::surge::{SURGE_ANNOTATION, render};
-use belay_decide::view::Governor;
+use belay_decide::view::surge::{SURGE_ANNOTATION, render};
+use belay_decide::view::{Governor, ObjectRef};
 use serde_json::{Value, json};
 
 use super::*;

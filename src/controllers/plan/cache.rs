@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use belay_decide::busy::GroupKind;
+use belay_decide::view::GroupKind;
 use belay_simulate::objects::Kind;
 use belay_simulate::{InstanceType, KarpenterMetrics};
 use k8s_openapi::api::core::v1::ConfigMap;

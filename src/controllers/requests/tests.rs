@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
-use belay_decide::hold::{HoldReason, hold_name};
 use belay_decide::lifecycle;
+use belay_decide::view::hold::{HoldReason, hold_name};
 use jiff::SignedDuration;
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
@@ -135,7 +135,7 @@ async fn stage(pod: Value) -> Stage {
         index,
         dirty,
         applier,
-        settings: Arc::new(ArcSwap::from_pointee(Settings::of(&config, "belay-system"))),
+        settings: Arc::new(ArcSwap::from_pointee(crate::settings::Settings::of(&config, "belay-system"))),
         leadership,
         metrics,
         health: Vec::new(),

@@ -25,15 +25,15 @@ fn hold(trigger: HoldTrigger, last_requested: Option<u64>) -> HoldView {
         victim_node: "node-1".into(),
         victim_hash: "h".into(),
         reason: HoldReason::Handover,
-        workload: belay_decide::hold::WorkloadRef::deployment("web", "d"),
+        workload: belay_decide::view::hold::WorkloadRef::deployment("web", "d"),
         evictor: "drainer".into(),
         trigger,
         requested_at: start(),
         deadline: after(600).wall,
     };
-    let status = belay_decide::hold::HoldStatus {
+    let status = belay_decide::view::hold::HoldStatus {
         last_requested_at: last_requested.map(|seconds| after(seconds).wall),
-        ..belay_decide::hold::HoldStatus::default()
+        ..belay_decide::view::hold::HoldStatus::default()
     };
     HoldView {
         namespace: "shop".into(),

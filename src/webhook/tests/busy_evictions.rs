@@ -6,7 +6,7 @@ mod unseen;
 
 use std::collections::BTreeMap;
 
-use belay_decide::hold::{HoldReason, hold_name};
+use belay_decide::view::hold::{HoldReason, hold_name};
 use jiff::{SignedDuration, Timestamp};
 use prometheus_client::metrics::gauge::Gauge;
 
@@ -147,7 +147,7 @@ impl Webhook {
     /// The cache knows this owner, or what leads to one.
     fn knows_owner(&self, owner: Value) {
         let group = owner["apiVersion"].as_str().unwrap().split('/').next().unwrap();
-        let kind = belay_decide::busy::GroupKind::new(group, owner["kind"].as_str().unwrap());
+        let kind = belay_decide::view::GroupKind::new(group, owner["kind"].as_str().unwrap());
         let mut sink = OwnerSink { index: self.handlers.index.clone(), kind };
         let owner = project_busy::owner(&serde_json::from_value(owner).unwrap(), &sink.fields());
         sink.apply(owner);

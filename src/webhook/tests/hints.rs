@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use belay_decide::busy::{GroupKind, hints};
+use belay_decide::busy::hints;
 use belay_decide::ownership::Record;
+use belay_decide::view::GroupKind;
 use proptest::prelude::*;
 
 use super::*;

@@ -26,10 +26,10 @@ use self::replicas::Replica;
 use super::create::first_hints;
 use super::testing::{all_hints, bump, worker, worker_rule};
 use super::{AutoscalerHint, BusyPod, Found, HintSwitches, Owner, Rule, RuleSpec, Seen};
-use crate::hold::HoldView;
 use crate::ownership::Key;
 use crate::testing::after;
 use crate::view::PodPhase;
+use crate::view::hold::HoldView;
 
 /// What stays the same during one history.
 #[derive(Clone, Copy, Debug)]

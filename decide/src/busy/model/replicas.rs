@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use super::controller::Fate;
 use super::{Cache, Lag, World};
+use crate::answer::Answer;
 use crate::busy::State;
 use crate::busy::eviction::{Facts, Memory, Read, Step, decide};
 use crate::busy::hints::BUSY_SINCE;
-use crate::hold::{Answer, HoldReason, HoldSpec, HoldStatus, HoldView, Moment, Request, Rules, hold_name};
+use crate::drain::Moment;
+use crate::hold::{Request, Rules};
 use crate::ownership::{Holder, Key, Record, holder};
 use crate::testing::after;
+use crate::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldView, hold_name};
 
 /// A replica.
 #[derive(Debug, Default)]

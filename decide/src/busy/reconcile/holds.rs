@@ -7,11 +7,12 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::{FORGOTTEN_AFTER, Input, Memory, NodeDrain, Plan, event};
-use crate::action::{Action, ObjectRef};
+use crate::action::Action;
 use crate::busy::patience::impatience;
-use crate::busy::rule::{GroupKind, OnBusy, OnIdle, Rule, State};
+use crate::busy::rule::{OnBusy, OnIdle, Rule, State};
 use crate::busy::state::{Found, Seen, Verdict, later};
-use crate::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
+use crate::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
+use crate::view::{GroupKind, ObjectRef};
 
 /// A pod that is there and that no rule governs may only be known to one watch before the other. One that stays so was
 /// taken from its rule: its labels were changed, or the rules were.
@@ -185,7 +186,7 @@ fn wait(rule: &Rule, hold: &HoldView, seen: &Seen<'_>, verdict: &Verdict) -> Vec
     let mut sequence = vec![Action::UpdateHold { hold: hold.object(), status }];
     if hold.status.phase == Phase::Pending {
         let evictor = somebody(&hold.spec.evictor);
-        let until = crate::hold::moment(hold.spec.deadline, hold.spec.requested_at);
+        let until = crate::answer::moment(hold.spec.deadline, hold.spec.requested_at);
         let note =
             format!("Eviction asked for by {evictor} is held while the pod is {reason}, until {until} at the latest");
         sequence.push(event(seen, false, "EvictionHeld", "Hold", note, None));

@@ -7,14 +7,17 @@ use std::time::Duration;
 use jiff::SignedDuration;
 use serde_json::json;
 
+use crate::answer::{Allowed, Answer, Held};
 use crate::busy::eviction::{Decision, Facts, Memory, Passed, Read, Step, decide};
 use crate::busy::hints::BUSY_SINCE;
 use crate::busy::testing::{Scene, hold, moment, rule_of};
 use crate::busy::{OnBusy, OnIdle, OnUnknown, State};
-use crate::hold::{Allowed, Answer, Held, HoldReason, Moment, Outcome, Phase, Request, Rules, dry_run};
+use crate::drain::Moment;
+use crate::hold::{Request, Rules};
 use crate::ownership::Key;
 use crate::testing::after;
 use crate::view::PodPhase;
+use crate::view::hold::{HoldReason, Outcome, Phase};
 
 /// A request, and everything that the replica knows when it comes.
 #[derive(Clone)]
@@ -71,7 +74,7 @@ impl Case {
             excluded_namespaces: Vec::new(),
             ignore_evictors: vec!["vpa*".into()],
             ignore_restarters: true,
-            abandon_after: crate::hold::drain::DEFAULT_ABANDON_AFTER,
+            abandon_after: crate::drain::DEFAULT_ABANDON_AFTER,
         };
         let step = decide(&request, &rules, &facts, self.memory.as_ref(), self.now());
         assert_eq!(decide(&request, &rules, &facts, self.memory.as_ref(), self.now()), step, "the same twice");
@@ -424,7 +427,7 @@ fn an_owner_that_is_on_its_way_out_has_the_last_word() {
 #[test]
 fn a_dry_run_is_told_what_would_come() {
     let held = Case::of(Scene::busy_for(60)).decision().answer;
-    let answer = dry_run(&held);
+    let answer = Answer::Allow(Allowed::DryRun(Box::new(held)));
     let Answer::Allow(allowed) = &answer else { panic!("{answer:?}") };
     assert_eq!(
         allowed.warning().as_deref(),

@@ -6,9 +6,9 @@ use crate::action::Action;
 use crate::busy::reconcile::{Input, NodeDrain, Plan, reconcile};
 use crate::busy::testing::{Scene, hold, in_words};
 use crate::busy::{OnBusy, OnIdle};
-use crate::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
 use crate::testing::after;
 use crate::view::PodPhase;
+use crate::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
 
 const BUSY: &str = "w-pod1-busy";
 const RETIRE: &str = "w-pod1-retire";
@@ -431,7 +431,7 @@ fn only_the_pods_own_owner_is_deleted_for_it() {
         ("another object of the kind", (|scene| scene.holds[0].spec.workload.uid = "runner-2".into()) as Bend),
         ("another kind", |scene| scene.holds[0].spec.workload.kind = "RunnerSet".into()),
         ("another group", |scene| scene.holds[0].spec.workload.group = "apps".into()),
-        ("nothing", |scene| scene.holds[0].spec.workload = crate::hold::WorkloadRef::default()),
+        ("nothing", |scene| scene.holds[0].spec.workload = crate::view::hold::WorkloadRef::default()),
         ("its owner is not there", |scene| scene.owner = None),
         ("an owner of the whole cluster", |scene| scene.owner.as_mut().unwrap().namespace = "".into()),
     ] {

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 
 use jiff::SignedDuration;
 
-use crate::action::{Action, ObjectRef};
+use crate::action::Action;
 use crate::busy::hints::{BUSY_LABEL, BUSY_SINCE, DELETION_COST, DO_NOT_DISRUPT, PREFER_NO_EVICTION, SAFE_TO_EVICT};
 use crate::busy::reconcile::{Plan, forget};
 use crate::busy::testing::{Scene, all_hints, bump, in_words, patch};
 use crate::busy::{AutoscalerHint, HintSwitches, OnUnknown};
 use crate::ownership::{Key, MANAGED_ANNOTATION};
 use crate::testing::after;
-use crate::view::PodPhase;
+use crate::view::{ObjectRef, PodPhase};
 
 const FREE: &[&str] = &["cluster-autoscaler.kubernetes.io/safe-to-evict=true"];
 

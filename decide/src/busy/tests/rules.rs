@@ -3,7 +3,8 @@
 use jiff::SignedDuration;
 
 use crate::busy::testing::{preset_rules, rule_of, runner_kind, worker_rule};
-use crate::busy::{GroupKind, OnIdle, OwnerRule, Rule, RuleError, RuleSpec, State};
+use crate::busy::{OnIdle, OwnerRule, Rule, RuleError, RuleSpec, State};
+use crate::view::GroupKind;
 
 fn bent(bend: impl FnOnce(&mut RuleSpec)) -> RuleSpec {
     let mut spec = worker_rule();

@@ -3,8 +3,8 @@
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
-use crate::action::ObjectRef;
 use crate::consolidation::*;
+use crate::view::ObjectRef;
 
 pub(super) const SOURCES: [&str; 2] = ["n1", "n2"];
 

@@ -9,7 +9,8 @@ use super::{Assumed, Cluster, PodName, name_of};
 use crate::cost::ranking::Ranking;
 use crate::cost::removal;
 use crate::cost::values::{at_bind, spread_over};
-use crate::cost::view::{CostPod, LOWEST_PRIORITY, NodeFacts, SetView, Standing};
+use crate::cost::view::{CostPod, LOWEST_PRIORITY, NodeFacts, SetView};
+use crate::view::cost::Standing;
 
 impl Cluster {
     /// Every pod on which there is something to write.

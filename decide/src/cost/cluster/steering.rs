@@ -7,7 +7,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::Cluster;
-use crate::cost::view::{LeftAlone, Standing};
+use crate::cost::view::LeftAlone;
+use crate::view::cost::Standing;
 
 /// A Deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]

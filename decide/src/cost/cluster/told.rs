@@ -9,7 +9,8 @@ use super::budgets::{Budget, Selects};
 use super::pods::KnownPod;
 use super::rivals::{Scope, Sign, Stance};
 use super::{Claim, Cluster, KnownSet, PodName, Steered};
-use crate::cost::view::{CostPod, LeftAlone, NodeFacts, SetKind, Standing};
+use crate::cost::view::{CostPod, LeftAlone, NodeFacts, SetKind};
+use crate::view::cost::Standing;
 
 impl Cluster {
     /// Takes a pod in, new or changed.

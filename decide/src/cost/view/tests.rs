@@ -1,6 +1,8 @@
 //! What is read of values, and of the ages of pods.
 
 use super::*;
+use crate::ownership::{self, Key, Record};
+use crate::view::cost::{COST_ANNOTATION, VICTIM, parse_cost};
 
 #[test]
 fn a_value_is_read_as_kubernetes_reads_it() {

@@ -10,11 +10,10 @@ use jiff::Timestamp;
 
 use super::lever::Lever;
 use crate::cost::Readiness;
-use crate::handover::ClosePod;
-use crate::handover::Workload;
 use crate::handover::situation::{self, Replacement};
-use crate::handover::surge::SurgeRecord;
+use crate::handover::{ClosePod, Workload};
 use crate::view::PodView;
+use crate::view::surge::SurgeRecord;
 
 /// A pod that is not going, as far as it serves.
 #[derive(Clone, Copy, Debug)]
@@ -141,7 +140,7 @@ pub fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) ->
     if record.is_some_and(|record| is_named(record, &victim.uid)) {
         return Awaited::Turn;
     }
-    let Some(record) = record.filter(|record| record.surge > 0) else {
+    let Some(record) = record.filter(|record| record.is_raised()) else {
         return at_rest(workload, victim, now).err().unwrap_or(Awaited::Surge);
     };
     let let_go = record.released.iter().map(String::as_str).collect();

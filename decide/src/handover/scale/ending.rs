@@ -4,18 +4,18 @@ use super::lever::Lever;
 use super::marks;
 use crate::action::{Action, Event, Reference};
 use crate::handover::Workload;
-use crate::handover::reconcile::{Input, Plan};
-use crate::handover::surge::{Raised, SurgeRecord};
-use crate::hold::{HoldStatus, HoldView};
+use crate::handover::plan::{Input, Plan};
 use crate::policy::Mode;
 use crate::view::PodView;
+use crate::view::hold::{HoldStatus, HoldView};
+use crate::view::surge::{Raised, SurgeRecord};
 
 /// The writes that put back what was raised.
 pub(super) fn put_back(workload: &Workload<'_>, lever: &Lever<'_>, why: &str) -> Vec<Action> {
     let Some(record) = lever.record else { return Vec::new() };
     let mut steps = vec![lever.put_back()];
     let was_changed = lever.was_changed();
-    if was_changed || record.surge > 0 {
+    if was_changed || record.is_raised() {
         let number = if was_changed { lever.number } else { record.original };
         let number = number.map_or_else(|| "its default".to_owned(), |number| number.to_string());
         let left = if was_changed { "stays, since somebody else set it," } else { "is back" };
@@ -25,7 +25,7 @@ pub(super) fn put_back(workload: &Workload<'_>, lever: &Lever<'_>, why: &str) ->
     // An autoscaler takes minutes to come down by itself.
     let deployment = workload.deployment;
     let is_ours = lever.governor.is_autoscaler() && !was_changed && record.workload == deployment.uid;
-    if is_ours && record.surge > 0 && deployment.replicas == record.raised() {
+    if is_ours && record.is_raised() && deployment.replicas == record.raised() {
         steps.push(Action::Scale {
             kind: deployment.kind,
             deployment: super::object_of(deployment),
@@ -102,7 +102,7 @@ pub(in crate::handover) fn keep_copy(workload: &Workload<'_>, plan: &mut Plan) {
     if !lever.governor.is_autoscaler() || deployment.surge.is_some() || is_written || lever.lag(deployment) > 0 {
         return;
     }
-    let record = lever.record.filter(|record| record.surge > 0);
+    let record = lever.record.filter(|record| record.is_raised());
     let label = |record: &SurgeRecord| Raised::Minimum.label(record);
     if record.map(label) != deployment.autoscaler_surge.as_ref().map(label) {
         let workload = super::object_of(deployment);

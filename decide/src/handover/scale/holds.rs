@@ -7,14 +7,15 @@ use jiff::Timestamp;
 use super::capacity::{Capacity, awaited, stays};
 use super::lever::Lever;
 use crate::action::Action;
-use crate::handover::reconcile::{
-    Input, Plan, abandon, complete, completed, is_abandoned, note_awaited, outlived, release,
-};
-use crate::handover::surge::SurgeRecord;
+use crate::answer::Held;
+use crate::drain;
+use crate::handover::hold_status::{abandon, complete, completed, is_abandoned, note_awaited, outlived, release};
+use crate::handover::plan::{Input, Plan};
 use crate::handover::{ClosePod, Workload};
-use crate::hold::{Held, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, REFUSED, drain};
 use crate::policy::{Trigger, Unsupported};
 use crate::view::PodView;
+use crate::view::hold::{HoldStatus, HoldTrigger, HoldView, Outcome, Phase, REFUSED};
+use crate::view::surge::SurgeRecord;
 
 /// An open hold, and its victim, which stands.
 #[derive(Clone, Copy, Debug)]

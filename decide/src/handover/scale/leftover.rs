@@ -10,7 +10,7 @@ pub fn leftover(autoscaler: &AutoscalerView) -> Vec<Action> {
     let lever = Lever::of_autoscaler(autoscaler);
     let Some(record) = lever.record else { return Vec::new() };
     let mut steps = vec![lever.put_back()];
-    if record.surge > 0 && !lever.was_changed() {
+    if record.is_raised() && !lever.was_changed() {
         let number = record.original.map_or_else(|| "its default".to_owned(), |number| number.to_string());
         let note = format!("{} is back at {number}: the Deployment that it was raised for is gone", lever.field());
         steps.push(told(autoscaler, note));
@@ -35,10 +35,10 @@ fn told(autoscaler: &AutoscalerView, note: String) -> Action {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::action::ObjectRef;
-    use crate::handover::surge::SurgeRecord;
     use crate::testing::START;
     use crate::view::Governor;
+    use crate::view::ObjectRef;
+    use crate::view::surge::SurgeRecord;
 
     fn raised(minimum: Option<i32>, surge: Option<i32>) -> AutoscalerView {
         AutoscalerView {

@@ -1,9 +1,9 @@
 //! The number that a workload's replicas follow: on the Deployment, or the minimum of its autoscaler.
 
-use crate::action::{Action, ObjectRef};
+use crate::action::Action;
 use crate::handover::Workload;
-use crate::handover::surge::SurgeRecord;
-use crate::view::{AutoscalerView, DeploymentView, Governor};
+use crate::view::surge::SurgeRecord;
+use crate::view::{AutoscalerView, DeploymentView, Governor, ObjectRef};
 
 /// An object whose number says how many replicas a Deployment has, with the surge that stands on it.
 #[derive(Clone, Debug)]

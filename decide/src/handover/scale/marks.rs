@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use crate::action::{Action, ObjectRef};
+use crate::action::Action;
 use crate::cost::{COST_ANNOTATION, CostPod, Standing, VICTIM, removal};
 use crate::handover::{ClosePod, Plan, Workload};
-use crate::ownership::{self, Key, MANAGED_ANNOTATION, Removals};
-use crate::view::Mark;
+use crate::ownership::{self, Key, Removals};
+use crate::view::{Mark, ObjectRef};
 
 /// Which pods are to be marked.
 #[derive(Debug, Default)]
@@ -66,10 +66,7 @@ fn write(close: &ClosePod, value: Option<i32>, now: Timestamp) -> Option<Action>
     let present = close.value.iter().map(|value| (key.clone(), value.to_string())).collect();
     let desired = BTreeMap::from([(key, value.map(|value| value.to_string()))]);
     let outcome = ownership::reconcile(&close.record, &present, &desired, &mut Removals::default(), now);
-    let mut changes = outcome.changes;
-    if outcome.record != close.record {
-        changes.insert(Key::annotation(MANAGED_ANNOTATION), outcome.record.render());
-    }
+    let changes = outcome.write_of_pod(&close.record);
     let pod = ObjectRef {
         namespace: close.pod.namespace.to_string(),
         name: close.pod.name.to_string(),

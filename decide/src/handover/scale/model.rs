@@ -16,13 +16,12 @@ use jiff::Timestamp;
 
 use self::belay::{Leader, Replica};
 use self::laws::Laws;
-use crate::action::ObjectRef;
 use crate::cost::{CostPod, Readiness, Standing, VICTIM, removal};
 use crate::handover::ClosePod;
-use crate::hold::HoldView;
 use crate::ownership::{Key, Record};
 use crate::testing::{after, deployment, pod, replica_set};
-use crate::view::{AutoscalerView, DeploymentView, Governor, Mark, PodPhase, PodView};
+use crate::view::hold::HoldView;
+use crate::view::{AutoscalerView, DeploymentView, Governor, Mark, ObjectRef, PodPhase, PodView};
 
 const SET: &str = "7d9f";
 const NODES: [&str; 5] = ["node-0", "node-1", "node-2", "node-3", "node-4"];

@@ -10,12 +10,13 @@ use super::holds::{self, Open, Victims};
 use super::lever::Lever;
 use super::{marks, object_of};
 use crate::action::Action;
-use crate::handover::doomed;
-use crate::handover::reconcile::{Input, Plan, abandon, held_event, release};
-use crate::handover::surge::SurgeRecord;
-use crate::handover::{ClosePod, Workload};
-use crate::hold::{HoldStatus, HoldView, Outcome, drain::nobody_asked};
+use crate::drain::nobody_asked;
+use crate::handover::hold_status::{abandon, held_event, release};
+use crate::handover::plan::{Input, Plan};
+use crate::handover::{ClosePod, Workload, doomed};
 use crate::policy::{self, Settings, Unsupported};
+use crate::view::hold::{HoldStatus, HoldView, Outcome};
+use crate::view::surge::{Stage, SurgeRecord};
 use crate::view::{Mark, PodView};
 
 /// What a step is decided on.
@@ -171,7 +172,7 @@ impl Step<'_> {
         }
         let is_listed = |open: &Open<'_>| record.awaited.contains(&open.hold.spec.victim_uid);
         let is_over = self.victims.let_go.is_empty() && self.victims.unseen.is_empty();
-        if is_over && (open.is_empty() || record.surge == 0) {
+        if is_over && (open.is_empty() || !record.is_raised()) {
             let next = if open.is_empty() { Vec::new() } else { self.begin() };
             if !next.is_empty() {
                 return next;
@@ -182,18 +183,18 @@ impl Step<'_> {
         }
         let marked = marks::keep(self.workload, self.input.close, &self.marks(record), plan, self.now);
         let wanted = self.wanted(open.len(), record.base);
-        if record.surge > 0 && wanted > record.surge && !self.is_coming_down() {
+        if record.is_raised() && wanted > record.surge && !self.is_coming_down() {
             return self.grow(record, wanted);
         }
-        if record.surge > 0 && !open.iter().all(is_listed) {
+        if record.is_raised() && !open.iter().all(is_listed) {
             return self.grow(record, record.surge);
         }
         let is_ready = |capacity: &Capacity<'_>, open: &Open<'_>| {
-            record.surge > 0 && capacity.suffices_without(&open.victim.uid, record)
+            record.is_raised() && capacity.suffices_without(&open.victim.uid, record)
         };
         let candidate = open.iter().any(|open| is_ready(&self.capacity, open));
         let lingering =
-            open.is_empty() && self.victims.unseen.is_empty() && !self.victims.let_go.is_empty() && record.surge > 0;
+            open.is_empty() && self.victims.unseen.is_empty() && !self.victims.let_go.is_empty() && record.is_raised();
         let lagging = self.lags();
         let Some(close) = self.input.close else {
             plan.look_closer |= candidate || lingering || lagging || self.victims.doubtful;
@@ -273,7 +274,7 @@ impl Step<'_> {
 
     /// More victims wait than there are stand-ins, or than the record names.
     fn grow(&self, record: &SurgeRecord, surge: i32) -> Vec<Action> {
-        let grown = SurgeRecord { surge, awaited: self.awaited(None), ..record.clone() };
+        let grown = record.grown(surge, self.awaited(None));
         vec![self.lever.write(Some(grown.raised()), Some(grown))]
     }
 
@@ -310,15 +311,14 @@ impl Step<'_> {
         // A pod that is gone is gone for every controller that reads pods after it reads this.
         let released: BTreeSet<&str> = self.victims.let_go.iter().copied().chain(next).collect();
         let released = released.into_iter().map(str::to_owned).collect();
-        let surge = record.surge.saturating_sub(less);
-        let lowered = SurgeRecord { surge, awaited: self.awaited(next), released, ..record.clone() };
+        let lowered = record.lowered(less, self.awaited(next), released);
         self.lever.write(lowered.number(), Some(lowered))
     }
 
     /// Somebody else set the number: it is raised once more from there, if anybody needs it.
     fn answer_change(&self, record: &SurgeRecord) -> Vec<Action> {
         let open = &self.victims.open;
-        if open.is_empty() || record.surge == 0 {
+        if open.is_empty() || !record.is_raised() {
             let next = if self.victims.let_go.is_empty() { self.begin() } else { Vec::new() };
             return if next.is_empty() { self.end("somebody else set it") } else { next };
         }
@@ -327,12 +327,12 @@ impl Step<'_> {
         let is_raised = self.lever.governor.is_autoscaler() && replicas == record.raised();
         let base = self.lever.base(if is_raised { record.base } else { replicas });
         let surge = self.wanted(open.len(), base);
-        if surge <= 0 && !record.renewed {
+        if surge <= 0 && record.stage() == Stage::Raised {
             // No room is left above it. The holds go on, and wait for the pods that it asks for.
             let forgetting = open.iter().filter_map(|open| forgetting(self.workload, open.hold));
             return forgetting.chain(self.end("somebody else set it")).collect();
         }
-        if record.renewed {
+        if record.stage() == Stage::Renewed {
             let why = "somebody else set the number of replicas again and again; not fighting over it";
             return self.give_up(
                 self.lever.write(self.lever.number, None),
@@ -342,9 +342,7 @@ impl Step<'_> {
             );
         }
         let floor = self.capacity.floor(base).max(record.floor.min(base));
-        let awaited = self.awaited(None);
-        let renewed =
-            SurgeRecord { awaited, original: self.lever.number, base, floor, surge, renewed: true, ..record.clone() };
+        let renewed = record.renewed(self.lever.number, base, floor).grown(surge, self.awaited(None));
         let note = format!(
             "Somebody set {} of {} while a stand-in was coming; raising it from there to {}, once",
             self.lever.field(),

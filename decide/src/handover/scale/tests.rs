@@ -11,13 +11,14 @@ use std::sync::LazyLock;
 
 use crate::cost::{COST_ANNOTATION, CostPod, Readiness, VICTIM};
 use crate::doom::Doomed;
-use crate::handover::reconcile::{HandoverRules, Input, Plan, reconcile};
-use crate::handover::surge::SurgeRecord;
+use crate::handover::plan::{HandoverRules, Input, Plan};
+use crate::handover::reconcile::reconcile;
 use crate::handover::{ClosePod, Workload};
-use crate::hold::{HoldStatus, HoldView, Phase};
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::policy::{Mode, Protection};
 use crate::testing::{START, after, deployment, hold, in_words, pod, protection, replica_set, workload};
+use crate::view::hold::{HoldStatus, HoldView, Phase};
+use crate::view::surge::SurgeRecord;
 use crate::view::{AutoscalerView, DeploymentView, Mark, PodPhase, PodView, ReplicaSetView};
 
 use jiff::Timestamp;

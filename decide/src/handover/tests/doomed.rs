@@ -5,12 +5,13 @@ use proptest::prelude::*;
 
 use crate::action::Action;
 use crate::doom::{Doomed, Judged};
-use crate::handover::reconcile::{Input, Plan, reconcile};
+use crate::handover::plan::{Input, Plan};
+use crate::handover::reconcile::reconcile;
 use crate::handover::{HandoverRules, Workload};
-use crate::hold::{HoldTrigger, HoldView, Outcome, Phase};
 use crate::policy::{Mode, Trigger};
 use crate::testing::{OLD, START, Scene, VICTIM, after, hold, in_words, pod, runner};
 use crate::view::Strategy;
+use crate::view::hold::{HoldTrigger, HoldView, Outcome, Phase};
 
 /// A moment, with what is known of `node-1`.
 #[derive(Clone)]

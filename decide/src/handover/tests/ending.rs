@@ -1,9 +1,9 @@
 //! How holds end: released, completed, forgotten.
 
 use crate::action::Action;
-use crate::hold::{HoldStatus, Outcome, Phase};
 use crate::policy::OnFailure;
 use crate::testing::{OLD, Scene, VICTIM, after, hold, in_words, pod};
+use crate::view::hold::{HoldStatus, Outcome, Phase};
 use crate::view::{IntOrPercent, Strategy};
 
 /// What the step says about the one hold: its new status in words, and the reasons of the Events.
@@ -119,7 +119,8 @@ fn a_hold_goes_on_where_no_new_one_would_begin() {
 #[test]
 fn a_hold_ends_when_its_deployment_is_gone() {
     use crate::handover::HandoverRules;
-    use crate::handover::reconcile::{Input, reconcile};
+    use crate::handover::plan::Input;
+    use crate::handover::reconcile::reconcile;
     let scene = Scene::asked();
     let plan = reconcile(&Input {
         workload: None,
@@ -299,7 +300,7 @@ fn holds_end_each_for_itself() {
     let scene = Scene::handed_over().with(|scene| {
         scene.pods.push(pod("web-7d9f-z", OLD, "node-1"));
         scene.holds.push(hold("web-7d9f-z", OLD));
-        scene.holds.push(crate::hold::HoldView {
+        scene.holds.push(crate::view::hold::HoldView {
             status: HoldStatus { phase: Phase::Completed, completed_at: Some(after(-9000)), ..HoldStatus::default() },
             ..hold("web-0000-w", "0000")
         });

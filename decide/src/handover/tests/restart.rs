@@ -1,10 +1,10 @@
 //! From the recorded hold to the restart, and what is waited for.
 
-use crate::action::{Action, ObjectRef};
-use crate::handover::record::HandoverRecord;
-use crate::hold::{HoldStatus, Phase};
+use crate::action::Action;
 use crate::testing::{NEW, OLD, Scene, VICTIM, after, hold, in_words, pod, record, replica_set};
-use crate::view::{PodPhase, Strategy};
+use crate::view::handover::HandoverRecord;
+use crate::view::hold::{HoldStatus, Phase};
+use crate::view::{ObjectRef, PodPhase, Strategy};
 
 /// Compares what a scene's step says with lines, sequences being separated by an empty one.
 fn check(table: Vec<(&str, Scene, &[&str])>) {

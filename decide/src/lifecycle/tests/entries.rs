@@ -25,9 +25,9 @@ fn a_pod_gets_the_entry_where_it_has_room_and_may_have_one() {
     ];
     for (name, responders, group, expected) in table {
         let add = entry(responders.as_ref(), group.as_ref());
-        assert_eq!(add.as_ref().map(|add| &*add.path), expected, "{name}");
+        assert_eq!(add.as_ref().map(|add| add.path.as_str()), expected, "{name}");
         if let Some(add) = add {
-            let value = if add.path.ends_with('-') { json!([add.value]) } else { add.value };
+            let value = if add.path.as_str().ends_with('-') { json!([add.value]) } else { add.value };
             assert_eq!(value, json!([ours]), "{name}");
         }
     }

@@ -1,4 +1,4 @@
-use belay_decide::action::ObjectRef;
+use belay_decide::view::ObjectRef;
 
 use super::*;
 

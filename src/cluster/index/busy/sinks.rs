@@ -1,6 +1,7 @@
 //! How watched objects get in.
 
-use belay_decide::busy::{BusyPod, Fields, GroupKind, Owner, Rule};
+use belay_decide::busy::{BusyPod, Fields, Owner, Rule};
+use belay_decide::view::GroupKind;
 
 use super::Linked;
 use crate::cluster::index::{Index, PodKey};

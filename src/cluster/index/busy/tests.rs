@@ -4,7 +4,7 @@ mod answers;
 mod properties;
 mod touches;
 
-use belay_decide::hold::{HoldSpec, HoldStatus, HoldTrigger, WorkloadRef};
+use belay_decide::view::hold::{HoldSpec, HoldStatus, HoldTrigger, WorkloadRef};
 use belay_decide::view::{Mark, PodPhase, PodView};
 use serde_json::json;
 

@@ -2,8 +2,8 @@
 
 use belay_decide::busy::reconcile::NodeDrain;
 use belay_decide::doom::Signals;
-use belay_decide::hold::{HoldReason, HoldTrigger, WorkloadRef};
 use belay_decide::policy::{DefaultPolicy, Settings, Trigger};
+use belay_decide::view::hold::{HoldReason, HoldTrigger, WorkloadRef};
 use jiff::{SignedDuration, Timestamp};
 
 use super::*;

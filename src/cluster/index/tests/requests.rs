@@ -1,7 +1,7 @@
 //! Evictions and holds that come and go.
 
-use belay_decide::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
 use belay_decide::lifecycle::{EvictionView, Reported, State};
+use belay_decide::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
 
 use super::*;
 

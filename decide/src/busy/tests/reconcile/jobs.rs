@@ -3,7 +3,7 @@
 use super::*;
 use crate::busy::OnBusy;
 use crate::busy::reconcile::NodeDrain;
-use crate::hold::HoldReason;
+use crate::view::hold::HoldReason;
 
 fn worker() -> Scene {
     Scene::busy_for(0).with(|scene| scene.rule.max_busy = SignedDuration::from_secs(90))

@@ -7,18 +7,19 @@ use jiff::SignedDuration;
 
 use super::{Cluster, World, set};
 use crate::action::Action;
+use crate::answer::Answer;
 use crate::cost::COST_ANNOTATION;
 use crate::doom::Doomed;
-use crate::handover::reconcile::{HandoverRules, Input, Plan, reconcile};
-use crate::handover::surge::SurgeRecord;
+use crate::drain::{Memory, Moment};
+use crate::handover::plan::{HandoverRules, Input, Plan};
+use crate::handover::reconcile::reconcile;
 use crate::handover::{ClosePod, Workload};
-use crate::hold::{
-    Answer, Facts, HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Memory, Moment, Request, Rules, decide,
-    hold_name,
-};
+use crate::hold::{Facts, Request, Rules, decide};
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::policy::{Mode, Protection, Settings, Source, Trigger};
 use crate::testing::after;
+use crate::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, hold_name};
+use crate::view::surge::SurgeRecord;
 use crate::view::{AutoscalerView, DeploymentView, Governor, PodView};
 
 /// How long completed holds are kept here.
@@ -256,7 +257,7 @@ impl World {
                 let Some(at) = self.cluster.holds.iter().position(|one| one.object() == hold) else { return false };
                 let gone = self.cluster.holds.remove(at);
                 let is_forgotten = gone.spec.trigger == HoldTrigger::Doom && gone.status.last_requested_at.is_none();
-                let is_history = gone.status.phase == crate::hold::Phase::Completed;
+                let is_history = gone.status.phase == crate::view::hold::Phase::Completed;
                 assert!(is_history || is_forgotten, "deleted in the middle of its drain");
             }
             Action::CreateHold { spec, .. } => self.create_hold(spec),
@@ -321,7 +322,7 @@ impl World {
     }
 
     /// The object governs the replicas, and is of this version.
-    fn governs(&self, governor: Governor, object: &crate::action::ObjectRef) -> bool {
+    fn governs(&self, governor: Governor, object: &crate::view::ObjectRef) -> bool {
         let (kind, present) = match &self.cluster.autoscaler {
             Some(autoscaler) => (autoscaler.governor, autoscaler.object.clone()),
             None => (Governor::Deployment, super::super::object_of(&self.cluster.deployment)),

@@ -7,8 +7,8 @@ use proptest::strategy::ValueTree;
 use super::belay::{Fault, HISTORY, Lag};
 use super::{Config, NODES, REPLICAS, World};
 use crate::handover::HandoverRules;
-use crate::hold::HoldView;
 use crate::testing::runner;
+use crate::view::hold::HoldView;
 
 /// One step of a history.
 #[derive(Clone, Copy, Debug)]

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::World;
 use super::belay::Lag;
-use crate::handover::surge::SurgeRecord;
-use crate::hold::{Allowed, Answer, HoldStatus};
+use crate::answer::{Allowed, Answer};
+use crate::view::hold::HoldStatus;
+use crate::view::surge::SurgeRecord;
 
 /// What was seen so far.
 #[derive(Debug, Default)]
@@ -131,7 +132,7 @@ impl World {
         let serves_nobody = matches!(answer, Answer::Allow(Allowed::UnknownPod | Allowed::Pending | Allowed::NotReady));
         self.laws.foul |= serves_nobody && victim.ready_since.is_some();
         let last = self.laws.last_asked.insert(victim.uid.to_string(), self.time);
-        if last.is_some_and(|last| self.time - last >= crate::hold::drain::DEFAULT_ABANDON_AFTER.as_secs()) {
+        if last.is_some_and(|last| self.time - last >= crate::drain::DEFAULT_ABANDON_AFTER.as_secs()) {
             self.laws.drain_began.remove(&*victim.uid);
         }
         let Answer::Hold(held) = answer else { return };

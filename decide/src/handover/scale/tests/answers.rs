@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use super::*;
-use crate::hold::{Answer, Facts, Moment, Request, Rules, decide};
+use crate::answer::Answer;
+use crate::drain::Moment;
+use crate::hold::{Facts, Request, Rules, decide};
 
 pub(super) fn answer(stage: &Stage) -> Answer {
     let workload = stage.workload();

@@ -33,7 +33,7 @@ fn a_surge_ends_when_nobody_asks_any_more_and_not_before() {
         (
             "its node is about to go, and nobody need ask",
             at(360).with(|stage| {
-                stage.holds[0].spec.trigger = crate::hold::HoldTrigger::Doom;
+                stage.holds[0].spec.trigger = crate::view::hold::HoldTrigger::Doom;
                 stage.cordoned.push("node-a");
             }),
             &[],

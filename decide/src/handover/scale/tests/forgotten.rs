@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::action::Action;
-use crate::hold::{HoldTrigger, Outcome};
 use crate::policy::Trigger;
+use crate::view::hold::{HoldTrigger, Outcome};
 
 /// `c` was asked for an hour ago and given up, and stands; `a` is asked for now.
 fn given_up_before() -> Stage {

@@ -2,8 +2,7 @@
 
 use super::answers::answer;
 use super::*;
-use crate::action::ObjectRef;
-use crate::view::Governor;
+use crate::view::{Governor, ObjectRef};
 
 fn autoscaler(minimum: Option<i32>, maximum: i32) -> AutoscalerView {
     AutoscalerView {

@@ -5,11 +5,8 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::handover::scale::Awaited;
-use crate::handover::situation::Replacement;
-use crate::handover::{Situation, Workload};
 use crate::policy::Unsupported;
-use crate::view::{DeploymentView, PodView, Strategy};
+use crate::view::PodView;
 
 /// The answer to an eviction request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -187,54 +184,6 @@ pub fn moment(at: Timestamp, now: Timestamp) -> String {
 }
 
 impl Held {
-    /// Words a hold; `situation` is anything but served.
-    pub fn new(
-        deployment: &DeploymentView,
-        victim: &PodView,
-        situation: &Situation<'_>,
-        deadline: Timestamp,
-        now: Timestamp,
-    ) -> Self {
-        let name = &deployment.name;
-        let (reason, awaited) = match situation {
-            Situation::Served { by } => ("ReplacementAvailable", format!("replacement {} is available", by.name)),
-            Situation::Unobserved => {
-                ("RolloutNotObserved", format!("the newest spec of Deployment {name} is not yet rolled out"))
-            }
-            Situation::Rolling(replacement) => {
-                (replacement.reason(), replacement.describe(deployment.min_ready_seconds))
-            }
-            Situation::Settling => {
-                ("ReleaseUnderWay", format!("a rollout of Deployment {name} is under way and must complete first"))
-            }
-            Situation::Steady => match deployment.strategy {
-                Strategy::Recreate => (
-                    "AwaitingRestart",
-                    format!("Deployment {name} is about to be restarted (strategy Recreate), which terminates it"),
-                ),
-                Strategy::RollingUpdate { .. } => {
-                    ("AwaitingRestart", format!("Deployment {name} is about to be restarted to replace it"))
-                }
-            },
-        };
-        let comes_at = match situation {
-            Situation::Rolling(Replacement::AvailableAt(_, at)) => Some(*at),
-            _ => None,
-        };
-        Self::told(victim, reason, awaited, comes_at, deadline, now)
-    }
-
-    /// Words a hold of a victim that waits for a stand-in (Scale).
-    pub fn beside(
-        workload: &Workload<'_>,
-        victim: &PodView,
-        awaited: &Awaited<'_>,
-        deadline: Timestamp,
-        now: Timestamp,
-    ) -> Self {
-        Self::told(victim, awaited.reason(), awaited.describe(workload), awaited.comes_at(), deadline, now)
-    }
-
     /// The same hold, where the restart or the surge that it waits for cannot be made: the workload has stopped being one
     /// that can be handed over, or the API server refuses it, which `refusal` tells.
     #[must_use]
@@ -260,7 +209,7 @@ impl Held {
         Self::told(victim, "NotSeenYet", awaited, None, deadline, now)
     }
 
-    fn told(
+    pub(crate) fn told(
         victim: &PodView,
         reason: &'static str,
         awaited: String,

@@ -3,11 +3,13 @@
 //! One drain is all requests for a pod, by whoever, with less than `abandonAfter` between them. Deadline, restart and
 //! release are those of one drain: what is left of an earlier one is history, and binds nobody.
 
+use std::time::Duration;
+
 use jiff::{SignedDuration, Timestamp};
 
-use super::{HoldTrigger, HoldView, Memory, Moment, Outcome};
-use crate::handover::record::HandoverRecord;
 use crate::view::DeploymentView;
+use crate::view::handover::HandoverRecord;
+use crate::view::hold::{HoldTrigger, HoldView, Outcome};
 
 /// `abandonAfter` where nobody said otherwise. Cluster Autoscaler asks for two minutes and then leaves the node alone for
 /// three: with less, each of its tries would be a new drain, and none would reach its deadline.
@@ -15,6 +17,30 @@ pub const DEFAULT_ABANDON_AFTER: SignedDuration = SignedDuration::from_mins(6);
 
 /// Times in the API are whole seconds: a request was up to so much later than is written.
 const CUT_OFF: SignedDuration = SignedDuration::from_secs(1);
+
+/// A moment by two clocks. Wall time compares with what other replicas wrote; uptime cannot jump, so a wall
+/// clock set back cannot prolong a hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Moment {
+    /// Wall clock.
+    pub wall: Timestamp,
+    /// Monotonic time since the process started.
+    pub uptime: Duration,
+}
+
+/// What a replica remembers of a victim that it held. Lost with the process; everything that must outlive it is
+/// in the API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Memory {
+    /// When this replica was first asked.
+    pub first: Moment,
+    /// Its uptime when it was last asked.
+    pub last: Duration,
+    /// The longest hold that the policy allowed then.
+    pub limit: Duration,
+    /// Released by this replica: stays released in this drain, even where a PodDisruptionBudget refused after us.
+    pub released: bool,
+}
 
 /// The hold began by itself, and nobody has asked for the eviction.
 pub fn nobody_asked(hold: &HoldView) -> bool {

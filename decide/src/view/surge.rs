@@ -79,16 +79,14 @@ pub fn of_workload(
             if is_newer || label(one) == label(other) { record } else { copy }
         }
         // An undo has brought it back: it is to be taken away, and has raised nothing.
-        (Some(old), None) if old.revision.is_some() && old.revision != revision => {
-            Some(SurgeRecord { surge: 0, awaited: Vec::new(), released: Vec::new(), ..old.clone() })
-        }
+        (Some(old), None) if old.revision.is_some() && old.revision != revision => Some(old.void()),
         _ => record.or(copy.map(|copy| alone(copy, now))),
     }
 }
 
 /// What a copy says without its record: one that is too old is to be taken away, and has raised nothing.
 pub fn alone(copy: SurgeRecord, now: Timestamp) -> SurgeRecord {
-    if now.duration_since(copy.since) > COPY_COUNTS_FOR { SurgeRecord { surge: 0, ..copy } } else { copy }
+    if now.duration_since(copy.since) > COPY_COUNTS_FOR { copy.void() } else { copy }
 }
 
 /// One surge.
@@ -126,7 +124,57 @@ pub struct SurgeRecord {
     pub renewed: bool,
 }
 
+/// How far a surge is. It begins as [`Stage::Raised`], and is over when its record is taken away.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// The number is raised. [`SurgeRecord::grown`] and [`SurgeRecord::lowered`] change by how much.
+    Raised,
+    /// Somebody set the number, and it is [raised once more](SurgeRecord::renewed) from there. It is not a third time.
+    Renewed,
+    /// The number is the original one again, by the last [`SurgeRecord::lowered`] or by [`SurgeRecord::void`]; the record stays
+    /// until the victims that were let go are gone.
+    PutBack,
+}
+
 impl SurgeRecord {
+    /// How far it is.
+    pub fn stage(&self) -> Stage {
+        match (self.surge > 0, self.renewed) {
+            (true, false) => Stage::Raised,
+            (true, true) => Stage::Renewed,
+            (false, _) => Stage::PutBack,
+        }
+    }
+
+    /// It adds replicas.
+    pub fn is_raised(&self) -> bool {
+        self.stage() != Stage::PutBack
+    }
+
+    /// With so many replicas added, for these victims.
+    #[must_use]
+    pub fn grown(&self, surge: i32, awaited: Vec<String>) -> Self {
+        Self { surge, awaited, ..self.clone() }
+    }
+
+    /// With so many replicas less, and these victims let go.
+    #[must_use]
+    pub fn lowered(&self, less: i32, awaited: Vec<String>, released: Vec<String>) -> Self {
+        Self { surge: self.surge.saturating_sub(less), awaited, released, ..self.clone() }
+    }
+
+    /// Counted from the number that somebody else has set.
+    #[must_use]
+    pub fn renewed(&self, original: Option<i32>, base: i32, floor: i32) -> Self {
+        Self { original, base, floor, renewed: true, ..self.clone() }
+    }
+
+    /// As one that has raised nothing, and is to be taken away.
+    #[must_use]
+    pub fn void(&self) -> Self {
+        Self { surge: 0, awaited: Vec::new(), released: Vec::new(), ..self.clone() }
+    }
+
     /// How many replicas the Deployment has with the surge.
     pub fn raised(&self) -> i32 {
         self.base.saturating_add(self.surge)
@@ -134,7 +182,7 @@ impl SurgeRecord {
 
     /// The number that was written.
     pub fn number(&self) -> Option<i32> {
-        if self.surge > 0 { Some(self.raised()) } else { self.original }
+        if self.is_raised() { Some(self.raised()) } else { self.original }
     }
 }
 
@@ -194,6 +242,23 @@ mod tests {
             let mut record = record.clone();
             bend(&mut record);
             assert_eq!(parse(Some(&render(&record))), None, "{number}");
+        }
+    }
+
+    #[test]
+    fn a_surge_is_raised_renewed_once_and_put_back_with_its_last_replica() {
+        let raised = Raised::Replicas.read(Some("replicas.3.3.1.0"), "uid", None).unwrap().grown(2, Vec::new());
+        let renewed = raised.renewed(Some(5), 5, 4);
+        let less = |record: &SurgeRecord, less| record.lowered(less, Vec::new(), Vec::new());
+        let table = [
+            (&raised, Stage::Raised, Some(5)),
+            (&less(&raised, 1), Stage::Raised, Some(4)),
+            (&less(&raised, 2), Stage::PutBack, Some(3)),
+            (&renewed, Stage::Renewed, Some(7)),
+            (&renewed.void(), Stage::PutBack, Some(5)),
+        ];
+        for (record, stage, number) in table {
+            assert_eq!((record.stage(), record.number()), (stage, number));
         }
     }
 }

@@ -1,11 +1,11 @@
 //! The EvictionHold object, as decisions see it, and the states it goes through.
 //!
 //! The states follow `lifecycle.k8s.io` (KEP-4563): asked, active, released, completed. A released hold is
-//! never taken back: the victim's next drain has a hold of its own ([`super::drain`]).
+//! never taken back: the victim's next drain has a hold of its own ([`crate::drain`]).
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::action::ObjectRef;
+use super::ObjectRef;
 use crate::view::DeploymentView;
 
 /// In a hold's message, what stands between a write that is awaited and the words with which the API server refuses it.
