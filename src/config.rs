@@ -24,7 +24,7 @@ use belay_decide::policy::DefaultPolicy;
 use serde::{Deserialize, Deserializer};
 use thiserror::Error;
 
-use crate::cluster::index::WorkloadKey;
+use crate::cluster::cache::index::WorkloadKey;
 use crate::cluster::lease::Timing;
 pub use busy::{BusyHints, Selects};
 pub use certs::{Certs, CertsMode};

@@ -29,7 +29,7 @@ use jiff::Timestamp;
 
 use crate::api;
 use crate::metrics::Metrics;
-use crate::webhook::server::Telemetry;
+use webhook_server::Telemetry;
 
 const HOLD_PAGE: &str = "docs/eviction-hold.md";
 const OPERATIONS_PAGE: &str = "docs/operations.md";
@@ -359,8 +359,11 @@ fn message(call: &str) -> Option<&str> {
 
 #[test]
 fn every_line_of_the_log_is_explained() {
-    let texts: Vec<_> =
-        sources(&root().join("src")).iter().map(|file| std::fs::read_to_string(file).expect("a file")).collect();
+    let texts: Vec<_> = ["src", "webhook-server/src"]
+        .iter()
+        .flat_map(|folder| sources(&root().join(folder)))
+        .map(|file| std::fs::read_to_string(file).expect("a file"))
+        .collect();
     let messages: BTreeSet<_> = ["info", "warn", "error"]
         .iter()
         .flat_map(|level| {

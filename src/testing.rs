@@ -15,7 +15,7 @@ pub(crate) use api_server::{ApiServer, Asked, Kind, Reply};
 
 use crate::cluster::apply::Applier;
 use crate::cluster::lease::Leadership;
-use crate::cluster::owners::Resources;
+use crate::cluster::watch::discovery::Resources;
 use crate::config::{Config, Selects};
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;

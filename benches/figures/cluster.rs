@@ -1,12 +1,12 @@
 //! A large cluster, as the API server would tell it: objects as JSON, read and projected as the program does.
 
-use belay::cluster::costs::{CostSink, Costs, Pair};
-use belay::cluster::index::{Index, IndexSink, SeenNode};
-use belay::cluster::pool::Alike;
-use belay::cluster::project_cost::LeftOut;
-use belay::cluster::subset::{NodeSubset, PodSubset, ReplicaSetSubset};
+use belay::cluster::cache::costs::{CostSink, Costs, Pair};
+use belay::cluster::cache::index::{Index, IndexSink, SeenNode};
+use belay::cluster::project;
+use belay::cluster::project::cost::LeftOut;
+use belay::cluster::project::intern::Alike;
 use belay::cluster::watch::Sink as _;
-use belay::cluster::{project, project_cost};
+use belay::cluster::watch::subset::{NodeSubset, PodSubset, ReplicaSetSubset};
 use belay_decide::cost::Options;
 use belay_decide::cost::cluster::{Cluster, KnownPod};
 use belay_decide::view::PodView;
@@ -126,14 +126,14 @@ pub(crate) fn fill(index: &Index, costs: &Costs, size: Size) {
     let alike = Alike::default();
     let nodes = (0..size.nodes()).map(node).map(|node| {
         let mut seen = SeenNode { view: project::node(&node), at: now() };
-        let mut facts = project_cost::node(&node, now());
+        let mut facts = project::cost::node(&node, now());
         alike.node(&mut seen.view);
         alike.node(&mut facts.node);
         (Some(seen), Some(facts))
     });
     both.replace(nodes.collect());
     let sets = (0..size.sets()).map(set).map(|set| {
-        let (mut view, mut known) = (project::replica_set(&set), project_cost::set(&set));
+        let (mut view, mut known) = (project::replica_set(&set), project::cost::set(&set));
         alike.replica_set(&mut view);
         alike.set(&mut known.set.uid);
         (Some(view), Some(known))
@@ -151,7 +151,7 @@ fn views_of(size: Size, alike: Alike) -> impl Iterator<Item = (Option<PodView>, 
     (0..size.pods).map(move |number| {
         let pod = pod(size, number);
         let mut view = project::pod(&pod, true);
-        let mut known = project_cost::pod(&pod, &LeftOut::default(), now());
+        let mut known = project::cost::pod(&pod, &LeftOut::default(), now());
         alike.pod(Some(&mut view), Some(&mut known));
         (Some(view), Some(known))
     })
@@ -159,5 +159,5 @@ fn views_of(size: Size, alike: Alike) -> impl Iterator<Item = (Option<PodView>, 
 
 /// A pod as the cache knows it.
 pub(crate) fn known(size: Size, number: usize) -> KnownPod {
-    project_cost::pod(&pod(size, number), &LeftOut::default(), now())
+    project::cost::pod(&pod(size, number), &LeftOut::default(), now())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
-use belay::cluster::costs::Costs;
+use belay::cluster::cache::costs::Costs;
 use belay_decide::cost::cluster::{Cluster, KnownPod, PodName};
 use belay_decide::cost::{COST_ANNOTATION, PodHold, Standing};
 

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use belay::cluster::objects::Objects;
+use belay::cluster::cache::objects::Objects;
 use belay::cluster::watch::Sink as _;
 use belay_simulate::objects::{Kind, Node, Pod};
 use belay_simulate::plan::{PlanOptions, plan};

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use axum::Router;
 use axum::routing::post;
+use belay::cluster::cache::index::{Index, IndexSink, Policy, Target};
 use belay::cluster::clock::Clock;
-use belay::cluster::index::{Index, IndexSink, Policy, Target};
 use belay::cluster::project;
 use belay::cluster::watch::Sink as _;
 use belay::config::Config;
@@ -17,7 +17,6 @@ use belay::metrics::Metrics;
 use belay::settings::Settings;
 use belay::tasks::Tasks;
 use belay::webhook::recorder::Recorder;
-use belay::webhook::server::{Options, Server, Telemetry};
 use belay::webhook::{Handlers, router, unserved};
 use bytes::Bytes;
 use http::{HeaderValue, header};
@@ -26,6 +25,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use webhook_certs::{Ca, CertResolver, Jitter, Leaf, LeafRequest};
+use webhook_server::{Options, Server, Telemetry};
 
 use crate::cluster::{Size, filled, read};
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use belay::cluster::costs::{CostSink, Costs, Pair};
-use belay::cluster::index::{Index, IndexSink};
+use belay::cluster::cache::costs::{CostSink, Costs, Pair};
+use belay::cluster::cache::index::{Index, IndexSink};
 use belay::cluster::watch::Sink as _;
 use belay_decide::cost::Options;
 use belay_decide::cost::cluster::Cluster;

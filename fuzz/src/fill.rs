@@ -1,12 +1,12 @@
 //! What the cache of the webhook holds: of each kind of pod that answers differ for, one.
 
+use belay::cluster::cache::costs::Costs;
+use belay::cluster::cache::index::{BusyPodSink, Index, IndexSink, OwnerSink, Policy, SeenNode, Target};
 use belay::cluster::clock::Clock;
-use belay::cluster::costs::Costs;
-use belay::cluster::index::{BusyPodSink, Index, IndexSink, OwnerSink, Policy, SeenNode, Target};
-use belay::cluster::project_busy::OwnerFields;
-use belay::cluster::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
+use belay::cluster::project;
+use belay::cluster::project::busy::OwnerFields;
 use belay::cluster::watch::Sink as _;
-use belay::cluster::{project, project_busy, project_cost};
+use belay::cluster::watch::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
 use belay::config::DeletionCost;
 use belay_decide::cost::cluster::Cluster;
 use belay_decide::view::GroupKind;
@@ -93,11 +93,11 @@ pub(crate) fn index(index: &Index) {
     {
         let pod = pod(name, "1", &format!("{name}-1"), &labels);
         sink.apply(project::pod(&read::<PodSubset>(pod.clone()), false));
-        let governed = project_busy::pod(&read(pod), &index.rules()[rule], Clock::wall());
+        let governed = project::busy::pod(&read(pod), &index.rules()[rule], Clock::wall());
         BusyPodSink { index: index.clone(), rule }.apply(governed);
         let mut owners = OwnerSink { index: index.clone(), kind: GroupKind::new("apps", "ReplicaSet") };
         let fields = OwnerFields { read: owners.fields().read, job_fields: Vec::new() };
-        owners.apply(project_busy::owner(&read(replica_set(name, "1", None, 1)), &fields));
+        owners.apply(project::busy::owner(&read(replica_set(name, "1", None, 1)), &fields));
     }
 }
 
@@ -107,9 +107,9 @@ pub(crate) fn costs(options: &DeletionCost) -> Costs {
     let now = Clock::wall();
     for name in ["node-1", "node-2"] {
         let node = json!({ "metadata": { "name": name, "creationTimestamp": "2026-01-01T00:00:00Z" } });
-        cluster.put_node(project_cost::node(&read(node), now));
+        cluster.put_node(project::cost::node(&read(node), now));
     }
-    cluster.put_set(project_cost::set(&read(replica_set("many", "1", None, 3))));
+    cluster.put_set(project::cost::set(&read(replica_set("many", "1", None, 3))));
     cluster.look(now);
     Costs::new(cluster)
 }

@@ -10,7 +10,7 @@ pub struct KubernetesVersion {
 }
 
 impl KubernetesVersion {
-    /// That of the kube-scheduler against which placements are tested (`tests/oracles/go.mod`).
+    /// That of the kube-scheduler against which placements are tested (`tests/go/oracles/go.mod`).
     pub const NEWEST_KNOWN: Self = Self { minor: 37 };
 }
 

@@ -10,7 +10,7 @@ use super::connect::ConnectArgs;
 use super::output::{OutputArgs, write_err};
 use super::page::{ForPeople, Page, Tone};
 use super::process::block_on;
-use crate::cluster::schemas;
+use crate::cluster::live::schemas;
 use crate::config::{Config, ConfigError, Mistake, Schemas};
 
 pub(super) const HELP: &str = "Examples:

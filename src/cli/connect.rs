@@ -50,7 +50,7 @@ impl BelayNamespace {
     /// The same; but instead of the usual one that of the cluster's only Belay, for who may see its webhook configuration.
     pub(super) async fn found(&self, client: &Client) -> String {
         if self.belay_namespace == USUAL_NAMESPACE
-            && let Ok([(namespace, _)]) = crate::cluster::probe::find(client).await.as_deref()
+            && let Ok([(namespace, _)]) = crate::cluster::live::probe::find(client).await.as_deref()
         {
             return namespace.clone();
         }

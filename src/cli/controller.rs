@@ -14,12 +14,13 @@ use super::fill::fill_requests;
 use super::process::{Filled, Prepared, Process, conditions, identity};
 use super::{ControllerArgs, ServerArgs};
 use crate::cluster::apply::Applier;
-use crate::cluster::index::Index;
+use crate::cluster::cache::index::Index;
+use crate::cluster::cache::trust::Trust;
 use crate::cluster::lease::{self, Leadership};
-use crate::cluster::owners::Resources;
-use crate::cluster::probe::Prober;
-use crate::cluster::project_cost::LeftOut;
-use crate::cluster::trust::Trust;
+use crate::cluster::live::pods::LiveReader;
+use crate::cluster::live::probe::Prober;
+use crate::cluster::project::cost::LeftOut;
+use crate::cluster::watch::discovery::Resources;
 use crate::cluster::watch::{Health, RuleHealth, Watches, settled, synced};
 use crate::config::{CertsMode, Config, Selects};
 use crate::controllers::work::Written;
@@ -30,7 +31,6 @@ use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 use crate::tasks::Tasks;
 use crate::webhook::admin::{self, Admin};
-use crate::webhook::live::LiveReader;
 
 pub(super) async fn run(
     ControllerArgs { server: args, standby_pods, plan_owner }: ControllerArgs,

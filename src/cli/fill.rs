@@ -20,20 +20,20 @@ use kube::{Api, ResourceExt as _};
 
 use crate::api::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
 use crate::cluster::apply::scaled_object;
-use crate::cluster::clock::Clock;
-use crate::cluster::costs::{CostSink, Costs, Pair};
-use crate::cluster::index::{
+use crate::cluster::cache::costs::{CostSink, Costs, Pair};
+use crate::cluster::cache::index::{
     AutoscalerSink, BusyPodSink, IGNORED, IgnoredNamespace, Index, IndexSink, LinkedSink, OwnerSink, Policy, SeenNode,
     Target,
 };
-use crate::cluster::owners::{self, Followed, Resources};
-use crate::cluster::pool::Alike;
-use crate::cluster::project_cost::{self, LeftOut};
-use crate::cluster::subset::{
+use crate::cluster::clock::Clock;
+use crate::cluster::project;
+use crate::cluster::project::cost::LeftOut;
+use crate::cluster::project::intern::Alike;
+use crate::cluster::watch::discovery::{self, Followed, Resources};
+use crate::cluster::watch::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
 };
 use crate::cluster::watch::{Health, RuleHealth, Watches};
-use crate::cluster::{project, project_autoscaler, project_busy, project_lifecycle, project_rollout};
 use crate::config::{Config, ConsolidationMode, Selects};
 
 /// What the watches of a server are for.
@@ -89,7 +89,7 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
         let (left_out, alike) = (purpose.left_out.clone(), Arc::clone(&alike));
         let project = move |pod: &PodSubset| {
             let mut view = holds.then(|| project::pod(pod, costs));
-            let mut known = costs.then(|| project_cost::pod(pod, &left_out, Clock::wall()));
+            let mut known = costs.then(|| project::cost::pod(pod, &left_out, Clock::wall()));
             alike.pod(view.as_mut(), known.as_mut());
             Some((view, known))
         };
@@ -99,7 +99,7 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
     if holds || costs {
         let of_nodes = Arc::clone(&alike);
         let project = move |node: &NodeSubset| {
-            let mut cost = costs.then(|| project_cost::node(node, Clock::wall()));
+            let mut cost = costs.then(|| project::cost::node(node, Clock::wall()));
             let mut seen = holds.then(|| SeenNode { view: project::node(node), at: Clock::wall() });
             let views = seen.iter_mut().map(|seen| &mut seen.view).chain(cost.iter_mut().map(|facts| &mut facts.node));
             views.for_each(|view| of_nodes.node(view));
@@ -109,7 +109,7 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
     }
     if handovers || costs {
         let project = move |set: &ReplicaSetSubset| {
-            let mut cost = costs.then(|| project_cost::set(set));
+            let mut cost = costs.then(|| project::cost::set(set));
             let mut view = handovers.then(|| project::replica_set(set));
             if let Some(view) = &mut view {
                 alike.replica_set(view);
@@ -123,12 +123,12 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
         // Deletion costs go on without these two kinds, for which roles that were written by hand may have no right: a
         // ReplicaSet repeats what its Deployment says, and pods of what is not known keep what they have.
         let project = move |one: &DeploymentSubset| {
-            Some((handovers.then(|| project::deployment(one)), costs.then(|| project_cost::deployment(one))))
+            Some((handovers.then(|| project::deployment(one)), costs.then(|| project::cost::deployment(one))))
         };
         reading.add(watches.start("Deployments", Api::all(client()), config(), project, both()), handovers, false);
     }
     if costs {
-        let project = |set: &ReplicationControllerSubset| Some(project_cost::replication_controller(set));
+        let project = |set: &ReplicationControllerSubset| Some(project::cost::replication_controller(set));
         watches.start("ReplicationControllers", Api::all(client()), config(), project, CostSink(purpose.costs.clone()));
     }
     if holds {
@@ -144,20 +144,20 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
                 "HorizontalPodAutoscalers",
                 Api::all(client()),
                 config(),
-                |autoscaler: &AutoscalerSubset| Some(project_autoscaler::horizontal(autoscaler)),
+                |autoscaler: &AutoscalerSubset| Some(project::autoscaler::horizontal(autoscaler)),
                 autoscalers(Governor::HorizontalPodAutoscaler),
             ),
-            owners::follow(
+            discovery::follow(
                 watches,
                 resources.clone(),
                 scaled_object(),
-                project_autoscaler::scaled_object,
+                project::autoscaler::scaled_object,
                 autoscalers(Governor::ScaledObject),
             ),
         ]);
         // Roles that were written by hand may have no right to these, and Deployments are handed over without them.
         let optional = [
-            owners::follow(watches, resources.clone(), project_rollout::kind(), project_rollout::rollout, index()),
+            discovery::follow(watches, resources.clone(), project::rollout::kind(), project::rollout::rollout, index()),
             watches.start(
                 "PersistentVolumeClaims",
                 Api::all(client()),
@@ -185,31 +185,31 @@ fn evictions() -> Followed {
 
 /// Watches what EvictionRequests ask, where the API server serves them.
 pub(super) fn fill_requests(watches: &Watches, index: &Index, resources: &Resources) -> Health {
-    owners::follow(watches, resources.clone(), evictions(), project_lifecycle::eviction, IndexSink(index.clone()))
+    discovery::follow(watches, resources.clone(), evictions(), project::lifecycle::eviction, IndexSink(index.clone()))
 }
 
 /// Keeps known whether there may be EvictionRequests, for new pods.
 pub(super) fn look_out_for_requests(watches: &Watches, resources: &Resources) -> Health {
-    owners::look_out(watches, resources.clone(), evictions())
+    discovery::look_out(watches, resources.clone(), evictions())
 }
 
 /// Watches what deletion costs read besides: budgets, and what Karpenter says where it is installed.
 pub(super) fn fill_costs(watches: &Watches, resources: &Resources, costs: &Costs) -> Vec<Health> {
     let sink = || CostSink(Some(costs.clone()));
-    let budget = |budget: &PodDisruptionBudget| Some(project_cost::budget(budget, Clock::wall()));
+    let budget = |budget: &PodDisruptionBudget| Some(project::cost::budget(budget, Clock::wall()));
     let budgets: Api<PodDisruptionBudget> = Api::all(watches.client.clone());
     let kind = |kind: &str| GroupKind::new("karpenter.sh", kind);
     vec![
         watches.start("PodDisruptionBudgets", budgets, watcher::Config::default(), budget, sink()),
-        owners::follow(watches, resources.clone(), kind("NodeClaim"), project_cost::claim, sink()),
-        owners::follow(watches, resources.clone(), kind("NodePool"), project_cost::pool, sink()),
+        discovery::follow(watches, resources.clone(), kind("NodeClaim"), project::cost::claim, sink()),
+        discovery::follow(watches, resources.clone(), kind("NodePool"), project::cost::pool, sink()),
     ]
 }
 
 /// Watches the plan that deletion costs follow. Each process does, so that all come to the same ranks.
 pub(super) fn fill_planned(watches: &Watches, resources: &Resources, costs: &Costs) -> Health {
     let kind = GroupKind::new("belay.dev", "ConsolidationPlan");
-    owners::follow(watches, resources.clone(), kind, project_cost::plan, CostSink(Some(costs.clone())))
+    discovery::follow(watches, resources.clone(), kind, project::cost::plan, CostSink(Some(costs.clone())))
 }
 
 /// Watches what busy rules read: the pods that each selects, whole; the kinds of their owners; linked pods.
@@ -227,8 +227,8 @@ pub(super) fn fill_busy(
         .map(|kind| {
             let sink = OwnerSink { index: index.clone(), kind: kind.clone() };
             let fields = sink.fields();
-            let project = move |owner: &DynamicObject| project_busy::owner(owner, &fields);
-            (kind.clone(), owners::follow(watches, resources.clone(), kind, project, sink))
+            let project = move |owner: &DynamicObject| project::busy::owner(owner, &fields);
+            (kind.clone(), discovery::follow(watches, resources.clone(), kind, project, sink))
         })
         .collect();
     let labels: BTreeSet<_> = index.rules().iter().filter_map(|rule| rule.spec.linked_label.clone()).collect();
@@ -260,7 +260,7 @@ fn watch_rule(
         if !select_pod.covers(namespace) || excluding.excludes(namespace) {
             return None;
         }
-        Some(project_busy::pod(pod, rules.get(number)?, Clock::wall()))
+        Some(project::busy::pod(pod, rules.get(number)?, Clock::wall()))
     };
     let config = watcher::Config::default().labels_from(&select.selector);
     let sink = BusyPodSink { index: index.clone(), rule: number };
@@ -271,7 +271,7 @@ fn watch_rule(
 fn watch_linked(watches: &Watches, index: &Index, pods: &Api<DynamicObject>, label: &str) -> Health {
     let sink = LinkedSink { index: index.clone(), label: label.into() };
     let (fields, key) = (sink.fields(), label.to_owned());
-    let project = move |pod: &DynamicObject| project_busy::linked(pod, &key, &fields);
+    let project = move |pod: &DynamicObject| project::busy::linked(pod, &key, &fields);
     let config = watcher::Config::default().labels(label);
     let what = format!("pods linked by {label}").into();
     watches.start_named("linked pods", what, pods.clone(), config, project, sink)

@@ -18,7 +18,7 @@ use super::connect::{ConnectArgs, told};
 use super::output::OutputArgs;
 use super::page::{ForPeople, Page, Tone};
 use super::{FAILED, LogArgs};
-use crate::cluster::probe::{Found, Prober, find};
+use crate::cluster::live::probe::{Found, Prober, find};
 
 /// The exit code where the API server does not reach the webhook. That it could not be asked is a failure like any
 /// other; and a command line that is not understood must not be taken for an outage by a hook, so it is not clap's 2.

@@ -16,12 +16,12 @@ use tracing_subscriber::filter::LevelFilter;
 
 use super::fill::{Purpose, fill, fill_busy, fill_costs, fill_planned};
 use super::{LogArgs, LogFormat, ServerArgs};
+use crate::cluster::cache::costs::Costs;
+use crate::cluster::cache::index::Index;
 use crate::cluster::client;
 use crate::cluster::clock::Clock;
-use crate::cluster::costs::Costs;
-use crate::cluster::index::Index;
-use crate::cluster::owners::Resources;
-use crate::cluster::project_cost::LeftOut;
+use crate::cluster::project::cost::LeftOut;
+use crate::cluster::watch::discovery::Resources;
 use crate::cluster::watch::{Health, RuleHealth, Watches};
 use crate::config::{Config, Selects};
 use crate::metrics::Metrics;
@@ -210,7 +210,14 @@ fn filter(ours: Option<&str>, of_all: Option<&str>) -> anyhow::Result<EnvFilter>
     let words: Vec<String> = text.split(',').map(str::trim).map(spelled).collect();
     // That of every program may name modules of any.
     ensure!(name == "RUST_LOG" || words.iter().all(|word| is_meant(word)), wrong());
-    EnvFilter::try_new(format!("{QUIET},{}", words.join(","))).with_context(wrong)
+    let of_server: Vec<String> = words.iter().filter_map(|word| for_the_server(word)).collect();
+    EnvFilter::try_new(format!("{QUIET},{}", [of_server, words].concat().join(","))).with_context(wrong)
+}
+
+/// What is asked of Belay or its webhook holds for the server under it too, which is a package of its own.
+fn for_the_server(word: &str) -> Option<String> {
+    let (target, level) = word.split_once('=').unwrap_or((word, "trace"));
+    matches!(target, "belay" | "belay::webhook" | "belay::webhook::server").then(|| format!("webhook_server={level}"))
 }
 
 /// The packages that log, by the first word of their names. The chart knows the same.
@@ -293,6 +300,15 @@ mod tests {
             let error = filter(Some(word), None).unwrap_err().to_string();
             assert!(error.contains("is not a log filter"), "{error}");
             assert!(filter(None, Some(word)).is_ok(), "{word} may be another program's module");
+        }
+    }
+
+    #[test]
+    fn a_level_for_the_webhook_holds_for_its_server() {
+        for (text, holds) in
+            [("off,belay::webhook=debug", true), ("belay=debug", true), ("belay::cluster=debug", false)]
+        {
+            assert_eq!(filter(Some(text), None).unwrap().to_string().contains("webhook_server=debug"), holds, "{text}");
         }
     }
 

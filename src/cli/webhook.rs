@@ -13,17 +13,17 @@ use webhook_certs::{CertResolver, Jitter, LeafRequest};
 use super::fill::look_out_for_requests;
 use super::process::{Prepared, Process, conditions, identity};
 use super::{ServerArgs, WebhookArgs};
-use crate::cluster::index::Index;
-use crate::cluster::trust::Trust;
+use crate::cluster::cache::index::Index;
+use crate::cluster::cache::trust::Trust;
+use crate::cluster::live::pods::LiveReader;
 use crate::cluster::watch::{self, Health};
 use crate::config::{Certs, CertsMode};
 use crate::webhook::admin::{self, Admin};
 use crate::webhook::bindings::BindTime;
 use crate::webhook::leaf::{ServingLeaf, Source};
-use crate::webhook::live::LiveReader;
 use crate::webhook::recorder::Recorder;
-use crate::webhook::server::{Server, Telemetry};
-use crate::webhook::{Handlers, router, unserved};
+use crate::webhook::{Handlers, router, server_options, unserved};
+use webhook_server::{Server, Telemetry};
 
 /// Many times as long as the lists of a large cluster take, and short beside the outage of an API server, after which
 /// everybody connects at once.
@@ -100,7 +100,7 @@ pub(super) async fn run(args: WebhookArgs) -> anyhow::Result<()> {
             task
         }
     });
-    let server = Server::https(tls, router(handlers)).fallback(unserved).telemetry(telemetry);
+    let server = Server::https(tls, router(handlers)).options(server_options()).fallback(unserved).telemetry(telemetry);
     filled(&settling, &terminate).await;
     let drained = server.serve(listener, terminate).await;
     tracing::info!(cut_connections = drained.cut_connections, cut_requests = drained.cut_requests, "stopped serving");

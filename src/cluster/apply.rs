@@ -4,53 +4,44 @@
 //! preconditions that it carries (UID and resourceVersion), and counts what came of it. A sequence is abandoned
 //! at its first write that fails: the next look at the cluster decides anew, from what is there then.
 
+mod call;
 pub mod commands;
 mod error;
+mod events;
 pub mod holds;
+mod patches;
 mod surges;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use belay_decide::action::{Action, Event, Reference, Report};
-use belay_decide::lifecycle;
+use belay_decide::action::{Action, Event, Report};
 use belay_decide::ownership::Key;
 use belay_decide::view::hold::hold_name;
-use belay_decide::view::{Governor, GroupKind, ObjectRef, handover};
+use belay_decide::view::{Governor, GroupKind, ObjectRef};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
-use k8s_openapi::api::core::v1::{ObjectReference, Pod};
 use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
-use kube::runtime::events::{Event as KubeEvent, EventType, Recorder, Reporter};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::{DeleteParams, DynamicObject, Patch, Preconditions};
+use kube::runtime::events::Reporter;
 use kube::{Api, Client};
-use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::lease::Leadership;
-use super::owners::{Resources, Served};
+use super::watch::discovery::{Resources, Served};
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 use crate::tasks::Tasks;
+pub use call::{FIELD_MANAGER, as_belay, bounded, object_ref, within};
+use call::{as_it_was, written_as};
 pub use error::ApplyError;
+use events::{EVENT_QUEUE, Told, publish_all};
+pub use patches::patch_pod;
+use patches::{response, template_patch};
 use surges::{copy_patch, record_patch, replicas_patch, surge_patch};
 pub use surges::{governor_kind, governor_name, scaled_object, write_surge};
-
-/// Field manager of everything that Belay writes, where a policy names no other.
-pub const FIELD_MANAGER: &str = "belay";
-
-/// A write that takes longer than this has failed for our purposes: the API server allows a request 34 s with
-/// slow webhooks, but a decision that old is better made anew.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Events that may wait to be written. A drain of the largest node makes three for each of its 110 pods.
-const EVENT_QUEUE: usize = 512;
-
-/// Events a second in the long run: beside the writes that a drain waits for, they must not crowd the API server.
-const EVENTS_PER_SECOND: u32 = 10;
 
 /// A version of an object that a write of ours has superseded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,13 +58,6 @@ impl Superseded {
         let changed = after.resource_version.as_ref() != Some(&before.resource_version);
         changed.then(|| Self { uid: before.uid.clone(), version: before.resource_version.clone() })
     }
-}
-
-/// An Event that waits to be written.
-struct Told {
-    event: Event,
-    /// Another of its kind raises no count: what it says is news.
-    is_news: bool,
 }
 
 /// Performs actions.
@@ -282,162 +266,6 @@ impl Applier {
     }
 }
 
-/// How a patch is written under this field manager.
-fn written_as(manager: &str) -> PatchParams {
-    PatchParams { field_manager: Some(manager.to_owned()), ..PatchParams::default() }
-}
-
-/// How a patch is written under Belay's own name.
-pub fn as_belay() -> PatchParams {
-    written_as(FIELD_MANAGER)
-}
-
-/// How an object is deleted only where it is as it was.
-fn as_it_was(object: &ObjectRef) -> DeleteParams {
-    let (uid, resource_version) = (Some(object.uid.clone()), Some(object.resource_version.clone()));
-    DeleteParams { preconditions: Some(Preconditions { uid, resource_version }), ..DeleteParams::default() }
-}
-
-/// Awaits a call, for as long as a write may take.
-pub async fn bounded<T>(object: String, call: impl Future<Output = kube::Result<T>>) -> Result<T, ApplyError> {
-    within(WRITE_TIMEOUT, object, call).await
-}
-
-/// Awaits a call, for this long.
-pub async fn within<T>(
-    limit: Duration,
-    object: String,
-    call: impl Future<Output = kube::Result<T>>,
-) -> Result<T, ApplyError> {
-    match tokio::time::timeout(limit, call).await {
-        Ok(result) => result.map_err(|error| ApplyError::of(error, object)),
-        Err(_) => {
-            let message = format!("no answer within {} s", limit.as_secs());
-            Err(ApplyError::Unreachable { object, message })
-        }
-    }
-}
-
-/// Writes Events one after the other. They tell people; nothing waits for them.
-async fn publish_all(client: Client, reporter: Reporter, mut queue: mpsc::Receiver<Told>, metrics: Arc<Metrics>) {
-    let rate = TokenBucket::new(EVENTS_PER_SECOND);
-    let common = Recorder::new(client.clone(), reporter.clone());
-    while let Some(Told { event, is_news }) = queue.recv().await {
-        // A recorder takes for the same what differs in its note alone, among what it has written itself.
-        let recorder = if is_news { &Recorder::new(client.clone(), reporter.clone()) } else { &common };
-        rate.take().await;
-        let about = &event.regarding;
-        let object = format!("Event {} on {} {}/{}", event.reason, about.kind, event.namespace, about.name);
-        let result = bounded(object, publish(recorder, &event)).await;
-        metrics.write("Event", result.as_ref().err().map_or("Ok", ApplyError::label));
-        if let Err(error) = result {
-            tracing::warn!(%error, "Event not written");
-        }
-    }
-}
-
-async fn publish(recorder: &Recorder, event: &Event) -> kube::Result<()> {
-    let regarding = reference(&event.namespace, &event.regarding);
-    let secondary = event.related.as_ref().map(|related| reference(&event.namespace, related));
-    let event = KubeEvent {
-        type_: if event.warning { EventType::Warning } else { EventType::Normal },
-        reason: event.reason.to_owned(),
-        note: Some(event.note.clone()),
-        action: event.action.to_owned(),
-        secondary,
-    };
-    recorder.publish(&event, &regarding).await
-}
-
-fn reference(namespace: &str, object: &Reference) -> ObjectReference {
-    ObjectReference {
-        api_version: Some(object.api_version.to_owned()),
-        kind: Some(object.kind.to_owned()),
-        namespace: (!namespace.is_empty()).then(|| namespace.to_owned()),
-        name: Some(object.name.clone()),
-        uid: Some(object.uid.clone()),
-        field_path: object.field.clone(),
-        ..ObjectReference::default()
-    }
-}
-
 fn of_hold(hold: &ObjectRef) -> String {
     holds::name_of(&hold.namespace, &hold.name)
-}
-
-/// One merge patch: the template's slot and the records on the Deployment, with both preconditions.
-fn template_patch(
-    deployment: &ObjectRef,
-    slot: Option<&str>,
-    records: &[handover::HandoverRecord],
-) -> serde_json::Value {
-    json!({
-        "metadata": {
-            "uid": deployment.uid,
-            "resourceVersion": deployment.resource_version,
-            "annotations": { handover::RECORDS_ANNOTATION: handover::render(records) },
-        },
-        "spec": { "template": { "metadata": { "annotations": { handover::SLOT_ANNOTATION: slot } } } },
-    })
-}
-
-/// One strategic merge patch, which changes Belay's own entry of the list of responders and leaves the others alone.
-fn response(eviction: &ObjectRef, report: &Report) -> serde_json::Value {
-    let mut ours = json!({ "name": lifecycle::RESPONDER, "message": report.message });
-    let times = [
-        ("heartbeatTime", report.heartbeat),
-        ("expectedCompletionTime", report.expected),
-        ("completionTime", report.completed),
-    ];
-    for (field, at) in times {
-        if let Some(at) = at {
-            ours[field] = json!(Time(at));
-        }
-    }
-    json!({
-        "metadata": { "uid": eviction.uid, "resourceVersion": eviction.resource_version },
-        "status": { "responders": [ours] },
-    })
-}
-
-/// An object as its metadata tells it.
-pub fn object_ref(meta: &ObjectMeta) -> ObjectRef {
-    let text = |value: &Option<String>| value.clone().unwrap_or_default();
-    ObjectRef {
-        namespace: text(&meta.namespace),
-        name: text(&meta.name),
-        uid: text(&meta.uid),
-        resource_version: text(&meta.resource_version),
-    }
-}
-
-/// Changes labels and annotations of a pod, as far as it is as it was; its metadata from then on.
-pub async fn patch_pod(
-    client: &Client,
-    pod: &ObjectRef,
-    changes: &BTreeMap<Key, Option<String>>,
-) -> kube::Result<ObjectMeta> {
-    let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
-    let params = as_belay();
-    let written = api.patch_metadata(&pod.name, &params, &Patch::Merge(pod_patch(pod, changes))).await?;
-    Ok(written.metadata)
-}
-
-/// One merge patch of labels and annotations, with both preconditions.
-fn pod_patch(pod: &ObjectRef, changes: &BTreeMap<Key, Option<String>>) -> serde_json::Value {
-    let mut labels = serde_json::Map::new();
-    let mut annotations = serde_json::Map::new();
-    for (key, value) in changes {
-        match key {
-            Key::Label(name) => labels.insert(name.to_string(), json!(value)),
-            Key::Annotation(name) => annotations.insert(name.to_string(), json!(value)),
-        };
-    }
-    let mut metadata = json!({ "uid": pod.uid, "resourceVersion": pod.resource_version });
-    for (field, values) in [("labels", labels), ("annotations", annotations)] {
-        if !values.is_empty() {
-            metadata[field] = values.into();
-        }
-    }
-    json!({ "metadata": metadata })
 }

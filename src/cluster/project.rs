@@ -3,6 +3,13 @@
 //! Projection never fails: an object that lacks what a view needs projects to a view without it, so one odd
 //! object cannot stop a watch.
 
+pub mod autoscaler;
+pub mod busy;
+pub mod cost;
+pub mod intern;
+pub mod lifecycle;
+pub mod removers;
+pub mod rollout;
 #[cfg(test)]
 mod tests;
 
@@ -25,10 +32,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::Selector;
 
+use self::removers::tolerates_disruption;
+use super::cache::index::{Claim, StatefulSet};
 use super::clock::Clock;
-use super::index::{Claim, StatefulSet};
-use super::project_removers::tolerates_disruption;
-use super::subset::{
+use super::watch::subset::{
     ClaimSubset, Condition, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, StatefulSetSubset,
     WordedCondition,
 };

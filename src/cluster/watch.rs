@@ -5,6 +5,10 @@
 //! same version is tried again for ever; where a watch that has started is told so, the list that cures it comes only
 //! after the pause that the outage before has grown to. So such a watch is thrown away and begun anew with a list.
 
+pub mod discovery;
+pub mod mounted;
+pub mod subset;
+
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -397,7 +401,7 @@ fn describe(error: &watcher::Error) -> String {
                 status.message
             )
         }
-        Some(source) => super::client::describe(source),
+        Some(source) => crate::cluster::client::describe(source),
         None => error.to_string(),
     }
 }

@@ -21,9 +21,9 @@ use tokio_util::sync::CancellationToken;
 use super::work::{self, RETRY, Work, Written};
 use super::{OwnPod, Shared};
 use crate::cluster::apply::{ApplyError, bounded, object_ref};
+use crate::cluster::cache::index::{BusyFacts, PodKey};
 use crate::cluster::clock::Clock;
-use crate::cluster::index::{BusyFacts, PodKey};
-use crate::cluster::project_busy;
+use crate::cluster::project;
 use crate::cluster::watch::{RuleHealth, settled, synced};
 use crate::config::Selects;
 
@@ -171,9 +171,9 @@ impl Loop {
         if !excluded && self.selects.iter().any(|selects| selects.matches(&key.namespace, &labels)) {
             return now.saturating_add(RETRY).ok();
         }
-        let managed = project_busy::managed(meta);
+        let managed = project::busy::managed(meta);
         let costs_are_ranked = self.shared.settings.load().costs_are_ranked;
-        let marks = project_busy::marks(meta);
+        let marks = project::busy::marks(meta);
         let action = reconcile::forget(&object_ref(meta), managed.as_deref(), &marks, costs_are_ranked)?;
         let sequence = [action];
         match self.shared.applier.perform(&sequence).await.1 {

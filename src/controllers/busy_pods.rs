@@ -1,7 +1,7 @@
 //! Which pods keep their nodes out of a plan because a busy rule finds them at work.
 
+use crate::cluster::cache::index::Index;
 use crate::cluster::clock::Clock;
-use crate::cluster::index::Index;
 use crate::cluster::watch::RuleHealth;
 
 /// Tells them. Cheap to clone.

@@ -25,10 +25,10 @@ use webhook_certs::plan::Awaited;
 use webhook_certs::{CaSecret, ConfigKind, Entry, Given, LiveCaBundle, Step, given, plan};
 
 use crate::cluster::apply::{Applier, ApplyError, FIELD_MANAGER, as_belay, bounded};
+use crate::cluster::cache::trust::{Trust, mutating_bundles, parse_secret, validating_bundles};
 use crate::cluster::clock::Clock;
 use crate::cluster::lease::Leadership;
-use crate::cluster::mounted;
-use crate::cluster::trust::{Trust, mutating_bundles, parse_secret, validating_bundles};
+use crate::cluster::watch::mounted;
 use crate::config::WebhookConfigurations;
 use crate::metrics::{Metrics, Role};
 

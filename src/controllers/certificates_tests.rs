@@ -5,7 +5,7 @@ use serde_json::Value;
 use webhook_certs::Step;
 
 use super::*;
-use crate::cluster::owners::Resources;
+use crate::cluster::watch::discovery::Resources;
 use crate::testing::{self, ApiServer, Asked, Folder, Reply};
 
 const ENTRY: &str = "eviction.hold.belay.dev";

@@ -25,9 +25,9 @@ use tell::groups;
 use super::work::{self, Failures, RETRY, Work, Written};
 use super::{OwnPod, Shared};
 use crate::cluster::apply::ApplyError;
+use crate::cluster::cache::costs::Costs;
+use crate::cluster::cache::index::PodKey;
 use crate::cluster::clock::Clock;
-use crate::cluster::costs::Costs;
-use crate::cluster::index::PodKey;
 use crate::cluster::watch::{Health, synced};
 use crate::rate::TokenBucket;
 

@@ -27,11 +27,11 @@ use self::refusals::Refusals;
 use super::Shared;
 use super::work::{self, RETRY, Work, Written};
 use crate::cluster::apply::{ApplyError, bounded};
+use crate::cluster::cache::index::WorkloadKey;
 use crate::cluster::clock::Clock;
-use crate::cluster::index::WorkloadKey;
-use crate::cluster::project_cost::{self, LeftOut};
-use crate::cluster::project_rollout;
-use crate::cluster::subset::PodSubset;
+use crate::cluster::project;
+use crate::cluster::project::cost::LeftOut;
+use crate::cluster::watch::subset::PodSubset;
 
 /// What the loop works with.
 pub struct Loop {
@@ -120,7 +120,7 @@ impl Loop {
     /// A Rollout that cannot be seen is not gone. It is looked at when it is seen; the webhook keeps its deadlines.
     fn is_out_of_sight(&self, key: &WorkloadKey) -> bool {
         let mut unseen = self.shared.health.iter().filter(|health| health.is_passed_over());
-        unseen.any(|health| *health.what == project_rollout::kind().to_string())
+        unseen.any(|health| *health.what == project::rollout::kind().to_string())
             && key.name.starts_with(&*WorkloadKind::Rollout.qualified(""))
     }
 
@@ -159,7 +159,7 @@ impl Loop {
         let api: Api<PodSubset> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         let selected = ListParams::default().labels(&pods.selector);
         let found = bounded(format!("the pods of Deployment {key}"), api.list(&selected)).await?;
-        let found = found.items.iter().map(|pod| project_cost::close_pod(pod, &self.left_out, now));
+        let found = found.items.iter().map(|pod| project::cost::close_pod(pod, &self.left_out, now));
         // Another workload's labels may match as well.
         Ok(found.filter(|pod| pod.pod.set.as_ref().is_some_and(|set| pods.sets.contains(set))).collect())
     }

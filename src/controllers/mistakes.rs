@@ -3,7 +3,7 @@
 use tokio_util::sync::CancellationToken;
 
 use super::{OwnPod, Shared};
-use crate::cluster::schemas;
+use crate::cluster::live::schemas;
 use crate::config::Config;
 
 /// Runs until `stop`.

@@ -21,7 +21,7 @@ use belay_decide::action::{Event, Reference};
 use kube::Client;
 
 use crate::cluster::apply::Applier;
-use crate::cluster::index::{Dirty, Index};
+use crate::cluster::cache::index::{Dirty, Index};
 use crate::cluster::lease::Leadership;
 use crate::cluster::watch::Health;
 use crate::metrics::Metrics;

@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 use super::Shared;
 use crate::api;
 use crate::cluster::apply::{ApplyError, as_belay};
+use crate::cluster::cache::index::{PolicyState, Target};
 use crate::cluster::clock::Clock;
-use crate::cluster::index::{PolicyState, Target};
 use crate::cluster::watch::synced;
 
 /// Deployments change many times during one rollout; their policies are looked at once it is quiet for this long.

@@ -14,7 +14,7 @@ use super::OwnPod;
 use crate::cluster::apply::Applier;
 use crate::cluster::clock::Clock;
 use crate::cluster::lease::Leadership;
-use crate::cluster::probe::{Found, Prober};
+use crate::cluster::live::probe::{Found, Prober};
 use crate::metrics::Metrics;
 
 /// How soon is asked again after a probe that was not answered, where the interval is longer: an outage is known for

@@ -24,11 +24,11 @@ use tokio_util::sync::CancellationToken;
 use super::Shared;
 use super::work::{self, RETRY, Work, Written};
 use crate::cluster::apply::ApplyError;
-use crate::cluster::busy_rule::RuleQuery;
+use crate::cluster::cache::index::{PodKey, Requested};
 use crate::cluster::clock::Clock;
-use crate::cluster::index::{PodKey, Requested};
+use crate::cluster::live::busy_rule::RuleQuery;
+use crate::cluster::live::pods::LiveReader;
 use crate::cluster::watch::{Health, RuleHealth, settled};
-use crate::webhook::live::LiveReader;
 
 /// What the loop works with.
 pub struct Loop {

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::Shared;
 use crate::cluster::apply::object_ref;
 use crate::cluster::project;
-use crate::cluster::subset::PodSubset;
+use crate::cluster::watch::subset::PodSubset;
 use crate::cluster::watch::{Sink, Watches};
 
 /// Pause after a failed write: a missing right does not come back sooner, and a changed pod wakes the loop by itself.

@@ -18,8 +18,8 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::apply::{ApplyError, Superseded};
+use crate::cluster::cache::index::PodKey;
 use crate::cluster::clock::Clock;
-use crate::cluster::index::PodKey;
 use crate::cluster::lease::Leadership;
 use crate::cluster::watch::{Health, synced};
 

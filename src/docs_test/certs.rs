@@ -10,7 +10,7 @@ use webhook_certs::{given, leaf};
 use super::{assert_documented, read};
 
 const PAGE: &str = "docs/certificates.md";
-use crate::cluster::mounted;
+use crate::cluster::watch::mounted;
 use crate::config::CertsMode;
 
 /// All of them: each arm gives the next one.

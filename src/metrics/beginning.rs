@@ -87,7 +87,7 @@ pub(super) fn from_zero(
 #[cfg(test)]
 mod tests {
     use crate::metrics::Metrics;
-    use crate::webhook::server::Telemetry;
+    use webhook_server::Telemetry;
 
     #[test]
     fn what_alerts_count_begins_with_zero() {

@@ -20,7 +20,7 @@ use super::header::{Header, Unread};
 use super::kinds::TypeMeta;
 use super::{Cluster, ReadError, karpenter_metrics};
 use crate::cluster::client::describe;
-use crate::cluster::owners::look_up;
+use crate::cluster::watch::discovery::look_up;
 
 /// Objects in one page: as many as `kubectl` asks for, so that a list of a large cluster is no one burden.
 const PAGE: u32 = 500;

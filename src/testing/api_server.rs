@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-use crate::cluster::owners::{Resources, look_up};
+use crate::cluster::watch::discovery::{Resources, look_up};
 
 /// A request as it came in.
 #[derive(Clone, Debug, Default, PartialEq)]

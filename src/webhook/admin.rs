@@ -15,8 +15,8 @@ use http::{StatusCode, header};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::server::{Options, Server};
 use crate::metrics::Metrics;
+use webhook_server::{Options, Server};
 
 /// What `prometheus_client` writes.
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -45,7 +45,7 @@ fn options() -> Options {
         request_timeout: Duration::from_secs(4),
         linger: Duration::ZERO,
         drain: Duration::from_secs(1),
-        ..Options::default()
+        ..super::server_options()
     }
 }
 

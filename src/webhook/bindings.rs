@@ -22,13 +22,14 @@ use tokio::time::Instant;
 
 use super::Handlers;
 use super::busy::has_room;
-use super::live::LiveReader;
 use super::pods::{add_to_metadata, encode};
 use super::review::{Answer, Request};
-use crate::cluster::costs::Costs;
-use crate::cluster::project_cost::{self, LeftOut};
-use crate::cluster::subset::PodSubset;
+use crate::cluster::cache::costs::Costs;
+use crate::cluster::live::pods::LiveReader;
+use crate::cluster::project;
+use crate::cluster::project::cost::LeftOut;
 use crate::cluster::watch::Health;
+use crate::cluster::watch::subset::PodSubset;
 
 /// So many pods are read at once. A scheduler binds some hundred a second, and a read takes milliseconds.
 const MOST_READS: usize = 64;
@@ -130,7 +131,7 @@ async fn stamp(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOper
     }
     let pod = bind_time.read(handlers.live.as_ref()?, namespace, name).await?;
     let now = handlers.clock.now().wall;
-    let known = project_cost::pod(&pod, &bind_time.left_out, now);
+    let known = project::cost::pod(&pod, &bind_time.left_out, now);
     let is_other = |asked: Option<&str>, own: &str| asked.is_some_and(|asked| !asked.is_empty() && asked != own);
     let Meta { uid, resource_version, .. } = &binding.metadata;
     if is_other(uid.as_deref(), &known.pod.uid) || is_other(resource_version.as_deref(), &known.resource_version) {

@@ -16,7 +16,8 @@ use serde_json::json;
 use super::Handlers;
 use super::pods::{add_to_metadata, encode};
 use super::review::{Answer, Request};
-use crate::cluster::project_busy::{self, MIRROR_ANNOTATION};
+use crate::cluster::project;
+use crate::cluster::project::busy::MIRROR_ANNOTATION;
 
 /// Answers one pod creation.
 pub fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
@@ -77,7 +78,7 @@ fn stamp(handlers: &Handlers, number: usize, pod: &DynamicObject) -> Option<BTre
     let rule = handlers.index.rules().get(number)?;
     // A pod that the server is to name has no owner's state that speaks of it by name, and no linked pods.
     let now = handlers.clock.now().wall;
-    let pod = project_busy::pod(pod, rule, now);
+    let pod = project::busy::pod(pod, rule, now);
     Some(handlers.index.owner_of_new(rule, &pod, |owner| {
         create::first_hints(rule, &Seen { pod: &pod, owner, linked: Vec::new() }, now)
     }))

@@ -14,12 +14,11 @@ use belay_decide::hold;
 use belay_decide::view::hold::{HoldView, Phase};
 use tokio::time::Instant;
 
-use super::Handlers;
-use super::live::{LiveReader, PATIENCE};
 use super::memory::Locked;
 use super::review::{Answer, Eviction, Refusal, Request};
-use super::unseen;
-use crate::cluster::busy_rule::RuleQuery;
+use super::{Handlers, unseen};
+use crate::cluster::live::busy_rule::RuleQuery;
+use crate::cluster::live::pods::{LiveReader, PATIENCE};
 use crate::cluster::watch;
 use crate::settings::Settings;
 

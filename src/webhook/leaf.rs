@@ -13,9 +13,9 @@ use webhook_certs::cert::Validity;
 use webhook_certs::replica::{NotReady, Tick};
 use webhook_certs::{CertResolver, LeafRequest, LiveCaBundle, Mounted, Replica, given};
 
+use crate::cluster::cache::trust::Trust;
 use crate::cluster::clock::Clock;
-use crate::cluster::mounted;
-use crate::cluster::trust::Trust;
+use crate::cluster::watch::mounted;
 use crate::metrics::{Metrics, Role};
 use crate::tasks::Tasks;
 

@@ -9,13 +9,10 @@ pub mod busy;
 pub mod canary;
 pub mod eviction;
 pub mod leaf;
-pub mod live;
 pub mod memory;
 pub mod pods;
 pub mod recorder;
 pub mod review;
-mod seldom;
-pub mod server;
 #[cfg(test)]
 mod tests;
 mod unseen;
@@ -34,21 +31,20 @@ pub use belay_decide::probe::{CANARY_PATH, EVICTION_PATH};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
+use webhook_server::{Options, Seldom, Trouble, Unserved};
 
+use crate::cluster::cache::index::Index;
 use crate::cluster::clock::Clock;
-use crate::cluster::index::Index;
-use crate::cluster::owners::Resources;
+use crate::cluster::live::pods::LiveReader;
+use crate::cluster::watch::discovery::Resources;
 use crate::cluster::watch::{Health, RuleHealth};
 use crate::config::Selects;
 use crate::metrics::Metrics;
 use crate::settings::Settings;
 use bindings::BindTime;
-use live::LiveReader;
 use memory::Victims;
 use recorder::Recorder;
 use review::{Answer, Request, Review};
-use seldom::Seldom;
-use server::{Trouble, Unserved};
 
 /// The path of creations of pods that busy rules select.
 pub const BUSY_PATH: &str = "/mutate/busy";
@@ -267,4 +263,9 @@ fn refuse(problem: &str) -> Response {
         tracing::warn!(%problem, "request refused");
     }
     (StatusCode::BAD_REQUEST, format!("belay: {problem}\n")).into_response()
+}
+
+/// The limits of the webhook's server.
+pub fn server_options() -> Options {
+    Options { name: "belay", ..Options::default() }
 }

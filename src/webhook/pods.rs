@@ -8,8 +8,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use belay_decide::lifecycle;
-use belay_decide::steer;
+use belay_decide::{lifecycle, steer};
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
 use serde::Deserialize;
@@ -18,8 +17,8 @@ use serde_json::value::RawValue;
 
 use super::Handlers;
 use super::review::{Answer, Request};
-use crate::cluster::index::workload_named_in;
-use crate::cluster::project_busy::MIRROR_ANNOTATION;
+use crate::cluster::cache::index::workload_named_in;
+use crate::cluster::project::busy::MIRROR_ANNOTATION;
 use crate::settings::Settings;
 
 /// What is read of a pod that is to be created.

@@ -26,8 +26,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::memory::{Aged, Victims};
 use crate::cluster::apply::{ApplyError, holds, within};
+use crate::cluster::cache::index::{Index, PodKey};
 use crate::cluster::clock::Clock;
-use crate::cluster::index::{Index, PodKey};
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 use crate::tasks::Tasks;

@@ -6,6 +6,7 @@ mod canary;
 mod handovers;
 mod hints;
 mod responders;
+mod server;
 
 use std::sync::Arc;
 
@@ -20,10 +21,10 @@ use tower::ServiceExt as _;
 
 use super::recorder::{Entry, What};
 use super::*;
-use crate::cluster::index::{IndexSink, Policy, SeenNode, Target};
+use crate::cluster::cache::index::{IndexSink, Policy, SeenNode, Target};
 use crate::cluster::project;
-use crate::cluster::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
 use crate::cluster::watch::Sink as _;
+use crate::cluster::watch::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
 use crate::config::Config;
 use crate::testing;
 

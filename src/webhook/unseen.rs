@@ -9,11 +9,11 @@ use jiff::Timestamp;
 
 use super::Handlers;
 use super::busy::governing;
-use super::live::LiveReader;
 use super::memory::Unseen;
-use crate::cluster::index::workload_named_in;
+use crate::cluster::cache::index::workload_named_in;
+use crate::cluster::live::pods::LiveReader;
 use crate::cluster::project;
-use crate::cluster::subset::PodSubset;
+use crate::cluster::watch::subset::PodSubset;
 use crate::settings::Settings;
 
 /// The hold of a pod that has got further than the cache, by which it was to be let go. `is_judged`: its busy rule let it

@@ -19,7 +19,7 @@ const OF_OTHERS: &[(&str, &str)] = &[
     ("cert-manager.io/v1", "Issuer"),
 ];
 
-/// What one version says of one object, see `tests/schemas/main.go`.
+/// What one version says of one object, see `tests/go/schemas/main.go`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Verdict {

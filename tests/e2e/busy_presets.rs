@@ -21,7 +21,7 @@ use crate::busy_support::{
 use crate::support::{SOON, test_with_belay};
 
 /// Not the owner that a rule names: its pods tell their state themselves.
-const ARGO: &str = include_str!("../crds/argoproj.io.yaml");
+const ARGO: &str = include_str!("../fixtures/crds/argoproj.io.yaml");
 
 /// What a busy pod is told as where its system has already told Cluster Autoscaler.
 const ALL_BUT_SAFE: &[(&str, &str)] = &[(KARPENTER, "true"), (DESCHEDULER, "true"), (BUSY, "true"), (SINCE, SOMETIME)];

@@ -18,7 +18,7 @@ pub(crate) const PRESETS: [&str; 6] = ["arc", "agones", "gitlab-runner", "tekton
 
 /// The definitions of the owners that the presets name.
 pub(crate) const SYSTEMS: [&str; 3] =
-    [arc::CRDS, include_str!("../crds/agones.dev.yaml"), include_str!("../crds/tekton.dev.yaml")];
+    [arc::CRDS, include_str!("../fixtures/crds/agones.dev.yaml"), include_str!("../fixtures/crds/tekton.dev.yaml")];
 
 /// The label by which a pod chooses one of the rules below.
 pub(crate) const RULE: &str = "test.belay.dev/rule";

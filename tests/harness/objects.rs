@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 
 /// Each definition, and an object with everything of it that a rule reads.
 const SHAPES: [(&str, &str, &str, &str); 4] = [
-    (include_str!("../crds/actions.github.com.yaml"), "actions.github.com", "v1alpha1", "EphemeralRunner"),
-    (include_str!("../crds/agones.dev.yaml"), "agones.dev", "v1", "GameServer"),
-    (include_str!("../crds/tekton.dev.yaml"), "tekton.dev", "v1", "TaskRun"),
-    (include_str!("../crds/argoproj.io.yaml"), "argoproj.io", "v1alpha1", "Workflow"),
+    (include_str!("../fixtures/crds/actions.github.com.yaml"), "actions.github.com", "v1alpha1", "EphemeralRunner"),
+    (include_str!("../fixtures/crds/agones.dev.yaml"), "agones.dev", "v1", "GameServer"),
+    (include_str!("../fixtures/crds/tekton.dev.yaml"), "tekton.dev", "v1", "TaskRun"),
+    (include_str!("../fixtures/crds/argoproj.io.yaml"), "argoproj.io", "v1alpha1", "Workflow"),
 ];
 
 #[test]

@@ -16,7 +16,7 @@ use crate::api::consolidation_plan::{NAME, OBJECT};
 use crate::cluster::apply::commands::{in_order, perform, target};
 use crate::cluster::apply::{ApplyError, bounded};
 use crate::cluster::clock::Clock;
-use crate::cluster::commands::{claim_view, look_at_pods, node_claims, node_view, nodes, read, recorded};
+use crate::cluster::live::commands::{claim_view, look_at_pods, node_claims, node_view, nodes, read, recorded};
 use crate::rate::TokenBucket;
 
 /// What would be taken away. Absent where there is no Karpenter, or no right to look.

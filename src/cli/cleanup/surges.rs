@@ -14,9 +14,9 @@ use super::{PAGE, Pass, unreadable};
 use crate::cli::connect::told;
 use crate::cluster::apply::{ApplyError, bounded, governor_kind, object_ref, scaled_object, write_surge};
 use crate::cluster::clock::Clock;
-use crate::cluster::owners::{Resources, Served, look_up};
-use crate::cluster::project_autoscaler::is_of_scaled_object;
-use crate::cluster::{project, project_rollout};
+use crate::cluster::project;
+use crate::cluster::project::autoscaler::is_of_scaled_object;
+use crate::cluster::watch::discovery::{Resources, Served, look_up};
 use crate::rate::TokenBucket;
 
 /// What a surge may stand on. Autoscalers first: replicas that came down before their minimum would be raised again.
@@ -26,7 +26,7 @@ const GOVERNORS: [Governor; 4] =
 /// Looks at everything once that a surge may stand on; without a rate it only notes what it finds.
 pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow::Result<Pass> {
     let resources = Resources::default();
-    for kind in [scaled_object(), project_rollout::kind()] {
+    for kind in [scaled_object(), project::rollout::kind()] {
         let served = look_up(client, &kind).await.map_err(|error| told(&error));
         resources.set(&kind, served.with_context(|| format!("cannot look up {kind}"))?);
     }

@@ -22,19 +22,19 @@ use crate::api::{EvictionHold, HandoverPolicy};
 use crate::cli::connect::told;
 use crate::cli::fill;
 use crate::cluster::apply::scaled_object;
+use crate::cluster::cache::index::{AutoscalerSink, Index, IndexSink, SeenNode, WorkloadKey, is_ignored};
 use crate::cluster::client::describe;
 use crate::cluster::clock::Clock;
-use crate::cluster::index::{AutoscalerSink, Index, IndexSink, SeenNode, WorkloadKey, is_ignored};
-use crate::cluster::owners::{Resources, look_up};
-use crate::cluster::project_cost::{self, LeftOut, Pool};
-use crate::cluster::subset::{
+use crate::cluster::live::pods::{LiveFacts, LiveReader};
+use crate::cluster::project;
+use crate::cluster::project::cost::{LeftOut, Pool};
+use crate::cluster::watch::Sink;
+use crate::cluster::watch::discovery::{Resources, look_up};
+use crate::cluster::watch::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
 };
-use crate::cluster::watch::Sink;
-use crate::cluster::{project, project_autoscaler, project_busy, project_removers, project_rollout};
 use crate::config::Config;
 use crate::settings::Settings;
-use crate::webhook::live::{LiveFacts, LiveReader};
 
 /// By which the chart's objects are found, whatever the release is called.
 const OURS: &str = "app.kubernetes.io/part-of=belay";
@@ -156,7 +156,7 @@ pub(super) async fn pod(
     }
     let governed = match number.and_then(|number| Some((number, index.rules().get(number)?))) {
         Some((number, rule)) => {
-            let pod = project_busy::pod(&object, rule, Clock::wall());
+            let pod = project::busy::pod(&object, rule, Clock::wall());
             let live = reading.live(rule, &pod).await;
             if let Err(problem) = &live {
                 reading.unread.push(format!("what rule {} asks: {problem}", rule.spec.name));
@@ -171,7 +171,7 @@ pub(super) async fn pod(
         .and_then(serde_json::from_value)
         .with_context(|| format!("cannot understand the pod {namespace}/{name}"))?;
     let budgets = reading.list::<PodDisruptionBudget>("PodDisruptionBudgets").await;
-    let budgets = budgets.iter().map(|budget| project_cost::budget(budget, Clock::wall()));
+    let budgets = budgets.iter().map(|budget| project::cost::budget(budget, Clock::wall()));
     let budgets = budgets.filter(|budget| (budget.selects)(labels)).collect();
     let controller_is_missing = reading.misses_controller(&subset).await;
     Ok(SeenPod {
@@ -200,34 +200,34 @@ pub(super) async fn cluster(
     let mut cluster = Cluster::new(costs.options(), costs.stand_down());
     // Without these there is nothing to say.
     for node in all::<NodeSubset>(client, "nodes").await? {
-        cluster.put_node(project_cost::node(&node, now));
+        cluster.put_node(project::cost::node(&node, now));
     }
     for set in all::<ReplicaSetSubset>(client, "ReplicaSets").await? {
-        cluster.put_set(project_cost::set(&set));
+        cluster.put_set(project::cost::set(&set));
     }
     for pod in all::<PodSubset>(client, "pods").await? {
-        cluster.put_pod(project_cost::pod(&pod, &left_out, now), now);
+        cluster.put_pod(project::cost::pod(&pod, &left_out, now), now);
     }
     let mut unread = Vec::new();
     match pages(&Api::<ReplicationControllerSubset>::all(client.clone())).await {
-        Ok(sets) => sets.iter().for_each(|set| cluster.put_set(project_cost::replication_controller(set).0)),
+        Ok(sets) => sets.iter().for_each(|set| cluster.put_set(project::cost::replication_controller(set).0)),
         Err(error) => unread.push(format!("ReplicationControllers: {}", describe(&error))),
     }
     match pages(&Api::<DeploymentSubset>::all(client.clone())).await {
-        Ok(all) => all.iter().for_each(|one| cluster.put_deployment(project_cost::deployment(one))),
+        Ok(all) => all.iter().for_each(|one| cluster.put_deployment(project::cost::deployment(one))),
         Err(error) => unread.push(format!("Deployments: {}", describe(&error))),
     }
     match pages(&Api::<PodDisruptionBudget>::all(client.clone())).await {
-        Ok(budgets) => budgets.iter().for_each(|budget| cluster.put_budget(project_cost::budget(budget, now))),
+        Ok(budgets) => budgets.iter().for_each(|budget| cluster.put_budget(project::cost::budget(budget, now))),
         Err(error) => unread.push(format!("PodDisruptionBudgets: {}", describe(&error))),
     }
     match of_karpenter(client, "NodeClaim").await {
-        Ok(claims) => claims.iter().for_each(|claim| cluster.put_claim(project_cost::claim(claim))),
+        Ok(claims) => claims.iter().for_each(|claim| cluster.put_claim(project::cost::claim(claim))),
         Err(problem) => unread.push(format!("NodeClaims: {problem}")),
     }
     match of_karpenter(client, "NodePool").await {
         Ok(pools) => {
-            for Pool { name, is_still } in pools.iter().map(project_cost::pool) {
+            for Pool { name, is_still } in pools.iter().map(project::cost::pool) {
                 cluster.put_pool(&name, is_still);
             }
         }
@@ -236,7 +236,7 @@ pub(super) async fn cluster(
     if config.consolidation.mode != crate::config::ConsolidationMode::Off {
         let kind = kube::core::GroupVersionKind::gvk("belay.dev", "v1alpha1", "ConsolidationPlan");
         match pages(&Api::all_with(client.clone(), &kube::core::ApiResource::from_gvk(&kind))).await {
-            Ok(plans) => plans.iter().filter_map(project_cost::plan).for_each(|nodes| cluster.put_plan(&nodes.0, now)),
+            Ok(plans) => plans.iter().filter_map(project::cost::plan).for_each(|nodes| cluster.put_plan(&nodes.0, now)),
             Err(error) => unread.push(format!("ConsolidationPlans: {}", describe(&error))),
         }
     }
@@ -333,8 +333,8 @@ impl Reading<'_> {
         sink.replace(policies.iter().map(fill::policy).collect());
         sink.replace(self.list("PersistentVolumeClaims").await.iter().map(project::claim).collect());
         sink.replace(self.list("StatefulSets").await.iter().map(project::stateful_set).collect());
-        match of_kind(self.client, &project_rollout::kind(), self.namespace).await {
-            Ok(rollouts) => sink.replace(rollouts.iter().map(project_rollout::rollout).collect()),
+        match of_kind(self.client, &project::rollout::kind(), self.namespace).await {
+            Ok(rollouts) => sink.replace(rollouts.iter().map(project::rollout::rollout).collect()),
             Err(problem) => self.unread.push(format!("Rollouts: {problem}")),
         }
         self.fill_autoscalers(index).await;
@@ -351,10 +351,10 @@ impl Reading<'_> {
     async fn fill_autoscalers(&mut self, index: &Index) {
         let mut sink = AutoscalerSink { index: index.clone(), governor: Governor::HorizontalPodAutoscaler };
         let horizontal: Vec<AutoscalerSubset> = self.list("HorizontalPodAutoscalers").await;
-        sink.replace(horizontal.iter().map(project_autoscaler::horizontal).collect());
+        sink.replace(horizontal.iter().map(project::autoscaler::horizontal).collect());
         let mut sink = AutoscalerSink { index: index.clone(), governor: Governor::ScaledObject };
         match of_kind(self.client, &scaled_object(), self.namespace).await {
-            Ok(scaled) => sink.replace(scaled.iter().map(project_autoscaler::scaled_object).collect()),
+            Ok(scaled) => sink.replace(scaled.iter().map(project::autoscaler::scaled_object).collect()),
             Err(problem) => self.unread.push(format!("ScaledObjects: {problem}")),
         }
     }
@@ -375,9 +375,11 @@ impl Reading<'_> {
     }
 
     async fn misses_controller(&mut self, pod: &PodSubset) -> bool {
-        let Some(controller) = project_busy::controller(&pod.metadata) else { return false };
+        let Some(controller) = project::busy::controller(&pod.metadata) else { return false };
         let GroupKind { group, kind } = &controller.kind;
-        let Some(group) = looks_for_controller(&project_removers::pod(pod, Clock::wall()), group) else { return false };
+        let Some(group) = looks_for_controller(&project::removers::pod(pod, Clock::wall()), group) else {
+            return false;
+        };
         let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind));
         let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), self.namespace, &resource);
         match api.get(&controller.name).await {

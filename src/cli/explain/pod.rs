@@ -23,8 +23,8 @@ use super::gather::SeenPod;
 use super::node::why_it_stays;
 use crate::cli::fit;
 use crate::cli::page::{ForPeople, Page, Row, Tone};
-use crate::cluster::busy_rule::facts;
-use crate::cluster::{project_busy, project_removers};
+use crate::cluster::live::busy_rule::facts;
+use crate::cluster::project;
 
 /// What there is to say about a pod.
 #[derive(Debug, Serialize)]
@@ -121,7 +121,7 @@ pub(super) fn explain(pod: &SeenPod, now: Timestamp) -> Report {
         fit: None,
         state: state(pod, now),
         hints: hints_of(pod, now),
-        must_stay: must_stay(&project_removers::pod(&pod.subset, now), now).map(|stay| why_it_stays(stay.hold)),
+        must_stay: must_stay(&project::removers::pod(&pod.subset, now), now).map(|stay| why_it_stays(stay.hold)),
         removers: removers(pod, eviction.held, now),
         eviction,
         holds: pod.holds.iter().map(HoldReport::of).collect(),
@@ -181,8 +181,8 @@ fn state(pod: &SeenPod, now: Timestamp) -> Option<StateReport> {
 
 fn hints_of(pod: &SeenPod, now: Timestamp) -> Vec<Hint> {
     let meta = &pod.object.metadata;
-    let record = Record::parse(project_busy::managed(meta).as_deref());
-    let marks = project_busy::marks(meta);
+    let record = Record::parse(project::busy::managed(meta).as_deref());
+    let marks = project::busy::marks(meta);
     let coming = coming(pod, now);
     let report = |key: &Key| {
         let value = marks.get(key).cloned();
@@ -266,11 +266,11 @@ fn removers(pod: &SeenPod, held: bool, now: Timestamp) -> Vec<Outlook> {
         controller_is_missing: pod.controller_is_missing,
         tolerates_disruption: object.data["spec"]["tolerations"]
             .as_array()
-            .is_some_and(|all| project_removers::tolerates_disruption(all)),
+            .is_some_and(|all| project::removers::tolerates_disruption(all)),
         local_volumes: &local,
         budgets,
         held,
-        ..project_removers::pod(&pod.subset, now)
+        ..project::removers::pod(&pod.subset, now)
     };
     outlooks(&facts, now)
 }

@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::gather::SeenWorkloads;
 use super::pod::{EvictionReport, HoldReport, write_unread};
 use crate::cli::page::{ForPeople, Page, Row};
-use crate::cluster::index::{Selected, WorkloadKey};
+use crate::cluster::cache::index::{Selected, WorkloadKey};
 
 /// What there is to say about a Deployment.
 #[derive(Debug, Serialize)]

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::cluster::index::{BusyFacts, PodKey, WorkloadKey};
+use crate::cluster::cache::index::{BusyFacts, PodKey, WorkloadKey};
 use crate::metrics::Metrics;
 use crate::tasks::Tasks;
 use crate::testing::{self, ApiServer, Asked, Kind, Reply};

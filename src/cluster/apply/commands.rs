@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::{Applier, ApplyError, FIELD_MANAGER, as_belay, as_it_was};
 use crate::api::ConsolidationPlan;
 use crate::api::execution::Execution;
-use crate::cluster::commands::{node_claims, nodes};
+use crate::cluster::live::commands::{node_claims, nodes};
 
 /// The kind and the name of what an action writes.
 pub fn target(action: &Action) -> (&'static str, &str) {

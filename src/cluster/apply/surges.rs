@@ -10,8 +10,8 @@ use kube::api::{DynamicObject, Patch};
 use serde_json::json;
 
 use super::{FIELD_MANAGER, written_as};
-use crate::cluster::owners::{Resources, Served};
-use crate::cluster::project_rollout;
+use crate::cluster::project;
+use crate::cluster::watch::discovery::{Resources, Served};
 
 /// KEDA's kind.
 pub fn scaled_object() -> GroupKind {
@@ -23,7 +23,7 @@ pub fn governor_kind(governor: Governor, resources: &Resources) -> Option<Served
     match governor {
         Governor::Deployment => Some(Served::built_in::<Deployment>()),
         Governor::HorizontalPodAutoscaler => Some(Served::built_in::<HorizontalPodAutoscaler>()),
-        Governor::Rollout => resources.of(&project_rollout::kind()),
+        Governor::Rollout => resources.of(&project::rollout::kind()),
         Governor::ScaledObject => resources.of(&scaled_object()),
     }
 }

@@ -3,8 +3,12 @@
 use belay_decide::view::hold::{HoldStatus, Phase};
 use jiff::Timestamp;
 
+use super::patches::pod_patch;
 use super::*;
 use crate::testing::{ApiServer, Asked, Reply};
+use belay_decide::action::Reference;
+use serde_json::json;
+use std::time::Duration;
 
 const POD: &str = "PATCH /api/v1/namespaces/ci/pods/w";
 const HOLD: &str = "PATCH /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/w-busy/status";

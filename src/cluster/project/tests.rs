@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
+use super::rollout::rollout;
 use super::*;
-use crate::cluster::project_rollout::rollout;
 use crate::testing;
 
 fn read<T: serde::de::DeserializeOwned>(value: Value) -> T {

@@ -7,9 +7,9 @@ use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::index::{BusyPodSink, Index, IndexSink, OwnerSink};
+use crate::cluster::cache::index::{BusyPodSink, Index, IndexSink, OwnerSink};
 use crate::cluster::project;
-use crate::cluster::subset::PodSubset;
+use crate::cluster::watch::subset::PodSubset;
 use crate::cluster::watch::{Health, Sink as _};
 use crate::settings::Settings;
 use crate::testing::{self, ApiServer, Asked, Reply};
@@ -169,7 +169,7 @@ impl Stage {
         let index = self.index();
         IndexSink(index.clone()).apply(project::pod(&serde_json::from_value::<PodSubset>(pod.clone()).unwrap(), false));
         if let Some(rule) = rule {
-            let pod = project_busy::pod(&serde_json::from_value(pod).unwrap(), &index.rules()[rule], Clock::wall());
+            let pod = project::busy::pod(&serde_json::from_value(pod).unwrap(), &index.rules()[rule], Clock::wall());
             BusyPodSink { index, rule }.apply(pod);
         }
     }
@@ -178,7 +178,7 @@ impl Stage {
         let owner = json!({"apiVersion": "ci.example/v2", "kind": "Runner",
             "metadata": {"namespace": "ci", "name": "r", "uid": "r-1"}, "status": {"busy": busy}});
         let mut sink = OwnerSink { index: self.index(), kind: GroupKind::new("ci.example", "Runner") };
-        let owner = project_busy::owner(&serde_json::from_value(owner).unwrap(), &sink.fields());
+        let owner = project::busy::owner(&serde_json::from_value(owner).unwrap(), &sink.fields());
         sink.apply(owner);
     }
 
@@ -375,7 +375,7 @@ async fn of_a_pod_that_goes_nothing_is_kept() {
     stage.look().await;
     let pod = stage.stored.get();
     let index = stage.index();
-    let busy = project_busy::pod(&serde_json::from_value(pod.clone()).unwrap(), &index.rules()[PLAIN], Clock::wall());
+    let busy = project::busy::pod(&serde_json::from_value(pod.clone()).unwrap(), &index.rules()[PLAIN], Clock::wall());
     BusyPodSink { index: index.clone(), rule: PLAIN }.delete(busy);
     IndexSink(index).delete(project::pod(&serde_json::from_value::<PodSubset>(pod).unwrap(), false));
     assert_eq!(stage.look().await, (nothing(), None));

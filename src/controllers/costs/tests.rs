@@ -14,12 +14,13 @@ use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::costs::CostSink;
-use crate::cluster::index::Index;
+use crate::cluster::cache::costs::CostSink;
+use crate::cluster::cache::index::Index;
 use crate::cluster::lease::Leadership;
-use crate::cluster::owners::Resources;
-use crate::cluster::project_cost::{self, LeftOut};
+use crate::cluster::project;
+use crate::cluster::project::cost::LeftOut;
 use crate::cluster::watch::Sink as _;
+use crate::cluster::watch::discovery::Resources;
 use crate::settings::Settings;
 use crate::testing::{self, ApiServer, Asked, Reply};
 
@@ -170,12 +171,12 @@ impl Stage {
     /// The watch brings this pod as it stands.
     fn see(&self, name: &str) {
         let pod = serde_json::from_value(self.stored.lock().pods[name].clone()).unwrap();
-        CostSink(Some(self.work.costs.clone())).apply(project_cost::pod(&pod, &LeftOut::default(), Clock::wall()));
+        CostSink(Some(self.work.costs.clone())).apply(project::cost::pod(&pod, &LeftOut::default(), Clock::wall()));
     }
 
     fn see_node(&self, name: &str, more: &Value) {
         let node = serde_json::from_value(node(name, more)).unwrap();
-        CostSink(Some(self.work.costs.clone())).apply(project_cost::node(&node, Clock::wall()));
+        CostSink(Some(self.work.costs.clone())).apply(project::cost::node(&node, Clock::wall()));
     }
 
     fn see_set(&self, name: &str, replicas: i32) {
@@ -201,7 +202,7 @@ impl Stage {
     /// The same at this time.
     fn meddle_at(&self, name: &str, annotations: &Value, now: Timestamp) {
         let pod = self.stored.lock().write(name, &json!({"metadata": {"annotations": annotations}}));
-        let pod = project_cost::pod(&serde_json::from_value(pod).unwrap(), &LeftOut::default(), now);
+        let pod = project::cost::pod(&serde_json::from_value(pod).unwrap(), &LeftOut::default(), now);
         self.work.costs.write(|cluster| cluster.put_pod(pod, now));
     }
 

@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Client;
 
 use crate::cluster::apply::ApplyError;
-use crate::cluster::commands::{live_node, live_pods, live_pool, node_view};
+use crate::cluster::live::commands::{live_node, live_pods, live_pool, node_view};
 
 /// The nodes of a question, their pools and their pods, as they were simulated.
 #[derive(Debug, Default)]

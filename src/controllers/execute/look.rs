@@ -11,7 +11,7 @@ use kube::Client;
 
 use crate::api::ConsolidationPlan;
 use crate::cluster::apply::ApplyError;
-use crate::cluster::commands::{claim_view, live_claim, live_node, look_at_pods, node_view, recorded};
+use crate::cluster::live::commands::{claim_view, live_claim, live_node, look_at_pods, node_view, recorded};
 use crate::controllers::plan::Planner;
 
 pub(super) async fn look(client: &Client, planner: &Planner, plan: &ConsolidationPlan) -> Result<Seen, ApplyError> {

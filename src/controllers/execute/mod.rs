@@ -153,7 +153,7 @@ impl Loop {
         if plan.status.refused != refused {
             plan = self.publish(&refused).await?;
         }
-        let seen = crate::cluster::commands::recorded(Some(&plan));
+        let seen = crate::cluster::live::commands::recorded(Some(&plan));
         let Some(command) = command else {
             let pause = IDLE.max(begun.elapsed() * SHARE).min(UNCHANGED);
             return Ok(if self.executes { Again::AtAChange(pause) } else { Again::AtTheNextLead });

@@ -19,7 +19,7 @@ use super::look::node_of;
 use crate::api::execution::Refused;
 use crate::cluster::apply::{ApplyError, bounded};
 use crate::cluster::clock::Clock;
-use crate::cluster::commands::node_pools;
+use crate::cluster::live::commands::node_pools;
 
 impl Loop {
     /// The options with the pods that are busy when it is called, which is on the planner's thread. Absent while it is not

@@ -9,7 +9,7 @@ use belay_decide::action::Action;
 use belay_decide::view::surge::Raised;
 use parking_lot::Mutex;
 
-use crate::cluster::index::WorkloadKey;
+use crate::cluster::cache::index::WorkloadKey;
 
 /// Once, and once more.
 const MOST_WRITES: u8 = 2;

@@ -11,7 +11,7 @@ use belay_decide::view::Governor;
 use parking_lot::Mutex;
 
 use crate::cluster::apply::{ApplyError, governor_name};
-use crate::cluster::index::WorkloadKey;
+use crate::cluster::cache::index::WorkloadKey;
 use crate::cluster::project::quote;
 
 /// Why changes were refused, by the workload they were for.

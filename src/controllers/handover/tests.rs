@@ -8,10 +8,10 @@ use belay_decide::view::{Governor, ObjectRef};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::index::{AutoscalerSink, Index, IndexSink};
-use crate::cluster::subset::{DeploymentSubset, ReplicaSetSubset};
+use crate::cluster::cache::index::{AutoscalerSink, Index, IndexSink};
+use crate::cluster::project;
 use crate::cluster::watch::Sink as _;
-use crate::cluster::{project, project_autoscaler};
+use crate::cluster::watch::subset::{DeploymentSubset, ReplicaSetSubset};
 use crate::settings::Settings;
 use crate::testing::{self, ApiServer, Asked, Reply};
 
@@ -149,7 +149,7 @@ async fn a_minimum_is_put_back_whose_deployment_was_deleted_while_it_was_raised(
         "spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
             "minReplicas": 4, "maxReplicas": 9},
     });
-    let raised = project_autoscaler::horizontal(&serde_json::from_value(raised).unwrap());
+    let raised = project::autoscaler::horizontal(&serde_json::from_value(raised).unwrap());
     AutoscalerSink { index: index.clone(), governor: Governor::HorizontalPodAutoscaler }.apply(raised);
     let web = json!({"metadata": {"namespace": "shop", "name": "web", "uid": "d"}});
     IndexSink(index).delete(project::deployment(&serde_json::from_value::<DeploymentSubset>(web).unwrap()));

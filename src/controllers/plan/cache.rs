@@ -15,8 +15,8 @@ use serde::de::DeserializeSeed as _;
 use tokio::sync::watch;
 
 use crate::cluster::apply::bounded;
-use crate::cluster::objects::{Entry, Objects};
-use crate::cluster::owners::{Followed, Resources, follow};
+use crate::cluster::cache::objects::{Entry, Objects};
+use crate::cluster::watch::discovery::{Followed, Resources, follow};
 use crate::cluster::watch::{Health, Sink, Watches};
 use crate::snapshot::{Header, Read, Unread, instance_types, karpenter_metrics};
 

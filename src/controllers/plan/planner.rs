@@ -12,9 +12,9 @@ use tokio::sync::{Mutex, Notify, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::cache::{Besides, Cache};
+use crate::cluster::cache::objects::Entry;
 use crate::cluster::clock::Clock;
 use crate::cluster::lease::Leadership;
-use crate::cluster::objects::Entry;
 use crate::cluster::watch::{Health, Watches};
 use crate::config::Consolidation;
 use crate::snapshot::Read;

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::owners::Resources;
+use crate::cluster::watch::discovery::Resources;
 use crate::testing::{self, ApiServer, Asked, Reply};
 
 /// For what runs beside a test, on a machine that is busy.

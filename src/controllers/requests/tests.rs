@@ -11,10 +11,10 @@ use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::index::{BusyPodSink, Index, IndexSink, Policy, Target};
-use crate::cluster::subset::{DeploymentSubset, PodSubset, ReplicaSetSubset};
+use crate::cluster::cache::index::{BusyPodSink, Index, IndexSink, Policy, Target};
+use crate::cluster::project;
 use crate::cluster::watch::Sink as _;
-use crate::cluster::{project, project_busy, project_lifecycle};
+use crate::cluster::watch::subset::{DeploymentSubset, PodSubset, ReplicaSetSubset};
 use crate::testing::{self, ApiServer, Asked, Reply};
 
 const RULES: &str = "
@@ -189,14 +189,14 @@ impl Stage {
         self.sink().apply(project::pod(&serde_json::from_value::<PodSubset>(pod.clone()).unwrap(), false));
         if pod["metadata"]["labels"]["app"] == "plain" {
             let index = self.work.shared.index.clone();
-            let pod = project_busy::pod(&serde_json::from_value(pod).unwrap(), &index.rules()[0], Clock::wall());
+            let pod = project::busy::pod(&serde_json::from_value(pod).unwrap(), &index.rules()[0], Clock::wall());
             BusyPodSink { index, rule: 0 }.apply(pod);
         }
     }
 
     fn see_eviction(&self) {
         let eviction = self.stored.eviction.lock().clone();
-        self.sink().apply(project_lifecycle::eviction(&serde_json::from_value(eviction).unwrap()));
+        self.sink().apply(project::lifecycle::eviction(&serde_json::from_value(eviction).unwrap()));
     }
 
     fn see_hold(&self, status: &Value) {
@@ -349,7 +349,7 @@ async fn a_hold_is_forgotten_when_its_request_is_withdrawn_unless_that_is_not_kn
             stage.work.evictions = Health::new("Evictions", Gauge::default());
         }
         stage.work.take();
-        stage.sink().delete(project_lifecycle::eviction(&serde_json::from_value(eviction).unwrap()));
+        stage.sink().delete(project::lifecycle::eviction(&serde_json::from_value(eviction).unwrap()));
         assert_eq!(stage.work.take(), BTreeSet::from([key()]), "looked at when its Eviction goes");
         let asked = stage.look().await.0;
         (asked, stage.counted("Withdrawn"))

@@ -14,9 +14,10 @@ use prometheus_client::metrics::gauge::Gauge;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::cluster::costs::{CostSink, Costs};
-use crate::cluster::owners::Resources;
-use crate::cluster::project_cost::{self, LeftOut};
+use crate::cluster::cache::costs::{CostSink, Costs};
+use crate::cluster::project;
+use crate::cluster::project::cost::LeftOut;
+use crate::cluster::watch::discovery::Resources;
 use crate::testing::{ApiServer, Asked, Reply};
 
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -82,7 +83,7 @@ fn cluster(options: belay_decide::cost::Options) -> Cluster {
     for (name, zone, keep) in [("n1", "a", "false"), ("n2", "b", "false"), ("kept", "c", "true")] {
         let raw = json!({"metadata": {"name": name, "creationTimestamp": "2026-01-01T00:00:00Z",
             "labels": {ZONE: zone}, "annotations": {"karpenter.sh/do-not-disrupt": keep}}});
-        cluster.put_node(project_cost::node(&serde_json::from_value(raw).unwrap(), now));
+        cluster.put_node(project::cost::node(&serde_json::from_value(raw).unwrap(), now));
     }
     for (name, replicas) in [("web", 3), ("single", 1), ("level", 30)] {
         let constraints = match name {
@@ -93,7 +94,7 @@ fn cluster(options: belay_decide::cost::Options) -> Cluster {
         let raw = json!({"metadata": {"namespace": "shop", "name": name, "uid": name},
             "spec": {"replicas": replicas, "template": {"metadata": {"labels": {"app": name}},
                 "spec": {"topologySpreadConstraints": constraints}}}});
-        cluster.put_set(project_cost::set(&serde_json::from_value(raw).unwrap()));
+        cluster.put_set(project::cost::set(&serde_json::from_value(raw).unwrap()));
     }
     cluster.look(now);
     cluster
@@ -130,7 +131,7 @@ impl Stage {
     fn see(&self, pod: &Value) {
         let left_out = &self.webhook.handlers.bind_time.as_ref().unwrap().left_out;
         let now = Clock::wall();
-        let known = project_cost::pod(&serde_json::from_value(pod.clone()).unwrap(), left_out, now);
+        let known = project::cost::pod(&serde_json::from_value(pod.clone()).unwrap(), left_out, now);
         self.costs.write(|cluster| cluster.put_pod(known, now));
     }
 

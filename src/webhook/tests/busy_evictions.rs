@@ -11,8 +11,8 @@ use jiff::{SignedDuration, Timestamp};
 use prometheus_client::metrics::gauge::Gauge;
 
 use super::*;
-use crate::cluster::index::{BusyPodSink, LinkedSink, OwnerSink};
-use crate::cluster::project_busy;
+use crate::cluster::cache::index::{BusyPodSink, LinkedSink, OwnerSink};
+use crate::cluster::project;
 use crate::cluster::watch::Health;
 use crate::testing::{ApiServer, Asked, Reply};
 
@@ -140,7 +140,7 @@ impl Webhook {
         let index = self.handlers.index.clone();
         let view = project::pod(&serde_json::from_value::<PodSubset>(pod.clone()).unwrap(), false);
         IndexSink(index.clone()).apply(view);
-        let pod = project_busy::pod(&serde_json::from_value(pod).unwrap(), &index.rules()[rule], Clock::wall());
+        let pod = project::busy::pod(&serde_json::from_value(pod).unwrap(), &index.rules()[rule], Clock::wall());
         BusyPodSink { index, rule }.apply(pod);
     }
 
@@ -149,7 +149,7 @@ impl Webhook {
         let group = owner["apiVersion"].as_str().unwrap().split('/').next().unwrap();
         let kind = belay_decide::view::GroupKind::new(group, owner["kind"].as_str().unwrap());
         let mut sink = OwnerSink { index: self.handlers.index.clone(), kind };
-        let owner = project_busy::owner(&serde_json::from_value(owner).unwrap(), &sink.fields());
+        let owner = project::busy::owner(&serde_json::from_value(owner).unwrap(), &sink.fields());
         sink.apply(owner);
     }
 

@@ -8,8 +8,9 @@ use belay_decide::view::GroupKind;
 use proptest::prelude::*;
 
 use super::*;
-use crate::cluster::index::OwnerSink;
-use crate::cluster::project_busy::{self, OwnerFields};
+use crate::cluster::cache::index::OwnerSink;
+use crate::cluster::project;
+use crate::cluster::project::busy::OwnerFields;
 
 /// Rules for the recorded pod, which is of a ReplicaSet; that one says whether it is busy. `bare` selects pods without
 /// labels, too.
@@ -45,7 +46,7 @@ impl Webhook {
         });
         let mut sink = OwnerSink { index: self.handlers.index.clone(), kind: GroupKind::new("apps", "ReplicaSet") };
         let fields = OwnerFields { read: sink.fields().read, job_fields: Vec::new() };
-        sink.apply(project_busy::owner(&serde_json::from_value(set).unwrap(), &fields));
+        sink.apply(project::busy::owner(&serde_json::from_value(set).unwrap(), &fields));
     }
 
     /// How many pods were stamped.

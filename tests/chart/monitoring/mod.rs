@@ -14,7 +14,7 @@ use belay_e2e::{process, programs};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// What Prometheus says to a request, see `tests/promql/main.go`.
+/// What Prometheus says to a request, see `tests/go/promql/main.go`.
 #[derive(Deserialize)]
 struct Answer {
     /// What it refuses.

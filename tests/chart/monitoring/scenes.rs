@@ -1,7 +1,7 @@
 //! Which alerts fire on which series: Prometheus' engine evaluates all of them on each scene, so an alert that fires beside
 //! the one that is meant shows as well.
 //!
-//! A scene is an hour and a little, with a sample every 30 s, as `tests/promql/main.go` reads it. What a scene does not
+//! A scene is an hour and a little, with a sample every 30 s, as `tests/go/promql/main.go` reads it. What a scene does not
 //! change is as on a day without trouble.
 
 use std::collections::BTreeSet;

@@ -30,7 +30,7 @@ pub use github::Job;
 pub use objects::{LINKED_LABEL, Listener, RUNNER_LABEL, RunnerSet, ephemeral_runner_sets, ephemeral_runners};
 
 /// The CustomResourceDefinitions.
-pub const CRDS: &str = include_str!("../../crds/actions.github.com.yaml");
+pub const CRDS: &str = include_str!("../../fixtures/crds/actions.github.com.yaml");
 
 /// So many runners are created at once, as the real controller's workers would.
 const AT_ONCE: usize = 8;

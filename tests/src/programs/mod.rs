@@ -1,11 +1,11 @@
 //! The programs that tests run, built from source once and kept in a cache outside the work tree.
 //!
-//! `tests/control-plane/go.mod` names those of a test cluster as tool dependencies, so the Go module proxy is the only
-//! place they come from and `go.sum` pins every byte. The programs of `tests/oracles`, `tests/promql`, `tests/schemas`,
-//! `tests/karpenter` and `tests/descheduler` are built in the same way from modules of their own, and for some of them
+//! `tests/go/control-plane/go.mod` names those of a test cluster as tool dependencies, so the Go module proxy is the only
+//! place they come from and `go.sum` pins every byte. The programs of `tests/go/oracles`, `tests/go/promql`, `tests/go/schemas`,
+//! `tests/go/karpenter` and `tests/go/descheduler` are built in the same way from modules of their own, and for some of them
 //! from source of our own, so what tells one build of them from another is those files; only the tests that run them ask
 //! for them. Of KEDA, cert-manager and the Prometheus Operator only the definitions
-//! are taken, from `tests/keda`, `tests/cert-manager` and `tests/prometheus-operator`.
+//! are taken, from `tests/go/keda`, `tests/go/cert-manager` and `tests/go/prometheus-operator`.
 
 mod definitions;
 mod ready_made;
@@ -326,7 +326,7 @@ pub fn cache_folder() -> anyhow::Result<PathBuf> {
 
 /// The folder of a Go module.
 fn folder(module: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(module)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("go").join(module)
 }
 
 /// A program of `PATH`.

@@ -6,7 +6,8 @@ use belay_decide::cost::COST_ANNOTATION as COST;
 use belay_decide::ownership::MANAGED_ANNOTATION as MANAGED;
 
 use super::*;
-use crate::cluster::project_cost::{self, LeftOut};
+use crate::cluster::project;
+use crate::cluster::project::cost::LeftOut;
 use crate::testing::{Asked, Kind};
 
 const ALL_PODS: &str = "GET /api/v1/pods";
@@ -398,7 +399,7 @@ async fn that_another_controller_is_at_work_there_is_told() {
             let pod = scene.objects[ALL_PODS].iter().find(|pod| pod["metadata"]["name"] == name).unwrap();
             let pod = serde_json::from_value(merged(pod.clone(), &theirs)).unwrap();
             let now = now + SignedDuration::from_secs(seconds);
-            seen.cluster.put_pod(project_cost::pod(&pod, &LeftOut::default(), now), now);
+            seen.cluster.put_pod(project::cost::pod(&pod, &LeftOut::default(), now), now);
         }
         let now = now + SignedDuration::from_secs(121);
         seen.cluster.look(now);

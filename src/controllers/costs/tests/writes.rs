@@ -272,7 +272,7 @@ async fn removals_are_a_pods_own_and_forgotten_with_it() {
     stage.work_off().await;
     assert_eq!(stage.annotations("web-1"), ours(stage.rank("n1")));
     let pod = serde_json::from_value(stage.stored.lock().pods["web-1"].clone()).unwrap();
-    CostSink(Some(stage.work.costs.clone())).delete(project_cost::pod(&pod, &LeftOut::default(), Clock::wall()));
+    CostSink(Some(stage.work.costs.clone())).delete(project::cost::pod(&pod, &LeftOut::default(), Clock::wall()));
     stage.work.take_now();
     assert!(stage.work.remembered.removals.lock().is_empty());
     assert_eq!(stage.look("web-1").await, (0, None));
@@ -319,7 +319,7 @@ async fn a_new_leader_looks_at_everything_and_who_loses_the_lead_stops() {
     };
     let sink = || CostSink(Some(costs.clone()));
     let see_node = |name: &str, more: &Value| {
-        sink().apply(project_cost::node(&serde_json::from_value(node(name, more)).unwrap(), Clock::wall()));
+        sink().apply(project::cost::node(&serde_json::from_value(node(name, more)).unwrap(), Clock::wall()));
     };
     let count = || costs.read(|cluster| cluster.ranking().order().count());
     until("it ranks nodes without leading", &|| count() == 3).await;
@@ -341,7 +341,7 @@ async fn a_new_leader_looks_at_everything_and_who_loses_the_lead_stops() {
     let pods: Vec<_> = stored.lock().pods.values().cloned().collect();
     for pod in pods {
         let pod = serde_json::from_value(pod).unwrap();
-        sink().apply(project_cost::pod(&pod, &LeftOut::default(), Clock::wall()));
+        sink().apply(project::cost::pod(&pod, &LeftOut::default(), Clock::wall()));
     }
     see_node("n2", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
     until("n2 has no rank", &|| count() == 3).await;

@@ -7,7 +7,7 @@ use jiff::SignedDuration;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::cluster::subset::PodSubset;
+use crate::cluster::watch::subset::PodSubset;
 
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 const HOLD: &str = "/apis/belay.dev/v1alpha1/namespaces/shop/evictionholds/web-a-uidofweb";

@@ -43,7 +43,7 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
             let merge = json!({"spec": {"nodeName": node},
                 "metadata": {"annotations": {COST: value.to_string(), MANAGED: record}}});
             let raw = merged(pod("level", name), &merge);
-            let known = project_cost::pod(&serde_json::from_value(raw).unwrap(), &LeftOut::default(), now);
+            let known = project::cost::pod(&serde_json::from_value(raw).unwrap(), &LeftOut::default(), now);
             controller.put_pod(known, now);
         }
         controller.look(now);
@@ -59,7 +59,7 @@ async fn ranks_are_kept_up_to_date_once_all_watches_are_filled_and_until_the_end
     let mut sink = CostSink(Some(costs.clone()));
     let node = |name: &str| {
         let raw = json!({"metadata": {"name": name, "creationTimestamp": "2026-01-01T00:00:00Z"}});
-        project_cost::node(&serde_json::from_value(raw).unwrap(), Clock::wall())
+        project::cost::node(&serde_json::from_value(raw).unwrap(), Clock::wall())
     };
     let ranked = async |names: &[&str]| {
         let all = async {

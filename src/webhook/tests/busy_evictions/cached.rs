@@ -55,7 +55,7 @@ async fn a_pod_that_works_by_its_linked_pods_is_held() {
     webhook.knows_idle(RUNNER);
     let mut sink = LinkedSink { index: webhook.handlers.index.clone(), label: "job-of".into() };
     let fields = sink.fields();
-    sink.apply(project_busy::linked(&serde_json::from_value(job(1, "Running")).unwrap(), "job-of", &fields).unwrap());
+    sink.apply(project::busy::linked(&serde_json::from_value(job(1, "Running")).unwrap(), "job-of", &fields).unwrap());
     assert_eq!(webhook.evict(EVICTION).await.0, "Hold PodBusy");
 }
 

@@ -1,0 +1,74 @@
+//! Events: written one after the other, by a task of their own, so that nothing waits for them.
+
+use std::sync::Arc;
+
+use belay_decide::action::{Event, Reference};
+use k8s_openapi::api::core::v1::ObjectReference;
+use kube::Client;
+use kube::runtime::events::{Event as KubeEvent, EventType, Recorder, Reporter};
+use tokio::sync::mpsc;
+
+use super::{ApplyError, bounded};
+use crate::metrics::Metrics;
+use crate::rate::TokenBucket;
+
+/// Events that may wait to be written. A drain of the largest node makes three for each of its 110 pods.
+pub(super) const EVENT_QUEUE: usize = 512;
+
+/// Events a second in the long run: beside the writes that a drain waits for, they must not crowd the API server.
+const EVENTS_PER_SECOND: u32 = 10;
+
+/// An Event that waits to be written.
+pub(super) struct Told {
+    pub(super) event: Event,
+    /// Another of its kind raises no count: what it says is news.
+    pub(super) is_news: bool,
+}
+
+/// Writes Events one after the other. They tell people; nothing waits for them.
+pub(super) async fn publish_all(
+    client: Client,
+    reporter: Reporter,
+    mut queue: mpsc::Receiver<Told>,
+    metrics: Arc<Metrics>,
+) {
+    let rate = TokenBucket::new(EVENTS_PER_SECOND);
+    let common = Recorder::new(client.clone(), reporter.clone());
+    while let Some(Told { event, is_news }) = queue.recv().await {
+        // A recorder takes for the same what differs in its note alone, among what it has written itself.
+        let recorder = if is_news { &Recorder::new(client.clone(), reporter.clone()) } else { &common };
+        rate.take().await;
+        let about = &event.regarding;
+        let object = format!("Event {} on {} {}/{}", event.reason, about.kind, event.namespace, about.name);
+        let result = bounded(object, publish(recorder, &event)).await;
+        metrics.write("Event", result.as_ref().err().map_or("Ok", ApplyError::label));
+        if let Err(error) = result {
+            tracing::warn!(%error, "Event not written");
+        }
+    }
+}
+
+async fn publish(recorder: &Recorder, event: &Event) -> kube::Result<()> {
+    let regarding = reference(&event.namespace, &event.regarding);
+    let secondary = event.related.as_ref().map(|related| reference(&event.namespace, related));
+    let event = KubeEvent {
+        type_: if event.warning { EventType::Warning } else { EventType::Normal },
+        reason: event.reason.to_owned(),
+        note: Some(event.note.clone()),
+        action: event.action.to_owned(),
+        secondary,
+    };
+    recorder.publish(&event, &regarding).await
+}
+
+fn reference(namespace: &str, object: &Reference) -> ObjectReference {
+    ObjectReference {
+        api_version: Some(object.api_version.to_owned()),
+        kind: Some(object.kind.to_owned()),
+        namespace: (!namespace.is_empty()).then(|| namespace.to_owned()),
+        name: Some(object.name.clone()),
+        uid: Some(object.uid.clone()),
+        field_path: object.field.clone(),
+        ..ObjectReference::default()
+    }
+}

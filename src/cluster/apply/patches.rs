@@ -1,0 +1,81 @@
+//! The patches of a pod's labels and annotations, of a Deployment's template, and of an Eviction's status.
+
+use std::collections::BTreeMap;
+
+use belay_decide::action::Report;
+use belay_decide::lifecycle;
+use belay_decide::ownership::Key;
+use belay_decide::view::{ObjectRef, handover};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
+use kube::api::Patch;
+use kube::{Api, Client};
+use serde_json::json;
+
+use super::as_belay;
+
+/// One merge patch: the template's slot and the records on the Deployment, with both preconditions.
+pub(super) fn template_patch(
+    deployment: &ObjectRef,
+    slot: Option<&str>,
+    records: &[handover::HandoverRecord],
+) -> serde_json::Value {
+    json!({
+        "metadata": {
+            "uid": deployment.uid,
+            "resourceVersion": deployment.resource_version,
+            "annotations": { handover::RECORDS_ANNOTATION: handover::render(records) },
+        },
+        "spec": { "template": { "metadata": { "annotations": { handover::SLOT_ANNOTATION: slot } } } },
+    })
+}
+
+/// One strategic merge patch, which changes Belay's own entry of the list of responders and leaves the others alone.
+pub(super) fn response(eviction: &ObjectRef, report: &Report) -> serde_json::Value {
+    let mut ours = json!({ "name": lifecycle::RESPONDER, "message": report.message });
+    let times = [
+        ("heartbeatTime", report.heartbeat),
+        ("expectedCompletionTime", report.expected),
+        ("completionTime", report.completed),
+    ];
+    for (field, at) in times {
+        if let Some(at) = at {
+            ours[field] = json!(Time(at));
+        }
+    }
+    json!({
+        "metadata": { "uid": eviction.uid, "resourceVersion": eviction.resource_version },
+        "status": { "responders": [ours] },
+    })
+}
+
+/// Changes labels and annotations of a pod, as far as it is as it was; its metadata from then on.
+pub async fn patch_pod(
+    client: &Client,
+    pod: &ObjectRef,
+    changes: &BTreeMap<Key, Option<String>>,
+) -> kube::Result<ObjectMeta> {
+    let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
+    let params = as_belay();
+    let written = api.patch_metadata(&pod.name, &params, &Patch::Merge(pod_patch(pod, changes))).await?;
+    Ok(written.metadata)
+}
+
+/// One merge patch of labels and annotations, with both preconditions.
+pub(super) fn pod_patch(pod: &ObjectRef, changes: &BTreeMap<Key, Option<String>>) -> serde_json::Value {
+    let mut labels = serde_json::Map::new();
+    let mut annotations = serde_json::Map::new();
+    for (key, value) in changes {
+        match key {
+            Key::Label(name) => labels.insert(name.to_string(), json!(value)),
+            Key::Annotation(name) => annotations.insert(name.to_string(), json!(value)),
+        };
+    }
+    let mut metadata = json!({ "uid": pod.uid, "resourceVersion": pod.resource_version });
+    for (field, values) in [("labels", labels), ("annotations", annotations)] {
+        if !values.is_empty() {
+            metadata[field] = values.into();
+        }
+    }
+    json!({ "metadata": metadata })
+}

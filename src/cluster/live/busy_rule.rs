@@ -1,0 +1,74 @@
+//! Gives the busy rule of a pod its facts: from the cache and, for an idle pod, once more from the API server.
+
+use belay_decide::busy::eviction::{Facts, Read, Step};
+use belay_decide::busy::{Rule, Seen};
+use belay_decide::eviction::ByRule;
+use belay_decide::hold;
+use belay_decide::view::hold::{HoldReason, HoldView};
+use jiff::Timestamp;
+
+use super::pods::LiveReader;
+use crate::cluster::cache::index::{BusyFacts, Governed, Index, PodKey, hold_of};
+use crate::cluster::watch::RuleHealth;
+
+/// What the busy rule of a pod is asked with.
+pub(crate) struct RuleQuery<'a> {
+    /// The cache.
+    pub(crate) index: &'a Index,
+    /// The watches that busy rules need.
+    pub(crate) health: &'a RuleHealth,
+    /// Reads what an idle pod's state depends on; absent where there is no API server.
+    pub(crate) live: Option<&'a LiveReader>,
+    /// What the platform configured.
+    pub(crate) rules: &'a hold::Rules,
+    /// The time.
+    pub(crate) now: Timestamp,
+}
+
+impl RuleQuery<'_> {
+    /// Asks the rule that governs the pod. `decide` is asked once more where it says that the facts have to be read live.
+    pub(crate) async fn ask(&self, asked: &hold::Request<'_>, decide: impl FnMut(&Facts<'_>) -> Step) -> ByRule {
+        if self.rules.excludes(asked.namespace) {
+            return ByRule::NoRule;
+        }
+        if !self.health.is_governing_known() {
+            return ByRule::NotSynced;
+        }
+        self.step(asked, decide).await.map_or(ByRule::NoRule, ByRule::Says)
+    }
+
+    async fn step(&self, asked: &hold::Request<'_>, mut decide: impl FnMut(&Facts<'_>) -> Step) -> Option<Step> {
+        if self.index.rules().is_empty() {
+            return None;
+        }
+        let key = PodKey::new(asked.namespace, asked.name);
+        let (step, pod, number) = self.index.busy(&key, |BusyFacts { governed, holds, .. }| {
+            let Governed { number, rule, seen, .. } = governed?;
+            let pod = seen.pod.clone();
+            let asked_known = self.health.asked(number);
+            let read = asked_known.as_ref().err().map_or(Read::Cached, |problem| Read::Failed(problem));
+            let facts = facts(rule, seen, &holds, read);
+            Some((decide(&facts), pod, number))
+        })?;
+        let Step::ReadLive = step else { return Some(step) };
+        let rule = self.index.rules().get(number)?;
+        let read = match self.live {
+            Some(live) => live.read(rule, &pod, self.now).await,
+            None => Err("there is no API server to ask".to_owned()),
+        };
+        self.index.busy(&key, |BusyFacts { governed, holds, .. }| {
+            let (seen, read) = match (&read, governed) {
+                (Ok(live), _) => (live.seen(rule), Read::Live),
+                (Err(problem), Some(cached)) => (cached.seen, Read::Failed(problem)),
+                (Err(_), None) => return None,
+            };
+            Some(decide(&facts(rule, seen, &holds, read)))
+        })
+    }
+}
+
+/// What is known about a pod, its holds among those of its name.
+pub(crate) fn facts<'a>(rule: &'a Rule, seen: Seen<'a>, holds: &[&'a HoldView], read: Read<'a>) -> Facts<'a> {
+    let of = |reason| hold_of(holds, reason, seen.pod);
+    Facts { rule, busy: of(HoldReason::Busy), retire: of(HoldReason::Retire), seen, read }
+}

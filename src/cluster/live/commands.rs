@@ -1,0 +1,111 @@
+//! What a command is decided from: views of nodes and NodeClaims, and reads of what no cache may be trusted with.
+
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
+use belay_core::labels::REPLACEMENT;
+use belay_core::taints::CONSOLIDATING;
+use belay_decide::consolidation::{NodeClaimView, NodeView, Seen};
+use belay_decide::view::ObjectRef;
+use belay_simulate::objects::{self, Condition};
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
+use kube::{Api, Client};
+use serde::de::DeserializeOwned;
+
+use crate::api::ConsolidationPlan;
+use crate::cluster::apply::{ApplyError, bounded, object_ref};
+
+/// Karpenter's NodeClaims.
+pub fn node_claims(client: &Client) -> Api<DynamicObject> {
+    of_karpenter(client, "NodeClaim", "nodeclaims")
+}
+
+/// Karpenter's NodePools.
+pub fn node_pools(client: &Client) -> Api<DynamicObject> {
+    of_karpenter(client, "NodePool", "nodepools")
+}
+
+/// Nodes, with whatever fields they have.
+pub fn nodes(client: &Client) -> Api<DynamicObject> {
+    Api::all_with(client.clone(), &ApiResource::erase::<k8s_openapi::api::core::v1::Node>(&()))
+}
+
+fn of_karpenter(client: &Client, kind: &str, plural: &str) -> Api<DynamicObject> {
+    let kind = GroupVersionKind::gvk("karpenter.sh", "v1", kind);
+    Api::all_with(client.clone(), &ApiResource::from_gvk_with_plural(&kind, plural))
+}
+
+/// An object as the planner reads it.
+pub fn read<T: DeserializeOwned>(object: &DynamicObject) -> kube::Result<T> {
+    serde_json::to_string(object).and_then(|json| serde_json::from_str(&json)).map_err(kube::Error::SerdeError)
+}
+
+/// The record, without nodes and NodeClaims.
+pub fn recorded(plan: Option<&ConsolidationPlan>) -> Seen {
+    let execution = plan.and_then(|plan| plan.status.execution.clone()).map(Into::into);
+    Seen { plan: plan.map(|plan| object_ref(&plan.metadata)), execution, ..Seen::default() }
+}
+
+/// A Node, without its pods: see [`look_at_pods`].
+pub fn node_view(node: &objects::Node) -> NodeView {
+    NodeView {
+        name: node.metadata.name.clone(),
+        provider_id: node.spec.provider_id.clone(),
+        is_tainted: node.spec.taints.iter().any(|taint| taint.key == CONSOLIDATING),
+        do_not_disrupt: node.metadata.annotation(DO_NOT_DISRUPT) == Some("true"),
+        is_replacement: node.metadata.label(REPLACEMENT).is_some(),
+        has_pods: false,
+    }
+}
+
+/// A NodeClaim.
+pub fn claim_view(claim: &objects::NodeClaim) -> NodeClaimView {
+    let objects::Meta { name, uid, resource_version, .. } = claim.metadata.clone();
+    NodeClaimView {
+        object: ObjectRef { namespace: String::new(), name, uid, resource_version },
+        provider_id: claim.status.provider_id.clone(),
+        is_deleting: claim.metadata.deletion_timestamp.is_some(),
+        is_initialized: Condition::true_one(&claim.status.conditions, "Initialized").is_some(),
+        is_replacement: claim.metadata.label(REPLACEMENT).is_some(),
+    }
+}
+
+/// A NodeClaim as it is now, with the name of its node.
+pub async fn live_claim(client: &Client, name: &str) -> Result<Option<(NodeClaimView, String)>, ApplyError> {
+    let get = async { node_claims(client).get_opt(name).await?.as_ref().map(read::<objects::NodeClaim>).transpose() };
+    Ok(bounded(format!("NodeClaim {name}"), get).await?.map(|claim| (claim_view(&claim), claim.status.node_name)))
+}
+
+/// A Node as it is now.
+pub async fn live_node(client: &Client, name: &str) -> Result<Option<NodeView>, ApplyError> {
+    let get = async { nodes(client).get_opt(name).await?.as_ref().map(read).transpose() };
+    Ok(bounded(format!("Node {name}"), get).await?.as_ref().map(node_view))
+}
+
+/// A NodePool as it is now.
+pub async fn live_pool(client: &Client, name: &str) -> Result<Option<objects::NodePool>, ApplyError> {
+    let get = async { node_pools(client).get_opt(name).await?.as_ref().map(read).transpose() };
+    bounded(format!("NodePool {name}"), get).await
+}
+
+/// The pods that a drain of a node would evict now.
+pub async fn live_pods(client: &Client, node: &str) -> Result<Vec<ObjectMeta>, ApplyError> {
+    let on_node = format!("spec.nodeName={node},status.phase!=Succeeded,status.phase!=Failed");
+    let (pods, on_node) = (Api::<Pod>::all(client.clone()), ListParams::default().fields(&on_node));
+    let pods = bounded(format!("the pods of {node}"), pods.list_metadata(&on_node)).await?;
+    let is_evicted = |meta: &ObjectMeta| {
+        let mut owners = meta.owner_references.iter().flatten();
+        meta.deletion_timestamp.is_none() && !owners.any(|owner| matches!(&*owner.kind, "DaemonSet" | "Node"))
+    };
+    Ok(pods.items.into_iter().map(|pod| pod.metadata).filter(is_evicted).collect())
+}
+
+/// Finds out which replacements have pods.
+pub async fn look_at_pods(client: &Client, seen: &mut Seen) -> Result<(), ApplyError> {
+    for node in &mut seen.nodes {
+        if seen.claims.iter().any(|claim| claim.is_replacement && claim.provider_id == node.provider_id) {
+            node.has_pods = !live_pods(client, &node.name).await?.is_empty();
+        }
+    }
+    Ok(())
+}

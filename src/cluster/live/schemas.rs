@@ -1,0 +1,43 @@
+//! Reads the schemas of owners from the API server.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use belay_decide::view::GroupKind;
+use kube::Client;
+use serde_json::Value;
+
+use crate::cluster::client::describe;
+use crate::cluster::watch::discovery::look_up;
+use crate::config::Schemas;
+
+/// An installation waits for it, and goes on without.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The built-in schemas and those of these kinds; and which could not be read, and why.
+pub async fn read(client: &Client, kinds: BTreeSet<GroupKind>) -> (Schemas, Vec<String>) {
+    let (mut schemas, mut unread) = (Schemas::built_in(), Vec::new());
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    for kind in kinds {
+        if schemas.has(&kind) {
+            continue;
+        }
+        let why = match tokio::time::timeout_at(deadline, document(client, &kind)).await {
+            Ok(Ok(Some(document))) => {
+                schemas.add(&kind, document);
+                (!schemas.has(&kind)).then(|| "the cluster publishes none".to_owned())
+            }
+            Ok(Ok(None)) => Some("the cluster has no such kind; is it misspelt, or not yet installed?".to_owned()),
+            Ok(Err(error)) => Some(describe(&error)),
+            Err(_) => Some(format!("no answer within {} s", TIMEOUT.as_secs())),
+        };
+        unread.extend(why.map(|why| format!("the schema of {kind}: {why}")));
+    }
+    (schemas, unread)
+}
+
+async fn document(client: &Client, kind: &GroupKind) -> kube::Result<Option<Value>> {
+    let Some(served) = look_up(client, kind).await? else { return Ok(None) };
+    let request = http::Request::get(served.schema_path()).body(Vec::new()).map_err(kube::Error::HttpError)?;
+    client.request(request).await.map(Some)
+}

@@ -1,0 +1,270 @@
+//! From API objects to what deletion costs are decided on.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use belay_core::annotations::SCALE_DOWN_DISABLED;
+use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
+use belay_core::labels::CONTROL_PLANE;
+use belay_core::node_pool;
+use belay_decide::busy::Rule;
+use belay_decide::cost::cluster::{Budget, Claim, KnownDeployment, KnownPod, KnownSet};
+use belay_decide::cost::{
+    COST_ANNOTATION, Constraint, CostPod, Keep, LeftAlone, NodeFacts, OPT_OUT, Readiness, SetKind, SetView, Standing,
+    opts_out,
+};
+use belay_decide::handover::close::ClosePod;
+use belay_decide::hold::Rules;
+use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
+use belay_decide::removers::must_stay;
+use belay_decide::view::PodPhase;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::TopologySpreadConstraint;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::DynamicObject;
+use kube::core::{Selector, SelectorExt as _};
+
+use super::{annotation, condition, controller_uid, label, text};
+use crate::cluster::project;
+use crate::cluster::watch::subset::{
+    DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSpec, ReplicaSetSubset, ReplicationControllerSubset,
+};
+use crate::config::Selects;
+
+/// Which pods get no value from ranks.
+#[derive(Clone, Debug, Default)]
+pub struct LeftOut {
+    /// Namespaces.
+    pub rules: Rules,
+    /// What busy rules that write costs themselves select, after those that come before them.
+    pub busy: Arc<Vec<(Selects, bool)>>,
+}
+
+impl LeftOut {
+    /// The busy rules' selections, and whether each writes costs, in their order: the first that selects a pod governs.
+    pub fn of(rules: Rules, selects: &[Selects], busy: &[Rule]) -> Self {
+        let writes_cost = busy.iter().map(|rule| rule.spec.hints.deletion_cost);
+        Self { rules, busy: Arc::new(selects.iter().cloned().zip(writes_cost).collect()) }
+    }
+
+    fn writes_cost(&self, namespace: &str, meta: &ObjectMeta) -> bool {
+        // In excluded namespaces no rule governs: what one wrote there before is not its own any more.
+        if self.busy.is_empty() || self.rules.excludes(namespace) {
+            return false;
+        }
+        let labels = meta.labels.clone().unwrap_or_default();
+        let governing = self.busy.iter().find(|(selects, _)| selects.matches(namespace, &labels));
+        governing.is_some_and(|(_, writes_cost)| *writes_cost)
+    }
+}
+
+fn created(meta: &ObjectMeta, now: Timestamp) -> Timestamp {
+    meta.creation_timestamp.as_ref().map_or(now, |time| time.0)
+}
+
+/// Projects a Pod.
+pub fn pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> KnownPod {
+    let meta = &pod.metadata;
+    let namespace: Arc<str> = text(meta.namespace.as_ref());
+    let present = annotation(meta, COST_ANNOTATION);
+    let managed = annotation(meta, MANAGED_ANNOTATION);
+    let standing = Standing::read(present, &managed.map(|record| Record::parse(Some(record))).unwrap_or_default());
+    // What a busy rule writes is as good as a user's: ranks do not touch it.
+    let standing = match standing {
+        standing if !left_out.writes_cost(&namespace, meta) => standing,
+        Standing::Theirs { value, .. } => Standing::Theirs { value, replaced: false },
+        mine => Standing::OtherPart(mine.effective()),
+    };
+    let ready = condition(&pod.status.conditions, "Ready");
+    // Until the kubelet says anything about it, the pod starts from when it got its node.
+    let scheduled = condition(&pod.status.conditions, "PodScheduled").filter(|scheduled| scheduled.status == "True");
+    let ready_since = ready.or(scheduled).and_then(|told| told.last_transition_time.as_ref()).map(|time| time.0);
+    let facts = project::removers::pod(pod, now);
+    let movable = !facts.is_mirror && controller_uid::<Box<str>>(meta, "DaemonSet").is_none();
+    let created = created(meta, now);
+    let (hold, hold_until) = must_stay(&facts, now).map_or((None, None), |stay| (Some(stay.hold), stay.until));
+    let set = controller_uid(meta, "ReplicaSet").or_else(|| controller_uid(meta, "ReplicationController"));
+    let set = set.filter(|_| !left_out.rules.excludes(&namespace));
+    KnownPod {
+        pod: CostPod {
+            name: text(meta.name.as_ref()),
+            uid: text(meta.uid.as_ref()),
+            set,
+            node: pod.spec.node_name.as_deref().filter(|node| !node.is_empty()).map(Into::into),
+            phase: PodPhase::parse(pod.status.phase.as_deref()),
+            terminating: meta.deletion_timestamp.is_some(),
+            readiness: match ready.map(|ready| ready.status == "True") {
+                Some(true) => Readiness::Ready(ready_since),
+                _ => Readiness::NotReady(ready_since),
+            },
+            restarts: pod.status.container_statuses.iter().map(|one| one.restart_count).max().unwrap_or(0),
+            sidecar_restarts: sidecar_restarts(pod),
+            created,
+            priority: pod.spec.priority.unwrap_or(0),
+            standing,
+            movable,
+            hold,
+            blocked_since: None,
+            namespace,
+        },
+        resource_version: text(meta.resource_version.as_ref()),
+        present: present.map(Into::into),
+        managed: managed.map(Into::into),
+        labels: Arc::new(meta.labels.clone().unwrap_or_default()),
+        hold_until,
+    }
+}
+
+/// Projects a Pod that was read from the API just now, for a close look.
+pub fn close_pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> ClosePod {
+    let KnownPod { pod, resource_version, present, managed, .. } = self::pod(pod, left_out, now);
+    ClosePod { pod, value: present, record: Record::parse(managed.as_deref()), resource_version }
+}
+
+fn sidecar_restarts(pod: &PodSubset) -> i32 {
+    let is_sidecar = |name: &str| {
+        let named = pod.spec.init_containers.iter().find(|container| container.name == name);
+        named.is_some_and(|container| container.restart_policy.as_deref() == Some("Always"))
+    };
+    let sidecars = pod.status.init_container_statuses.iter().filter(|status| is_sidecar(&status.name));
+    sidecars.map(|status| status.restart_count).max().unwrap_or(0)
+}
+
+/// Projects a Node.
+pub fn node(node: &NodeSubset, now: Timestamp) -> NodeFacts {
+    let meta = &node.metadata;
+    let labels = meta.labels.iter().flatten();
+    let keep = if annotation(meta, DO_NOT_DISRUPT) == Some("true") {
+        Some(Keep::DoNotDisrupt)
+    } else if annotation(meta, SCALE_DOWN_DISABLED) == Some("true") {
+        Some(Keep::ScaleDownDisabled)
+    } else {
+        CONTROL_PLANE.iter().any(|key| label::<Box<str>>(meta, key).is_some()).then_some(Keep::ControlPlane)
+    };
+    NodeFacts {
+        node: project::node(node),
+        created: created(meta, now),
+        pool: node_pool::of_labels(|key| meta.labels.as_ref()?.get(key).map(String::as_str)).map(Into::into),
+        topology: Arc::new(labels.map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()),
+        leaving: meta.deletion_timestamp.is_some(),
+        drifted: false,
+        planned: false,
+        keep,
+        stood_down: false,
+    }
+}
+
+/// Projects a ReplicaSet.
+pub fn set(set: &ReplicaSetSubset) -> KnownSet {
+    known_set(SetKind::ReplicaSet, &set.metadata, &set.spec)
+}
+
+/// A ReplicationController. A type of its own, since a list of them says nothing of ReplicaSets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicationController(pub KnownSet);
+
+/// Projects a ReplicationController.
+pub fn replication_controller(set: &ReplicationControllerSubset) -> ReplicationController {
+    ReplicationController(known_set(SetKind::ReplicationController, &set.metadata, &set.spec))
+}
+
+/// Projects a Deployment.
+pub fn deployment(deployment: &DeploymentSubset) -> KnownDeployment {
+    let meta = &deployment.metadata;
+    KnownDeployment { uid: text(meta.uid.as_ref()), opts_out: opts_out(annotation(meta, OPT_OUT)) }
+}
+
+fn known_set(kind: SetKind, meta: &ObjectMeta, spec: &ReplicaSetSpec) -> KnownSet {
+    let template = &spec.template;
+    let own = |constraint: &&TopologySpreadConstraint| {
+        let selector = constraint.label_selector.clone().and_then(|selector| Selector::try_from(selector).ok());
+        selector.is_some_and(|selector| selector.matches(&template.metadata.labels))
+    };
+    let constraints = template.spec.topology_spread_constraints.iter().filter(own);
+    let constraints = constraints.map(|constraint| Constraint {
+        key: constraint.topology_key.as_str().into(),
+        max_skew: constraint.max_skew.max(1),
+        hard: constraint.when_unsatisfiable == "DoNotSchedule",
+    });
+    KnownSet {
+        set: SetView {
+            kind,
+            namespace: text(meta.namespace.as_ref()),
+            name: text(meta.name.as_ref()),
+            uid: text(meta.uid.as_ref()),
+            replicas: spec.replicas.unwrap_or(1),
+            constraints: constraints.collect(),
+            stood_down: false,
+            left_alone: opts_out(annotation(meta, OPT_OUT)).then_some(LeftAlone::OptedOut),
+        },
+        deployment: project::busy::controller(meta).map(|controller| controller.uid),
+    }
+}
+
+/// Projects a PodDisruptionBudget. One whose selector cannot be read covers nothing.
+pub fn budget(budget: &PodDisruptionBudget, now: Timestamp) -> Budget {
+    let meta = &budget.metadata;
+    let spec = budget.spec.clone().unwrap_or_default();
+    let status = budget.status.clone().unwrap_or_default();
+    let written = serde_json::to_string(&spec.selector).unwrap_or_default();
+    let selector = spec.selector.and_then(|selector| Selector::try_from(selector).ok());
+    let created = created(meta, now);
+    let denied =
+        status.conditions.iter().flatten().find(|one| one.type_ == "DisruptionAllowed" && one.status != "True");
+    let since = denied.map_or(created, |denied| denied.last_transition_time.0);
+    // What is not ready disrupts nobody while enough others are (`pkg/registry/core/pod/storage/eviction.go`).
+    let (current, wanted) = (status.current_healthy.unwrap_or(0), status.desired_healthy.unwrap_or(0));
+    let healthy = current >= wanted && wanted > 0;
+    Budget {
+        namespace: text(meta.namespace.as_ref()),
+        name: text(meta.name.as_ref()),
+        created,
+        selector: written.into(),
+        selects: Arc::new(move |labels| selector.as_ref().is_some_and(|selector| selector.matches(labels))),
+        exhausted_since: (status.disruptions_allowed.unwrap_or(0) <= 0).then_some(since),
+        lets_unready_go: spec.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow") || healthy,
+    }
+}
+
+/// Projects a NodeClaim of Karpenter's.
+pub fn claim(claim: &DynamicObject) -> Claim {
+    let status = &claim.data["status"];
+    let drifted = |condition: &serde_json::Value| condition["type"] == "Drifted" && condition["status"] == "True";
+    Claim {
+        name: text(claim.metadata.name.as_ref()),
+        node: status["nodeName"].as_str().filter(|node| !node.is_empty()).map(Into::into),
+        leaving: claim.metadata.deletion_timestamp.is_some(),
+        drifted: status["conditions"].as_array().into_iter().flatten().any(drifted),
+    }
+}
+
+/// The nodes that a ConsolidationPlan's command removes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PlannedNodes(pub Vec<Arc<str>>);
+
+/// Projects a ConsolidationPlan; absent for another than the one.
+pub fn plan(plan: &DynamicObject) -> Option<PlannedNodes> {
+    let nodes = plan.data["status"]["command"]["nodes"].as_array().into_iter().flatten();
+    let is_the_one = plan.metadata.name.as_deref() == Some(crate::api::consolidation_plan::NAME);
+    is_the_one.then(|| PlannedNodes(nodes.filter_map(|node| Some(node.as_str()?.into())).collect()))
+}
+
+/// A NodePool of Karpenter's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pool {
+    /// `metadata.name`.
+    pub name: Box<str>,
+    /// It is never consolidated: `spec.disruption.consolidateAfter: Never`, or a static pool (`spec.replicas`).
+    pub is_still: bool,
+}
+
+/// Projects a NodePool.
+pub fn pool(pool: &DynamicObject) -> Pool {
+    let spec = &pool.data["spec"];
+    // One of a fixed number of nodes is never consolidated either (`pkg/controllers/disruption/consolidation.go`).
+    let is_still = spec["disruption"]["consolidateAfter"] == "Never" || !spec["replicas"].is_null();
+    Pool { name: text(pool.metadata.name.as_ref()), is_still }
+}

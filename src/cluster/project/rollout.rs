@@ -1,0 +1,57 @@
+//! From a Rollout of Argo Rollouts to the Deployment that it is like at rest (argoproj/argo-rollouts
+//! `pkg/apis/rollouts/v1alpha1/types.go`).
+
+use belay_decide::steer::ROLLOUT_HASH_LABEL;
+use belay_decide::view::{DeploymentView, GroupKind, WorkloadKind};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::api::DynamicObject;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::REVISION_ANNOTATION;
+use crate::cluster::project;
+use crate::cluster::watch::subset::{DeploymentSpec, DeploymentStatus, DeploymentSubset, RollingUpdate, Strategy};
+
+/// Argo's kind.
+pub fn kind() -> GroupKind {
+    GroupKind::new("argoproj.io", "Rollout")
+}
+
+/// A Rollout. A type of its own, since a list of them says nothing of Deployments.
+#[derive(Clone, Debug)]
+pub struct Rollout(pub DeploymentView);
+
+/// A field, or its default where it is absent or odd.
+fn field<'a, T: Deserialize<'a> + Default>(value: &'a Value) -> T {
+    T::deserialize(value).unwrap_or_default()
+}
+
+/// Projects a Rollout.
+pub fn rollout(object: &DynamicObject) -> Rollout {
+    let (spec, status) = (&object.data["spec"], &object.data["status"]);
+    let mut metadata = object.metadata.clone();
+    metadata.annotations.get_or_insert_default().remove(REVISION_ANNOTATION);
+    let blue_green = RollingUpdate { max_surge: None, max_unavailable: Some(IntOrString::Int(0)) };
+    let canary: Option<RollingUpdate> = field(&spec["strategy"]["canary"]);
+    let view = project::deployment(&DeploymentSubset {
+        metadata,
+        spec: DeploymentSpec {
+            replicas: field(&spec["replicas"]),
+            paused: status["stableRS"] != status["currentPodHash"],
+            min_ready_seconds: field(&spec["minReadySeconds"]),
+            selector: field(&spec["selector"]),
+            strategy: Strategy { type_: None, rolling_update: canary.or(Some(blue_green)) },
+            template: field(&spec["template"]),
+        },
+        status: DeploymentStatus {
+            observed_generation: status["observedGeneration"].as_str().and_then(|number| number.parse().ok()),
+            replicas: field(&status["replicas"]),
+            updated_replicas: field(&status["updatedReplicas"]),
+            available_replicas: field(&status["availableReplicas"]),
+            conditions: Vec::new(),
+        },
+    });
+    // With `workloadRef` the selector may be the Deployment's.
+    let query = if view.query.is_empty() { ROLLOUT_HASH_LABEL.to_owned() } else { view.query };
+    Rollout(DeploymentView { kind: WorkloadKind::Rollout, query, ..view })
+}
