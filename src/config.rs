@@ -8,9 +8,9 @@ mod busy;
 mod certs;
 mod consolidation;
 mod costs;
-mod doom;
 mod handover;
 mod mistakes;
+mod node_removal;
 mod probe;
 mod schemas;
 mod selector;
@@ -32,9 +32,9 @@ pub use consolidation::{
     Consolidation, ConsolidationMode, CoverageConfig, DestinationsConfig, IsolationConfig, PreferencesConfig,
 };
 pub use costs::DeletionCost;
-pub use doom::Doom;
 pub use handover::{DefaultPolicyConfig, ScaleConfig};
 pub use mistakes::Mistake;
+pub use node_removal::NodeRemovalConfig;
 pub use probe::Probe;
 pub use schemas::Schemas;
 
@@ -121,7 +121,7 @@ pub struct EvictionHold {
     /// Evictions for a handover pass where a program that restarts or resizes pods asks for them.
     pub ignore_restarters: bool,
     /// By what a node is known to be about to go.
-    pub doom: Doom,
+    pub doom: NodeRemovalConfig,
     /// Surges.
     pub scale: ScaleConfig,
     /// Covers Deployments without a HandoverPolicy.
@@ -136,7 +136,7 @@ impl Default for EvictionHold {
             excluded_namespaces: Vec::new(),
             ignore_evictors: Vec::new(),
             ignore_restarters: true,
-            doom: Doom::default(),
+            doom: NodeRemovalConfig::default(),
             scale: ScaleConfig::default(),
             default_policy: DefaultPolicyConfig::default(),
         }

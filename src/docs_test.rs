@@ -17,14 +17,14 @@ use std::iter::successors;
 use std::path::{Path, PathBuf};
 
 use belay_decide::answer::{Allowed, Held};
-use belay_decide::doom::{Place, SIGNALS, Signal};
 use belay_decide::handover::Situation;
 use belay_decide::handover::scale::Awaited;
 use belay_decide::handover::situation::Replacement;
+use belay_decide::node_removal::{SIGNALS, Signal, SignalKind};
 use belay_decide::policy::{PolicyView, Protection, Settings, Source, Unsupported};
 use belay_decide::policy_status;
 use belay_decide::view::hold::{Outcome, Phase};
-use belay_decide::view::{DeploymentStatus, DeploymentView, IntOrPercent, Mark, PodPhase, PodView, Strategy};
+use belay_decide::view::{DeploymentStatus, DeploymentView, IntOrPercent, PodPhase, PodView, ScaleDownMark, Strategy};
 use jiff::Timestamp;
 
 use crate::api;
@@ -62,8 +62,8 @@ fn pod() -> PodView {
         ready_since: None,
         terminating: false,
         unschedulable: false,
-        marked: false,
-        mark: Mark::Free,
+        has_busy_hints: false,
+        scale_down_mark: ScaleDownMark::Free,
     }
 }
 
@@ -128,7 +128,7 @@ fn allowed() -> Vec<Allowed> {
             Allowed::Finished => Some(Allowed::Pending),
             Allowed::Pending => Some(Allowed::NotReady),
             Allowed::NotReady => Some(Allowed::NotProtected),
-            Allowed::NotProtected | Allowed::OptedInInVain(_) => Some(Allowed::IgnoredEvictor),
+            Allowed::NotProtected | Allowed::InvalidOptIn(_) => Some(Allowed::IgnoredEvictor),
             Allowed::IgnoredEvictor => Some(Allowed::NoController),
             Allowed::NoController => Some(Allowed::Released),
             Allowed::Released | Allowed::ReleasedUnreplaced(_) => Some(Allowed::DeadlinePassed),
@@ -158,9 +158,9 @@ fn situations(pod: &PodView) -> Vec<Situation<'_>> {
         Situation::Rolling(Replacement::NotReady(_)) => {
             Some(Situation::Rolling(Replacement::AvailableAt(pod, Timestamp::UNIX_EPOCH)))
         }
-        Situation::Rolling(Replacement::AvailableAt(..)) => Some(Situation::Rolling(Replacement::OnDoomedNode(pod))),
+        Situation::Rolling(Replacement::AvailableAt(..)) => Some(Situation::Rolling(Replacement::OnLeavingNode(pod))),
         // Served is never held.
-        Situation::Rolling(Replacement::OnDoomedNode(_)) | Situation::Served { .. } => None,
+        Situation::Rolling(Replacement::OnLeavingNode(_)) | Situation::Served { .. } => None,
     });
     all.collect()
 }
@@ -262,8 +262,8 @@ fn every_signal_of_a_node_that_is_about_to_go_has_a_row() {
     let page = read(HOLD_PAGE);
     for Signal { place, key, by, soft, notice, .. } in SIGNALS {
         let word = match place {
-            Place::Taint => format!("`{key}`"),
-            Place::Condition => format!("condition `{key}`"),
+            SignalKind::Taint => format!("`{key}`"),
+            SignalKind::Condition => format!("condition `{key}`"),
         };
         let row = page.lines().find(|line| line.starts_with("| ") && line.contains(&word));
         let row = row.unwrap_or_else(|| panic!("{HOLD_PAGE} has no row for {word}"));

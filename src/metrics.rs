@@ -1,10 +1,10 @@
 //! What Belay counts. Names follow Prometheus' conventions; label values come from enums and from the configuration,
 //! never from users' names, so their number is bounded.
 
-mod beginning;
 mod certificates;
 mod commands;
 mod costs;
+mod initial_series;
 mod plans;
 mod probe;
 
@@ -194,7 +194,7 @@ impl Default for Metrics {
         let costs = Costs::register(&mut registry);
         let commands = Commands::register(&mut registry);
         let (probe, plans) = (Probe::register(&mut registry), Plans::register(&mut registry));
-        beginning::from_zero(&evictions, &records, &writes, &handovers, &busy_holds_ended);
+        initial_series::from_zero(&evictions, &records, &writes, &handovers, &busy_holds_ended);
         let certificates = Certificates::register(&mut registry);
         Self {
             registry: Mutex::new(registry),

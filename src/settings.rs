@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use belay_decide::doom::Signals;
 use belay_decide::handover::HandoverRules;
 use belay_decide::hold::Rules;
+use belay_decide::node_removal::Signals;
 use belay_decide::policy::DefaultPolicy;
 use jiff::SignedDuration;
 use tokio_util::sync::CancellationToken;

@@ -4,7 +4,7 @@ use belay::cluster::cache::costs::{CostSink, Costs, Pair};
 use belay::cluster::cache::index::{Index, IndexSink, SeenNode};
 use belay::cluster::project;
 use belay::cluster::project::cost::LeftOut;
-use belay::cluster::project::intern::Alike;
+use belay::cluster::project::intern::Interner;
 use belay::cluster::watch::Sink as _;
 use belay::cluster::watch::subset::{NodeSubset, PodSubset, ReplicaSetSubset};
 use belay_decide::cost::Options;
@@ -123,36 +123,36 @@ pub(crate) fn filled(size: Size) -> (Index, Costs) {
 /// Fills both caches, as the watches of a process do.
 pub(crate) fn fill(index: &Index, costs: &Costs, size: Size) {
     let mut both = Pair(IndexSink(index.clone()), CostSink(Some(costs.clone())));
-    let alike = Alike::default();
+    let interner = Interner::default();
     let nodes = (0..size.nodes()).map(node).map(|node| {
         let mut seen = SeenNode { view: project::node(&node), at: now() };
         let mut facts = project::cost::node(&node, now());
-        alike.node(&mut seen.view);
-        alike.node(&mut facts.node);
+        interner.node(&mut seen.view);
+        interner.node(&mut facts.node);
         (Some(seen), Some(facts))
     });
     both.replace(nodes.collect());
     let sets = (0..size.sets()).map(set).map(|set| {
         let (mut view, mut known) = (project::replica_set(&set), project::cost::set(&set));
-        alike.replica_set(&mut view);
-        alike.set(&mut known.set.uid);
+        interner.replica_set(&mut view);
+        interner.set(&mut known.set.uid);
         (Some(view), Some(known))
     });
     both.replace(sets.collect());
-    both.replace(views_of(size, alike).collect());
+    both.replace(views_of(size, interner).collect());
 }
 
 /// All pods, as both caches take them.
 pub(crate) fn pod_views(size: Size) -> impl Iterator<Item = (Option<PodView>, Option<KnownPod>)> {
-    views_of(size, Alike::default())
+    views_of(size, Interner::default())
 }
 
-fn views_of(size: Size, alike: Alike) -> impl Iterator<Item = (Option<PodView>, Option<KnownPod>)> {
+fn views_of(size: Size, interner: Interner) -> impl Iterator<Item = (Option<PodView>, Option<KnownPod>)> {
     (0..size.pods).map(move |number| {
         let pod = pod(size, number);
         let mut view = project::pod(&pod, true);
         let mut known = project::cost::pod(&pod, &LeftOut::default(), now());
-        alike.pod(Some(&mut view), Some(&mut known));
+        interner.pod(Some(&mut view), Some(&mut known));
         (Some(view), Some(known))
     })
 }

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use belay::cluster::cache::costs::Costs;
 use belay_decide::cost::cluster::{Cluster, KnownPod, PodName};
-use belay_decide::cost::{COST_ANNOTATION, PodHold, Standing};
+use belay_decide::cost::{COST_ANNOTATION, CostOwner, PodHold};
 
 use crate::cluster::{self, EACH, Size, known, node_name, now};
 use crate::table::{Table, Times, millis};
@@ -19,13 +19,13 @@ const TIMES: usize = 200;
 pub(crate) fn measure(table: &mut Table) {
     let (_, costs) = cluster::filled(SIZE);
     let fresh = costs.read(Clone::clone);
-    let full = Times::of(9, |_| fresh.clone(), |mut cluster| (cluster.look(now()), cluster));
+    let full = Times::of(9, |_| fresh.clone(), |mut cluster| (cluster.reconcile(now()), cluster));
     let what = format!("rank {} nodes and {} pods from nothing, median of 9", SIZE.nodes(), SIZE.pods);
     table.at_most(&what, full.percentile(50), 200.0, "ms");
 
     let written = settle(&costs);
     table.note("writes until all ranked nodes' pods carry their values", written.to_string());
-    let idle = Times::of(TIMES, |_| (), |()| costs.look(now()));
+    let idle = Times::of(TIMES, |_| (), |()| costs.reconcile(now()));
     table.note("a look with nothing changed, median", format!("{:.4} ms", idle.percentile(50)));
     table.note("writes at rest, after these looks", settle(&costs).to_string());
 
@@ -42,12 +42,12 @@ pub(crate) fn measure(table: &mut Table) {
             let mut pod = current(&cluster, known(SIZE, number));
             pod.pod.hold = Some(PodHold::DoNotDisrupt);
             // One look beforehand warms nothing that the program would not have warm.
-            cluster.look(now());
+            cluster.reconcile(now());
             (cluster, pod, places[at].len())
         },
         |(mut cluster, pod, count)| {
             cluster.put_pod(pod, now());
-            writes.push(cluster.look(now()).pods.len());
+            writes.push(cluster.reconcile(now()).pods.len());
             pods_there.push(count);
             cluster
         },
@@ -81,8 +81,8 @@ fn settle(costs: &Costs) -> usize {
     let mut writes = 0;
     loop {
         let asked: BTreeSet<PodName> = costs.write(|cluster| {
-            cluster.look(now());
-            cluster.asking()
+            cluster.reconcile(now());
+            cluster.pending_writes()
         });
         if asked.is_empty() {
             eprintln!("settled in {:.0} ms", millis(started.elapsed()));
@@ -90,11 +90,11 @@ fn settle(costs: &Costs) -> usize {
         }
         for (namespace, name) in asked {
             costs.write(|cluster| {
-                let Some((known, desired)) = cluster.asked_of(&namespace, &name) else { return };
+                let Some((known, desired)) = cluster.pending_write(&namespace, &name) else { return };
                 let mut known = known.clone();
                 known.present = desired.map(|value| value.to_string().into());
                 known.managed = desired.map(|value| format!(r#"{{"{COST_ANNOTATION}":"{value}"}}"#).into());
-                known.pod.standing = desired.map_or(Standing::Absent, Standing::Ours);
+                known.pod.cost_owner = desired.map_or(CostOwner::Absent, CostOwner::Ours);
                 known.labels = Arc::clone(&known.labels);
                 cluster.put_pod(known, now());
                 writes += 1;

@@ -28,7 +28,7 @@ pub(crate) fn measure(table: &mut Table) {
     let index = Index::new(Vec::new());
     let costs = Costs::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)).only_ranks());
     fill(&index, &costs, SIZE);
-    costs.look(now());
+    costs.reconcile(now());
 
     let binds = Times::of(BINDS, bind_of(&costs), |bind| bind());
     table.note("the value of a pod at its bind, median", format!("{:.4} ms", binds.percentile(50)));
@@ -36,7 +36,7 @@ pub(crate) fn measure(table: &mut Table) {
 
     // Once in each five minutes: what depends on the time.
     let later = now() + SignedDuration::from_mins(5);
-    let (whole, waits) = waits(&index, &costs, || drop(costs.look(later)));
+    let (whole, waits) = waits(&index, &costs, || drop(costs.reconcile(later)));
     table.note(&format!("a look at everything, {} pods", SIZE.pods), format!("{whole:.1} ms"));
     waits.note(table, "a look at everything");
 

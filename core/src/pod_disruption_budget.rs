@@ -2,7 +2,7 @@
 
 /// What a budget says of the pods that it selects.
 #[derive(Clone, Copy, Debug)]
-pub struct Allowance {
+pub struct BudgetStatus {
     /// It allows no disruption.
     pub is_exhausted: bool,
     /// Pods that are not ready may go all the same.
@@ -19,7 +19,7 @@ pub enum Blocked {
 }
 
 /// Why a pod that these budgets select cannot be evicted; absent where it can.
-pub fn blocks(budgets: impl IntoIterator<Item = Allowance>, is_ready: bool) -> Option<Blocked> {
+pub fn blocks(budgets: impl IntoIterator<Item = BudgetStatus>, is_ready: bool) -> Option<Blocked> {
     let mut budgets = budgets.into_iter();
     let only = budgets.next()?;
     if budgets.next().is_some() {
@@ -34,10 +34,10 @@ mod tests {
 
     #[test]
     fn an_exhausted_budget_blocks_and_so_do_any_two() {
-        let open = Allowance { is_exhausted: false, lets_unready_go: false };
-        let exhausted = Allowance { is_exhausted: true, ..open };
-        let lenient = Allowance { lets_unready_go: true, ..exhausted };
-        let table: [(&[Allowance], _, _); 6] = [
+        let open = BudgetStatus { is_exhausted: false, lets_unready_go: false };
+        let exhausted = BudgetStatus { is_exhausted: true, ..open };
+        let lenient = BudgetStatus { lets_unready_go: true, ..exhausted };
+        let table: [(&[BudgetStatus], _, _); 6] = [
             (&[], true, None),
             (&[open], true, None),
             (&[exhausted], false, Some(Blocked::Exhausted)),

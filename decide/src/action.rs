@@ -12,7 +12,7 @@ use crate::ownership::Key;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldSpec, HoldStatus};
 use crate::view::surge::SurgeRecord;
-use crate::view::{DeploymentView, Governor, GroupKind, ObjectRef, WorkloadKind};
+use crate::view::{DeploymentView, GroupKind, ObjectRef, ScalerKind, WorkloadKind};
 
 /// One write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ pub enum Action {
     /// Change the number that a workload's replicas follow, and the record of its surge, in one write on one object.
     Surge {
         /// Which kind of object.
-        governor: Governor,
+        scaler_kind: ScalerKind,
         /// The object.
         object: ObjectRef,
         /// The number; absent takes the field away.
@@ -85,7 +85,7 @@ pub enum Action {
     /// another version of the object.
     NoteSurge {
         /// Which kind of object.
-        governor: Governor,
+        scaler_kind: ScalerKind,
         /// The object.
         object: ObjectRef,
         /// The record that the object carries from then on; absent takes it away.

@@ -59,7 +59,7 @@ pub enum Allowed {
     /// No Deployment of Belay's concern stands behind the pod.
     NotProtected,
     /// The annotation of its workload does not protect it, and why.
-    OptedInInVain(String),
+    InvalidOptIn(String),
     /// Who asks is ignored by configuration or policy.
     IgnoredEvictor,
     /// The Deployment cannot be handed over by a restart now.
@@ -98,7 +98,7 @@ impl Allowed {
             Self::Finished => "Finished",
             Self::Pending => "Pending",
             Self::NotReady => "NotReady",
-            Self::NotProtected | Self::OptedInInVain(_) => "NotProtected",
+            Self::NotProtected | Self::InvalidOptIn(_) => "NotProtected",
             Self::IgnoredEvictor => "IgnoredEvictor",
             Self::Unsupported(unsupported) => unsupported.reason(),
             Self::NoController => "NoController",
@@ -135,7 +135,7 @@ impl Allowed {
     fn why_unprotected(&self) -> Option<String> {
         let why = match self {
             Self::Unsupported(unsupported) => return Some(unsupported.advice()),
-            Self::OptedInInVain(why) | Self::ReleasedUnreplaced(why) => why,
+            Self::InvalidOptIn(why) | Self::ReleasedUnreplaced(why) => why,
             Self::NotSynced => "not ready yet, eviction let through unprotected",
             Self::NoController => {
                 "Belay's controller is scaled to zero, so nobody would make a replacement; eviction let through unprotected"
@@ -178,7 +178,7 @@ pub struct Held {
 const RELEASE_IS_NEAR: SignedDuration = SignedDuration::from_secs(3);
 
 /// A moment for people: the time of day, with the date where that is not within a day from now.
-pub fn moment(at: Timestamp, now: Timestamp) -> String {
+pub fn format_time(at: Timestamp, now: Timestamp) -> String {
     let near = at.duration_since(now).abs() < SignedDuration::from_hours(24);
     at.strftime(if near { "%H:%M:%SZ" } else { "%Y-%m-%d %H:%M:%SZ" }).to_string()
 }
@@ -187,7 +187,7 @@ impl Held {
     /// The same hold, where the restart or the surge that it waits for cannot be made: the workload has stopped being one
     /// that can be handed over, or the API server refuses it, which `refusal` tells.
     #[must_use]
-    pub fn hindered(
+    pub fn with_blocker(
         self,
         victim: &PodView,
         unsupported: Option<Unsupported>,
@@ -200,16 +200,16 @@ impl Held {
             ("AwaitingRestart" | "AwaitingSurge", None, Some(refusal)) => (self.reason, refusal.to_owned()),
             _ => return self,
         };
-        Self::told(victim, reason, awaited, None, self.deadline, now)
+        Self::with_message(victim, reason, awaited, None, self.deadline, now)
     }
 
     /// Words a hold of a pod that the cache has not seen as it is.
     pub fn unseen(victim: &PodView, deadline: Timestamp, now: Timestamp) -> Self {
         let awaited = "it has just been made or become ready, and this replica is about to see it".to_owned();
-        Self::told(victim, "NotSeenYet", awaited, None, deadline, now)
+        Self::with_message(victim, "NotSeenYet", awaited, None, deadline, now)
     }
 
-    pub(crate) fn told(
+    pub(crate) fn with_message(
         victim: &PodView,
         reason: &'static str,
         awaited: String,
@@ -218,8 +218,11 @@ impl Held {
         now: Timestamp,
     ) -> Self {
         let is_near = comes_at.is_some_and(|at| at.duration_since(now) <= RELEASE_IS_NEAR);
-        let message =
-            format!("belay: holding {}: {awaited}; released by {} at the latest", victim.name, moment(deadline, now));
+        let message = format!(
+            "belay: holding {}: {awaited}; released by {} at the latest",
+            victim.name,
+            format_time(deadline, now)
+        );
         Self {
             victim: victim.name.to_string(),
             reason,

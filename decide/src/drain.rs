@@ -43,8 +43,8 @@ pub struct Memory {
 }
 
 /// The hold began by itself, and nobody has asked for the eviction.
-pub fn nobody_asked(hold: &HoldView) -> bool {
-    hold.spec.trigger == HoldTrigger::Doom && hold.status.last_requested_at.is_none()
+pub fn is_unrequested(hold: &HoldView) -> bool {
+    hold.spec.trigger == HoldTrigger::NodeRemoval && hold.status.last_requested_at.is_none()
 }
 
 /// When the eviction of a hold's victim was last asked for, as far as that is written down.
@@ -60,7 +60,7 @@ pub fn ends_at(hold: &HoldView, abandon_after: SignedDuration) -> Timestamp {
         // Its replacement serves: whoever comes for it next may have it.
         (Some(Outcome::HandedOver), _) => released.max(last_request(hold)),
         // There was no drain, so the first request begins one.
-        _ if nobody_asked(hold) => return released,
+        _ if is_unrequested(hold) => return released,
         // It asks for as long as it stands, which is noted only once something was begun for it.
         (_, HoldTrigger::EvictionRequest) if hold.status.last_requested_at.is_none() => {
             hold.status.restarted_at.unwrap_or(released).max(last_request(hold))

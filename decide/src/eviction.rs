@@ -11,7 +11,7 @@
 mod tests;
 
 use crate::answer::{Allowed, Answer, Held};
-use crate::busy::eviction::{Passed, Step};
+use crate::busy::eviction::{PassReason, Step};
 use crate::hold::{self, Request};
 use crate::view::hold::HoldSpec;
 
@@ -36,7 +36,7 @@ pub struct Verdict {
     /// The rule has answered, and no policy was asked.
     pub is_of_rule: bool,
     /// The rule has judged a pod that runs, and lets it go: no look at the pod alone knows better.
-    pub is_judged: bool,
+    pub is_allowed_by_rule: bool,
     /// A capability that is on has anything to do with the pod.
     pub is_counted: bool,
 }
@@ -44,19 +44,19 @@ pub struct Verdict {
 /// Asks the rule and then the policy. `by_policy` is called only where the rule leaves the pod to it, and answers nothing
 /// where handovers are switched off.
 pub fn decide(by_rule: ByRule, by_policy: impl FnOnce() -> Option<hold::Decision>) -> Verdict {
-    let is_judged = matches!(&by_rule, ByRule::Says(step) if step.is_judged());
+    let is_allowed_by_rule = matches!(&by_rule, ByRule::Says(step) if step.is_allowed_by_rule());
     // Why the pod goes where no policy protects it.
     let unprotected = match by_rule {
-        ByRule::NoRule | ByRule::Says(Step::Pass(Passed::NotHeld) | Step::ReadLive) => Allowed::NotProtected,
+        ByRule::NoRule | ByRule::Says(Step::Pass(PassReason::NotHeld) | Step::ReadLive) => Allowed::NotProtected,
         // Fail open, and say so.
         ByRule::NotSynced => Allowed::NotSynced,
-        ByRule::Says(Step::Pass(Passed::Idle | Passed::NotBegun)) => Allowed::Idle,
+        ByRule::Says(Step::Pass(PassReason::Idle | PassReason::NotBegun)) => Allowed::Idle,
         ByRule::Says(Step::Decided(decision)) => match decision.release() {
             // Released by its rule, it may still be its Deployment's only one.
             Some(released) => released.clone(),
             None => {
                 let (answer, record) = (decision.answer, decision.record);
-                return Verdict { answer, record, is_of_rule: true, is_judged, is_counted: true };
+                return Verdict { answer, record, is_of_rule: true, is_allowed_by_rule, is_counted: true };
             }
         },
     };
@@ -66,7 +66,7 @@ pub fn decide(by_rule: ByRule, by_policy: impl FnOnce() -> Option<hold::Decision
         Some(decision) if decision.answer != Answer::Allow(Allowed::NotProtected) => (decision.answer, decision.record),
         _ => (Answer::Allow(unprotected), None),
     };
-    Verdict { answer, record, is_of_rule: false, is_judged, is_counted }
+    Verdict { answer, record, is_of_rule: false, is_allowed_by_rule, is_counted }
 }
 
 impl Verdict {

@@ -168,7 +168,7 @@ struct Found {
 impl Removals {
     /// The object is looked at as it is in this version. What is missing from it is one removal, however often it is
     /// looked at.
-    pub fn look_at(&mut self, version: &str) {
+    pub fn observe(&mut self, version: &str) {
         self.version = version.into();
     }
 

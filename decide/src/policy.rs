@@ -100,7 +100,7 @@ pub enum Trigger {
     #[default]
     OnEviction,
     /// When the pod's node is about to go, or the pod's eviction is asked for, whichever comes first.
-    OnDoom,
+    OnNodeRemoval,
 }
 
 /// What happens to the workload when its replacement did not come in time.
@@ -180,7 +180,7 @@ fn is_off(annotation: &str) -> bool {
 }
 
 /// What is wrong with a workload's annotation, where it has one that says nothing.
-pub fn mistyped(deployment: &DeploymentView) -> Option<String> {
+pub fn annotation_error(deployment: &DeploymentView) -> Option<String> {
     /// As much of a value as tells which one is meant; an Event's note is short.
     const SHOWN: usize = 40;
     let value = deployment.handover.as_deref().filter(|value| !is_off(value) && Mode::parse(value.trim()).is_none())?;

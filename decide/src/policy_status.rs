@@ -54,7 +54,7 @@ impl Target<'_> {
                 belay_core::taints::DISRUPTED
             )
         });
-        [blocked, tolerates, policy::mistyped(self.deployment)].into_iter().flatten()
+        [blocked, tolerates, policy::annotation_error(self.deployment)].into_iter().flatten()
     }
 
     /// Why an eviction of its pods would pass unheld, where it would.
@@ -213,7 +213,7 @@ fn protected(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
             return refuse(why.reason(), format!("{}: {}", deployment.name, why.advice()));
         }
         if let Some(hold) = target.draining.iter().find(|hold| hold.status.outcome.is_some_and(Outcome::is_failure)) {
-            return refuse("Released", format!("{}: {}", deployment.name, hold.why_it_passes(target.abandon_after)));
+            return refuse("Released", format!("{}: {}", deployment.name, hold.allow_message(target.abandon_after)));
         }
     }
     let of_mode = |mode: Mode| targets.iter().filter(move |target| target.settings(policy).mode == mode);
@@ -229,7 +229,7 @@ fn protected(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     let both: Vec<_> = by_restart.into_iter().chain(by_scale).collect();
     let by_itself = match policy.settings.trigger {
         Trigger::OnEviction => "",
-        Trigger::OnDoom => "; a handover begins by itself when a pod's node is seen to be about to go",
+        Trigger::OnNodeRemoval => "; a handover begins by itself when a pod's node is seen to be about to go",
     };
     let promise = format!(
         "{}, for {} s at most in each drain{by_itself}",
@@ -260,7 +260,7 @@ fn surge(target: &Target<'_>, settings: &Settings) -> String {
         Some(autoscaler) => format!(
             "{} ({more} more meanwhile, by the minimum of {} {}, {} at most)",
             deployment.name,
-            autoscaler.governor.kind(),
+            autoscaler.scaler_kind.kind(),
             autoscaler.object.name,
             autoscaler.maximum
         ),

@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value as Json, json};
 
 use crate::busy::testing::{PRESETS, preset_rule, preset_rules};
-use crate::busy::{BusyPod, Found, OnIdle, OnUnknown, Owner, Rule, RuleSpec, Seen, State, judge};
+use crate::busy::{BusyPod, OnIdle, OnUnknown, Owner, OwnerLookup, Rule, RuleSpec, State, StateInputs, evaluate_state};
 use crate::view::PodPhase;
 
 /// The compiled rule, without its grace: that is the business of other tests.
@@ -52,12 +52,12 @@ fn state(rule: &Rule, pod: &Json, owner: Option<&Json>, linked: &[Json], written
         written: written.iter().map(|(field, time)| ((*field).into(), at(time))).collect(),
     });
     let linked: Vec<Json> = linked.iter().map(|pod| rule.linked_fields.of(pod)).collect();
-    let seen = Seen {
+    let seen = StateInputs {
         pod: &pod,
-        owner: owner.as_ref().map_or(Found::NotAsked, Found::Owner),
+        owner: owner.as_ref().map_or(OwnerLookup::NotAsked, OwnerLookup::Owner),
         linked: linked.iter().collect(),
     };
-    let verdict = judge(rule, &seen, at("2026-09-20T10:00:00Z"));
+    let verdict = evaluate_state(rule, &seen, at("2026-09-20T10:00:00Z"));
     assert!(!verdict.because.is_unknown(), "{:?}", verdict.because);
     verdict.state
 }

@@ -34,7 +34,7 @@ pub const POD: &str = "belay-canary";
 const LONGEST_NONCE: usize = 40;
 
 /// Misses in a row before people are told: one is what a replica that has just gone costs, until its endpoint has left.
-const MISSES_BEFORE_TOLD: u32 = 2;
+const FAILURE_THRESHOLD: u32 = 2;
 
 /// What a replica says when a probe reaches it; absent where the word is none that a probe makes up.
 pub fn echo(nonce: &str, replica: &str) -> Option<String> {
@@ -69,7 +69,7 @@ pub struct Entries {
 
 /// Why an eviction does not come to the webhook.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Miss {
+pub enum NotReachedReason {
     /// There is no webhook configuration of Belay's.
     NoConfiguration,
     /// It has no entry of evictions.
@@ -96,7 +96,7 @@ pub enum Miss {
     },
 }
 
-impl Miss {
+impl NotReachedReason {
     /// In one word, for programs.
     pub fn reason(&self) -> &'static str {
         match self {
@@ -112,7 +112,7 @@ impl Miss {
     }
 }
 
-impl fmt::Display for Miss {
+impl fmt::Display for NotReachedReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoConfiguration => write!(
@@ -159,18 +159,18 @@ impl fmt::Display for Miss {
 
 impl Entries {
     /// What keeps evictions from the server that the canary leads to.
-    fn miss(&self) -> Option<Miss> {
-        let Some(canary) = &self.canary else { return Some(Miss::NoCanaryEntry) };
-        let Some(eviction) = &self.eviction else { return Some(Miss::NoEvictionEntry) };
+    fn miss(&self) -> Option<NotReachedReason> {
+        let Some(canary) = &self.canary else { return Some(NotReachedReason::NoCanaryEntry) };
+        let Some(eviction) = &self.eviction else { return Some(NotReachedReason::NoEvictionEntry) };
         let to = format!("{}{}", eviction.server, eviction.path);
         let expected = format!("{}{EVICTION_PATH}", canary.server);
         if to != expected {
-            return Some(Miss::LeadsElsewhere { to, expected });
+            return Some(NotReachedReason::LeadsElsewhere { to, expected });
         }
         if eviction.ca_bundle.is_empty() {
-            return Some(Miss::NoAuthority);
+            return Some(NotReachedReason::NoAuthority);
         }
-        (eviction.ca_bundle != canary.ca_bundle).then_some(Miss::OtherAuthority)
+        (eviction.ca_bundle != canary.ca_bundle).then_some(NotReachedReason::OtherAuthority)
     }
 }
 
@@ -196,7 +196,7 @@ pub enum Verdict {
         replica: String,
     },
     /// It does not.
-    NotReached(Miss),
+    NotReached(NotReachedReason),
     /// The API server did not do what was asked: a right is missing, or something else refuses the eviction.
     Refused {
         /// Its words.
@@ -235,13 +235,13 @@ impl Verdict {
             return Self::Reached { replica: replica.to_owned() };
         }
         if let Some(warning) = reply.warnings.iter().find(|warning| warning.starts_with("belay: ")) {
-            return Self::NotReached(Miss::Unserved { warning: warning.clone() });
+            return Self::NotReached(NotReachedReason::Unserved { warning: warning.clone() });
         }
         let message = || format!("HTTP {}: {}", reply.code, reply.message);
         match reply.code {
-            200..300 => Self::NotReached(Miss::Silent),
+            200..300 => Self::NotReached(NotReachedReason::Silent),
             // Admission was passed, and then no such pod found. What else is not found was looked for before.
-            404 if reply.missing == "pods" => Self::NotReached(Miss::Silent),
+            404 if reply.missing == "pods" => Self::NotReached(NotReachedReason::Silent),
             429 | 500.. => Self::Unreachable { message: message() },
             _ => Self::Refused { message: message() },
         }
@@ -249,14 +249,16 @@ impl Verdict {
 
     /// The verdict where there is no need to ask: the API server has nobody to call for a probe.
     pub fn without_asking(entries: &Entries) -> Option<Self> {
-        entries.canary.is_none().then_some(Self::NotReached(Miss::NoCanaryEntry))
+        entries.canary.is_none().then_some(Self::NotReached(NotReachedReason::NoCanaryEntry))
     }
 
     /// What was found of the canary holds for evictions only where their entry leads to the same place.
     #[must_use]
     pub fn for_evictions(self, entries: &Entries) -> Self {
         match self {
-            Self::Reached { .. } | Self::NotReached(Miss::Silent) => entries.miss().map_or(self, Self::NotReached),
+            Self::Reached { .. } | Self::NotReached(NotReachedReason::Silent) => {
+                entries.miss().map_or(self, Self::NotReached)
+            }
             other => other,
         }
     }
@@ -278,12 +280,12 @@ impl fmt::Display for Verdict {
 pub struct Memory {
     misses: u32,
     unasked: u32,
-    told: Told,
+    last_reported: LastReported,
 }
 
 /// What people were told last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Told {
+enum LastReported {
     /// Nothing, or that all is well again.
     #[default]
     Nothing,
@@ -294,7 +296,7 @@ enum Told {
 
 /// What people are to be told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum News {
+pub enum Transition {
     /// The API server does not reach the webhook.
     Lost,
     /// It does again.
@@ -305,21 +307,21 @@ pub enum News {
 
 impl Memory {
     /// Takes note of a verdict. People are told when it has changed, and not of a single miss.
-    pub fn follow(&mut self, verdict: &Verdict) -> Option<News> {
+    pub fn observe(&mut self, verdict: &Verdict) -> Option<Transition> {
         (self.misses, self.unasked) = match verdict.is_reached() {
             Some(true) => (0, 0),
             Some(false) => (self.misses.saturating_add(1), 0),
             None => (self.misses, self.unasked.saturating_add(1)),
         };
-        let (told, news) = if self.misses >= MISSES_BEFORE_TOLD {
-            (Told::NotReached, News::Lost)
-        } else if self.unasked >= MISSES_BEFORE_TOLD {
-            (Told::Unknown, News::Unknown)
+        let (last_reported, news) = if self.misses >= FAILURE_THRESHOLD {
+            (LastReported::NotReached, Transition::Lost)
+        } else if self.unasked >= FAILURE_THRESHOLD {
+            (LastReported::Unknown, Transition::Unknown)
         } else if verdict.is_reached() == Some(true) {
-            (Told::Nothing, News::Back)
+            (LastReported::Nothing, Transition::Back)
         } else {
             return None;
         };
-        (std::mem::replace(&mut self.told, told) != told).then_some(news)
+        (std::mem::replace(&mut self.last_reported, last_reported) != last_reported).then_some(news)
     }
 }

@@ -116,7 +116,7 @@ pub enum Verdict {
 
 /// What one remover would do, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Outlook {
+pub struct Prediction {
     /// Who.
     pub remover: &'static str,
     /// What.
@@ -126,14 +126,14 @@ pub struct Outlook {
 }
 
 /// What each remover would do with the pod, always in the same order.
-pub fn outlooks(pod: &PodFacts<'_>, now: Timestamp) -> Vec<Outlook> {
-    let mut outlooks =
-        vec![cluster_autoscaler::outlook(pod, now), karpenter::outlook(pod, now), others::descheduler(pod)];
-    outlooks.extend(drainers::outlooks(pod));
-    outlooks.extend([others::cast_ai(pod), others::spot_ocean(pod)]);
-    outlooks.extend(others::scale_down(pod));
-    outlooks.push(others::deletion(pod));
-    outlooks
+pub fn predictions(pod: &PodFacts<'_>, now: Timestamp) -> Vec<Prediction> {
+    let mut predictions =
+        vec![cluster_autoscaler::prediction(pod, now), karpenter::prediction(pod, now), others::descheduler(pod)];
+    predictions.extend(drainers::predictions(pod));
+    predictions.extend([others::cast_ai(pod), others::spot_ocean(pod)]);
+    predictions.extend(others::scale_down(pod));
+    predictions.push(others::deletion(pod));
+    predictions
 }
 
 impl PodFacts<'_> {
@@ -199,7 +199,7 @@ impl Draft {
         self
     }
 
-    fn by(self, remover: &'static str) -> Outlook {
-        Outlook { remover, verdict: self.verdict, because: self.reasons.join("; ") }
+    fn by(self, remover: &'static str) -> Prediction {
+        Prediction { remover, verdict: self.verdict, because: self.reasons.join("; ") }
     }
 }

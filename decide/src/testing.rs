@@ -9,14 +9,16 @@ use jiff::{SignedDuration, Timestamp};
 use proptest::test_runner::{Config, RngSeed};
 
 use crate::action::Action;
-use crate::doom::Doomed;
 use crate::handover::plan::{Input, Plan};
 use crate::handover::reconcile::reconcile;
 use crate::handover::{HandoverRules, Situation, Workload, situation};
+use crate::node_removal::NodeRemoval;
 use crate::policy::{Protection, Settings, Source};
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
-use crate::view::{DeploymentStatus, DeploymentView, IntOrPercent, Mark, PodPhase, PodView, ReplicaSetView, Strategy};
+use crate::view::{
+    DeploymentStatus, DeploymentView, IntOrPercent, PodPhase, PodView, ReplicaSetView, ScaleDownMark, Strategy,
+};
 
 /// The time at which every test starts: 2026-11-30 14:00:00Z.
 pub(crate) const START: Timestamp = Timestamp::constant(1_796_047_200, 0);
@@ -83,8 +85,8 @@ pub(crate) fn pod(name: &str, hash: &str, node: &str) -> PodView {
         ready_since: Some(after(-3600)),
         terminating: false,
         unschedulable: false,
-        marked: false,
-        mark: Mark::Free,
+        has_busy_hints: false,
+        scale_down_mark: ScaleDownMark::Free,
     }
 }
 
@@ -121,14 +123,14 @@ pub(crate) fn workload<'a>(
     deployment: &'a DeploymentView,
     replica_sets: &'a [ReplicaSetView],
     pods: &'a [PodView],
-    doomed: &[&'a str],
+    leaving: &[&'a str],
 ) -> Workload<'a> {
     Workload {
         deployment,
         replica_sets: replica_sets.iter().collect(),
         pods: pods.iter().collect(),
-        doomed_nodes: doomed.iter().copied().collect::<BTreeSet<_>>(),
-        dooms: BTreeMap::new(),
+        leaving_nodes: leaving.iter().copied().collect::<BTreeSet<_>>(),
+        node_removals: BTreeMap::new(),
         autoscaler: None,
         exclusive_claim: None,
         unreachable_nodes: BTreeSet::new(),
@@ -158,7 +160,7 @@ pub(crate) struct Scene {
     pub(crate) sets: Vec<ReplicaSetView>,
     /// The victim first, where it exists.
     pub(crate) pods: Vec<PodView>,
-    pub(crate) doomed: Vec<&'static str>,
+    pub(crate) leaving: Vec<&'static str>,
     pub(crate) protection: Option<Protection>,
     /// The victim's hold first, where it is recorded.
     pub(crate) holds: Vec<HoldView>,
@@ -172,7 +174,7 @@ impl Scene {
             deployment: deployment("shop", "web"),
             sets: vec![replica_set(OLD, 1, None)],
             pods: vec![pod(VICTIM, OLD, "node-1")],
-            doomed: vec!["node-1"],
+            leaving: vec!["node-1"],
             protection: Some(protection()),
             holds: Vec::new(),
             now: START,
@@ -258,7 +260,7 @@ impl Scene {
     }
 
     pub(crate) fn workload(&self) -> Workload<'_> {
-        workload(&self.deployment, &self.sets, &self.pods, &self.doomed)
+        workload(&self.deployment, &self.sets, &self.pods, &self.leaving)
     }
 
     pub(crate) fn situation(&self) -> Situation<'_> {
@@ -275,7 +277,7 @@ impl Scene {
             workload: Some(&workload),
             protection: self.protection.as_ref(),
             holds: self.holds.iter().map(|hold| (hold, of(hold))).collect(),
-            close: None,
+            live: None,
             refused: None,
             rules: &HandoverRules::default(),
             now: self.now,
@@ -315,14 +317,14 @@ pub(crate) fn in_words(plan: &Plan) -> Vec<Vec<String>> {
             format!("template: slot {}, records {}", slot.as_deref().unwrap_or("none"), records.join(" "))
         }
         Action::CreateHold { spec, .. } => format!("{}: hold, {}", spec.victim_name, spec.trigger.as_str()),
-        Action::Surge { governor, number, record, .. } => format!(
+        Action::Surge { scaler_kind, number, record, .. } => format!(
             "{}: {}, {}",
-            governor.kind(),
+            scaler_kind.kind(),
             number.map_or_else(|| "default".to_owned(), |number| number.to_string()),
             if record.is_some() { "record" } else { "no record" }
         ),
-        Action::NoteSurge { governor, record, .. } => {
-            format!("{}: {}", governor.kind(), if record.is_some() { "record" } else { "no record" })
+        Action::NoteSurge { scaler_kind, record, .. } => {
+            format!("{}: {}", scaler_kind.kind(), if record.is_some() { "record" } else { "no record" })
         }
         Action::Scale { deployment, replicas, .. } => format!("{}: scale to {replicas}", deployment.name),
         Action::DeleteReplicaSet { set } => format!("{}: delete", set.name),
@@ -340,8 +342,8 @@ pub(crate) fn in_words(plan: &Plan) -> Vec<Vec<String>> {
 }
 
 /// What is known of a cordoned node: enough to begin by at once.
-pub(crate) fn cordoned_long_ago() -> Doomed {
-    Doomed {
+pub(crate) fn cordoned_long_ago() -> NodeRemoval {
+    NodeRemoval {
         by: "cordoned".into(),
         since: after(-3600),
         soft: false,

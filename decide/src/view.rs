@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub use belay_core::PodPhase;
 use jiff::{SignedDuration, Timestamp};
 
-pub use self::cost::Mark;
+pub use self::cost::ScaleDownMark;
 use self::handover::HandoverRecord;
 use self::hold::HoldView;
 pub use self::node::{NodeView, Preemption};
@@ -49,9 +49,9 @@ pub struct PodView {
     /// The scheduler said that no node fits (`PodScheduled` false, reason `Unschedulable`).
     pub unschedulable: bool,
     /// It carries hints that Belay wrote because of a busy rule.
-    pub marked: bool,
+    pub has_busy_hints: bool,
     /// Whether it is marked to go first in a scale-down.
-    pub mark: Mark,
+    pub scale_down_mark: ScaleDownMark,
 }
 
 impl PodView {
@@ -119,19 +119,19 @@ impl WorkloadKind {
 
     /// Its `kind`.
     pub fn as_str(self) -> &'static str {
-        self.governor().kind()
+        self.scaler_kind().kind()
     }
 
     /// Its `apiVersion`.
     pub fn api_version(self) -> &'static str {
-        self.governor().api_version()
+        self.scaler_kind().api_version()
     }
 
     /// Itself, as what says how many replicas it has.
-    pub fn governor(self) -> Governor {
+    pub fn scaler_kind(self) -> ScalerKind {
         match self {
-            Self::Deployment => Governor::Deployment,
-            Self::Rollout => Governor::Rollout,
+            Self::Deployment => ScalerKind::Deployment,
+            Self::Rollout => ScalerKind::Rollout,
         }
     }
 
@@ -197,7 +197,7 @@ pub struct DeploymentView {
 
 /// What says how many replicas a Deployment has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Governor {
+pub enum ScalerKind {
     /// The Deployment itself, by `spec.replicas`.
     Deployment,
     /// The Rollout itself, by `spec.replicas`.
@@ -208,7 +208,7 @@ pub enum Governor {
     ScaledObject,
 }
 
-impl Governor {
+impl ScalerKind {
     /// Its kind.
     pub fn kind(self) -> &'static str {
         match self {
@@ -247,8 +247,8 @@ impl Governor {
 /// A HorizontalPodAutoscaler that nobody else owns, or a KEDA ScaledObject, whose target is a Deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AutoscalerView {
-    /// Which of the two; never [`Governor::Deployment`].
-    pub governor: Governor,
+    /// Which of the two; never [`ScalerKind::Deployment`].
+    pub scaler_kind: ScalerKind,
     /// The object, for a write.
     pub object: ObjectRef,
     /// [Name](WorkloadKind::qualified) of the workload that it scales; empty where it scales none any more, and a surge is left on

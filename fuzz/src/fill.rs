@@ -110,6 +110,6 @@ pub(crate) fn costs(options: &DeletionCost) -> Costs {
         cluster.put_node(project::cost::node(&read(node), now));
     }
     cluster.put_set(project::cost::set(&read(replica_set("many", "1", None, 3))));
-    cluster.look(now);
+    cluster.reconcile(now);
     Costs::new(cluster)
 }

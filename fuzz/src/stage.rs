@@ -30,7 +30,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
-use webhook_server::{Trouble, Unserved};
+use webhook_server::{Unserved, UnservedReason};
 
 use super::fill;
 
@@ -152,8 +152,8 @@ impl Stage {
         }
         let bytes = Bytes::copy_from_slice(body);
         let (uri, json) = (Uri::from_static(EVICTION_PATH), HeaderValue::from_static("application/json"));
-        for trouble in [Trouble::Overloaded, Trouble::Panicked, Trouble::TimedOut] {
-            let response = unserved(Unserved { trouble, uri: &uri, content_type: Some(&json), body: &bytes });
+        for reason in [UnservedReason::Overloaded, UnservedReason::Panicked, UnservedReason::TimedOut] {
+            let response = unserved(Unserved { reason, uri: &uri, content_type: Some(&json), body: &bytes });
             if let Some(response) = self.judge(readable.as_deref(), response) {
                 assert!(response["allowed"] == true && response["warnings"].is_array(), "{response}");
             }

@@ -28,6 +28,6 @@ pub use cluster::{Builder, Cluster, Options, Preferences};
 pub use fresh::{InstanceType, Offering};
 pub use karpenter_metrics::{KarpenterFailures, KarpenterMetrics, ReportedOffering, ReportedType};
 pub use picture::{Amounts, NodePicture, PodPicture};
-pub use quantity::{NoQuantity, Quantity};
+pub use quantity::{ParseQuantityError, Quantity};
 pub use reason::Reason;
 pub use version::KubernetesVersion;

@@ -60,7 +60,7 @@ impl NodeSet {
     }
 
     /// Takes out those of the other.
-    pub(crate) fn take_out(&mut self, other: &Self) {
+    pub(crate) fn subtract(&mut self, other: &Self) {
         self.0.iter_mut().zip(&other.0).for_each(|(one, other)| *one &= !other);
     }
 
@@ -112,7 +112,7 @@ mod tests {
             let mut all = first.clone();
             all.add(&second);
             prop_assert_eq!(list(&all), one.union(&other).copied().collect::<Vec<_>>());
-            all.take_out(&second);
+            all.subtract(&second);
             prop_assert_eq!(list(&all), one.difference(&other).copied().collect::<Vec<_>>());
             prop_assert_eq!(NodeSet::all(nodes).iter().count(), nodes);
         }

@@ -10,15 +10,15 @@ pub struct Quantity(i64);
 
 /// The text of an amount says none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NoQuantity;
+pub struct ParseQuantityError;
 
-impl fmt::Display for NoQuantity {
+impl fmt::Display for ParseQuantityError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("no amount of a resource; write one like 500m, 2 or 1Gi")
     }
 }
 
-impl std::error::Error for NoQuantity {}
+impl std::error::Error for ParseQuantityError {}
 
 impl Quantity {
     /// None.
@@ -48,7 +48,7 @@ impl Quantity {
     ///
     /// # Errors
     /// Where Kubernetes reads no amount there either.
-    pub fn parse(text: &str) -> Result<Self, NoQuantity> {
+    pub fn parse(text: &str) -> Result<Self, ParseQuantityError> {
         let (negative, rest) = match text.as_bytes().first() {
             Some(b'-') => (true, &text[1..]),
             Some(b'+') => (false, &text[1..]),
@@ -58,9 +58,9 @@ impl Quantity {
         let (number, suffix) = rest.split_at(end);
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         if fraction.contains('.') || (whole.is_empty() && fraction.is_empty()) {
-            return Err(NoQuantity);
+            return Err(ParseQuantityError);
         }
-        let scale = Scale::parse(suffix).ok_or(NoQuantity)?;
+        let scale = Scale::parse(suffix).ok_or(ParseQuantityError)?;
         let milli = scale.milli(whole, fraction);
         Ok(Self(if negative { milli.saturating_neg() } else { milli }))
     }
@@ -132,7 +132,7 @@ impl fmt::Display for Quantity {
 }
 
 /// An amount of a resource for a sentence: many bytes in whole Mi, so that two amounts can be compared.
-pub(crate) fn for_people(resource: &str, milli: i64) -> String {
+pub(crate) fn humanize(resource: &str, milli: i64) -> String {
     let quantity = Quantity::from_milli(milli);
     if is_in_bytes(resource) && quantity.units() >= 1 << 20 {
         format!("{}Mi", quantity.units() >> 20)

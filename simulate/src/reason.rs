@@ -15,7 +15,7 @@ macro_rules! reasons {
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
             /// It says what cannot be told of a fresh node, rather than why something does not go.
-            pub fn is_of_the_unpredictable(self) -> bool {
+            pub fn is_unpredictable(self) -> bool {
                 self >= Self::NonLocalDevice
             }
 

@@ -85,7 +85,7 @@ fn of_fresh_nodes(cluster: &Cluster) -> Vec<Row> {
 fn of_placements(cluster: &Cluster, needs: Needs) -> Vec<Row> {
     let is_placed = |pod: &&crate::cluster::Pod| match needs {
         Needs::Plan => true,
-        Needs::Fit => pod.asked != crate::cluster::asked::Asked::No,
+        Needs::Fit => pod.asked != crate::cluster::fit_targets::FitTarget::No,
         Needs::Template => false,
     };
     let has_volumes = cluster.pods.iter().filter(is_placed).any(|pod| pod.volumes.is_some());

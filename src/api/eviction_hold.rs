@@ -217,7 +217,7 @@ impl EvictionHold {
                 evictor: filled(&spec.evictor),
                 trigger: match spec.trigger {
                     decided::HoldTrigger::Eviction => HoldTrigger::Eviction,
-                    decided::HoldTrigger::Doom => HoldTrigger::Doom,
+                    decided::HoldTrigger::NodeRemoval => HoldTrigger::Doom,
                     decided::HoldTrigger::EvictionRequest => HoldTrigger::EvictionRequest,
                 },
                 requested_at: Time(spec.requested_at),

@@ -17,7 +17,7 @@ const COMPLETER: &str = "kubectl_complete-belay";
 
 /// By which name the program was called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Called {
+pub(super) enum InvokedAs {
     /// `belay`, or what else somebody called the file.
     Program,
     /// `kubectl belay`.
@@ -26,7 +26,7 @@ pub(super) enum Called {
     Completer,
 }
 
-impl Called {
+impl InvokedAs {
     /// By the first argument, as the system gives it.
     pub(super) fn by(program: Option<&OsStr>) -> Self {
         match program.and_then(|program| Path::new(program).file_name()?.to_str()) {
@@ -73,21 +73,21 @@ mod tests {
     #[test]
     fn the_files_name_decides_how_the_program_calls_itself() {
         let table = [
-            ("/usr/local/bin/belay", Called::Program),
-            ("/home/me/.krew/bin/kubectl-belay", Called::Plugin),
-            ("kubectl_complete-belay", Called::Completer),
-            ("belay-0.1", Called::Program),
+            ("/usr/local/bin/belay", InvokedAs::Program),
+            ("/home/me/.krew/bin/kubectl-belay", InvokedAs::Plugin),
+            ("kubectl_complete-belay", InvokedAs::Completer),
+            ("belay-0.1", InvokedAs::Program),
         ];
         for (file, called) in table {
-            assert_eq!(Called::by(Some(OsStr::new(file))), called, "{file}");
+            assert_eq!(InvokedAs::by(Some(OsStr::new(file))), called, "{file}");
         }
-        assert_eq!(Called::by(None), Called::Program);
+        assert_eq!(InvokedAs::by(None), InvokedAs::Program);
     }
 
     #[test]
     fn help_says_the_name_by_which_it_was_called_in_usage_and_examples() {
         for (called, name, other) in
-            [(Called::Program, "belay", "kubectl belay"), (Called::Plugin, "kubectl belay", "\n  belay ")]
+            [(InvokedAs::Program, "belay", "kubectl belay"), (InvokedAs::Plugin, "kubectl belay", "\n  belay ")]
         {
             let asked = called.command().try_get_matches_from([called.file(), "explain", "--help"]);
             let help = asked.unwrap_err().to_string();
@@ -99,6 +99,6 @@ mod tests {
 
     #[test]
     fn the_definition_of_the_command_line_holds() {
-        Called::Program.command().debug_assert();
+        InvokedAs::Program.command().debug_assert();
     }
 }

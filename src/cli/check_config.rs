@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::connect::ConnectArgs;
 use super::output::{OutputArgs, write_err};
-use super::page::{ForPeople, Page, Tone};
+use super::page::{HumanReadable, Page, Tone};
 use super::process::block_on;
 use crate::cluster::live::schemas;
 use crate::config::{Config, ConfigError, Mistake, Schemas};
@@ -139,7 +139,7 @@ impl Report {
     }
 }
 
-impl ForPeople for Report {
+impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
         let (word, tone) = if self.mistakes.is_empty() {
             ("good", Tone::Good)

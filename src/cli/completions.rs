@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use clap_complete::engine::complete;
 use clap_complete::{Shell, generate};
 
-use super::called::Called;
+use super::called::InvokedAs;
 use super::output::write_out;
 
 /// What kubectl is to do with the candidates: nothing besides, least of all to offer file names of its own
@@ -25,7 +25,7 @@ link kubectl_complete-belay to this program is on the PATH.
 
 Exit codes: 0 printed, 1 standard output cannot be written, 2 the command line is not understood.";
 
-pub(super) fn run(shell: Shell, called: Called) -> anyhow::Result<()> {
+pub(super) fn run(shell: Shell, called: InvokedAs) -> anyhow::Result<()> {
     let mut script = Vec::new();
     generate(shell, &mut called.command(), called.file(), &mut script);
     write_out(&script)
@@ -40,7 +40,7 @@ pub(super) fn for_kubectl(args: Vec<OsString>) -> anyhow::Result<()> {
 fn candidates(args: Vec<OsString>) -> anyhow::Result<Vec<u8>> {
     let here = std::env::current_dir().ok();
     let last = args.len().saturating_sub(1);
-    let found = complete(&mut Called::Completer.command(), args, last, here.as_deref());
+    let found = complete(&mut InvokedAs::Completer.command(), args, last, here.as_deref());
     let mut answer = Vec::new();
     for candidate in found.context("cannot complete the arguments")? {
         answer.extend_from_slice(candidate.get_value().as_encoded_bytes());
@@ -82,9 +82,9 @@ mod tests {
     fn there_is_a_script_for_each_shell_that_names_every_command() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let mut script = Vec::new();
-            generate(shell, &mut Called::Program.command(), "belay", &mut script);
+            generate(shell, &mut InvokedAs::Program.command(), "belay", &mut script);
             let script = String::from_utf8(script).unwrap();
-            for command in Called::Program.command().get_subcommands() {
+            for command in InvokedAs::Program.command().get_subcommands() {
                 assert!(script.contains(command.get_name()), "{shell}: {}", command.get_name());
             }
         }
@@ -94,7 +94,7 @@ mod tests {
     fn offered(words: &[&str]) -> Vec<String> {
         let folder = Folder::new();
         let mut script = Vec::new();
-        generate(Shell::Bash, &mut Called::Program.command(), "belay", &mut script);
+        generate(Shell::Bash, &mut InvokedAs::Program.command(), "belay", &mut script);
         let file = folder.write("belay.bash", &String::from_utf8(script).unwrap());
         // As bash's own completion calls it: the command, the word, and the one before it.
         let ask = r#"source "$1"; shift; COMP_WORDS=(belay "$@"); COMP_CWORD=$#

@@ -124,7 +124,7 @@ fn timeout(text: &str) -> Result<Duration, String> {
 
 /// An error of a request, with what the person who made it can do about it. The API server's own words name the right
 /// that is missing: verb, resource and namespace.
-pub(super) fn told(error: &kube::Error) -> anyhow::Error {
+pub(super) fn with_advice(error: &kube::Error) -> anyhow::Error {
     let what = describe(error);
     match error {
         kube::Error::Api(status) if status.code == 403 => {
@@ -237,7 +237,7 @@ contexts:
             (kube::Error::LinesCodecMaxLineLengthExceeded, "cannot reach the API server: "),
         ];
         for (error, words) in table {
-            let told = told(&error).to_string();
+            let told = with_advice(&error).to_string();
             assert!(told.contains(words), "{told}");
         }
     }

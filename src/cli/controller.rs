@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::fill::fill_requests;
-use super::process::{Filled, Prepared, Process, conditions, identity};
+use super::process::{CostCache, Prepared, Process, conditions, identity};
 use super::{ControllerArgs, ServerArgs};
 use crate::cluster::apply::Applier;
 use crate::cluster::cache::index::Index;
@@ -23,9 +23,9 @@ use crate::cluster::project::cost::LeftOut;
 use crate::cluster::watch::discovery::Resources;
 use crate::cluster::watch::{Health, RuleHealth, Watches, settled, synced};
 use crate::config::{CertsMode, Config, Selects};
-use crate::controllers::work::Written;
+use crate::controllers::queue::Written;
 use crate::controllers::{
-    OwnPod, Shared, busy, certificates, costs, handover, mistakes, policies, probe, requests, standby,
+    OwnPod, Shared, busy, certificates, costs, eviction_requests, handover, mistakes, policies, probe, standby,
 };
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
@@ -81,29 +81,29 @@ pub(super) async fn run(
         health: health.clone(),
     };
     let left_out = LeftOut::of(config.rules(&args.namespace), &selects, shared.index.rules());
-    let handover = handover::Loop::new(shared.clone(), left_out);
-    let busy = hinting(&args, &shared, selects, &rule_health);
+    let handover = handover::Controller::new(shared.clone(), left_out);
+    let busy = busy_controller(&args, &shared, selects, &rule_health);
     let plans =
         plans::start(&config.consolidation, (&args.namespace, plan_owner), &shared, &watches, &rule_health, &terminate);
     let cost_writes = config.deletion_cost.writes_per_second;
-    let ranking = costs.clone().map(|Filled { costs, health, .. }| {
-        costs::Loop::new(shared.clone(), costs, health, own_pod(&args), cost_writes)
+    let ranking = costs.clone().map(|CostCache { costs, health, .. }| {
+        costs::Controller::new(shared.clone(), costs, health, own_pod(&args), cost_writes)
     });
-    let responding = config.holds().then(|| responding(&watches, &shared, &rule_health, &resources));
+    let responding = config.holds().then(|| eviction_requests_controller(&watches, &shared, &rule_health, &resources));
     let requests = responding.as_ref().map(|responding| responding.evictions.clone());
-    let probe = config.probes().then(|| probing(&args, &config, &shared));
+    let probe = config.probes().then(|| probe_controller(&args, &config, &shared));
     let certificates = certificates(&args, &config, &watches, (leadership, applier, Arc::clone(&metrics)));
     let certificates = certificates.map(|keep| tasks.spawn("certificates", keep.run(terminate.clone())));
     let ranking = ranking.map(|costs| tasks.spawn("deletion costs", costs.run(terminate.clone())));
     let responding = responding.map(|requests| tasks.spawn("eviction requests", requests.run(terminate.clone())));
     let probing = probe.map(|probe| tasks.spawn("probe", probe.run(terminate.clone())));
-    let standby = standby_pods.map(|pods| standby::Loop::new(shared.clone(), &watches, &args.namespace, &pods));
+    let standby = standby_pods.map(|pods| standby::Controller::new(shared.clone(), &watches, &args.namespace, &pods));
     let standby = standby.map(|standby| tasks.spawn("standby", standby.run(terminate.clone())));
     let loops = [
         tasks.spawn("handovers", handover.run(terminate.clone())),
         tasks.spawn("busy pods", busy.run(terminate.clone())),
         tasks.spawn("mistakes", mistakes::run(shared.clone(), config, own_pod(&args), terminate.clone())),
-        tasks.spawn("policies", policies::Loop { shared }.run(terminate.clone())),
+        tasks.spawn("policies", policies::Controller { shared }.run(terminate.clone())),
     ];
     let conditions = conditions(&terminate, health, &rule_health, costs.as_ref(), requests.as_ref());
     let admin = Admin { conditions: Arc::new(conditions), metrics };
@@ -145,14 +145,19 @@ fn applier(
 }
 
 /// The loop that keeps the hints of busy pods.
-fn hinting(args: &ServerArgs, shared: &Shared, selects: Arc<Vec<Selects>>, rule_health: &RuleHealth) -> busy::Loop {
-    busy::Loop {
+fn busy_controller(
+    args: &ServerArgs,
+    shared: &Shared,
+    selects: Arc<Vec<Selects>>,
+    rule_health: &RuleHealth,
+) -> busy::Controller {
+    busy::Controller {
         shared: shared.clone(),
         selects,
         rule_health: rule_health.clone(),
         own_pod: own_pod(args),
         written: Written::default(),
-        remembered: busy::Remembered::default(),
+        remembered: busy::ControllerState::default(),
     }
 }
 
@@ -162,13 +167,13 @@ fn certificates(
     config: &Config,
     watches: &Watches,
     (leadership, applier, metrics): (Arc<Leadership>, Arc<Applier>, Arc<Metrics>),
-) -> Option<certificates::Loop> {
+) -> Option<certificates::Controller> {
     let source = match config.certs.mode {
         CertsMode::CertManager if config.certs.ca_injector => return None,
         CertsMode::Auto => certificates::Source::Own(config.certs.secret_name.clone()),
         CertsMode::CertManager | CertsMode::ExistingSecret => certificates::Source::files(args.certs.clone()),
     };
-    Some(certificates::Loop {
+    Some(certificates::Controller {
         client: watches.client.clone(),
         trust: Trust::watch(watches, &args.namespace, config),
         namespace: args.namespace.clone(),
@@ -182,8 +187,13 @@ fn certificates(
 }
 
 /// Begins to watch what EvictionRequests ask, for the loop that responds to them.
-fn responding(watches: &Watches, shared: &Shared, rule_health: &RuleHealth, resources: &Resources) -> requests::Loop {
-    requests::Loop {
+fn eviction_requests_controller(
+    watches: &Watches,
+    shared: &Shared,
+    rule_health: &RuleHealth,
+    resources: &Resources,
+) -> eviction_requests::Controller {
+    eviction_requests::Controller {
         shared: shared.clone(),
         evictions: fill_requests(watches, &shared.index, resources),
         rule_health: rule_health.clone(),
@@ -193,9 +203,9 @@ fn responding(watches: &Watches, shared: &Shared, rule_health: &RuleHealth, reso
 }
 
 /// What asks whether evictions come to the webhook.
-fn probing(args: &ServerArgs, config: &Config, shared: &Shared) -> probe::Loop {
+fn probe_controller(args: &ServerArgs, config: &Config, shared: &Shared) -> probe::Controller {
     let (client, configuration) = (shared.client.clone(), config.webhook_configurations.validating.clone());
-    probe::Loop {
+    probe::Controller {
         prober: Prober::new(client, args.namespace.clone(), configuration),
         interval: config.probe.interval,
         own_pod: own_pod(args),

@@ -10,7 +10,7 @@ use belay_decide::busy::Rule;
 use belay_decide::hold::Rules;
 use belay_decide::lifecycle;
 use belay_decide::view::hold::HoldView;
-use belay_decide::view::{Governor, GroupKind, WorkloadKind};
+use belay_decide::view::{GroupKind, ScalerKind, WorkloadKind};
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::DynamicObject;
@@ -28,7 +28,7 @@ use crate::cluster::cache::index::{
 use crate::cluster::clock::Clock;
 use crate::cluster::project;
 use crate::cluster::project::cost::LeftOut;
-use crate::cluster::project::intern::Alike;
+use crate::cluster::project::intern::Interner;
 use crate::cluster::watch::discovery::{self, Followed, Resources};
 use crate::cluster::watch::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
@@ -60,14 +60,14 @@ impl Purpose {
 
 /// The watches of what several capabilities read, by who does.
 #[derive(Default)]
-pub(super) struct Reading {
+pub(super) struct WatchHealth {
     /// What decisions about evictions read: nothing is decided before these have been complete.
     pub(super) holds: Vec<Health>,
     /// What deletion costs are made of: the rest goes on without.
     pub(super) costs: Vec<Health>,
 }
 
-impl Reading {
+impl WatchHealth {
     fn add(&mut self, health: Health, holds: bool, costs: bool) {
         self.costs.extend(costs.then(|| health.clone()));
         self.holds.extend(holds.then_some(health));
@@ -76,28 +76,28 @@ impl Reading {
 
 /// Watches everything that decisions about evictions read, for handovers or for busy pods alone, and the pods, nodes and
 /// ReplicaSets that deletion costs are made of: each kind once, whoever reads it.
-pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purpose: &Purpose) -> Reading {
+pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purpose: &Purpose) -> WatchHealth {
     let client = || watches.client.clone();
-    let autoscalers = |governor| AutoscalerSink { index: index.clone(), governor };
+    let autoscalers = |scaler_kind| AutoscalerSink { index: index.clone(), scaler_kind };
     let index = || IndexSink(index.clone());
     let both = || Pair(index(), CostSink(purpose.costs.clone()));
     let config = watcher::Config::default;
     let (handovers, holds, costs) = (purpose.handovers, purpose.holds, purpose.costs.is_some());
-    let mut reading = Reading::default();
-    let alike = Arc::<Alike>::default();
+    let mut reading = WatchHealth::default();
+    let interner = Arc::<Interner>::default();
     if holds || costs {
-        let (left_out, alike) = (purpose.left_out.clone(), Arc::clone(&alike));
+        let (left_out, interner) = (purpose.left_out.clone(), Arc::clone(&interner));
         let project = move |pod: &PodSubset| {
             let mut view = holds.then(|| project::pod(pod, costs));
             let mut known = costs.then(|| project::cost::pod(pod, &left_out, Clock::wall()));
-            alike.pod(view.as_mut(), known.as_mut());
+            interner.pod(view.as_mut(), known.as_mut());
             Some((view, known))
         };
         reading.add(watches.start("pods", Api::all(client()), config(), project, both()), holds, costs);
     }
     // Busy rules see drains by them, and without take each pod for drained.
     if holds || costs {
-        let of_nodes = Arc::clone(&alike);
+        let of_nodes = Arc::clone(&interner);
         let project = move |node: &NodeSubset| {
             let mut cost = costs.then(|| project::cost::node(node, Clock::wall()));
             let mut seen = holds.then(|| SeenNode { view: project::node(node), at: Clock::wall() });
@@ -112,10 +112,10 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
             let mut cost = costs.then(|| project::cost::set(set));
             let mut view = handovers.then(|| project::replica_set(set));
             if let Some(view) = &mut view {
-                alike.replica_set(view);
+                interner.replica_set(view);
             }
             if let Some(known) = &mut cost {
-                alike.set(&mut known.set.uid);
+                interner.set(&mut known.set.uid);
             }
             Some((view, cost))
         };
@@ -145,14 +145,14 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
                 Api::all(client()),
                 config(),
                 |autoscaler: &AutoscalerSubset| Some(project::autoscaler::horizontal(autoscaler)),
-                autoscalers(Governor::HorizontalPodAutoscaler),
+                autoscalers(ScalerKind::HorizontalPodAutoscaler),
             ),
             discovery::follow(
                 watches,
                 resources.clone(),
                 scaled_object(),
                 project::autoscaler::scaled_object,
-                autoscalers(Governor::ScaledObject),
+                autoscalers(ScalerKind::ScaledObject),
             ),
         ]);
         // Roles that were written by hand may have no right to these, and Deployments are handed over without them.
@@ -189,8 +189,8 @@ pub(super) fn fill_requests(watches: &Watches, index: &Index, resources: &Resour
 }
 
 /// Keeps known whether there may be EvictionRequests, for new pods.
-pub(super) fn look_out_for_requests(watches: &Watches, resources: &Resources) -> Health {
-    discovery::look_out(watches, resources.clone(), evictions())
+pub(super) fn detect_eviction_requests(watches: &Watches, resources: &Resources) -> Health {
+    discovery::track_served(watches, resources.clone(), evictions())
 }
 
 /// Watches what deletion costs read besides: budgets, and what Karpenter says where it is installed.
@@ -221,7 +221,7 @@ pub(super) fn fill_busy(
     rules: &Rules,
 ) -> RuleHealth {
     let pods: Api<DynamicObject> = Api::all_with(watches.client.clone(), &ApiResource::erase::<Pod>(&()));
-    let kinds: BTreeSet<_> = index.rules().iter().flat_map(Rule::asked_kinds).cloned().collect();
+    let kinds: BTreeSet<_> = index.rules().iter().flat_map(Rule::owner_kinds).cloned().collect();
     let owners: BTreeMap<_, _> = kinds
         .into_iter()
         .map(|kind| {
@@ -237,7 +237,7 @@ pub(super) fn fill_busy(
     let mut health = RuleHealth::default();
     for (number, (rule, select)) in index.rules().iter().zip(selects.iter()).enumerate() {
         health.pods.push(watch_rule(watches, index, &pods, number, &rule.spec.name, select, rules));
-        let of_rule = rule.asked_kinds().filter_map(|kind| owners.get(kind));
+        let of_rule = rule.owner_kinds().filter_map(|kind| owners.get(kind));
         let of_rule = of_rule.chain(rule.spec.linked_label.as_ref().and_then(|label| linked.get(label)));
         health.asked.push(of_rule.cloned().collect());
     }

@@ -114,7 +114,7 @@ impl Input {
             see(&object);
             builder.take(object);
         })?;
-        let options = about.inform(&mut builder);
+        let options = about.configure_builder(&mut builder);
         let now = about.header.as_ref().and_then(|header| header.taken_at).unwrap_or_else(Clock::wall);
         Ok(Self { builder, now, options, about })
     }

@@ -31,7 +31,7 @@ use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use thiserror::Error;
 
-use called::Called;
+use called::InvokedAs;
 
 /// It could not be done, or what was asked about is wrong.
 const FAILED: u8 = 1;
@@ -160,8 +160,8 @@ enum LogFormat {
 /// Does what was asked for, by arguments of which the first is the program's name. Errors are told on standard error,
 /// one line a cause.
 pub fn run(args: Vec<OsString>) -> ExitCode {
-    let called = Called::by(args.first().map(OsString::as_os_str));
-    if called == Called::Completer {
+    let called = InvokedAs::by(args.first().map(OsString::as_os_str));
+    if called == InvokedAs::Completer {
         return ended(called, completions::for_kubectl(args).map(done));
     }
     let cli = called.command().try_get_matches_from(args).and_then(|matches| Cli::from_arg_matches(&matches));
@@ -175,7 +175,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     }
 }
 
-fn ended(called: Called, result: anyhow::Result<ExitCode>) -> ExitCode {
+fn ended(called: InvokedAs, result: anyhow::Result<ExitCode>) -> ExitCode {
     match result {
         Ok(code) => code,
         Err(error) => {
@@ -186,7 +186,7 @@ fn ended(called: Called, result: anyhow::Result<ExitCode>) -> ExitCode {
 }
 
 impl Cli {
-    fn run(self, called: Called) -> anyhow::Result<ExitCode> {
+    fn run(self, called: InvokedAs) -> anyhow::Result<ExitCode> {
         match self.command {
             Command::Webhook(args) => process::block_on(webhook::run(args)).map(done),
             Command::Controller(args) => process::block_on(controller::run(args)).map(done),
@@ -226,7 +226,7 @@ fn done((): ()) -> ExitCode {
 /// The whole command line, for what is written about it.
 #[cfg(test)]
 pub(crate) fn command() -> clap::Command {
-    Called::Program.command()
+    InvokedAs::Program.command()
 }
 
 /// What is printed as JSON, for what is written about it.

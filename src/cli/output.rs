@@ -8,7 +8,7 @@ use clap::{Args, ColorChoice, ValueEnum};
 use serde::Serialize;
 use terminal_size::{Width, terminal_size_of};
 
-use super::page::{ForPeople, Page, plain};
+use super::page::{HumanReadable, Page, plain};
 
 /// Narrower terminals are written on as if they were so wide: below, a table is a column of broken words.
 const NARROWEST: usize = 40;
@@ -41,7 +41,7 @@ impl OutputArgs {
     }
 
     /// Prints it on standard output.
-    pub(super) fn print(self, report: &(impl ForPeople + Serialize)) -> anyhow::Result<()> {
+    pub(super) fn print(self, report: &(impl HumanReadable + Serialize)) -> anyhow::Result<()> {
         match self.output {
             Output::Text => {
                 let mut page = self.page();

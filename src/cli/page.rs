@@ -7,7 +7,7 @@
 use clap::builder::styling::{AnsiColor, Style};
 
 /// Something that is told to people.
-pub(super) trait ForPeople {
+pub(super) trait HumanReadable {
     /// Writes it.
     fn write(&self, page: &mut Page);
 }
@@ -178,7 +178,7 @@ impl Page {
 /// and the terminal is an administrator's (kubectl had CVE-2021-25743 for it).
 pub(super) fn plain(text: &str) -> String {
     let shown = |letter: char| match letter {
-        _ if is_unseen(letter) => letter.escape_default().collect(),
+        _ if is_invisible(letter) => letter.escape_default().collect(),
         _ => String::from(letter),
     };
     text.chars().map(shown).collect()
@@ -186,7 +186,7 @@ pub(super) fn plain(text: &str) -> String {
 
 /// Control characters, line separators, and those of Unicode's format characters that reorder text or take no room
 /// (`DerivedCoreProperties.txt`, `Default_Ignorable_Code_Point`, without the selectors of variants).
-pub(super) fn is_unseen(letter: char) -> bool {
+pub(super) fn is_invisible(letter: char) -> bool {
     letter.is_control()
         || matches!(letter,
             '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180e}'

@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
-use belay_decide::probe::{EVICTION_ENTRY, Miss, Verdict};
+use belay_decide::probe::{EVICTION_ENTRY, NotReachedReason, Verdict};
 use clap::Args;
 use kube::Client;
 use serde::Serialize;
 
-use super::connect::{ConnectArgs, told};
+use super::connect::{ConnectArgs, with_advice};
 use super::output::OutputArgs;
-use super::page::{ForPeople, Page, Tone};
+use super::page::{HumanReadable, Page, Tone};
 use super::{FAILED, LogArgs};
 use crate::cluster::live::probe::{Found, Prober, find};
 
@@ -88,7 +88,7 @@ impl Report {
             }
         }
         // The first of the worst.
-        let Found { verdict, unread } = found.into_iter().min_by_key(|found| gravity(&found.verdict))?;
+        let Found { verdict, unread } = found.into_iter().min_by_key(|found| severity_order(&found.verdict))?;
         let reason = if let Verdict::NotReached(miss) = &verdict { Some(miss.reason()) } else { None };
         Some(Self {
             result: verdict.result(),
@@ -110,7 +110,7 @@ impl Report {
 }
 
 /// What counts most first.
-fn gravity(verdict: &Verdict) -> u8 {
+fn severity_order(verdict: &Verdict) -> u8 {
     match verdict.is_reached() {
         Some(false) => 0,
         None => 1,
@@ -118,7 +118,7 @@ fn gravity(verdict: &Verdict) -> u8 {
     }
 }
 
-impl ForPeople for Report {
+impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
         match self.result {
             "Reached" => page.verdict("Webhook:", "reached", Tone::Good, ""),
@@ -157,7 +157,7 @@ pub(super) async fn run(args: ProbeArgs) -> anyhow::Result<ExitCode> {
             }
             found
         }
-        None => vec![Verdict::NotReached(Miss::NoConfiguration).into()],
+        None => vec![Verdict::NotReached(NotReachedReason::NoConfiguration).into()],
     };
     let report = Report::of(found).context("nothing was asked")?;
     args.output.print(&report)?;
@@ -169,7 +169,7 @@ async fn place(client: &Client, args: &ProbeArgs) -> anyhow::Result<Option<(Stri
     if let (Some(namespace), Some(configuration)) = (&args.namespace, &args.configuration) {
         return Ok(Some((namespace.clone(), configuration.clone())));
     }
-    let mut found = find(client).await.map_err(|error| told(&error)).context("cannot look for Belay")?;
+    let mut found = find(client).await.map_err(|error| with_advice(&error)).context("cannot look for Belay")?;
     found.retain(|(namespace, _)| args.namespace.as_ref().is_none_or(|wanted| wanted == namespace));
     if found.len() > 1 {
         let namespaces: Vec<_> = found.iter().map(|(namespace, name)| format!("{namespace} ({name})")).collect();

@@ -52,7 +52,7 @@ pub(super) struct Process {
     /// The watches that only busy rules need.
     pub(super) rule_health: RuleHealth,
     /// What deletion costs are made of; absent while they are off.
-    pub(super) costs: Option<Filled>,
+    pub(super) costs: Option<CostCache>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) tasks: Tasks,
     pub(super) watches: Watches,
@@ -64,7 +64,7 @@ pub(super) struct Process {
 
 /// A cache of deletion costs, and what fills it.
 #[derive(Clone)]
-pub(super) struct Filled {
+pub(super) struct CostCache {
     pub(super) costs: Costs,
     pub(super) health: Vec<Health>,
     pub(super) left_out: LeftOut,
@@ -116,7 +116,7 @@ impl Process {
         let rules = config.rules(&args.namespace);
         let costs = cluster.map(Costs::new);
         let purpose = Purpose::of(&config, costs.clone(), LeftOut::of(rules.clone(), &selects, index.rules()));
-        index.judge_by(&settings.load().signals, Clock::wall());
+        index.set_signals(&settings.load().signals, Clock::wall());
         let reading = fill(&watches, &index, &resources, &purpose);
         let health = reading.holds;
         let costs = costs.map(|costs| {
@@ -124,7 +124,7 @@ impl Process {
             let has_plans = config.consolidation.mode != crate::config::ConsolidationMode::Off;
             let planned = has_plans.then(|| fill_planned(&watches, &resources, &costs));
             let health = reading.costs.into_iter().chain(besides).chain(planned).collect();
-            Filled { costs, health, left_out: purpose.left_out }
+            CostCache { costs, health, left_out: purpose.left_out }
         });
         let rule_health = fill_busy(&watches, &index, &resources, &selects, &rules);
         let (touched, in_force) = (index.clone(), Arc::clone(&settings));
@@ -136,10 +136,10 @@ impl Process {
                 args.namespace.clone(),
                 Arc::clone(&settings),
                 move || {
-                    touched.judge_by(&in_force.load().signals, Clock::wall());
-                    touched.touch_workloads_with_holds();
-                    touched.touch_policies();
-                    touched.touch_busy_pods();
+                    touched.set_signals(&in_force.load().signals, Clock::wall());
+                    touched.enqueue_workloads_with_holds();
+                    touched.enqueue_policies();
+                    touched.enqueue_busy_pods();
                 },
                 stop.clone(),
             ),
@@ -170,7 +170,7 @@ pub(super) fn conditions(
     terminate: &CancellationToken,
     health: Vec<Health>,
     rule_health: &RuleHealth,
-    costs: Option<&Filled>,
+    costs: Option<&CostCache>,
     requests: Option<&Health>,
 ) -> Vec<Condition> {
     let terminating = terminate.clone();
@@ -209,7 +209,7 @@ fn filter(ours: Option<&str>, of_all: Option<&str>) -> anyhow::Result<EnvFilter>
     };
     let words: Vec<String> = text.split(',').map(str::trim).map(spelled).collect();
     // That of every program may name modules of any.
-    ensure!(name == "RUST_LOG" || words.iter().all(|word| is_meant(word)), wrong());
+    ensure!(name == "RUST_LOG" || words.iter().all(|word| is_valid_directive(word)), wrong());
     let of_server: Vec<String> = words.iter().filter_map(|word| for_the_server(word)).collect();
     EnvFilter::try_new(format!("{QUIET},{}", [of_server, words].concat().join(","))).with_context(wrong)
 }
@@ -224,7 +224,7 @@ fn for_the_server(word: &str) -> Option<String> {
 const LOGGING: [&str; 9] = ["belay", "webhook", "kube", "hyper", "h2", "rustls", "tokio", "tower", "axum"];
 
 /// A word alone that is no level is taken for a module, which switches all others off: `verbose` would silence errors too.
-fn is_meant(word: &str) -> bool {
+fn is_valid_directive(word: &str) -> bool {
     word.contains(['=', '[', ']', ':'])
         || word.parse::<LevelFilter>().is_ok()
         || word.split('_').next().is_some_and(|first| LOGGING.contains(&first))

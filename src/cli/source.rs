@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::{Args, ValueHint};
 use kube::Client;
 
-use super::connect::{BelayNamespace, ConnectArgs, told};
+use super::connect::{BelayNamespace, ConnectArgs, with_advice};
 use crate::cluster::clock::Clock;
 use crate::snapshot::{Cluster, Source, karpenter_metrics};
 
@@ -38,7 +38,7 @@ impl SourceArgs {
         if let Some(metrics) = metrics {
             cluster.about.set_karpenter_metrics(metrics);
         }
-        cluster.about.doubts().for_each(super::output::write_err);
+        cluster.about.warnings().for_each(super::output::write_err);
         Ok(cluster)
     }
 
@@ -56,7 +56,7 @@ impl SourceArgs {
 /// The cluster itself, of which at least the nodes and the pods can be read.
 pub(super) async fn live(client: &Client, belay_namespace: &str) -> anyhow::Result<Cluster> {
     let read = Cluster::live(client, belay_namespace, Clock::wall()).await;
-    let cluster = read.map_err(|error| told(&error)).context("cannot read the cluster")?;
+    let cluster = read.map_err(|error| with_advice(&error)).context("cannot read the cluster")?;
     if let Some(why) = ["Node", "Pod"].iter().find_map(|kind| cluster.about.why_unread(kind)) {
         anyhow::bail!("nothing can be told without the nodes and the pods of all namespaces: {why}");
     }

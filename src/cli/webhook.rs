@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use webhook_certs::{CertResolver, Jitter, LeafRequest};
 
-use super::fill::look_out_for_requests;
+use super::fill::detect_eviction_requests;
 use super::process::{Prepared, Process, conditions, identity};
 use super::{ServerArgs, WebhookArgs};
 use crate::cluster::cache::index::Index;
@@ -58,7 +58,7 @@ pub(super) async fn run(args: WebhookArgs) -> anyhow::Result<()> {
         stop,
     } = process;
 
-    let requests = config.holds().then(|| look_out_for_requests(&watches, &resources));
+    let requests = config.holds().then(|| detect_eviction_requests(&watches, &resources));
     let trust = Trust::watch(&watches, &server_args.namespace, &config);
     let resolver = CertResolver::new();
     let source = source(&config.certs, server_args);
@@ -78,7 +78,7 @@ pub(super) async fn run(args: WebhookArgs) -> anyhow::Result<()> {
     });
     tasks.spawn(
         "last requests",
-        handlers.recorder.clone().keep_up(handlers.index.clone(), handlers.clock, stop.clone()),
+        handlers.recorder.clone().flush_periodically(handlers.index.clone(), handlers.clock, stop.clone()),
     );
     if let Some(filled) = costs.clone() {
         tasks.spawn("ranks", filled.costs.keep_ranked(filled.health, stop.clone()));

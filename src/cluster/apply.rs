@@ -20,7 +20,7 @@ use std::sync::Arc;
 use belay_decide::action::{Action, Event, Report};
 use belay_decide::ownership::Key;
 use belay_decide::view::hold::hold_name;
-use belay_decide::view::{Governor, GroupKind, ObjectRef};
+use belay_decide::view::{GroupKind, ObjectRef, ScalerKind};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -34,10 +34,10 @@ use super::watch::discovery::{Resources, Served};
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 use crate::tasks::Tasks;
-pub use call::{FIELD_MANAGER, as_belay, bounded, object_ref, within};
-use call::{as_it_was, written_as};
+pub use call::{FIELD_MANAGER, belay_patch_params, bounded, object_ref, within};
+use call::{delete_params_if_unchanged, patch_params_for};
 pub use error::ApplyError;
-use events::{EVENT_QUEUE, Told, publish_all};
+use events::{EVENT_QUEUE, QueuedEvent, publish_all};
 pub use patches::patch_pod;
 use patches::{response, template_patch};
 use surges::{copy_patch, record_patch, replicas_patch, surge_patch};
@@ -63,7 +63,7 @@ impl Superseded {
 /// Performs actions.
 pub struct Applier {
     client: Client,
-    events: mpsc::Sender<Told>,
+    events: mpsc::Sender<QueuedEvent>,
     leadership: Arc<Leadership>,
     rate: Arc<TokenBucket>,
     resources: Resources,
@@ -143,16 +143,16 @@ impl Applier {
                 let write = holds::create(&self.client, namespace, spec);
                 self.write("EvictionHold", object, write).await.map(|_| None)
             }
-            Action::Surge { governor, object, number, record, field_manager } => {
-                let patch = surge_patch(*governor, object, *number, record.as_ref());
-                self.surge(*governor, object, &patch, field_manager.as_deref()).await
+            Action::Surge { scaler_kind, object, number, record, field_manager } => {
+                let patch = surge_patch(*scaler_kind, object, *number, record.as_ref());
+                self.surge(*scaler_kind, object, &patch, field_manager.as_deref()).await
             }
-            Action::NoteSurge { governor, object, record } => {
-                self.surge(*governor, object, &record_patch(*governor, object, record.as_ref()), None).await
+            Action::NoteSurge { scaler_kind, object, record } => {
+                self.surge(*scaler_kind, object, &record_patch(*scaler_kind, object, record.as_ref()), None).await
             }
             Action::Scale { kind, deployment, replicas, field_manager } => {
                 self.surge(
-                    kind.governor(),
+                    kind.scaler_kind(),
                     deployment,
                     &replicas_patch(deployment, *replicas),
                     field_manager.as_deref(),
@@ -160,12 +160,14 @@ impl Applier {
                 .await
             }
             Action::CopySurge { kind, workload, record } => {
-                self.surge(kind.governor(), workload, &copy_patch(workload, record.as_ref()), None).await
+                self.surge(kind.scaler_kind(), workload, &copy_patch(workload, record.as_ref()), None).await
             }
             Action::DeleteReplicaSet { set } => {
                 let api = Served::built_in::<ReplicaSet>().api(&self.client, &set.namespace);
                 let object = format!("ReplicaSet {}/{}", set.namespace, set.name);
-                self.write("ReplicaSet", object, api.delete(&set.name, &as_it_was(set))).await.map(|_| None)
+                self.write("ReplicaSet", object, api.delete(&set.name, &delete_params_if_unchanged(set)))
+                    .await
+                    .map(|_| None)
             }
             Action::PatchPod { pod, changes } => {
                 let object = format!("Pod {}/{}", pod.namespace, pod.name);
@@ -177,7 +179,7 @@ impl Applier {
                 self.write("EvictionStatus", object, self.respond(eviction, report)).await
             }
             Action::Event(event) => {
-                self.tell(event);
+                self.publish_event(event);
                 Ok(None)
             }
         }
@@ -186,16 +188,16 @@ impl Applier {
     /// Queues an Event. They tell people; where too many wait, this one is counted and lost.
     ///
     /// One that differs from another within minutes only in its note raises that one's count, and its note is lost.
-    pub fn tell(&self, event: &Event) {
-        self.queue(Told { event: event.clone(), is_news: false });
+    pub fn publish_event(&self, event: &Event) {
+        self.queue(QueuedEvent { event: event.clone(), is_news: false });
     }
 
     /// Queues an Event whose note is what it tells, so that it never is the repetition of another.
-    pub fn tell_news(&self, event: &Event) {
-        self.queue(Told { event: event.clone(), is_news: true });
+    pub fn publish_distinct_event(&self, event: &Event) {
+        self.queue(QueuedEvent { event: event.clone(), is_news: true });
     }
 
-    fn queue(&self, told: Told) {
+    fn queue(&self, told: QueuedEvent) {
         if self.events.try_send(told).is_err() {
             self.metrics.write("Event", "QueueFull");
         }
@@ -208,7 +210,7 @@ impl Applier {
         patch: serde_json::Value,
     ) -> kube::Result<Option<Superseded>> {
         let api: Api<Deployment> = Api::namespaced(self.client.clone(), &deployment.namespace);
-        let params = written_as(manager);
+        let params = patch_params_for(manager);
         let written = api.patch_metadata(&deployment.name, &params, &Patch::Merge(patch)).await?;
         Ok(Superseded::by(deployment, &written.metadata))
     }
@@ -242,24 +244,24 @@ impl Applier {
 
     async fn surge(
         &self,
-        governor: Governor,
+        scaler_kind: ScalerKind,
         object: &ObjectRef,
         patch: &serde_json::Value,
         manager: Option<&str>,
     ) -> Result<Option<Superseded>, ApplyError> {
-        let what = governor_name(governor, object);
-        let Some(kind) = governor_kind(governor, &self.resources).filter(Served::is_namespaced) else {
+        let what = governor_name(scaler_kind, object);
+        let Some(kind) = governor_kind(scaler_kind, &self.resources).filter(Served::is_namespaced) else {
             let message = "the API server does not serve this kind any more".to_owned();
             return Err(ApplyError::Refused { object: what, message });
         };
         let api = kind.api(&self.client, &object.namespace);
-        let written = self.write(governor.kind(), what, surges::patch(&api, object, patch, manager)).await?;
+        let written = self.write(scaler_kind.kind(), what, surges::patch(&api, object, patch, manager)).await?;
         Ok(Superseded::by(object, &written))
     }
 
     async fn respond(&self, eviction: &ObjectRef, report: &Report) -> kube::Result<Option<Superseded>> {
         let api: Api<Eviction> = Api::namespaced(self.client.clone(), &eviction.namespace);
-        let params = as_belay();
+        let params = belay_patch_params();
         let patch = Patch::Strategic(response(eviction, report));
         let written = api.patch_status(&eviction.name, &params, &patch).await?;
         Ok(Superseded::by(eviction, &written.metadata))

@@ -84,7 +84,7 @@ impl Leadership {
     }
 
     /// Leads until now.
-    pub(crate) fn run_out(&self) {
+    pub(crate) fn expire(&self) {
         self.lead(Instant::now(), Duration::ZERO);
     }
 
@@ -107,7 +107,7 @@ pub struct Seen {
 
 /// What to do about a Lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Move {
+pub enum LeaseAction {
     /// Take it: it is free, or its holder is gone.
     Acquire,
     /// Renew it: it is ours.
@@ -117,13 +117,13 @@ pub enum Move {
 }
 
 /// Decides about a Lease that exists.
-pub fn decide(lease: &Seen, me: &str) -> Move {
+pub fn decide(lease: &Seen, me: &str) -> LeaseAction {
     if lease.holder == me {
-        Move::Renew
+        LeaseAction::Renew
     } else if lease.holder.is_empty() || lease.unchanged_for >= lease.duration {
-        Move::Acquire
+        LeaseAction::Acquire
     } else {
-        Move::Yield
+        LeaseAction::Yield
     }
 }
 
@@ -181,8 +181,8 @@ impl Elector {
                 }
                 self.trouble = None;
             }
-            Ok(Err(error)) => self.troubled(describe(&error, &self.namespace, &self.name)),
-            Err(_) => self.troubled("the API server does not answer".to_owned()),
+            Ok(Err(error)) => self.record_error(describe(&error, &self.namespace, &self.name)),
+            Err(_) => self.record_error("the API server does not answer".to_owned()),
         }
         // A leader that fails to renew goes on until its deadline, which `is_leader` watches by itself. It passes
         // between two ticks as a rule, so what counts is not whether this tick began as the leader's.
@@ -191,7 +191,7 @@ impl Elector {
         }
     }
 
-    fn troubled(&mut self, trouble: String) {
+    fn record_error(&mut self, trouble: String) {
         if self.trouble.as_ref() != Some(&trouble) {
             tracing::warn!(lease = %self.name, error = %trouble, "leader election failed, trying again");
         }
@@ -212,10 +212,10 @@ impl Elector {
         };
         let seen = self.observe(&lease);
         let step = decide(&seen, &self.me);
-        if step == Move::Yield {
+        if step == LeaseAction::Yield {
             return Ok(false);
         }
-        self.stamp(&mut lease, step == Move::Acquire);
+        self.stamp(&mut lease, step == LeaseAction::Acquire);
         match self.api.replace(&self.name, &PostParams::default(), &lease).await {
             Ok(_) => Ok(true),
             // Somebody was faster: whoever it is leads.
@@ -288,11 +288,11 @@ mod tests {
     fn a_lease_is_taken_only_when_it_is_free_or_was_seen_unchanged_for_its_duration() {
         let seconds = Duration::from_secs;
         let table = [
-            ("ours", "me", 15, 0, Move::Renew),
-            ("ours, long unchanged", "me", 15, 60, Move::Renew),
-            ("free", "", 15, 0, Move::Acquire),
-            ("another's, fresh", "other", 15, 14, Move::Yield),
-            ("another's, seen unchanged for its duration", "other", 15, 15, Move::Acquire),
+            ("ours", "me", 15, 0, LeaseAction::Renew),
+            ("ours, long unchanged", "me", 15, 60, LeaseAction::Renew),
+            ("free", "", 15, 0, LeaseAction::Acquire),
+            ("another's, fresh", "other", 15, 14, LeaseAction::Yield),
+            ("another's, seen unchanged for its duration", "other", 15, 15, LeaseAction::Acquire),
         ];
         for (name, holder, duration, unchanged, expected) in table {
             let seen = Seen { holder: holder.into(), duration: seconds(duration), unchanged_for: seconds(unchanged) };

@@ -15,17 +15,17 @@ mod tests;
 
 use belay_decide::busy::hints;
 use belay_decide::cost::COST_ANNOTATION;
-use belay_decide::doom::PREEMPTION_SCHEDULED;
+use belay_decide::node_removal::PREEMPTION_SCHEDULED;
 use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
 use belay_decide::policy::{
     HANDOVER_ANNOTATION, Mode, OnFailure, PolicyView, Settings, Trigger, opted_in_stateful_set,
 };
 use belay_decide::steer::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use belay_decide::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef};
-use belay_decide::view::surge::{self, Raised, SURGE_LABEL, SurgeRecord};
+use belay_decide::view::surge::{self, RaisedField, SURGE_LABEL, SurgeRecord};
 use belay_decide::view::{
-    DeploymentStatus, DeploymentView, IntOrPercent, Mark, NodeView, PodPhase, PodView, Preemption, ReplicaSetView,
-    Strategy, WorkloadKind, handover,
+    DeploymentStatus, DeploymentView, IntOrPercent, NodeView, PodPhase, PodView, Preemption, ReplicaSetView,
+    ScaleDownMark, Strategy, WorkloadKind, handover,
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
@@ -98,10 +98,10 @@ fn message<'a>(conditions: &'a [WordedCondition], type_: &str, status: &str) -> 
 /// The surge of a workload's own replicas, and the copy that it carries of its autoscaler's.
 pub fn surges(meta: &ObjectMeta, now: Timestamp) -> (Option<SurgeRecord>, Option<SurgeRecord>) {
     let label: Option<String> = label(meta, SURGE_LABEL);
-    let copy = |of: Raised| of.read(label.as_deref(), meta.uid.as_deref().unwrap_or_default(), revision(meta));
+    let copy = |of: RaisedField| of.read(label.as_deref(), meta.uid.as_deref().unwrap_or_default(), revision(meta));
     let record = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
-    let of_autoscaler = copy(Raised::Minimum).map(|copy| surge::alone(copy, now));
-    (surge::of_workload(record, copy(Raised::Replicas), revision(meta), now), of_autoscaler)
+    let of_autoscaler = copy(RaisedField::Minimum).map(|copy| surge::from_copy_only(copy, now));
+    (surge::of_workload(record, copy(RaisedField::Replicas), revision(meta), now), of_autoscaler)
 }
 
 /// UID of the controlling owner, if it is of this kind.
@@ -142,11 +142,11 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
         unschedulable: scheduled.is_some_and(|scheduled| {
             scheduled.status == "False" && scheduled.reason.as_deref() == Some("Unschedulable")
         }),
-        marked: managed.is_some_and(|record| hints::are_in(record, costs_are_ranked)),
+        has_busy_hints: managed.is_some_and(|record| hints::has_busy_hints(record, costs_are_ranked)),
         // Nearly all pods have neither.
-        mark: match (cost, managed) {
-            (None, None) => Mark::Free,
-            _ => Mark::read(cost, &Record::parse(managed)),
+        scale_down_mark: match (cost, managed) {
+            (None, None) => ScaleDownMark::Free,
+            _ => ScaleDownMark::read(cost, &Record::parse(managed)),
         },
     }
 }
@@ -280,7 +280,7 @@ pub(crate) fn mode(mode: api::HandoverMode) -> Mode {
 pub(crate) fn trigger(trigger: api::Trigger) -> Trigger {
     match trigger {
         api::Trigger::OnEviction => Trigger::OnEviction,
-        api::Trigger::OnDoom => Trigger::OnDoom,
+        api::Trigger::OnDoom => Trigger::OnNodeRemoval,
     }
 }
 
@@ -339,7 +339,7 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
             evictor: spec.evictor.clone().unwrap_or_default(),
             trigger: match spec.trigger {
                 api::HoldTrigger::Eviction => HoldTrigger::Eviction,
-                api::HoldTrigger::Doom => HoldTrigger::Doom,
+                api::HoldTrigger::Doom => HoldTrigger::NodeRemoval,
                 api::HoldTrigger::EvictionRequest => HoldTrigger::EvictionRequest,
             },
             requested_at: spec.requested_at.0,

@@ -97,7 +97,7 @@ impl Health {
     }
 
     /// It is optional, and its objects have not been seen.
-    pub fn is_passed_over(&self) -> bool {
+    pub fn is_skipped(&self) -> bool {
         self.optional && !self.state.lock().synced
     }
 
@@ -117,7 +117,7 @@ impl Health {
     }
 
     /// What has kept the watch from seeing for longer than an API server needs to start.
-    pub fn lasting_trouble(&self) -> Option<String> {
+    pub fn persistent_error(&self) -> Option<String> {
         let state = self.state.lock();
         let lasts = state.since.is_some_and(|since| since.elapsed() >= LASTING);
         state.trouble.as_ref().filter(|_| lasts || self.known.is_cancelled() && !state.synced).cloned()
@@ -136,7 +136,7 @@ impl Health {
     }
 
     /// It failed, and has not been seen to work since.
-    pub(super) fn is_in_trouble(&self) -> bool {
+    pub(super) fn is_failing(&self) -> bool {
         self.state.lock().trouble.is_some()
     }
 
@@ -153,7 +153,7 @@ impl Health {
 
     /// Notes trouble, and tells of it where it is news. Trouble that is `final` does not pass by itself.
     pub fn note(&self, trouble: &str, is_final: bool) {
-        if self.troubled(trouble, is_final) {
+        if self.record_error(trouble, is_final) {
             tracing::warn!(what = %self.what, error = %trouble, "watch failed, trying again");
         }
     }
@@ -165,7 +165,7 @@ impl Health {
     }
 
     /// Notes trouble; true where it is news.
-    fn troubled(&self, trouble: &str, is_final: bool) -> bool {
+    fn record_error(&self, trouble: &str, is_final: bool) -> bool {
         let mut state = self.state.lock();
         let lasts = state.since.get_or_insert_with(Instant::now).elapsed() >= LASTING;
         let news = state.trouble.as_deref() != Some(trouble);
@@ -224,7 +224,7 @@ pub struct RuleHealth {
 
 impl RuleHealth {
     /// It is known which pods are governed.
-    pub fn is_governing_known(&self) -> bool {
+    pub fn are_governed_pods_synced(&self) -> bool {
         self.pods.iter().all(Health::is_synced)
     }
 
@@ -305,7 +305,7 @@ pub async fn run<K, V>(
             let event = tokio::select! {
                 event = stream.next() => event,
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(SILENT), if health.is_in_trouble() => break,
+                () = tokio::time::sleep(SILENT), if health.is_failing() => break,
             };
             match event {
                 Some(Ok(event)) => {
@@ -447,10 +447,10 @@ mod tests {
         let sink = Lists(Arc::clone(&lists));
         let config = watcher::Config::default();
         let task = tokio::spawn(run(maps, config, |_| Some(()), sink, health.clone(), stop.clone()));
-        while lists.load(Ordering::SeqCst) < 2 || health.is_in_trouble() {
+        while lists.load(Ordering::SeqCst) < 2 || health.is_failing() {
             tokio::task::yield_now().await;
         }
-        assert!(health.is_synced() && health.lasting_trouble().is_none());
+        assert!(health.is_synced() && health.persistent_error().is_none());
         stop.cancel();
         task.await.unwrap();
     }

@@ -147,7 +147,7 @@ mod tests {
         );
         let settings = Settings::of(&config, "belay-system");
         let default = settings.default_policy.settings;
-        assert_eq!((default.mode, default.trigger, default.surge_replicas), (Mode::Scale, Trigger::OnDoom, 3));
+        assert_eq!((default.mode, default.trigger, default.surge_replicas), (Mode::Scale, Trigger::OnNodeRemoval, 3));
         assert_eq!(settings.handovers.abandon_after.as_secs(), 270);
     }
 

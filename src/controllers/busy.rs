@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use belay_decide::action::Action;
 use belay_decide::busy::reconcile::{self, Input, Memory, NodeDrain, Plan};
-use belay_decide::busy::{Seen, State};
+use belay_decide::busy::{State, StateInputs};
 use belay_decide::view::hold::HoldStatus;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
@@ -18,7 +18,7 @@ use kube::Api;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::work::{self, RETRY, Work, Written};
+use super::queue::{self, RETRY, Reconciler, Written};
 use super::{OwnPod, Shared};
 use crate::cluster::apply::{ApplyError, bounded, object_ref};
 use crate::cluster::cache::index::{BusyFacts, PodKey};
@@ -32,7 +32,7 @@ use crate::config::Selects;
 const BLIND: SignedDuration = SignedDuration::from_secs(30);
 
 /// What the loop works with.
-pub struct Loop {
+pub struct Controller {
     /// What it has in common with others.
     pub shared: Shared,
     /// What each rule selects.
@@ -44,12 +44,12 @@ pub struct Loop {
     /// What was written and not yet seen again.
     pub written: Written<PodKey>,
     /// What is remembered of pods.
-    pub remembered: Remembered,
+    pub remembered: ControllerState,
 }
 
 /// What is remembered of pods between looks. Lost with the lead.
 #[derive(Default)]
-pub struct Remembered {
+pub struct ControllerState {
     memories: Mutex<HashMap<PodKey, Memory>>,
     /// Rule and state of each governed pod, as counted.
     states: Mutex<HashMap<PodKey, (usize, State)>>,
@@ -57,7 +57,7 @@ pub struct Remembered {
 }
 
 /// What is to be done about a pod.
-enum Look {
+enum NextStep {
     /// This; what was remembered before; the rule and state that the pod is counted under.
     Plan(Box<Plan>, Option<Memory>, Option<(usize, State)>),
     /// It is to be looked at later.
@@ -66,31 +66,31 @@ enum Look {
     Free,
 }
 
-impl Loop {
+impl Controller {
     /// Runs until `stop`, then ends what it is at.
     pub async fn run(self, stop: CancellationToken) {
         let leadership = Arc::clone(&self.shared.leadership);
         let health: Vec<_> = self.shared.health.iter().chain(&self.rule_health.pods).cloned().collect();
         // What is only late must not be taken for missing; what cannot be seen is passed over, rule by rule.
         if synced(&health, &stop).await && settled(self.rule_health.asked.iter().flatten(), &stop).await {
-            work::run(self, &leadership, &health, stop).await;
+            queue::run(self, &leadership, &health, stop).await;
         }
     }
 
-    fn decide(&self, key: &PodKey, now: Timestamp) -> Look {
+    fn decide(&self, key: &PodKey, now: Timestamp) -> NextStep {
         let settings = self.shared.settings.load();
         self.shared.index.busy(key, |BusyFacts { governed, living, holds }| {
-            let of_pod = |seen: &Seen<'_>| (seen.pod.uid.to_string(), seen.pod.resource_version.to_string());
+            let of_pod = |seen: &StateInputs<'_>| (seen.pod.uid.to_string(), seen.pod.resource_version.to_string());
             let pod = governed.as_ref().map(|governed| of_pod(&governed.seen));
             let versions = holds.iter().map(|hold| (hold.uid.clone(), hold.resource_version.clone())).chain(pod);
-            if self.written.is_awaited(key, versions) {
-                return Look::Later(RETRY);
+            if self.written.is_cache_stale(key, versions) {
+                return NextStep::Later(RETRY);
             }
             if governed.as_ref().is_some_and(|governed| self.rule_health.asked(governed.number).is_err()) {
-                return Look::Later(BLIND);
+                return NextStep::Later(BLIND);
             }
             if governed.is_none() && holds.is_empty() {
-                return Look::Free;
+                return NextStep::Free;
             }
             let number = governed.as_ref().map(|governed| governed.number);
             let siblings = governed.as_ref().map_or(0, |governed| governed.siblings);
@@ -101,16 +101,16 @@ impl Loop {
             let before = self.remembered.memories.lock().get(key).cloned();
             let plan = reconcile::reconcile(&input, before.as_ref());
             let counted = number.zip(plan.state);
-            Look::Plan(Box::new(plan), before, counted)
+            NextStep::Plan(Box::new(plan), before, counted)
         })
     }
 
-    async fn look_at(&self, key: &PodKey) -> Option<Timestamp> {
+    async fn reconcile_pod(&self, key: &PodKey) -> Option<Timestamp> {
         let now = Clock::wall();
         let (plan, before, counted) = match self.decide(key, now) {
-            Look::Plan(plan, before, counted) => (plan, before, counted),
-            Look::Later(pause) => return now.saturating_add(pause).ok(),
-            Look::Free => {
+            NextStep::Plan(plan, before, counted) => (plan, before, counted),
+            NextStep::Later(pause) => return now.saturating_add(pause).ok(),
+            NextStep::Free => {
                 self.count(key, None);
                 self.written.forget(key);
                 self.remembered.memories.lock().remove(key);
@@ -131,7 +131,7 @@ impl Loop {
             self.written.add(key, superseded);
             match result {
                 Ok(()) => {
-                    self.tell(key, sequence);
+                    self.log_decision(key, sequence);
                     if is_patch && plan.yielded > 0 {
                         self.shared.metrics.hint_conflicts(plan.yielded);
                     }
@@ -155,7 +155,7 @@ impl Loop {
     /// Takes our hints off a pod that no rule governs any more.
     async fn forget(&self, key: &PodKey, now: Timestamp) -> Option<Timestamp> {
         // Without rules there is no right to write to pods; the cleanup Job has been there.
-        if self.shared.index.rules().is_empty() || !self.shared.index.is_marked(key) {
+        if self.shared.index.rules().is_empty() || !self.shared.index.has_busy_hints(key) {
             return None;
         }
         let pods: Api<Pod> = Api::namespaced(self.shared.client.clone(), &key.namespace);
@@ -177,14 +177,14 @@ impl Loop {
         let action = reconcile::forget(&object_ref(meta), managed.as_deref(), &marks, costs_are_ranked)?;
         let sequence = [action];
         match self.shared.applier.perform(&sequence).await.1 {
-            Ok(()) => self.tell(key, &sequence),
+            Ok(()) => self.log_decision(key, &sequence),
             Err(error) => return Some(failed(key, &error, now)),
         }
         None
     }
 
     /// One log line for each decision that changed something.
-    fn tell(&self, key: &PodKey, sequence: &[Action]) {
+    fn log_decision(&self, key: &PodKey, sequence: &[Action]) {
         for action in sequence {
             match action {
                 Action::PatchPod { changes, .. } => {
@@ -234,10 +234,10 @@ fn is_ending(status: &HoldStatus) -> bool {
 }
 
 fn failed(key: &PodKey, error: &ApplyError, now: Timestamp) -> Timestamp {
-    work::pod_failed(key, "hints or hold", error, 0, now)
+    queue::pod_failed(key, "hints or hold", error, 0, now)
 }
 
-impl Work for Loop {
+impl Reconciler for Controller {
     type Key = PodKey;
 
     async fn changed(&self) {
@@ -248,12 +248,12 @@ impl Work for Loop {
         self.shared.dirty.take_pods()
     }
 
-    fn touch_all(&self) {
-        self.shared.index.touch_busy_pods();
+    fn enqueue_all(&self) {
+        self.shared.index.enqueue_busy_pods();
     }
 
-    async fn look(&self, key: &PodKey) -> Option<Timestamp> {
-        self.look_at(key).await
+    async fn reconcile(&self, key: &PodKey) -> Option<Timestamp> {
+        self.reconcile_pod(key).await
     }
 
     fn is_urgent(&self, key: &PodKey) -> bool {

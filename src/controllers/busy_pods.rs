@@ -16,12 +16,12 @@ pub struct BusyPods {
 impl BusyPods {
     /// It is known which pods the rules govern; until then [`BusyPods::now`] may miss some.
     pub fn are_known(&self) -> bool {
-        self.health.is_governing_known()
+        self.health.are_governed_pods_synced()
     }
 
     /// Their namespaces and names, sorted. It evaluates the rules for every governed pod, so it belongs on the planner's thread.
     pub fn now(&self) -> Vec<(String, String)> {
-        let mut pods = self.index.pods_at_work(|rule| self.health.asked(rule).is_ok(), Clock::wall());
+        let mut pods = self.index.busy_or_starting_pods(|rule| self.health.asked(rule).is_ok(), Clock::wall());
         pods.sort_unstable();
         pods
     }

@@ -21,10 +21,10 @@ use serde_json::json;
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 use webhook_certs::cert::Certificate;
-use webhook_certs::plan::Awaited;
-use webhook_certs::{CaSecret, ConfigKind, Entry, Given, LiveCaBundle, Step, given, plan};
+use webhook_certs::plan::WaitReason;
+use webhook_certs::{CaSecret, ConfigKind, Entry, ExternalCa, LiveCaBundle, Step, given, plan};
 
-use crate::cluster::apply::{Applier, ApplyError, FIELD_MANAGER, as_belay, bounded};
+use crate::cluster::apply::{Applier, ApplyError, FIELD_MANAGER, belay_patch_params, bounded};
 use crate::cluster::cache::trust::{Trust, mutating_bundles, parse_secret, validating_bundles};
 use crate::cluster::clock::Clock;
 use crate::cluster::lease::Leadership;
@@ -58,7 +58,7 @@ enum StepError {
     Unreadable(#[from] mounted::ReadError),
     /// It holds nothing that could be trusted.
     #[error(transparent)]
-    Unusable(#[from] given::GivenError),
+    Unusable(#[from] given::ExternalCaError),
 }
 
 impl StepError {
@@ -83,7 +83,7 @@ impl StepError {
 }
 
 /// What the loop works with.
-pub struct Loop {
+pub struct Controller {
     /// The client.
     pub client: Client,
     /// What is seen.
@@ -109,7 +109,7 @@ pub enum Source {
     /// Made here, and kept in the Secret of this name.
     Own(String),
     /// Given in `ca.crt` in this folder; what is remembered of it since this replica leads.
-    Files(PathBuf, Option<Given>),
+    Files(PathBuf, Option<ExternalCa>),
 }
 
 impl Source {
@@ -134,14 +134,14 @@ struct Live {
     bundles: Vec<LiveCaBundle>,
 }
 
-impl Loop {
+impl Controller {
     /// Runs until `stop`.
     pub async fn run(mut self, stop: CancellationToken) {
         let mut changes = self.trust.changes();
         let mut leadership = self.leadership.changes();
         let mut reported: Option<String> = None;
         loop {
-            let pause = self.look(&mut reported).await;
+            let pause = self.reconcile(&mut reported).await;
             tokio::select! {
                 _ = changes.changed() => {}
                 _ = leadership.changed() => {}
@@ -152,7 +152,7 @@ impl Loop {
     }
 
     /// One look, and how long to wait until the next one. What was reported last is not told again.
-    async fn look(&mut self, reported: &mut Option<String>) -> Duration {
+    async fn reconcile(&mut self, reported: &mut Option<String>) -> Duration {
         if !self.leadership.is_leader() {
             self.forget();
             return TICK;
@@ -217,13 +217,13 @@ impl Loop {
                     return Ok(false);
                 }
                 let live = read_configurations(&self.client, &self.configurations).await?;
-                let memory = memory.get_or_insert_with(|| Given::begin(&authorities, &live.bundles, now));
+                let memory = memory.get_or_insert_with(|| ExternalCa::begin(&authorities, &live.bundles, now));
                 let wanted = memory.wanted(&authorities, &live.bundles, now);
                 if wanted.targets.is_empty() {
                     return Ok(false);
                 }
                 self.patch(&live, &wanted.ca_bundle, &wanted.targets).await?;
-                tell("PatchBundles");
+                log_step("PatchBundles");
                 Ok(true)
             }
         }
@@ -239,7 +239,7 @@ impl Loop {
         let validity = seen.as_ref().map(|secret| secret.active().certificate().validity);
         self.metrics.certificate_validity(Role::Authority, validity);
         let step = plan(seen.as_ref(), &self.trust.live(), Clock::wall());
-        self.metrics.rotation_step(Some(coming(&step)));
+        self.metrics.rotation_step(Some(next_step_name(&step)));
         if matches!(step, Step::Wait { .. }) {
             return Ok(false);
         }
@@ -257,7 +257,7 @@ impl Loop {
                 }
             }
         }
-        tell(step.name());
+        log_step(step.name());
         Ok(true)
     }
 
@@ -318,7 +318,7 @@ impl Loop {
             if entries.is_empty() {
                 continue;
             }
-            let params = as_belay();
+            let params = belay_patch_params();
             let patch = |version: Option<String>| {
                 Patch::Strategic(json!({ "metadata": { "resourceVersion": version }, "webhooks": entries }))
             };
@@ -352,16 +352,16 @@ fn authorities_in(folder: &Path, now: Timestamp) -> Result<Vec<Certificate>, Ste
     Ok(given::authorities(&mounted::authorities(folder)?, now)?)
 }
 
-fn tell(step: &'static str) {
+fn log_step(step: &'static str) {
     tracing::info!(step, "certificates brought up to date");
 }
 
 /// The step that is taken next, or that comes when the wait is over.
-fn coming(step: &Step) -> &'static str {
+fn next_step_name(step: &Step) -> &'static str {
     match step {
-        Step::Wait { reason: Awaited::Renewal, .. } => "Publish",
-        Step::Wait { reason: Awaited::Settled, .. } => "Activate",
-        Step::Wait { reason: Awaited::Retirement, .. } => "Retire",
+        Step::Wait { reason: WaitReason::Renewal, .. } => "Publish",
+        Step::Wait { reason: WaitReason::Settled, .. } => "Activate",
+        Step::Wait { reason: WaitReason::Retirement, .. } => "Retire",
         step => step.name(),
     }
 }

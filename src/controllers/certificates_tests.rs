@@ -14,7 +14,7 @@ const ENTRY: &str = "eviction.hold.belay.dev";
 struct Stage {
     bundle: Arc<Mutex<Vec<u8>>>,
     refuses: Arc<Mutex<bool>>,
-    work: Loop,
+    work: Controller,
     leadership: Arc<Leadership>,
     metrics: Arc<Metrics>,
     told: Option<String>,
@@ -31,9 +31,9 @@ impl Stage {
         .await;
         let (applier, leadership, metrics) = testing::leading_applier(&api, Resources::default(), None);
         let names = |name: &str| name.to_owned();
-        let work = Loop {
+        let work = Controller {
             client: api.client.clone(),
-            trust: Trust::seeing(live(&[])),
+            trust: Trust::with_bundles(live(&[])),
             namespace: "belay-system".to_owned(),
             pod_name: None,
             source,
@@ -46,9 +46,9 @@ impl Stage {
     }
 
     /// The watch catches up, and one look is taken; what the entry trusts then.
-    async fn look(&mut self) -> Vec<u8> {
-        self.work.trust.see_live(live(&self.bundle.lock()));
-        self.work.look(&mut self.told).await;
+    async fn reconcile(&mut self) -> Vec<u8> {
+        self.work.trust.set_bundles(live(&self.bundle.lock()));
+        self.work.reconcile(&mut self.told).await;
         self.bundle.lock().clone()
     }
 
@@ -113,11 +113,11 @@ async fn a_former_leader_tells_nothing_of_the_authority() {
     let mut stage = Stage::new(Source::Own("belay-ca".to_owned())).await;
     let secret = secret();
     *stage.bundle.lock() = secret.bundle_pem();
-    stage.work.trust.see_secret(Some(Ok(secret)));
-    stage.look().await;
+    stage.work.trust.set_secret(Some(Ok(secret)));
+    stage.reconcile().await;
     assert_eq!((stage.step("Publish").as_deref(), stage.authority_is_told()), (Some("1"), true));
     stage.leadership.lose();
-    stage.look().await;
+    stage.reconcile().await;
     assert_eq!((stage.step("Publish"), stage.authority_is_told()), (None, false));
 }
 
@@ -126,17 +126,17 @@ async fn a_damaged_secret_is_counted_at_each_attempt_and_stands_in_the_place_of_
     let mut stage = Stage::new(Source::Own("belay-ca".to_owned())).await;
     let secret = secret();
     *stage.bundle.lock() = secret.bundle_pem();
-    stage.work.trust.see_secret(Some(Ok(secret.clone())));
-    stage.look().await;
-    stage.work.trust.see_secret(Some(Err("Secret belay-ca: damaged".to_owned())));
+    stage.work.trust.set_secret(Some(Ok(secret.clone())));
+    stage.reconcile().await;
+    stage.work.trust.set_secret(Some(Err("Secret belay-ca: damaged".to_owned())));
     for count in ["1", "2"] {
-        stage.look().await;
+        stage.reconcile().await;
         assert_eq!(stage.failures("Damaged").as_deref(), Some(count));
     }
     assert_eq!((stage.step("Publish"), stage.step(NO_STEP).as_deref()), (None, Some("1")));
     assert!(!stage.authority_is_told());
-    stage.work.trust.see_secret(Some(Ok(secret)));
-    stage.look().await;
+    stage.work.trust.set_secret(Some(Ok(secret)));
+    stage.reconcile().await;
     assert_eq!((stage.step("Publish").as_deref(), stage.step(NO_STEP)), (Some("1"), None));
 }
 
@@ -144,7 +144,7 @@ async fn a_damaged_secret_is_counted_at_each_attempt_and_stands_in_the_place_of_
 async fn a_right_that_is_missing_is_counted_and_the_step_stays() {
     let mut stage = Stage::new(Source::Own("belay-ca".to_owned())).await;
     *stage.refuses.lock() = true;
-    stage.look().await;
+    stage.reconcile().await;
     assert_eq!((stage.failures("Forbidden").as_deref(), stage.step("Create").as_deref()), (Some("1"), Some("1")));
 }
 
@@ -152,13 +152,13 @@ async fn a_right_that_is_missing_is_counted_and_the_step_stays() {
 async fn files_that_cannot_be_used_are_counted_by_what_is_wrong() {
     let folder = Folder::new();
     let mut stage = Stage::new(Source::files(folder.path().to_owned())).await;
-    stage.look().await;
+    stage.reconcile().await;
     assert_eq!(stage.failures("Unreadable").as_deref(), Some("1"));
     folder.write("ca.crt", &authority());
-    stage.look().await;
+    stage.reconcile().await;
     assert!(stage.authority_is_told());
     folder.write("ca.crt", "nothing");
-    stage.look().await;
+    stage.reconcile().await;
     assert_eq!((stage.failures("Unusable").as_deref(), stage.authority_is_told()), (Some("1"), false));
 }
 
@@ -168,23 +168,23 @@ async fn what_a_leader_remembers_of_authorities_ends_with_its_lead() {
     let (old, new, foreign) = (authority(), authority(), authority());
     folder.write("ca.crt", &old);
     let mut stage = Stage::new(Source::files(folder.path().to_owned())).await;
-    assert!(is(&stage.look().await, &[&old]));
+    assert!(is(&stage.reconcile().await, &[&old]));
     folder.write("ca.crt", &new);
-    assert!(is(&stage.look().await, &[&new, &old]), "the old one was given");
+    assert!(is(&stage.reconcile().await, &[&new, &old]), "the old one was given");
     *stage.bundle.lock() = foreign.clone().into_bytes();
-    assert!(is(&stage.look().await, &[&new, &old]), "the foreign one was not");
+    assert!(is(&stage.reconcile().await, &[&new, &old]), "the foreign one was not");
 
     stage.leadership.lose();
     // Meanwhile another leader has dropped the old one.
     *stage.bundle.lock() = new.clone().into_bytes();
-    stage.look().await;
+    stage.reconcile().await;
     assert!(is(&stage.bundle.lock(), &[&new]));
     stage.leadership.win();
-    assert!(is(&stage.look().await, &[&new]), "nothing of an earlier lead comes back");
+    assert!(is(&stage.reconcile().await, &[&new]), "nothing of an earlier lead comes back");
     // What it finds as it begins, it believes.
     stage.leadership.lose();
-    stage.look().await;
+    stage.reconcile().await;
     *stage.bundle.lock() = format!("{new}{old}").into_bytes();
     stage.leadership.win();
-    assert!(is(&stage.look().await, &[&new, &old]));
+    assert!(is(&stage.reconcile().await, &[&new, &old]));
 }

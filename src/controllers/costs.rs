@@ -2,7 +2,7 @@
 //! what `decide::cost` says.
 
 mod denials;
-mod tell;
+mod events;
 #[cfg(test)]
 mod tests;
 
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use belay_decide::cost::cluster::{Look, PodName};
+use belay_decide::cost::cluster::{PodName, ReconcileOutcome};
 use belay_decide::cost::write;
 use belay_decide::ownership::Removals;
 use jiff::{SignedDuration, Timestamp};
@@ -20,9 +20,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use denials::Denials;
-use tell::groups;
+use events::groups;
 
-use super::work::{self, Failures, RETRY, Work, Written};
+use super::queue::{self, Failures, RETRY, Reconciler, Written};
 use super::{OwnPod, Shared};
 use crate::cluster::apply::ApplyError;
 use crate::cluster::cache::costs::Costs;
@@ -40,7 +40,7 @@ const GATHER: Duration = Duration::from_millis(250);
 const ASK_AGAIN: Duration = Duration::from_secs(10);
 
 /// What the loop works with.
-pub struct Loop {
+pub struct Controller {
     /// What it has in common with others.
     pub shared: Shared,
     /// The cache.
@@ -54,36 +54,36 @@ pub struct Loop {
     /// What was written and not yet seen again.
     pub written: Written<PodKey>,
     /// What is remembered between looks.
-    pub remembered: Remembered,
+    pub remembered: ControllerState,
 }
 
 /// What is remembered between looks.
 #[derive(Default)]
-pub struct Remembered {
+pub struct ControllerState {
     leading: AtomicBool,
     /// The lead was won, and the nodes have not been looked at since.
     taken_over: AtomicBool,
-    looks: Mutex<Looks>,
+    looks: Mutex<RankingSchedule>,
     denials: Denials,
     failures: Failures<PodKey>,
     /// All pods are to be looked at, not only those that changed.
     everything: AtomicBool,
     /// Removals found, by the pod and its UID.
     removals: Mutex<HashMap<PodKey, (Arc<str>, Removals)>>,
-    told: Mutex<Told>,
+    told: Mutex<LastReported>,
 }
 
 /// When the nodes were looked at, and when they are to be looked at again.
 #[derive(Default)]
-struct Looks {
+struct RankingSchedule {
     last: Option<Instant>,
     /// Something changed; what else changes until then is gathered.
     due: Option<Instant>,
 }
 
-impl Looks {
+impl RankingSchedule {
     /// It is too soon for another look.
-    fn are_gathering(&self, now: Instant) -> bool {
+    fn is_debouncing(&self, now: Instant) -> bool {
         match (self.due, self.last) {
             (Some(due), _) => now < due,
             (None, Some(last)) => now < last + GATHER,
@@ -94,17 +94,17 @@ impl Looks {
 
 /// What people were told last.
 #[derive(Default)]
-struct Told {
+struct LastReported {
     order: Vec<Box<str>>,
     at: Option<Timestamp>,
     trouble: Option<String>,
 }
 
-impl Loop {
+impl Controller {
     /// A loop over this cache, which these watches fill.
     pub fn new(shared: Shared, costs: Costs, health: Vec<Health>, own_pod: OwnPod, writes_per_second: u32) -> Self {
         let rate = TokenBucket::new(writes_per_second);
-        let (written, remembered) = (Written::default(), Remembered::default());
+        let (written, remembered) = (Written::default(), ControllerState::default());
         Self { shared, costs, health, own_pod, rate, written, remembered }
     }
 
@@ -120,20 +120,20 @@ impl Loop {
                     break;
                 }
                 () = tokio::time::sleep(ASK_AGAIN) => {
-                    self.is_blind();
+                    self.has_failing_watch();
                 }
             }
         }
-        work::run(self, &leadership, &health, stop).await;
+        queue::run(self, &leadership, &health, stop).await;
     }
 
     /// Something that ranks are made from cannot be seen. The leader tells so when that begins, and when a right to write
     /// is missing.
-    fn is_blind(&self) -> bool {
-        let unseen = self.health.iter().find_map(|health| Some((&health.what, health.lasting_trouble()?)));
-        let is_blind = unseen.is_some();
+    fn has_failing_watch(&self) -> bool {
+        let unseen = self.health.iter().find_map(|health| Some((&health.what, health.persistent_error()?)));
+        let has_failing_watch = unseen.is_some();
         if !self.shared.leadership.is_leader() {
-            return is_blind;
+            return has_failing_watch;
         }
         let trouble = match unseen {
             Some((what, trouble)) => Some(format!(
@@ -145,29 +145,34 @@ impl Loop {
         if told.trouble != trouble {
             if let Some(trouble) = &trouble {
                 tracing::warn!(error = %trouble, "no deletion cost is written");
-                self.shared.applier.tell_news(&self.own_pod.event(true, "RankingFailed", "Rank", trouble.clone()));
+                self.shared.applier.publish_distinct_event(&self.own_pod.event(
+                    true,
+                    "RankingFailed",
+                    "Rank",
+                    trouble.clone(),
+                ));
             } else {
                 tracing::info!("deletion costs are written again");
             }
             told.trouble = trouble;
         }
-        is_blind
+        has_failing_watch
     }
 
     /// Ranks, if everything can be seen; the pods to look at.
-    fn take_now(&self) -> BTreeSet<PodKey> {
-        if self.is_blind() { BTreeSet::new() } else { self.rank(Clock::wall()) }
+    fn rank_if_synced(&self) -> BTreeSet<PodKey> {
+        if self.has_failing_watch() { BTreeSet::new() } else { self.rank(Clock::wall()) }
     }
 
     /// Ranks, where anything changed; the pods to look at.
     fn rank(&self, now: Timestamp) -> BTreeSet<PodKey> {
         let everything = self.remembered.everything.swap(false, Ordering::Relaxed);
-        let (look, took) = self.costs.look(now);
-        let Look { ranked, mut pods, stances, steered } = look;
+        let (look, took) = self.costs.reconcile(now);
+        let ReconcileOutcome { ranked, mut pods, stand_downs, steered } = look;
         let seconds = took.as_secs_f64();
         let stood_down = self.costs.read(|cluster| {
             if everything {
-                pods = cluster.asking();
+                pods = cluster.pending_writes();
             }
             // Of a pod that is gone nothing is remembered.
             let mut removals = self.remembered.removals.lock();
@@ -191,12 +196,12 @@ impl Loop {
                 self.costs.read(|cluster| metrics.cost_nodes(&groups(cluster)));
             }
             metrics.cost_stood_down(stood_down.0, stood_down.1);
-            self.tell_order(now);
+            self.report_order(now);
             for steered in &steered {
-                self.tell_steered(steered);
+                self.report_steered(steered);
             }
-            for stance in &stances {
-                self.tell_stance(stance);
+            for stance in &stand_downs {
+                self.report_stand_down(stance);
             }
         }
         pods.into_iter().map(|(namespace, name)| PodKey::new(&namespace, &name)).collect()
@@ -205,13 +210,13 @@ impl Loop {
     /// On how many nodes these pods are.
     fn nodes_of(&self, pods: &BTreeSet<PodName>) -> usize {
         self.costs.read(|cluster| {
-            let known = pods.iter().filter_map(|(namespace, name)| cluster.asked_of(namespace, name));
+            let known = pods.iter().filter_map(|(namespace, name)| cluster.pending_write(namespace, name));
             known.filter_map(|(known, _)| known.pod.node.as_deref()).collect::<BTreeSet<_>>().len()
         })
     }
 
-    async fn look_at(&self, key: &PodKey) -> Option<Timestamp> {
-        if !self.asks(key) {
+    async fn reconcile_pod(&self, key: &PodKey) -> Option<Timestamp> {
+        if !self.has_pending_write(key) {
             self.written.forget(key);
             self.remembered.failures.forget(key);
             return None;
@@ -220,18 +225,18 @@ impl Loop {
             return later(pause);
         }
         self.rate.take().await;
-        if self.is_blind() {
+        if self.has_failing_watch() {
             // What it would be decided on is old. Once everything can be seen again, everything is looked at.
-            self.touch_all();
+            self.enqueue_all();
             return None;
         }
         let now = Clock::wall();
         let mut removals = self.removals_of(key);
         // Decided only now: what had to wait for its turn may have changed.
         let plan = self.costs.read(|cluster| {
-            let (known, desired) = cluster.asked_of(&key.namespace, &key.name)?;
+            let (known, desired) = cluster.pending_write(&key.namespace, &key.name)?;
             let version = (known.pod.uid.to_string(), known.resource_version.to_string());
-            if self.written.is_awaited(key, std::iter::once(version)) {
+            if self.written.is_cache_stale(key, std::iter::once(version)) {
                 return Some(Err(RETRY));
             }
             if removals.0 != known.pod.uid {
@@ -269,14 +274,14 @@ impl Loop {
                 Some(pause) => later(pause),
                 None => {
                     let before = self.remembered.failures.add(key);
-                    Some(work::pod_failed(key, "deletion cost", &error, before, now))
+                    Some(queue::pod_failed(key, "deletion cost", &error, before, now))
                 }
             },
         }
     }
 
-    fn asks(&self, key: &PodKey) -> bool {
-        self.costs.read(|cluster| cluster.asked_of(&key.namespace, &key.name).is_some())
+    fn has_pending_write(&self, key: &PodKey) -> bool {
+        self.costs.read(|cluster| cluster.pending_write(&key.namespace, &key.name).is_some())
     }
 
     fn removals_of(&self, key: &PodKey) -> (Arc<str>, Removals) {
@@ -289,7 +294,7 @@ fn later(pause: Duration) -> Option<Timestamp> {
     Clock::wall().saturating_add(SignedDuration::try_from(pause).ok()?).ok()
 }
 
-impl Work for Loop {
+impl Reconciler for Controller {
     type Key = PodKey;
 
     async fn changed(&self) {
@@ -298,7 +303,7 @@ impl Work for Loop {
             Some(due) => due,
             None => {
                 let now = Clock::wall();
-                let next = self.costs.read(|cluster| cluster.next_look(now));
+                let next = self.costs.read(|cluster| cluster.next_reconcile(now));
                 let pause = Duration::try_from(next.duration_since(now)).unwrap_or_default();
                 tokio::select! {
                     () = self.costs.changed() => {}
@@ -314,27 +319,27 @@ impl Work for Loop {
     fn take(&self) -> BTreeSet<PodKey> {
         let now = Instant::now();
         let mut looks = self.remembered.looks.lock();
-        if looks.are_gathering(now) && !self.remembered.everything.load(Ordering::Relaxed) {
+        if looks.is_debouncing(now) && !self.remembered.everything.load(Ordering::Relaxed) {
             return BTreeSet::new();
         }
-        *looks = Looks { last: Some(now), due: None };
+        *looks = RankingSchedule { last: Some(now), due: None };
         drop(looks);
-        self.take_now()
+        self.rank_if_synced()
     }
 
-    fn touch_all(&self) {
+    fn enqueue_all(&self) {
         self.remembered.everything.store(true, Ordering::Relaxed);
     }
 
-    async fn look(&self, key: &PodKey) -> Option<Timestamp> {
-        self.look_at(key).await
+    async fn reconcile(&self, key: &PodKey) -> Option<Timestamp> {
+        self.reconcile_pod(key).await
     }
 
     /// A value that is too low sends a pod first that ought to stay; one that is too high only misses a chance.
     fn is_urgent(&self, key: &PodKey) -> bool {
         self.costs.read(|cluster| {
-            let asked = cluster.asked_of(&key.namespace, &key.name);
-            asked.is_some_and(|(known, desired)| desired.is_none_or(|value| value > known.pod.standing.effective()))
+            let asked = cluster.pending_write(&key.namespace, &key.name);
+            asked.is_some_and(|(known, desired)| desired.is_none_or(|value| value > known.pod.cost_owner.effective()))
         })
     }
 
@@ -350,7 +355,7 @@ impl Work for Loop {
             self.remembered.denials.clear();
             self.remembered.failures.clear();
             self.remembered.removals.lock().clear();
-            *self.remembered.told.lock() = Told::default();
+            *self.remembered.told.lock() = LastReported::default();
             self.shared.metrics.no_costs();
         }
     }

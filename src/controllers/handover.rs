@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use belay_decide::action::{Action, Event, Reference};
-use belay_decide::handover::close::ClosePod;
+use belay_decide::handover::live::LivePod;
 use belay_decide::handover::plan::Input;
 use belay_decide::handover::{Plan, Workload, reconcile, scale};
 use belay_decide::view::WorkloadKind;
@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use self::copies::Copies;
 use self::refusals::Refusals;
 use super::Shared;
-use super::work::{self, RETRY, Work, Written};
+use super::queue::{self, RETRY, Reconciler, Written};
 use crate::cluster::apply::{ApplyError, bounded};
 use crate::cluster::cache::index::WorkloadKey;
 use crate::cluster::clock::Clock;
@@ -34,7 +34,7 @@ use crate::cluster::project::cost::LeftOut;
 use crate::cluster::watch::subset::PodSubset;
 
 /// What the loop works with.
-pub struct Loop {
+pub struct Controller {
     /// What it has in common with others.
     shared: Shared,
     /// What was written and not yet seen again.
@@ -73,7 +73,7 @@ struct Decided {
     numbers: Vec<(String, String)>,
 }
 
-impl Loop {
+impl Controller {
     /// A loop that has looked at nothing yet.
     pub fn new(shared: Shared, left_out: LeftOut) -> Self {
         Self { shared, written: Written::default(), left_out, refusals: Refusals::default(), copies: Copies::default() }
@@ -82,13 +82,13 @@ impl Loop {
     /// Runs until `stop`, then ends what it is at.
     pub async fn run(self, stop: CancellationToken) {
         let (leadership, health) = (Arc::clone(&self.shared.leadership), self.shared.health.clone());
-        work::run(self, &leadership, &health, stop).await;
+        queue::run(self, &leadership, &health, stop).await;
     }
 
     /// Looks at one workload; when to look again.
-    async fn look_at(&self, key: &WorkloadKey) -> Option<Timestamp> {
+    async fn reconcile_workload(&self, key: &WorkloadKey) -> Option<Timestamp> {
         let now = Clock::wall();
-        if self.is_out_of_sight(key) {
+        if self.is_unwatched(key) {
             return None;
         }
         let Some(first) = self.decide(key, None, now) else {
@@ -101,15 +101,15 @@ impl Loop {
         let mut plan = first.plan;
         let mut retry = None;
         if let Some(pods) = first.pods {
-            match self.look_closer(key, &pods, now).await {
-                Ok(close) => match self.decide(key, Some(&close), now) {
+            match self.read_live_pods(key, &pods, now).await {
+                Ok(live) => match self.decide(key, Some(&live), now) {
                     // Decided on nothing that is older than what was read, nor on what has changed since.
                     Some(second) if second.numbers == first.numbers => plan = second.plan,
                     _ => retry = now.saturating_add(RETRY).ok(),
                 },
                 Err(error) => {
                     tracing::warn!(workload = %key, %error, "pods not read for a close look, trying again");
-                    retry = Some(work::again(&error, now));
+                    retry = Some(queue::again(&error, now));
                 }
             }
         }
@@ -118,14 +118,14 @@ impl Loop {
     }
 
     /// A Rollout that cannot be seen is not gone. It is looked at when it is seen; the webhook keeps its deadlines.
-    fn is_out_of_sight(&self, key: &WorkloadKey) -> bool {
-        let mut unseen = self.shared.health.iter().filter(|health| health.is_passed_over());
+    fn is_unwatched(&self, key: &WorkloadKey) -> bool {
+        let mut unseen = self.shared.health.iter().filter(|health| health.is_skipped());
         unseen.any(|health| *health.what == project::rollout::kind().to_string())
             && key.name.starts_with(&*WorkloadKind::Rollout.qualified(""))
     }
 
     /// What is to be done; absent where the workload is not being handed over.
-    fn decide(&self, key: &WorkloadKey, close: Option<&[ClosePod]>, now: Timestamp) -> Option<Decided> {
+    fn decide(&self, key: &WorkloadKey, live: Option<&[LivePod]>, now: Timestamp) -> Option<Decided> {
         let settings = self.shared.settings.load();
         let leftover = self.shared.index.leftover(key);
         self.shared.index.workload(key, &settings.default_policy, |workload, protection, holds| {
@@ -136,7 +136,7 @@ impl Loop {
             let owned = |(uid, version): (&String, &String)| (uid.clone(), version.clone());
             let numbers: Vec<_> = deployment.into_iter().chain(autoscaler).map(owned).collect();
             let of_holds = holds.iter().map(|(hold, _)| owned((&hold.uid, &hold.resource_version)));
-            if self.written.is_awaited(key, of_holds.chain(numbers.iter().cloned())) {
+            if self.written.is_cache_stale(key, of_holds.chain(numbers.iter().cloned())) {
                 let plan = Plan { wake_at: now.saturating_add(RETRY).ok(), ..Plan::default() };
                 return Decided { plan, pods: None, numbers };
             }
@@ -144,22 +144,27 @@ impl Loop {
             let protection = protection.filter(|_| acts);
             let (refused, rules) = (self.refusals.of(key), &settings.handovers);
             let refused = refused.as_deref();
-            let mut plan = reconcile(&Input { workload, protection, holds, close, refused, rules, now });
+            let mut plan = reconcile(&Input { workload, protection, holds, live, refused, rules, now });
             // Seen at two moments: by the second there may be a Deployment.
             if let Some(autoscaler) = leftover.as_ref().filter(|_| workload.is_none()) {
                 plan.sequences.push(scale::leftover(autoscaler));
             }
-            let pods = workload.filter(|_| plan.look_closer).map(PodsOf::new);
+            let pods = workload.filter(|_| plan.needs_live_pods).map(PodsOf::new);
             Decided { plan, pods, numbers }
         })
     }
 
     /// Reads the workload's pods from the API.
-    async fn look_closer(&self, key: &WorkloadKey, pods: &PodsOf, now: Timestamp) -> Result<Vec<ClosePod>, ApplyError> {
+    async fn read_live_pods(
+        &self,
+        key: &WorkloadKey,
+        pods: &PodsOf,
+        now: Timestamp,
+    ) -> Result<Vec<LivePod>, ApplyError> {
         let api: Api<PodSubset> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         let selected = ListParams::default().labels(&pods.selector);
         let found = bounded(format!("the pods of Deployment {key}"), api.list(&selected)).await?;
-        let found = found.items.iter().map(|pod| project::cost::close_pod(pod, &self.left_out, now));
+        let found = found.items.iter().map(|pod| project::cost::live_pod(pod, &self.left_out, now));
         // Another workload's labels may match as well.
         Ok(found.filter(|pod| pod.pod.set.as_ref().is_some_and(|set| pods.sets.contains(set))).collect())
     }
@@ -174,7 +179,7 @@ impl Loop {
                 Ok(()) => {
                     self.refusals.succeeded(key, sequence);
                     self.copies.succeeded(key, sequence);
-                    self.tell(key, sequence, now);
+                    self.log_decision(key, sequence, now);
                 }
                 Err(error) => {
                     if error.is_benign() {
@@ -184,18 +189,18 @@ impl Loop {
                     }
                     let news = self.refusals.failed(key, sequence, &error);
                     if let Some(why) = &news {
-                        self.tell_refusal(key, sequence, why);
+                        self.report_refusal(key, sequence, why);
                     }
                     // The holds are to say so at once.
                     let again = if news.is_some() { now.saturating_add(RETRY).ok() } else { None };
-                    wake = wake.into_iter().chain([again.unwrap_or_else(|| work::again(&error, now))]).min();
+                    wake = wake.into_iter().chain([again.unwrap_or_else(|| queue::again(&error, now))]).min();
                 }
             }
         }
         wake
     }
 
-    fn tell_refusal(&self, key: &WorkloadKey, sequence: &[Action], why: &str) {
+    fn report_refusal(&self, key: &WorkloadKey, sequence: &[Action], why: &str) {
         let default = &self.shared.settings.load().default_policy;
         let regarding =
             self.shared.index.deployment(key, default, |selected, _, _| Reference::workload(selected.deployment));
@@ -204,7 +209,7 @@ impl Loop {
         } else {
             ("SurgeRefused", "Surge", "number of replicas")
         };
-        self.shared.applier.tell(&Event {
+        self.shared.applier.publish_event(&Event {
             namespace: key.namespace.to_string(),
             regarding: regarding.unwrap_or_else(|| Reference::deployment(&key.name, "")),
             related: None,
@@ -216,7 +221,7 @@ impl Loop {
     }
 
     /// One log line for each decision that changed something.
-    fn tell(&self, key: &WorkloadKey, sequence: &[Action], now: Timestamp) {
+    fn log_decision(&self, key: &WorkloadKey, sequence: &[Action], now: Timestamp) {
         for action in sequence {
             match action {
                 Action::UpdateHold { hold, status }
@@ -231,12 +236,12 @@ impl Loop {
                 Action::PatchTemplate { slot, .. } => {
                     tracing::info!(workload = %key, slot = slot.as_deref().unwrap_or("none"), "pod template patched");
                 }
-                Action::Surge { governor, object, number, record: Some(record), .. } => {
-                    let (kind, surge) = (governor.kind(), record.surge);
+                Action::Surge { scaler_kind, object, number, record: Some(record), .. } => {
+                    let (kind, surge) = (scaler_kind.kind(), record.surge);
                     tracing::info!(workload = %key, kind, object = %object.name, number, surge, "replicas set for a handover");
                 }
-                Action::Surge { governor, object, number, record: None, .. } => {
-                    let kind = governor.kind();
+                Action::Surge { scaler_kind, object, number, record: None, .. } => {
+                    let kind = scaler_kind.kind();
                     tracing::info!(workload = %key, kind, object = %object.name, number, "replicas put back");
                 }
                 Action::Scale { replicas, .. } => {
@@ -257,7 +262,7 @@ impl Loop {
     }
 }
 
-impl Work for Loop {
+impl Reconciler for Controller {
     type Key = WorkloadKey;
 
     async fn changed(&self) {
@@ -268,12 +273,12 @@ impl Work for Loop {
         self.shared.dirty.take_workloads()
     }
 
-    fn touch_all(&self) {
-        self.shared.index.touch_workloads_with_holds();
+    fn enqueue_all(&self) {
+        self.shared.index.enqueue_workloads_with_holds();
     }
 
-    async fn look(&self, key: &WorkloadKey) -> Option<Timestamp> {
-        self.look_at(key).await
+    async fn reconcile(&self, key: &WorkloadKey) -> Option<Timestamp> {
+        self.reconcile_workload(key).await
     }
 
     fn observe(&self, leading: bool) {

@@ -8,11 +8,11 @@ use crate::config::Config;
 
 /// Runs until `stop`.
 pub async fn run(shared: Shared, config: Config, own_pod: OwnPod, stop: CancellationToken) {
-    stop.run_until_cancelled(tell(&shared, &config, &own_pod)).await;
+    stop.run_until_cancelled(report(&shared, &config, &own_pod)).await;
     stop.cancelled().await;
 }
 
-async fn tell(shared: &Shared, config: &Config, own_pod: &OwnPod) {
+async fn report(shared: &Shared, config: &Config, own_pod: &OwnPod) {
     if shared.leadership.changes().wait_for(|leads| *leads).await.is_err() {
         return;
     }
@@ -22,6 +22,11 @@ async fn tell(shared: &Shared, config: &Config, own_pod: &OwnPod) {
     }
     for mistake in config.mistakes(&schemas) {
         tracing::warn!(%mistake, "the configuration has a mistake, and is used as it is");
-        shared.applier.tell_news(&own_pod.event(true, "ConfigurationMistake", "Check", mistake.to_string()));
+        shared.applier.publish_distinct_event(&own_pod.event(
+            true,
+            "ConfigurationMistake",
+            "Check",
+            mistake.to_string(),
+        ));
     }
 }

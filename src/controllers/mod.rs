@@ -4,15 +4,15 @@ pub mod busy;
 pub mod busy_pods;
 pub mod certificates;
 pub mod costs;
+pub mod eviction_requests;
 pub mod execute;
 pub mod handover;
 pub mod mistakes;
 pub mod plan;
 pub mod policies;
 pub mod probe;
-pub mod requests;
+pub mod queue;
 pub mod standby;
-pub mod work;
 
 use std::sync::Arc;
 

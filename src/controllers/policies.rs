@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Shared;
 use crate::api;
-use crate::cluster::apply::{ApplyError, as_belay};
+use crate::cluster::apply::{ApplyError, belay_patch_params};
 use crate::cluster::cache::index::{PolicyState, Target};
 use crate::cluster::clock::Clock;
 use crate::cluster::watch::synced;
@@ -31,7 +31,7 @@ const RETRY: Duration = Duration::from_secs(5);
 const FAR: Duration = Duration::from_hours(24 * 365);
 
 /// What the loop works with.
-pub struct Loop {
+pub struct Controller {
     /// What it has in common with others.
     pub shared: Shared,
 }
@@ -44,7 +44,7 @@ struct Update {
     status: api::HandoverPolicyStatus,
 }
 
-impl Loop {
+impl Controller {
     /// Runs until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         let mut leadership = self.shared.leadership.changes();
@@ -61,7 +61,7 @@ impl Loop {
                 () = tokio::time::sleep_until(retry) => {}
                 _ = leadership.changed() => {
                     if *leadership.borrow_and_update() {
-                        self.shared.index.touch_policies();
+                        self.shared.index.enqueue_policies();
                     }
                 }
                 () = stop.cancelled() => return,
@@ -79,7 +79,7 @@ impl Loop {
                 if stop.is_cancelled() {
                     return;
                 }
-                self.tell_mistakes(&namespace, &mut told);
+                self.report_mistakes(&namespace, &mut told);
                 if !self.namespace(&namespace).await {
                     again.insert(namespace);
                     retry_at = Instant::now() + RETRY;
@@ -89,10 +89,10 @@ impl Loop {
     }
 
     /// Tells of each annotation that protects nothing, once.
-    fn tell_mistakes(&self, namespace: &str, told: &mut BTreeMap<Box<str>, Vec<(Reference, String)>>) {
+    fn report_mistakes(&self, namespace: &str, told: &mut BTreeMap<Box<str>, Vec<(Reference, String)>>) {
         let (before, mistakes) = (told.remove(namespace).unwrap_or_default(), self.shared.index.mistakes(namespace));
         for (regarding, note) in mistakes.iter().filter(|mistake| !before.contains(mistake)).cloned() {
-            self.shared.applier.tell_news(&Event {
+            self.shared.applier.publish_distinct_event(&Event {
                 namespace: namespace.to_owned(),
                 regarding,
                 related: None,
@@ -138,7 +138,7 @@ impl Loop {
             "metadata": { "uid": update.uid, "resourceVersion": update.resource_version },
             "status": update.status,
         }));
-        let params = as_belay();
+        let params = belay_patch_params();
         let object = format!("HandoverPolicy {namespace}/{}", update.name);
         let write = api.patch_status(&update.name, &params, &patch);
         self.shared.applier.write("HandoverPolicyStatus", object, write).await.map(drop)

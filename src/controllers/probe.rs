@@ -7,7 +7,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use belay_decide::probe::{Memory, News, Verdict};
+use belay_decide::probe::{Memory, Transition, Verdict};
 use tokio_util::sync::CancellationToken;
 
 use super::OwnPod;
@@ -22,7 +22,7 @@ use crate::metrics::Metrics;
 const ASK_AGAIN: Duration = Duration::from_secs(10);
 
 /// What the loop works with.
-pub struct Loop {
+pub struct Controller {
     /// What asks.
     pub prober: Prober,
     /// How often.
@@ -41,7 +41,7 @@ pub struct Loop {
     pub unread: Option<String>,
 }
 
-impl Loop {
+impl Controller {
     /// Runs until `stop`.
     pub async fn run(mut self, stop: CancellationToken) {
         let mut leadership = self.leadership.changes();
@@ -76,24 +76,24 @@ impl Loop {
                 self.unread = unread;
             }
             self.metrics.probed(verdict.result(), verdict.is_reached(), Clock::wall());
-            if let Some(news) = self.memory.follow(&verdict) {
-                self.tell(news, &verdict);
+            if let Some(news) = self.memory.observe(&verdict) {
+                self.report(news, &verdict);
             }
         }
         if verdict.is_reached() == Some(true) { self.interval } else { self.interval.min(ASK_AGAIN) }
     }
 
-    fn tell(&self, news: News, verdict: &Verdict) {
+    fn report(&self, news: Transition, verdict: &Verdict) {
         let (warning, reason) = match news {
-            News::Lost => {
+            Transition::Lost => {
                 tracing::warn!(why = %verdict, "the API server does not reach the webhook");
                 (true, "WebhookNotReached")
             }
-            News::Back => {
+            Transition::Back => {
                 tracing::info!("the API server reaches the webhook again");
                 (false, "WebhookReached")
             }
-            News::Unknown => {
+            Transition::Unknown => {
                 // Where the API server is away an Event would not arrive either.
                 tracing::warn!(error = %verdict, "cannot ask whether the API server reaches the webhook, trying again");
                 return;
@@ -103,6 +103,6 @@ impl Loop {
             Verdict::NotReached(miss) => format!("The API server does not reach the webhook: {miss}"),
             _ => "The API server reaches the webhook again".to_owned(),
         };
-        self.applier.tell_news(&self.own_pod.event(warning, reason, "Probe", note));
+        self.applier.publish_distinct_event(&self.own_pod.event(warning, reason, "Probe", note));
     }
 }

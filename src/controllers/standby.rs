@@ -46,12 +46,12 @@ fn replica(pod: &PodSubset) -> Replica {
 }
 
 /// What the loop works with.
-pub struct Loop {
+pub struct Controller {
     shared: Shared,
     replicas: watch::Receiver<BTreeMap<String, Replica>>,
 }
 
-impl Loop {
+impl Controller {
     /// Begins to watch the pods of this namespace that the selector matches.
     pub fn new(shared: Shared, watches: &Watches, namespace: &str, selector: &str) -> Self {
         let (sender, replicas) = watch::channel(BTreeMap::new());

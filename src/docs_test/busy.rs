@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::iter::successors;
 
-use belay_decide::busy::hints::{BUSY_SINCE, Told, desired, keys};
+use belay_decide::busy::hints::{BUSY_SINCE, HintState, desired, keys};
 use belay_decide::busy::{AutoscalerHint, HintSwitches, State};
 use belay_decide::evictors::{Evictor, User, known};
 use belay_decide::ownership::{Key, MANAGED_ANNOTATION};
@@ -124,8 +124,8 @@ fn every_hint_has_a_row_with_its_values() {
     };
     let page = read(PAGE);
     let now = Timestamp::UNIX_EPOCH;
-    let (free, _) = desired(&on, Told::Free, now);
-    let (busy, _) = desired(&on, Told::Busy(now), now);
+    let (free, _) = desired(&on, HintState::Free, now);
+    let (busy, _) = desired(&on, HintState::Busy(now), now);
     let cell = |key: &Key, value: &Option<String>| match value {
         None => "absent".to_owned(),
         Some(_) if key.name() == BUSY_SINCE => "a time".to_owned(),
@@ -144,7 +144,7 @@ fn every_hint_has_a_row_with_its_values() {
     assert_documented(PAGE, [MANAGED_ANNOTATION]);
     let (later, _) = desired(
         &HintSwitches { cluster_autoscaler: AutoscalerHint::OnCompletion, ..on },
-        Told::Busy(now),
+        HintState::Busy(now),
         now + jiff::SignedDuration::from_hours(1),
     );
     let later: BTreeSet<_> = later.values().flatten().map(|value| format!("\"{value}\"")).collect();

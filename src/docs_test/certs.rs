@@ -4,7 +4,7 @@ use std::iter::successors;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use webhook_certs::plan::{Awaited, Fact, SETTLE, Step};
+use webhook_certs::plan::{BundleStatus, SETTLE, Step, WaitReason};
 use webhook_certs::{given, leaf};
 
 use super::{assert_documented, read};
@@ -18,11 +18,11 @@ fn steps() -> Vec<Step> {
     let all = successors(Some(Step::Create { keep: Vec::new() }), |last| match last {
         Step::Create { .. } => Some(Step::Adopt { keep: Vec::new() }),
         Step::Adopt { .. } => Some(Step::Publish),
-        Step::Publish => Some(Step::Record(Fact::AllHold)),
+        Step::Publish => Some(Step::Record(BundleStatus::AllHold)),
         Step::Record(_) => Some(Step::Activate),
         Step::Activate => Some(Step::Retire),
         Step::Retire => Some(Step::PatchBundles { ca_bundle: Vec::new(), targets: Vec::new() }),
-        Step::PatchBundles { .. } => Some(Step::Wait { until: Timestamp::MAX, reason: Awaited::Renewal }),
+        Step::PatchBundles { .. } => Some(Step::Wait { until: Timestamp::MAX, reason: WaitReason::Renewal }),
         Step::Wait { .. } => None,
     });
     all.filter(|step| !matches!(step, Step::Wait { .. })).collect()

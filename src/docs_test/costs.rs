@@ -7,7 +7,7 @@ use std::path::Path;
 use belay_core::node_pool;
 use belay_decide::cost::view::{LOWEST_PRIORITY, MOST_NODES};
 use belay_decide::cost::{BOUND, COST_ANNOTATION, Group, Keep, PodHold, Protection, Withheld};
-use belay_decide::doom::SIGNALS;
+use belay_decide::node_removal::SIGNALS;
 use belay_decide::ownership::MANAGED_ANNOTATION;
 use serde_json::Value;
 
@@ -21,7 +21,7 @@ const PAGE: &str = "docs/deletion-cost.md";
 const EXPLAIN: &str = "src/cli/explain/node.rs";
 
 /// Where Events are made.
-const TELLERS: [&str; 3] = ["src/controllers/costs.rs", "src/controllers/costs/tell.rs", "decide/src/cost/write.rs"];
+const TELLERS: [&str; 3] = ["src/controllers/costs.rs", "src/controllers/costs/events.rs", "decide/src/cost/write.rs"];
 
 /// The page's text in one line, since sentences go on in the next one.
 fn page() -> String {
@@ -239,8 +239,8 @@ fn constant(file: &str, name: &str) -> i64 {
 #[test]
 fn every_constant_that_the_page_names_is_the_programs() {
     const CODE: &str = "decide/src/cost/code.rs";
-    const RIVALS: &str = "decide/src/cost/cluster/rivals.rs";
-    const TELL: &str = "src/controllers/costs/tell.rs";
+    const RIVALS: &str = "decide/src/cost/cluster/other_writers.rs";
+    const TELL: &str = "src/controllers/costs/events.rs";
     let ranks = constant(CODE, "RANKS");
     assert!(read(CODE).contains("const TALL: i32 = BOUND - (1 << 17);"), "{CODE}: TALL is reckoned otherwise");
     let tiers = (i64::from(BOUND) - (1 << 17)) / ranks - 1;
@@ -259,7 +259,7 @@ fn every_constant_that_the_page_names_is_the_programs() {
         ("MOST_DOUBLINGS", format!("up to {} times the first", 1 << constant(RIVALS, "MOST_DOUBLINGS"))),
         ("REMOVALS", format!("the {} time within an hour", ordinal(constant("decide/src/ownership.rs", "REMOVALS")))),
         ("NAMED", format!("the first {}", in_words(constant(TELL, "NAMED")))),
-        ("PATIENCE", format!("within 0.{} s", constant("src/webhook/live.rs", "PATIENCE") / 100)),
+        ("READ_TIMEOUT", format!("within 0.{} s", constant("src/cluster/live/pods.rs", "READ_TIMEOUT") / 100)),
     ];
     let page = page();
     let missing: Vec<_> = table.iter().filter(|(_, words)| !page.contains(words)).collect();

@@ -5,7 +5,7 @@ use belay_simulate::Reason;
 use super::assert_documented;
 
 fn is_of_plans(reason: Reason) -> bool {
-    reason != Reason::SchedulingGates && !reason.is_of_the_unpredictable()
+    reason != Reason::SchedulingGates && !reason.is_unpredictable()
 }
 
 #[test]

@@ -2,29 +2,31 @@
 
 use std::iter::successors;
 
-use belay_decide::probe::{ANNOTATION, CANARY_ENTRY, EVICTION_ENTRY, Miss, POD, Verdict};
+use belay_decide::probe::{ANNOTATION, CANARY_ENTRY, EVICTION_ENTRY, NotReachedReason, POD, Verdict};
 
 use super::busy::words;
 use super::{OPERATIONS_PAGE, assert_documented};
 
 /// All of them: each arm gives the next one.
-fn misses() -> Vec<Miss> {
-    let all = successors(Some(Miss::NoConfiguration), |last| match last {
-        Miss::NoConfiguration => Some(Miss::NoEvictionEntry),
-        Miss::NoEvictionEntry => Some(Miss::NoCanaryEntry),
-        Miss::NoCanaryEntry => Some(Miss::LeadsElsewhere { to: String::new(), expected: String::new() }),
-        Miss::LeadsElsewhere { .. } => Some(Miss::NoAuthority),
-        Miss::NoAuthority => Some(Miss::OtherAuthority),
-        Miss::OtherAuthority => Some(Miss::Silent),
-        Miss::Silent => Some(Miss::Unserved { warning: String::new() }),
-        Miss::Unserved { .. } => None,
+fn misses() -> Vec<NotReachedReason> {
+    let all = successors(Some(NotReachedReason::NoConfiguration), |last| match last {
+        NotReachedReason::NoConfiguration => Some(NotReachedReason::NoEvictionEntry),
+        NotReachedReason::NoEvictionEntry => Some(NotReachedReason::NoCanaryEntry),
+        NotReachedReason::NoCanaryEntry => {
+            Some(NotReachedReason::LeadsElsewhere { to: String::new(), expected: String::new() })
+        }
+        NotReachedReason::LeadsElsewhere { .. } => Some(NotReachedReason::NoAuthority),
+        NotReachedReason::NoAuthority => Some(NotReachedReason::OtherAuthority),
+        NotReachedReason::OtherAuthority => Some(NotReachedReason::Silent),
+        NotReachedReason::Silent => Some(NotReachedReason::Unserved { warning: String::new() }),
+        NotReachedReason::Unserved { .. } => None,
     });
     all.collect()
 }
 
 fn verdicts() -> Vec<Verdict> {
     let all = successors(Some(Verdict::Reached { replica: String::new() }), |last| match last {
-        Verdict::Reached { .. } => Some(Verdict::NotReached(Miss::Silent)),
+        Verdict::Reached { .. } => Some(Verdict::NotReached(NotReachedReason::Silent)),
         Verdict::NotReached(_) => Some(Verdict::Refused { message: String::new() }),
         Verdict::Refused { .. } => Some(Verdict::Unreachable { message: String::new() }),
         Verdict::Unreachable { .. } => None,
@@ -35,7 +37,7 @@ fn verdicts() -> Vec<Verdict> {
 #[test]
 fn every_finding_of_a_probe_and_its_reason_is_explained() {
     assert_documented(OPERATIONS_PAGE, verdicts().iter().map(Verdict::result));
-    assert_documented(OPERATIONS_PAGE, misses().iter().map(Miss::reason));
+    assert_documented(OPERATIONS_PAGE, misses().iter().map(NotReachedReason::reason));
     assert_documented(OPERATIONS_PAGE, [ANNOTATION, CANARY_ENTRY, EVICTION_ENTRY, POD]);
 }
 

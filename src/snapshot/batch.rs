@@ -5,8 +5,8 @@ use std::panic::resume_unwind;
 use std::thread;
 
 use super::decode::{Syntax, decode};
-use super::error::Trouble;
-use super::kinds::As;
+use super::error::LineError;
+use super::kinds::ReadAs;
 use super::manifests::Manifest;
 use super::store::Entry;
 use super::{Configuration, Header};
@@ -16,7 +16,7 @@ const FULL: usize = 8 << 20;
 
 /// An object as it is kept.
 #[derive(Debug)]
-pub(super) enum Kept {
+pub(super) enum Decoded {
     Object(Entry),
     Manifest(Manifest),
     Configuration(Configuration),
@@ -35,12 +35,12 @@ struct Item {
     begin: usize,
     end: usize,
     syntax: Syntax,
-    read_as: As,
+    read_as: ReadAs,
     line: u64,
 }
 
 impl Batch {
-    pub(super) fn add(&mut self, text: &str, syntax: Syntax, read_as: As, line: u64) {
+    pub(super) fn add(&mut self, text: &str, syntax: Syntax, read_as: ReadAs, line: u64) {
         let begin = self.text.len();
         self.text.push_str(text);
         self.items.push(Item { begin, end: self.text.len(), syntax, read_as, line });
@@ -51,7 +51,7 @@ impl Batch {
     }
 
     /// Reads all, and gives them in the order in which they came, or what is wrong with the first that is.
-    pub(super) fn read(&mut self) -> Result<Vec<Kept>, Trouble> {
+    pub(super) fn read(&mut self) -> Result<Vec<Decoded>, LineError> {
         let cores =
             if self.text.len() < FULL / 8 { 1 } else { thread::available_parallelism().map_or(1, NonZero::get) };
         let text = self.text.as_str();
@@ -77,7 +77,7 @@ impl Batch {
     }
 }
 
-fn read_part(text: &str, items: &[Item]) -> Result<Vec<Kept>, Trouble> {
+fn read_part(text: &str, items: &[Item]) -> Result<Vec<Decoded>, LineError> {
     let read = |item: &Item| {
         let text = text.get(item.begin..item.end).unwrap_or_default();
         keep(text, item.syntax, item.read_as, item.line).transpose()
@@ -86,17 +86,17 @@ fn read_part(text: &str, items: &[Item]) -> Result<Vec<Kept>, Trouble> {
 }
 
 /// Reads an object; nothing where it is none that is read.
-pub(super) fn keep(text: &str, syntax: Syntax, read_as: As, line: u64) -> Result<Option<Kept>, Trouble> {
+pub(super) fn keep(text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<Option<Decoded>, LineError> {
     use super::decode::Found::{Configuration, Header, Manifest, Object};
-    let found = decode(text, syntax, read_as).map_err(|(inner, cause)| Trouble::at(line + inner - 1, cause))?;
+    let found = decode(text, syntax, read_as).map_err(|(inner, cause)| LineError::at(line + inner - 1, cause))?;
     Ok(match found {
         Some(Object(object)) => {
-            let entry = Entry::of(&object).map_err(|cause| Trouble::at(line, cause))?;
-            Some(Kept::Object(entry))
+            let entry = Entry::of(&object).map_err(|cause| LineError::at(line, cause))?;
+            Some(Decoded::Object(entry))
         }
-        Some(Configuration(configuration)) => Some(Kept::Configuration(configuration)),
-        Some(Manifest(manifest)) => Some(Kept::Manifest(manifest)),
-        Some(Header(header)) => Some(Kept::Header(header)),
+        Some(Configuration(configuration)) => Some(Decoded::Configuration(configuration)),
+        Some(Manifest(manifest)) => Some(Decoded::Manifest(manifest)),
+        Some(Header(header)) => Some(Decoded::Header(header)),
         None => None,
     })
 }

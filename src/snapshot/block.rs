@@ -1,16 +1,16 @@
 //! YAML documents by indentation. Only where objects begin and end is found out here, by the indentation alone.
 
-use super::beside;
+use super::collector::{Collector, List};
 use super::decode::{Syntax, type_of};
 use super::documents::LOG;
-use super::error::{Cause, Trouble};
-use super::gather::{Gathering, List};
+use super::error::{Cause, LineError};
 use super::kinds::TypeMeta;
 use super::plain::belongs;
+use super::stray_lines;
 use super::text::Text;
 
 /// Reads the document that begins on this line.
-pub(super) fn document(text: &mut Text<'_>, gathering: &mut Gathering) -> Result<(), Trouble> {
+pub(super) fn document(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
     let mut base = 0;
     while text.byte(base)? == Some(b' ') {
         base += 1;
@@ -25,8 +25,8 @@ pub(super) fn document(text: &mut Text<'_>, gathering: &mut Gathering) -> Result
         let end = text.line_end(at)?;
         let line = text.rest()[at..end].trim_ascii_end();
         let entry = line.get(base..).unwrap_or_default();
-        if let Some(cause) = beside::problem(entry) {
-            return Err(Trouble::at(text.line_at(at), cause));
+        if let Some(cause) = stray_lines::problem(entry) {
+            return Err(LineError::at(text.line_at(at), cause));
         }
         if entry == b"items:" {
             return list(text, gathering, base, (at, end));
@@ -42,10 +42,10 @@ pub(super) fn document(text: &mut Text<'_>, gathering: &mut Gathering) -> Result
 /// Reads a list whose `items:` stand on the line between these offsets.
 fn list(
     text: &mut Text<'_>,
-    gathering: &mut Gathering,
+    gathering: &mut Collector,
     base: usize,
     items_line: (usize, usize),
-) -> Result<(), Trouble> {
+) -> Result<(), LineError> {
     let (line, first) = (text.line(), first_key(text.rest()));
     let mut type_ = part_type(&text.rest()[..items_line.0], line)?;
     if !type_.kind.is_empty() && !type_.kind.ends_with("List") {
@@ -68,10 +68,10 @@ fn list(
     while !is_end(text, at, first)? {
         let end = text.line_end(at)?;
         if text.rest()[at..end].trim_ascii() == b"items:" {
-            return Err(Trouble::at(text.line_at(at), Cause::SecondList));
+            return Err(LineError::at(text.line_at(at), Cause::SecondList));
         }
-        if let Some(cause) = beside::problem(text.rest()[at..end].trim_ascii_end()) {
-            return Err(Trouble::at(text.line_at(at), cause));
+        if let Some(cause) = stray_lines::problem(text.rest()[at..end].trim_ascii_end()) {
+            return Err(LineError::at(text.line_at(at), cause));
         }
         at = block_end(text, end, base + 1, true)?;
     }
@@ -83,30 +83,30 @@ fn list(
         type_.kind = rest.kind;
     }
     if type_.breaks_off() {
-        return Err(Trouble::at(text.line_at(at), Cause::BreaksOff("a list")));
+        return Err(LineError::at(text.line_at(at), Cause::BreaksOff("a list")));
     }
     text.advance(at);
     list.end(&type_)
 }
 
 /// What a part of a document says of the type.
-fn part_type(text: &[u8], line: u64) -> Result<TypeMeta, Trouble> {
+fn part_type(text: &[u8], line: u64) -> Result<TypeMeta, LineError> {
     if text.trim_ascii().is_empty() {
         return Ok(TypeMeta::default());
     }
-    let text = std::str::from_utf8(text).map_err(|_| Trouble::at(line, Cause::Encoding))?;
-    type_of(text, Syntax::Block).map_err(|wrong| Trouble::at(line + wrong.line - 1, Cause::Wrong(wrong.message)))
+    let text = std::str::from_utf8(text).map_err(|_| LineError::at(line, Cause::Encoding))?;
+    type_of(text, Syntax::Block).map_err(|wrong| LineError::at(line + wrong.line - 1, Cause::Malformed(wrong.message)))
 }
 
 /// Reads the items of a list, whose dashes stand in this column. The last of them may be one where the list ends there.
-fn items(text: &mut Text<'_>, column: usize, list: &mut List<'_>, has_more: bool) -> Result<(), Trouble> {
+fn items(text: &mut Text<'_>, column: usize, list: &mut List<'_>, has_more: bool) -> Result<(), LineError> {
     let mut item = Vec::new();
     while text.byte(column + 1)?.is_some() && is_item(text.rest(), column) {
         let line = text.line();
         let end = text.line_end(0).and_then(|end| block_end(text, end, column + 1, false));
-        let end = end.map_err(|cause| Trouble::at(line, cause))?;
+        let end = end.map_err(|cause| LineError::at(line, cause))?;
         if has_more && text.byte(end)?.is_none() {
-            return Err(Trouble::at(line, Cause::BreaksOff("an object, the last of a list")));
+            return Err(LineError::at(line, Cause::BreaksOff("an object, the last of a list")));
         }
         // Without its dash it is a document of its own.
         item.clear();

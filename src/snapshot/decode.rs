@@ -9,18 +9,18 @@ use serde::{Deserialize, Deserializer};
 use serde_json::error::Category;
 
 use super::error::Cause;
+use super::full_yaml;
 use super::header::{FORMAT, Header};
-use super::kinds::{As, TypeMeta};
+use super::kinds::{ReadAs, TypeMeta};
 use super::manifests::{Manifest, Workload};
 use super::plain;
-use super::slow;
 
 /// Of Events those count by which Karpenter says where a pod will go (`pkg/controllers/provisioning/scheduling/events.go` of
 /// Karpenter 1.15).
 pub(super) const NOMINATED: &str = "Nominated";
 
 /// By which the chart's objects are found, whatever the release is called.
-pub(super) const OURS: (&str, &str) = ("app.kubernetes.io/part-of", "belay");
+pub(super) const PART_OF_LABEL: (&str, &str) = ("app.kubernetes.io/part-of", "belay");
 
 /// The configuration's key in its ConfigMap.
 pub(super) const CONFIG_KEY: &str = "config.yaml";
@@ -60,14 +60,14 @@ pub struct Configuration {
 
 /// What is wrong with a text, in which of its lines.
 #[derive(Debug)]
-pub(super) struct Wrong {
+pub(super) struct Malformed {
     /// From 1.
     pub(super) line: u64,
     pub(super) message: String,
 }
 
 /// The type that an object says it has.
-pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Wrong> {
+pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Malformed> {
     let mut found = TypeMeta::default();
     // Reading ends with an error as soon as both are known.
     let is_whole = match syntax {
@@ -78,7 +78,7 @@ pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Wrong> {
         return Ok(found);
     }
     found = TypeMeta::default();
-    let slow = slow::read(text, Head(&mut found));
+    let slow = full_yaml::read(text, Head(&mut found));
     match slow {
         Err(wrong) if !found.is_complete() => Err(wrong),
         _ => Ok(found),
@@ -86,38 +86,38 @@ pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Wrong> {
 }
 
 /// Reads an object as what it says it is; nothing where it is not read.
-pub(super) fn decode(text: &str, syntax: Syntax, read_as: As) -> Result<Option<Found>, (u64, Cause)> {
-    let wrong = |wrong: Wrong| (wrong.line, Cause::Wrong(wrong.message));
+pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Option<Found>, (u64, Cause)> {
+    let wrong = |wrong: Malformed| (wrong.line, Cause::Malformed(wrong.message));
     match read_as {
-        As::Object(kind, mend) | As::Manifest(kind, mend) => {
+        ReadAs::Object(kind, upgrade) | ReadAs::Manifest(kind, upgrade) => {
             let mut object = read(text, syntax, kind).map_err(wrong)?;
-            if let Some(mend) = mend {
-                mend(&mut object);
+            if let Some(upgrade) = upgrade {
+                upgrade(&mut object);
             }
-            if matches!(read_as, As::Manifest(..)) {
+            if matches!(read_as, ReadAs::Manifest(..)) {
                 // Nothing can refer to one whose name is yet to be generated.
                 return Ok((!object.metadata().name.is_empty()).then_some(Found::Manifest(Manifest::Object(object))));
             }
             let counts = !matches!(&object, Object::Event(event) if event.reason != NOMINATED);
             Ok(counts.then_some(Found::Object(object)))
         }
-        As::Workload(kind) => {
+        ReadAs::Workload(kind) => {
             let workload = Workload::read(kind, text, syntax).map_err(wrong)?;
             Ok(Some(Found::Manifest(Manifest::Workload(Box::new(workload)))))
         }
-        As::ConfigMap => Ok(configuration(text, syntax).map_err(wrong)?.map(Found::Configuration)),
-        As::Header => {
+        ReadAs::ConfigMap => Ok(configuration(text, syntax).map_err(wrong)?.map(Found::Configuration)),
+        ReadAs::Header => {
             let Format { format } = read(text, syntax, of_type()).map_err(wrong)?;
             if format > FORMAT {
                 return Err((1, Cause::Newer(format)));
             }
             Ok(Some(Found::Header(read(text, syntax, of_type()).map_err(wrong)?)))
         }
-        As::Status => {
+        ReadAs::Status => {
             let Status { message } = read(text, syntax, of_type()).map_err(wrong)?;
             Err((1, Cause::Failure(message)))
         }
-        As::List | As::Other => Ok(None),
+        ReadAs::List | ReadAs::Other => Ok(None),
     }
 }
 
@@ -133,7 +133,7 @@ struct Status {
 }
 
 /// Of a ConfigMap first the labels: those of others are not looked into.
-fn configuration(text: &str, syntax: Syntax) -> Result<Option<Configuration>, Wrong> {
+fn configuration(text: &str, syntax: Syntax) -> Result<Option<Configuration>, Malformed> {
     #[derive(Deserialize)]
     struct Labelled {
         #[serde(default)]
@@ -145,7 +145,7 @@ fn configuration(text: &str, syntax: Syntax) -> Result<Option<Configuration>, Wr
         data: BTreeMap<String, String>,
     }
     let Labelled { metadata } = read(text, syntax, of_type())?;
-    if metadata.label(OURS.0) != Some(OURS.1) {
+    if metadata.label(PART_OF_LABEL.0) != Some(PART_OF_LABEL.1) {
         return Ok(None);
     }
     let Filled { mut data } = read(text, syntax, of_type())?;
@@ -162,18 +162,18 @@ pub(super) fn read<'de, S: DeserializeSeed<'de> + Copy>(
     text: &'de str,
     syntax: Syntax,
     seed: S,
-) -> Result<S::Value, Wrong> {
+) -> Result<S::Value, Malformed> {
     if syntax == Syntax::Block {
-        return plain::read(text, seed).or_else(|_| slow::read(text, seed));
+        return plain::read(text, seed).or_else(|_| full_yaml::read(text, seed));
     }
     seed.deserialize(&mut serde_json::Deserializer::from_str(text)).or_else(|error| {
         let wrong = || {
             let message = error.to_string();
             let message = message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message);
-            Wrong { line: error.line().max(1) as u64, message: message.to_owned() }
+            Malformed { line: error.line().max(1) as u64, message: message.to_owned() }
         };
         // It may be YAML with braces, as `kubectl get -o kyaml` writes it.
-        if error.classify() == Category::Data { Err(wrong()) } else { slow::read(text, seed).map_err(|_| wrong()) }
+        if error.classify() == Category::Data { Err(wrong()) } else { full_yaml::read(text, seed).map_err(|_| wrong()) }
     })
 }
 

@@ -2,20 +2,20 @@
 
 use memchr::memmem;
 
+use super::collector::{Collector, List};
 use super::decode::{Syntax, type_of};
-use super::error::{Cause, Trouble};
-use super::gather::{Gathering, List};
+use super::error::{Cause, LineError};
+use super::full_yaml::{self, Part};
 use super::kinds::TypeMeta;
-use super::slow::{self, Part};
 use super::text::Text;
-use super::{beside, block, flow};
+use super::{block, flow, stray_lines};
 
 /// What `kubectl cluster-info dump` writes before a container's log where all goes into one file
 /// (`pkg/cmd/clusterinfo/clusterinfo_dump.go` of kubectl). Behind the log stands the same with `END`.
 pub(super) const LOG: &[u8] = b"==== START logs for container ";
 
 /// Reads all of a text.
-pub(super) fn read(text: &mut Text<'_>, gathering: &mut Gathering) -> Result<(), Trouble> {
+pub(super) fn read(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
     while let Some(begin) = begin(text)? {
         match begin {
             Begin::Document(syntax) => document(text, gathering, syntax)?,
@@ -32,7 +32,7 @@ enum Begin {
 }
 
 /// Goes on to the next document: to its first brace, or to its first line.
-fn begin(text: &mut Text<'_>) -> Result<Option<Begin>, Trouble> {
+fn begin(text: &mut Text<'_>) -> Result<Option<Begin>, LineError> {
     loop {
         let mut at = 0;
         while text.byte(at)?.is_some_and(|byte| byte.is_ascii_whitespace()) {
@@ -47,9 +47,9 @@ fn begin(text: &mut Text<'_>) -> Result<Option<Begin>, Trouble> {
         let at = at - begin;
         let Some(first) = text.byte(at)? else { return Ok(None) };
         if first == 0 {
-            return Err(Trouble::at(text.line(), Cause::Nul));
+            return Err(LineError::at(text.line(), Cause::Nul));
         }
-        let end = text.line_end(at).map_err(|cause| Trouble::at(text.line(), cause))?;
+        let end = text.line_end(at).map_err(|cause| LineError::at(text.line(), cause))?;
         let line = text.rest()[at..end].trim_ascii_end();
         if line.starts_with(LOG) {
             return Ok(Some(Begin::Log));
@@ -62,8 +62,8 @@ fn begin(text: &mut Text<'_>) -> Result<Option<Begin>, Trouble> {
             text.advance(at + behind.min(end - at));
         } else if is_mark || line.starts_with(b"#") || line.starts_with(b"%") {
             text.advance(end);
-        } else if let Some(cause) = beside::problem(line) {
-            return Err(Trouble::at(text.line(), cause));
+        } else if let Some(cause) = stray_lines::problem(line) {
+            return Err(LineError::at(text.line(), cause));
         } else {
             return Ok(Some(Begin::Document(Syntax::Block)));
         }
@@ -71,7 +71,7 @@ fn begin(text: &mut Text<'_>) -> Result<Option<Begin>, Trouble> {
 }
 
 /// Reads a document part by part. Where its parts do not stand for themselves, as aliases do not, it is read as a whole.
-fn document(text: &mut Text<'_>, gathering: &mut Gathering, syntax: Syntax) -> Result<(), Trouble> {
+fn document(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
     text.keep();
     let (length, manifests, objects) = (gathering.store.len(), gathering.manifests.len(), gathering.objects);
     let read = match syntax {
@@ -80,7 +80,7 @@ fn document(text: &mut Text<'_>, gathering: &mut Gathering, syntax: Syntax) -> R
     };
     let Err(trouble) = read else { return Ok(()) };
     let may_be_whole = match trouble.cause {
-        Cause::Wrong(_) => true,
+        Cause::Malformed(_) => true,
         // A brace or a quote in a text without quotes is none.
         Cause::BreaksOff(_) => syntax == Syntax::Flow,
         _ => false,
@@ -92,20 +92,20 @@ fn document(text: &mut Text<'_>, gathering: &mut Gathering, syntax: Syntax) -> R
     gathering.manifests.truncate(manifests);
     gathering.objects = objects;
     match whole(text, gathering, syntax) {
-        Err(Trouble { cause: Cause::Wrong(message), .. }) if message != slow::TOO_LONG => Err(trouble),
-        Err(Trouble { cause: Cause::TooLarge, .. }) => Err(trouble),
+        Err(LineError { cause: Cause::Malformed(message), .. }) if message != full_yaml::TOO_LONG => Err(trouble),
+        Err(LineError { cause: Cause::TooLarge, .. }) => Err(trouble),
         result => result,
     }
 }
 
 /// Reads a document as a whole.
-fn whole(text: &mut Text<'_>, gathering: &mut Gathering, syntax: Syntax) -> Result<(), Trouble> {
+fn whole(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
     let (line, end) = (text.line(), block::document_end(text)?);
-    let document = std::str::from_utf8(&text.rest()[..end]).map_err(|_| Trouble::at(line, Cause::Encoding))?;
+    let document = std::str::from_utf8(&text.rest()[..end]).map_err(|_| LineError::at(line, Cause::Encoding))?;
     let mut list = List::new(gathering, Syntax::Flow, line, &TypeMeta::default());
     let mut rest = None;
     let mut trouble = None;
-    let read = slow::document(document, &mut |part| match part {
+    let read = full_yaml::document(document, &mut |part| match part {
         Part::Item(json) => list.item(json.as_bytes(), line).map_err(|error| trouble = Some(error)).is_ok(),
         Part::Rest { json, has_items } => {
             rest = Some((json.to_owned(), has_items));
@@ -115,11 +115,11 @@ fn whole(text: &mut Text<'_>, gathering: &mut Gathering, syntax: Syntax) -> Resu
     if let Some(trouble) = trouble {
         return Err(trouble);
     }
-    read.map_err(|wrong| Trouble::at(line + wrong.line - 1, Cause::Wrong(wrong.message)))?;
+    read.map_err(|wrong| LineError::at(line + wrong.line - 1, Cause::Malformed(wrong.message)))?;
     if let Some((json, has_items)) = rest {
         let type_ = type_of(&json, Syntax::Flow).unwrap_or_default();
         if has_items && syntax == Syntax::Block && type_.breaks_off() {
-            return Err(Trouble::at(line, Cause::BreaksOff("a list")));
+            return Err(LineError::at(line, Cause::BreaksOff("a list")));
         }
         if has_items || type_.kind.ends_with("List") {
             list.end(&type_)?;
@@ -132,7 +132,7 @@ fn whole(text: &mut Text<'_>, gathering: &mut Gathering, syntax: Syntax) -> Resu
 }
 
 /// Passes over a container's log, up to the line that ends it. The log's own last line may lack its end.
-fn log(text: &mut Text<'_>) -> Result<(), Trouble> {
+fn log(text: &mut Text<'_>) -> Result<(), LineError> {
     let line = text.line();
     let end = text.line_end(0)?;
     let mark = text.rest()[..end].trim_ascii_end().to_vec();
@@ -145,7 +145,7 @@ fn log(text: &mut Text<'_>) -> Result<(), Trouble> {
         }
         text.advance(text.rest().len().saturating_sub(mark.len()));
         if !text.more()? {
-            return Err(Trouble::at(line, Cause::BreaksOff("a container's log")));
+            return Err(LineError::at(line, Cause::BreaksOff("a container's log")));
         }
     }
 }

@@ -71,7 +71,7 @@ pub enum Cause {
     Page,
     /// A line that a program or a shell wrote beside the objects.
     #[error("{0:?} is no part of an object; delete this line, or write the file again without `2>&1`")]
-    Beside(String),
+    StrayLine(String),
     /// A line that a program wrote instead of the objects.
     #[error("it holds an error instead of objects: {0:?}; write it again when that is solved")]
     Failure(String),
@@ -80,7 +80,7 @@ pub enum Cause {
     NoKind,
     /// Neither YAML nor JSON, or with values that make no sense.
     #[error("{0}; correct it, or write the file again")]
-    Wrong(String),
+    Malformed(String),
     /// More text than is read.
     #[error(
         "it holds more than {} GiB of text; give each kind a file of its own, or let `belay snapshot` write it",
@@ -124,12 +124,12 @@ impl Cause {
 
 /// What is wrong, and in which line.
 #[derive(Debug)]
-pub(super) struct Trouble {
+pub(super) struct LineError {
     pub(super) line: Option<u64>,
     pub(super) cause: Cause,
 }
 
-impl Trouble {
+impl LineError {
     pub(super) fn at(line: u64, cause: Cause) -> Self {
         Self { line: Some(line), cause }
     }
@@ -139,7 +139,7 @@ impl Trouble {
     }
 }
 
-impl From<Cause> for Trouble {
+impl From<Cause> for LineError {
     fn from(cause: Cause) -> Self {
         Self { line: None, cause }
     }

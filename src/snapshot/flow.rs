@@ -2,9 +2,9 @@
 
 use memchr::memmem;
 
+use super::collector::{Collector, List};
 use super::decode::Syntax;
-use super::error::{Cause, Trouble};
-use super::gather::{Gathering, List};
+use super::error::{Cause, LineError};
 use super::kinds::TypeMeta;
 use super::text::Text;
 
@@ -14,7 +14,7 @@ const FAR: usize = 4 << 20;
 const NULL: &[u8] = b"null";
 
 /// Reads the value that begins here.
-pub(super) fn document(text: &mut Text<'_>, gathering: &mut Gathering) -> Result<(), Trouble> {
+pub(super) fn document(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
     match text.byte(0)? {
         Some(b'[') => {
             let mut list = List::new(gathering, Syntax::Flow, text.line(), &TypeMeta::default());
@@ -26,7 +26,7 @@ pub(super) fn document(text: &mut Text<'_>, gathering: &mut Gathering) -> Result
 }
 
 /// Reads an object, which is a list where it has `items`. Its own entries are looked at only as far as is needed to tell.
-fn object(text: &mut Text<'_>, gathering: &mut Gathering) -> Result<(), Trouble> {
+fn object(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
     let mut type_ = TypeMeta::default();
     let mut at = 1;
     while let Some((key, value)) = entry(text, at)? {
@@ -61,7 +61,7 @@ fn object(text: &mut Text<'_>, gathering: &mut Gathering) -> Result<(), Trouble>
 }
 
 /// Reads the items of a list, and its brackets.
-fn items(text: &mut Text<'_>, list: &mut List<'_>) -> Result<(), Trouble> {
+fn items(text: &mut Text<'_>, list: &mut List<'_>) -> Result<(), LineError> {
     text.advance(1);
     let mut is_indented = true;
     loop {
@@ -95,7 +95,7 @@ fn note(type_: &mut TypeMeta, key: &str, value: &[u8]) {
 }
 
 /// The key of the entry behind this offset, and where its value begins; nothing where the object ends.
-fn entry(text: &mut Text<'_>, offset: usize) -> Result<Option<(String, usize)>, Trouble> {
+fn entry(text: &mut Text<'_>, offset: usize) -> Result<Option<(String, usize)>, LineError> {
     let begin = blank(text, offset, b",")?;
     match text.byte(begin)? {
         None => return Err(breaks_off(text, begin)),
@@ -110,18 +110,18 @@ fn entry(text: &mut Text<'_>, offset: usize) -> Result<Option<(String, usize)>, 
         Some(b':') => Ok(Some((key, blank(text, colon + 1, b"")?))),
         Some(_) => {
             let message = "this is neither JSON nor YAML: a `:` is missing behind a key";
-            Err(Trouble::at(text.line_at(colon), Cause::Wrong(message.to_owned())))
+            Err(LineError::at(text.line_at(colon), Cause::Malformed(message.to_owned())))
         }
     }
 }
 
 /// Behind the brace that closes an object.
-fn closing(text: &mut Text<'_>, offset: usize) -> Result<usize, Trouble> {
+fn closing(text: &mut Text<'_>, offset: usize) -> Result<usize, LineError> {
     Ok(blank(text, offset, b",")? + 1)
 }
 
-fn breaks_off(text: &Text<'_>, offset: usize) -> Trouble {
-    Trouble::at(text.line_at(offset), Cause::BreaksOff("an object"))
+fn breaks_off(text: &Text<'_>, offset: usize) -> LineError {
+    LineError::at(text.line_at(offset), Cause::BreaksOff("an object"))
 }
 
 /// The first offset from this one on where neither blanks nor these bytes are.
@@ -157,13 +157,13 @@ fn indented_end(text: &mut Text<'_>, indent: usize) -> Result<Option<usize>, Cau
 }
 
 /// Where the value ends that begins at this offset.
-fn end(text: &mut Text<'_>, offset: usize) -> Result<usize, Trouble> {
+fn end(text: &mut Text<'_>, offset: usize) -> Result<usize, LineError> {
     let mut scan = Scan { at: offset, depth: 0, state: State::Begin };
     loop {
         if scan.run(text.rest()) {
             return Ok(scan.at);
         }
-        if !text.more().map_err(|cause| Trouble::at(text.line_at(offset), cause))? {
+        if !text.more().map_err(|cause| LineError::at(text.line_at(offset), cause))? {
             return if scan.state == State::Word { Ok(scan.at) } else { Err(breaks_off(text, scan.at)) };
         }
     }

@@ -8,7 +8,7 @@ use belay_simulate::objects::{Expression, Requirement, ResourceSliceSpec, Resour
 use serde::Deserialize;
 
 use super::decode::{Syntax, read};
-use super::error::{Cause, ReadError, Trouble};
+use super::error::{Cause, LineError, ReadError};
 
 /// How many pods a machine takes where its type does not say it (`kwok/cloudprovider/helpers.go` of Karpenter 1.15).
 const PODS: i64 = 110;
@@ -76,12 +76,13 @@ pub fn of_text(name: &str, text: &str) -> Result<Vec<InstanceType>, ReadError> {
 }
 
 /// Reads the text of such a file.
-pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, Trouble> {
+pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, LineError> {
     let types = read(text, Syntax::Flow, std::marker::PhantomData::<Vec<InstanceType>>);
     let mut types =
-        types.map_err(|wrong| Trouble::at(wrong.line, Cause::Wrong(format!("{}; {FORMAT}", wrong.message))))?;
+        types.map_err(|wrong| LineError::at(wrong.line, Cause::Malformed(format!("{}; {FORMAT}", wrong.message))))?;
     for type_ in &mut types {
-        let wrong = |problem: &str| Trouble::from(Cause::Wrong(format!("instance type {:?} {problem}", type_.name)));
+        let wrong =
+            |problem: &str| LineError::from(Cause::Malformed(format!("instance type {:?} {problem}", type_.name)));
         if type_.offerings.iter().filter_map(|offering| offering.price).any(|price| !price.is_finite() || price < 0.0) {
             return Err(wrong("has a price below 0"));
         }
@@ -101,7 +102,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, Trouble> {
         type_.resources.entry("pods".to_owned()).or_insert(Quantity::from_units(PODS));
     }
     if types.is_empty() {
-        return Err(Cause::Wrong("there is no instance type in it".to_owned()).into());
+        return Err(Cause::Malformed("there is no instance type in it".to_owned()).into());
     }
     Ok(types)
 }

@@ -12,7 +12,7 @@ use std::path::Path;
 use belay_simulate::{KarpenterMetrics, ReportedOffering, ReportedType};
 
 pub(crate) use self::scrape::scrape;
-use super::error::{Cause, ReadError, Trouble};
+use super::error::{Cause, LineError, ReadError};
 use super::source::Source;
 
 /// What `unread` calls them.
@@ -30,12 +30,12 @@ pub fn load(path: &Path) -> Result<KarpenterMetrics, ReadError> {
         while text.byte(0)?.is_some() {
             let end = text.line_end(0)?;
             let line = text.rest().get(..end).unwrap_or_default();
-            samples.take(line).map_err(|problem| Trouble::at(text.line(), Cause::Wrong(problem)))?;
+            samples.take(line).map_err(|problem| LineError::at(text.line(), Cause::Malformed(problem)))?;
             text.advance(end);
         }
-        samples.0.ok_or_else(|| Trouble::from(Cause::Wrong(NONE.to_owned())))
+        samples.0.ok_or_else(|| LineError::from(Cause::Malformed(NONE.to_owned())))
     };
-    all().map_err(|trouble: Trouble| trouble.of(&path.display().to_string()))
+    all().map_err(|trouble: LineError| trouble.of(&path.display().to_string()))
 }
 
 /// What lines in Prometheus' text format have told; absent until one of them is Karpenter's.

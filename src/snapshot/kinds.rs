@@ -14,7 +14,7 @@ pub(super) struct TypeMeta {
 
 /// As what an object is read.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum As {
+pub(super) enum ReadAs {
     /// As one of the planner's, and with this done to it, where an older version means something else by the same words.
     Object(Kind, Option<fn(&mut Object)>),
     /// As one of those in a manifest.
@@ -55,35 +55,35 @@ impl TypeMeta {
     }
 
     /// As what an object of this type is read in a manifest.
-    pub(super) fn read_in_manifest_as(&self) -> As {
+    pub(super) fn read_in_manifest_as(&self) -> ReadAs {
         match (WorkloadKind::of(self.group(), &self.kind), self.read_as()) {
-            (Some(kind), _) => As::Workload(kind),
-            (None, As::Object(kind, mend)) => As::Manifest(kind, mend),
-            (None, As::ConfigMap | As::Header) => As::Other,
+            (Some(kind), _) => ReadAs::Workload(kind),
+            (None, ReadAs::Object(kind, upgrade)) => ReadAs::Manifest(kind, upgrade),
+            (None, ReadAs::ConfigMap | ReadAs::Header) => ReadAs::Other,
             (None, other) => other,
         }
     }
 
     /// As what an object of this type is read.
-    pub(super) fn read_as(&self) -> As {
+    pub(super) fn read_as(&self) -> ReadAs {
         match (self.group(), self.kind.as_str()) {
-            ("", "ConfigMap") => As::ConfigMap,
-            ("", "Status") => As::Status,
-            (header::GROUP, header::KIND) => As::Header,
+            ("", "ConfigMap") => ReadAs::ConfigMap,
+            ("", "Status") => ReadAs::Status,
+            (header::GROUP, header::KIND) => ReadAs::Header,
             // Where DaemonSets were before apps/v1.
-            ("extensions", "DaemonSet") => As::Object(Kind::DaemonSet, None),
+            ("extensions", "DaemonSet") => ReadAs::Object(Kind::DaemonSet, None),
             // Before structured parameters these kinds were others by the same names.
-            _ if matches!(&*self.api_version, "resource.k8s.io/v1alpha1" | "resource.k8s.io/v1alpha2") => As::Other,
+            _ if matches!(&*self.api_version, "resource.k8s.io/v1alpha1" | "resource.k8s.io/v1alpha2") => ReadAs::Other,
             (group, name) => match Kind::ALL.iter().find(|kind| kind.name() == name && kind.group() == group) {
-                Some(kind) => As::Object(*kind, mend(&self.api_version, *kind)),
-                None if name.ends_with("List") => As::List,
-                None => As::Other,
+                Some(kind) => ReadAs::Object(*kind, upgrade(&self.api_version, *kind)),
+                None if name.ends_with("List") => ReadAs::List,
+                None => ReadAs::Other,
             },
         }
     }
 
     /// The workload that this is a slip of the pen for, or an old name of: passed over, it would leave its pods out of an answer.
-    pub(super) fn meant_for(&self) -> Option<Self> {
+    pub(super) fn likely_intended(&self) -> Option<Self> {
         let of_apps = ["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet"].map(|kind| ("apps/v1", kind));
         let mut all = of_apps.into_iter().chain([("batch/v1", "Job"), ("batch/v1", "CronJob"), ("v1", "Pod")]);
         // Groups with a dot are those of operators, which may call their kinds what they like.
@@ -100,7 +100,7 @@ impl TypeMeta {
 }
 
 /// What makes an object of an older version say what it said there.
-fn mend(api_version: &str, kind: Kind) -> Option<fn(&mut Object)> {
+fn upgrade(api_version: &str, kind: Kind) -> Option<fn(&mut Object)> {
     match (api_version, kind) {
         ("policy/v1beta1", Kind::PodDisruptionBudget) => Some(select_nothing),
         ("karpenter.sh/v1beta1", Kind::NodePool) => Some(rename_policy),

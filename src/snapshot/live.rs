@@ -13,9 +13,9 @@ use kube::{Api, Client};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::batch::{Batch, Kept};
-use super::decode::{NOMINATED, OURS, Syntax};
-use super::gather::Gathering;
+use super::batch::{Batch, Decoded};
+use super::collector::Collector;
+use super::decode::{NOMINATED, PART_OF_LABEL, Syntax};
 use super::header::{Header, Unread};
 use super::kinds::TypeMeta;
 use super::{Cluster, ReadError, karpenter_metrics};
@@ -54,12 +54,17 @@ impl Cluster {
     pub async fn live(client: &Client, belay_namespace: &str, now: Timestamp) -> kube::Result<Self> {
         let mut header = Header::new(Some(now));
         header.server_version = Some(client.apiserver_version().await?.git_version);
-        let mut gathering = Gathering::default();
+        let mut gathering = Collector::default();
         let lists = join_all(Kind::ALL.iter().map(async |kind| (kind.name(), list(client, *kind).await))).await;
         let configuration = async {
             let maps = resource("ConfigMap");
             let maps: Api<DynamicObject> = Api::namespaced_with(client.clone(), belay_namespace, &maps);
-            pages(client, maps.resource_url(), &ListParams::default().labels(&format!("{}={}", OURS.0, OURS.1))).await
+            pages(
+                client,
+                maps.resource_url(),
+                &ListParams::default().labels(&format!("{}={}", PART_OF_LABEL.0, PART_OF_LABEL.1)),
+            )
+            .await
         };
         let mut first = None;
         for (kind, result) in lists.into_iter().chain([("ConfigMap", configuration.await)]) {
@@ -98,7 +103,7 @@ fn resource(kind: &str) -> ApiResource {
 }
 
 /// All objects of a kind; none where it is not served.
-async fn list(client: &Client, kind: Kind) -> kube::Result<Vec<Kept>> {
+async fn list(client: &Client, kind: Kind) -> kube::Result<Vec<Decoded>> {
     let mut wanted = ListParams::default();
     if kind == Kind::Event {
         wanted = wanted.fields(&format!("reason={NOMINATED}"));
@@ -115,7 +120,7 @@ async fn list(client: &Client, kind: Kind) -> kube::Result<Vec<Kept>> {
 }
 
 /// Reads a list page by page. One that grows too old on the way is begun anew, once.
-async fn pages(client: &Client, path: &str, wanted: &ListParams) -> kube::Result<Vec<Kept>> {
+async fn pages(client: &Client, path: &str, wanted: &ListParams) -> kube::Result<Vec<Decoded>> {
     let wanted = wanted.clone().limit(PAGE);
     let (mut page, mut all, mut has_expired) = (wanted.clone(), Vec::new(), false);
     loop {
@@ -138,7 +143,7 @@ async fn pages(client: &Client, path: &str, wanted: &ListParams) -> kube::Result
     }
 }
 
-fn decode(page: &Page<'_>) -> kube::Result<Vec<Kept>> {
+fn decode(page: &Page<'_>) -> kube::Result<Vec<Decoded>> {
     let list = TypeMeta { api_version: page.api_version.clone(), kind: page.kind.clone() };
     let read_as = list.items().unwrap_or_default().read_as();
     let mut batch = Batch::default();
@@ -149,7 +154,7 @@ fn decode(page: &Page<'_>) -> kube::Result<Vec<Kept>> {
 }
 
 /// What was answered makes no sense.
-fn failed(trouble: super::error::Trouble) -> kube::Error {
+fn failed(trouble: super::error::LineError) -> kube::Error {
     let error: ReadError = trouble.of("the API server's answer");
     kube::Error::Service(error.into())
 }

@@ -6,13 +6,13 @@
 
 mod anonymise;
 mod batch;
-mod beside;
 mod block;
+mod collector;
 mod decode;
 mod documents;
 mod error;
 mod flow;
-mod gather;
+mod full_yaml;
 mod header;
 pub mod instance_types;
 pub mod karpenter_metrics;
@@ -21,9 +21,9 @@ mod limits;
 mod live;
 mod manifests;
 mod plain;
-mod slow;
 mod source;
 mod store;
+mod stray_lines;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -40,12 +40,12 @@ use belay_simulate::objects::{Kind, Object};
 pub use self::decode::Configuration;
 pub use self::error::{Cause, ReadError};
 pub use self::header::{FORMAT, Header, Unread};
-pub use self::manifests::{Applied, Manifests, NewObjects, TooMuch};
+pub use self::manifests::{Applied, LimitExceeded, Manifests, NewObjects};
 pub use self::source::Source;
 pub use self::store::Contradiction;
 
-use self::error::Trouble;
-use self::gather::Gathering;
+use self::collector::Collector;
+use self::error::LineError;
 use self::store::Store;
 use self::text::Text;
 
@@ -76,7 +76,7 @@ impl Read {
     }
 
     /// What somebody ought to know who relies on it.
-    pub fn doubts(&self) -> impl Iterator<Item = String> {
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
         let nothing = self.kinds.is_empty().then(|| "the input has no object of a kind that a plan reads".to_owned());
         self.oddities.iter().cloned().chain(self.contradiction.as_ref().map(ToString::to_string)).chain(nothing)
     }
@@ -114,7 +114,7 @@ pub fn read_to_string(path: &Path) -> Result<String, ReadError> {
         }
         String::from_utf8(text.rest().to_vec()).map_err(|_| Cause::Encoding)
     };
-    all().map_err(|cause| Trouble::from(cause).of(&path.display().to_string()))
+    all().map_err(|cause| LineError::from(cause).of(&path.display().to_string()))
 }
 
 impl Cluster {
@@ -123,12 +123,12 @@ impl Cluster {
     /// # Errors
     /// Where a source is no text with objects.
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
-        let mut gathering = Gathering::default();
+        let mut gathering = Collector::default();
         let mut oddities = Vec::new();
-        Source::once_stdin(sources)?;
+        Source::ensure_stdin_once(sources)?;
         for source in sources {
             for file in source.files()? {
-                let text = file.open().map_err(Trouble::from);
+                let text = file.open().map_err(LineError::from);
                 let read = text.and_then(|text| read_text(text, file.is_of_folder, &mut gathering));
                 if !read.map_err(|trouble| trouble.of(&file.name()))? {
                     oddities.push(format!("{} is empty; the command that wrote it may have failed", file.name()));
@@ -148,15 +148,15 @@ impl Cluster {
     /// # Errors
     /// Where it holds no objects.
     pub fn of_text(name: &str, text: impl io::Read) -> Result<Self, ReadError> {
-        let mut gathering = Gathering::default();
-        let read = source::unpacked(text).map_err(Trouble::from);
+        let mut gathering = Collector::default();
+        let read = source::unpacked(text).map_err(LineError::from);
         let _ = read.and_then(|text| read_text(text, false, &mut gathering)).map_err(|trouble| trouble.of(name))?;
         Ok(Self::of(gathering))
     }
 
-    fn of(mut gathering: Gathering) -> Self {
+    fn of(mut gathering: Collector) -> Self {
         let contradiction = gathering.store.settle();
-        let Gathering { store, header, configurations, kinds, .. } = gathering;
+        let Collector { store, header, configurations, kinds, .. } = gathering;
         Self { about: Read { header, configurations, kinds, contradiction, oddities: Vec::new() }, objects: store }
     }
 
@@ -166,7 +166,7 @@ impl Cluster {
     /// Never, unless Belay has a defect.
     pub fn give(self, take: &mut dyn FnMut(Object)) -> Result<(), ReadError> {
         for object in self.objects.into_each() {
-            take(object.map_err(|error| Trouble::from(Cause::Wrong(error.to_string())).of("what was read"))?);
+            take(object.map_err(|error| LineError::from(Cause::Malformed(error.to_string())).of("what was read"))?);
         }
         Ok(())
     }
@@ -174,9 +174,9 @@ impl Cluster {
 
 /// Reads a text. One of a folder may hold anything that is well-formed, or nothing; one that was named holds objects.
 /// False where there is no text.
-fn read_text(mut text: Text<'_>, is_of_folder: bool, gathering: &mut Gathering) -> Result<bool, Trouble> {
+fn read_text(mut text: Text<'_>, is_of_folder: bool, gathering: &mut Collector) -> Result<bool, LineError> {
     let is_empty = text.byte(BEGIN)?.is_none() && text.rest().trim_ascii().is_empty();
-    if let Some(cause) = beside::no_text(text.rest()) {
+    if let Some(cause) = stray_lines::no_text(text.rest()) {
         return Err(cause.into());
     }
     gathering.objects = 0;

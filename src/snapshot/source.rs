@@ -9,7 +9,7 @@ use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::bufread::MultiGzDecoder;
 
-use super::error::{Cause, ReadError, Trouble};
+use super::error::{Cause, LineError, ReadError};
 use super::limits;
 use super::text::Text;
 
@@ -52,9 +52,9 @@ pub(super) struct Found {
 
 impl Source {
     /// Refuses to read standard input twice.
-    pub(super) fn once_stdin(sources: &[Self]) -> Result<(), ReadError> {
+    pub(super) fn ensure_stdin_once(sources: &[Self]) -> Result<(), ReadError> {
         let is_twice = sources.iter().filter(|source| **source == Self::Stdin).count() > 1;
-        if is_twice { Err(Trouble::from(Cause::Twice).of(STDIN)) } else { Ok(()) }
+        if is_twice { Err(LineError::from(Cause::Twice).of(STDIN)) } else { Ok(()) }
     }
 
     /// There is a file at this path, and in a folder it would count.
@@ -87,7 +87,7 @@ impl Source {
         let mut files = Vec::new();
         walk(path, &mut files)?;
         if files.is_empty() {
-            return Err(Trouble::from(Cause::NoFile).of(&path.display().to_string()));
+            return Err(LineError::from(Cause::NoFile).of(&path.display().to_string()));
         }
         Ok(files)
     }
@@ -96,7 +96,7 @@ impl Source {
 /// Collects what counts in a folder and those in it. What is hidden does not, and no link to a folder is followed: it may
 /// lead back.
 fn walk(folder: &Path, files: &mut Vec<Found>) -> Result<(), ReadError> {
-    let refused = |error: io::Error| Trouble::from(Cause::Io(error)).of(&folder.display().to_string());
+    let refused = |error: io::Error| LineError::from(Cause::Io(error)).of(&folder.display().to_string());
     let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let mut entries = entries.map_err(refused)?;
     entries.sort_by_key(fs::DirEntry::file_name);

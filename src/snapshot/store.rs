@@ -39,12 +39,15 @@ impl Entry {
     pub(super) fn of(object: &Object) -> Result<Self, Cause> {
         let metadata = object.metadata();
         if metadata.name.is_empty() {
-            return Err(Cause::Wrong(format!("this {} has no name, as those of a cluster have", object.kind().name())));
+            return Err(Cause::Malformed(format!(
+                "this {} has no name, as those of a cluster have",
+                object.kind().name()
+            )));
         }
         let mut json = Vec::with_capacity(ROOM);
         let written = serde_json::to_writer(&mut json, object).map_err(|error| error.to_string());
         let json = written.and_then(|()| String::from_utf8(json).map_err(|error| error.to_string()));
-        let entry = Self::new(object.kind(), json.map_err(Cause::Wrong)?, &metadata.namespace, &metadata.name);
+        let entry = Self::new(object.kind(), json.map_err(Cause::Malformed)?, &metadata.namespace, &metadata.name);
         let created = metadata.creation_timestamp.map(jiff::Timestamp::as_second);
         Ok(Self { created, version: metadata.resource_version.parse().ok(), ..entry })
     }

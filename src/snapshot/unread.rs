@@ -13,7 +13,7 @@ impl Read {
     }
 
     /// Tells a builder which kinds were read and what Karpenter says; the rules of the cluster's own release.
-    pub fn inform(&self, builder: &mut Builder) -> Options {
+    pub fn configure_builder(&self, builder: &mut Builder) -> Options {
         Kind::ALL.iter().filter(|kind| self.has_read(**kind)).for_each(|kind| builder.has_read(*kind));
         let header = self.header.as_ref();
         builder.karpenter_metrics(header.and_then(|header| header.karpenter_metrics.clone()).unwrap_or_default());
@@ -23,7 +23,7 @@ impl Read {
 
     /// Says of what is missing in the input also why, where that is known. `besides` are what is no kind of the planner's,
     /// and what cannot be told without each.
-    pub fn tell_why(&self, besides: &[(&str, &str)], unread: &mut Vec<Unread>) {
+    pub fn add_unread_reasons(&self, besides: &[(&str, &str)], unread: &mut Vec<Unread>) {
         let besides = besides.iter().filter(|(kind, _)| self.why_unread(kind).is_some());
         unread.extend(besides.map(|&(kind, message)| Unread { kind: kind.to_owned(), message: message.to_owned() }));
         for unread in unread {

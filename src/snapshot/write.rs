@@ -6,7 +6,7 @@ use belay_simulate::objects::Kind;
 use serde::Serialize;
 use serde_json::json;
 
-use super::decode::{CONFIG_KEY, OURS};
+use super::decode::{CONFIG_KEY, PART_OF_LABEL};
 use super::header::{self, Header};
 use super::{Cluster, Read};
 
@@ -40,8 +40,7 @@ impl Cluster {
         };
         line(header::API_VERSION, header::KIND, &text(&self.about.header())?)?;
         for configuration in &self.about.configurations {
-            let metadata =
-                json!({"name": configuration.name, "namespace": configuration.namespace, "labels": {OURS.0: OURS.1}});
+            let metadata = json!({"name": configuration.name, "namespace": configuration.namespace, "labels": {PART_OF_LABEL.0: PART_OF_LABEL.1}});
             line("v1", "ConfigMap", &text(&json!({"metadata": metadata, "data": {CONFIG_KEY: configuration.text}}))?)?;
         }
         for (kind, json) in self.objects.lines() {

@@ -58,7 +58,7 @@ impl BindTime {
 
     /// What the cache says is so now, as far as anybody knows.
     fn is_trusted(&self) -> bool {
-        self.health.iter().all(|health| health.is_synced() && health.lasting_trouble().is_none())
+        self.health.iter().all(|health| health.is_synced() && health.persistent_error().is_none())
     }
 
     /// Reads a pod live; absent where it is gone, or cannot be read soon enough.
@@ -67,7 +67,7 @@ impl BindTime {
             return None;
         }
         let _permit = self.reads.try_acquire().ok()?;
-        match live.pod_itself(namespace, name).await {
+        match live.read_pod(namespace, name).await {
             Ok(pod) => pod,
             Err(problem) => {
                 *self.resting_until.lock() = Some(Instant::now() + REST);

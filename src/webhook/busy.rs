@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_decide::busy::{Seen, create};
+use belay_decide::busy::{StateInputs, create};
 use belay_decide::lifecycle;
 use belay_decide::ownership::Key;
 use json_patch::AddOperation;
@@ -80,7 +80,7 @@ fn stamp(handlers: &Handlers, number: usize, pod: &DynamicObject) -> Option<BTre
     let now = handlers.clock.now().wall;
     let pod = project::busy::pod(pod, rule, now);
     Some(handlers.index.owner_of_new(rule, &pod, |owner| {
-        create::first_hints(rule, &Seen { pod: &pod, owner, linked: Vec::new() }, now)
+        create::first_hints(rule, &StateInputs { pod: &pod, owner, linked: Vec::new() }, now)
     }))
 }
 

@@ -17,8 +17,8 @@ use tokio::time::Instant;
 use super::memory::Locked;
 use super::review::{Answer, Eviction, Refusal, Request};
 use super::{Handlers, unseen};
-use crate::cluster::live::busy_rule::RuleQuery;
-use crate::cluster::live::pods::{LiveReader, PATIENCE};
+use crate::cluster::live::busy_rule::BusyRuleCheck;
+use crate::cluster::live::pods::{LiveReader, READ_TIMEOUT};
 use crate::cluster::watch;
 use crate::settings::Settings;
 
@@ -50,23 +50,24 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
     let started = Instant::now();
     // A replica that has just begun may still be asked: endpoints lag behind it. What it lets through it cannot take back.
     if !handlers.is_synced() {
-        watch::synced_within(&handlers.health, PATIENCE).await;
+        watch::synced_within(&handlers.health, READ_TIMEOUT).await;
     }
     let settings = handlers.settings.load_full();
     let live = || handlers.live.as_ref().map(|live| live.after(started.elapsed()));
-    let by_rule = ask_rule(handlers, entry, &settings, &asked, live().as_ref()).await;
-    let verdict = eviction::decide(by_rule, || ask_policy(handlers, entry, &settings, &asked));
+    let by_rule = check_busy_rule(handlers, entry, &settings, &asked, live().as_ref()).await;
+    let verdict = eviction::decide(by_rule, || check_policy(handlers, entry, &settings, &asked));
     if verdict.is_of_rule {
         handlers.index.victim(namespace, name, &settings.default_policy, true, |facts| {
             note_request(handlers, &settings, &asked, facts, &mut handlers.victims.lock(), handlers.clock.now());
         });
     }
-    let unseen = unseen::held(handlers, &settings, &asked, verdict.is_judged, &verdict.answer, live().as_ref()).await;
+    let unseen =
+        unseen::held(handlers, &settings, &asked, verdict.is_allowed_by_rule, &verdict.answer, live().as_ref()).await;
     verdict.answer_to(&asked, unseen).map_or_else(Answer::default, |answer| reply(handlers, entry, &asked, answer))
 }
 
 /// Asks the busy rule that governs the pod, with this replica's memory.
-async fn ask_rule(
+async fn check_busy_rule(
     handlers: &Handlers,
     entry: Entry,
     settings: &Settings,
@@ -77,7 +78,7 @@ async fn ask_rule(
         return ByRule::NotSynced;
     }
     let (index, health) = (&handlers.index, &handlers.rule_health);
-    let query = RuleQuery { index, health, live, rules: &settings.rules, now: handlers.clock.now().wall };
+    let query = BusyRuleCheck { index, health, live, rules: &settings.rules, now: handlers.clock.now().wall };
     query.ask(asked, |facts| decide(handlers, entry, settings, asked, facts)).await
 }
 
@@ -104,7 +105,7 @@ fn decide(
 }
 
 /// Asks the policy that protects the pod's Deployment; absent where handovers are switched off.
-fn ask_policy(
+fn check_policy(
     handlers: &Handlers,
     entry: Entry,
     settings: &Settings,
@@ -154,7 +155,7 @@ fn note_request(
         memory.put(&victim.uid, Memory { last: now.uptime, ..known });
     }
     if let Some(hold) = drain.hold.filter(|hold| hold.status.phase != Phase::Completed) {
-        handlers.recorder.asked_again(hold, now);
+        handlers.recorder.record_retry(hold, now);
     }
 }
 

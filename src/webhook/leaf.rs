@@ -68,7 +68,7 @@ enum Keeper {
 }
 
 /// What one look came to.
-struct Look {
+struct Refresh {
     /// Served from now on, and when it is valid.
     switched: Option<(Arc<CertifiedKey>, Validity)>,
     /// When the authority is valid.
@@ -76,7 +76,7 @@ struct Look {
     trouble: Option<Trouble>,
 }
 
-impl Look {
+impl Refresh {
     fn new<C, E: Display>(
         tick: Result<Tick<C>, E>,
         served: impl FnOnce(C) -> (Arc<CertifiedKey>, Validity),
@@ -136,25 +136,25 @@ impl ServingLeaf {
     /// One look. The same trouble is told once.
     fn tick(&self, resolver: &CertResolver, now: Timestamp) {
         let mut state = self.state.lock();
-        let look = state.keeper.look(&self.trust, now);
-        if let Some((certified, validity)) = look.switched {
+        let refresh = state.keeper.refresh(&self.trust, now);
+        if let Some((certified, validity)) = refresh.switched {
             resolver.set_certified(certified);
             self.metrics.certificate_validity(Role::Leaf, Some(validity));
             tracing::info!(not_after = %validity.not_after, "serving certificate switched");
         }
-        self.metrics.certificate_validity(Role::Authority, look.authority);
-        if let Some(trouble) = look.trouble.as_ref().filter(|&found| state.trouble.as_ref() != Some(found)) {
-            trouble.tell();
+        self.metrics.certificate_validity(Role::Authority, refresh.authority);
+        if let Some(trouble) = refresh.trouble.as_ref().filter(|&found| state.trouble.as_ref() != Some(found)) {
+            trouble.log();
             if matches!(state.keeper, Keeper::Files(..)) {
                 self.metrics.certificate_files_refused();
             }
         }
-        state.trouble = look.trouble;
+        state.trouble = refresh.trouble;
     }
 }
 
 impl Trouble {
-    fn tell(&self) {
+    fn log(&self) {
         let error = &self.error;
         match self.effect {
             Effect::NoneYet => tracing::error!(%error, "no serving certificate yet"),
@@ -198,8 +198,8 @@ impl Keeper {
         }
     }
 
-    fn look(&mut self, trust: &Trust, now: Timestamp) -> Look {
-        let mut look = match self {
+    fn refresh(&mut self, trust: &Trust, now: Timestamp) -> Refresh {
+        let mut refresh = match self {
             Self::Own(replica) => {
                 let (secret, damage) = match trust.secret().transpose() {
                     Ok(secret) => (secret, None),
@@ -207,8 +207,8 @@ impl Keeper {
                 };
                 let authority = secret.as_ref().map(|secret| secret.active().certificate().validity);
                 let tick = replica.tick(secret.as_ref(), &trust.live(), now);
-                let look = Look::new(tick, |leaf| (leaf.certified(), leaf.validity()), authority);
-                Look { trouble: look.trouble.or(damage), ..look }
+                let refresh = Refresh::new(tick, |leaf| (leaf.certified(), leaf.validity()), authority);
+                Refresh { trouble: refresh.trouble.or(damage), ..refresh }
             }
             Self::Files(folder, mounted) => {
                 let files = mounted::files(folder).map_err(|error| error.to_string());
@@ -217,13 +217,13 @@ impl Keeper {
                 let authority = authorities.as_deref().and_then(given::longest);
                 let tick =
                     files.and_then(|files| mounted.tick(&files, &trust.live(), now).map_err(|error| error.to_string()));
-                Look::new(tick, |pair| (pair.certified(), pair.validity()), authority)
+                Refresh::new(tick, |pair| (pair.certified(), pair.validity()), authority)
             }
         };
-        if let Some(trouble) = look.trouble.as_mut().filter(|_| !self.serves()) {
+        if let Some(trouble) = refresh.trouble.as_mut().filter(|_| !self.serves()) {
             trouble.effect = Effect::NoneYet;
         }
-        look
+        refresh
     }
 }
 

@@ -36,7 +36,7 @@ fn issue(folder: &Folder, authority: &Authority, name: &str) {
 /// A replica of this folder where one entry trusts this authority.
 fn replica(folder: &Folder, trusted: &Authority) -> (ServingLeaf, Arc<CertResolver>) {
     let entry = Entry { kind: ConfigKind::Validating, config: "belay".into(), webhook: "eviction.belay.dev".into() };
-    let trust = Trust::seeing(vec![LiveCaBundle { entry, ca_bundle: trusted.pem().into_bytes() }]);
+    let trust = Trust::with_bundles(vec![LiveCaBundle { entry, ca_bundle: trusted.pem().into_bytes() }]);
     let source = Source::Files(folder.path().to_owned(), vec![NAME.to_owned()]);
     (ServingLeaf::new(trust, source, Arc::new(Metrics::default())), CertResolver::new())
 }
@@ -120,17 +120,17 @@ fn a_fault_is_told_for_what_it_means() {
 #[test]
 fn the_last_authority_goes_on_signing_while_the_secret_is_damaged() {
     let request = LeafRequest { dns_names: vec![NAME.to_owned()], ips: Vec::new(), jitter: Jitter::NONE };
-    let trust = Trust::seeing(Vec::new());
+    let trust = Trust::with_bundles(Vec::new());
     let metrics = Arc::new(Metrics::default());
     let (leaf, resolver) = (ServingLeaf::new(trust.clone(), Source::Own(request), metrics), CertResolver::new());
-    trust.see_secret(Some(Err("damaged".to_owned())));
+    trust.set_secret(Some(Err("damaged".to_owned())));
     leaf.tick(&resolver, at(0));
     assert_eq!((effect(&leaf), resolver.is_set()), (Some(Effect::NoneYet), false));
     let secret = Step::Create { keep: Vec::new() }.apply(None, "belay", today()).unwrap();
-    trust.see_secret(secret.map(Ok));
+    trust.set_secret(secret.map(Ok));
     leaf.tick(&resolver, at(10));
     assert_eq!((effect(&leaf), resolver.is_set()), (None, true));
-    trust.see_secret(Some(Err("damaged".to_owned())));
+    trust.set_secret(Some(Err("damaged".to_owned())));
     let week = 7 * 24 * 3600;
     let end = || told(&leaf, "belay_certificate_not_after_timestamp_seconds{role=\"Leaf\"}");
     let before = end();

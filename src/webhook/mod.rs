@@ -31,7 +31,7 @@ pub use belay_decide::probe::{CANARY_PATH, EVICTION_PATH};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
-use webhook_server::{Options, Seldom, Trouble, Unserved};
+use webhook_server::{LogThrottle, Options, Unserved, UnservedReason};
 
 use crate::cluster::cache::index::Index;
 use crate::cluster::clock::Clock;
@@ -130,8 +130,8 @@ impl Handlers {
     }
 
     /// It is known which pods busy rules govern.
-    pub fn is_governing_known(&self) -> bool {
-        self.is_synced() && self.rule_health.is_governing_known()
+    pub fn are_governed_pods_synced(&self) -> bool {
+        self.is_synced() && self.rule_health.are_governed_pods_synced()
     }
 }
 
@@ -232,10 +232,10 @@ pub fn unserved(unserved: Unserved<'_>) -> Response {
         Err(error) => return refuse(&format!("the body is not an AdmissionReview: {error}")),
     };
     let Some(request) = &review.request else { return refuse("the AdmissionReview has no request") };
-    let why = match unserved.trouble {
-        Trouble::Overloaded => "too many requests at once",
-        Trouble::Panicked => "internal error, see the webhook's log",
-        Trouble::TimedOut => "not answered in time",
+    let why = match unserved.reason {
+        UnservedReason::Overloaded => "too many requests at once",
+        UnservedReason::Panicked => "internal error, see the webhook's log",
+        UnservedReason::TimedOut => "not answered in time",
     };
     let api_version = review.api_version.as_deref();
     reply(&Answer::allow_with(format!("belay: {why}; request let through unlooked at")), api_version, &request.uid)
@@ -255,7 +255,7 @@ fn is_json(content_type: Option<&HeaderValue>) -> bool {
 const MAX_PROBLEM: usize = 200;
 
 /// That something was refused is told by the process, whoever sent it and wherever to.
-static REFUSED: Seldom = Seldom::new();
+static REFUSED: LogThrottle = LogThrottle::new();
 
 fn refuse(problem: &str) -> Response {
     let problem: String = problem.chars().take(MAX_PROBLEM).collect();

@@ -142,19 +142,19 @@ impl Recorder {
 
     /// Has it noted that the eviction of a hold's victim is asked for again; returns at once. Once in [`NOTE_EVERY`],
     /// whichever replica is asked, as far as this one sees what the others wrote.
-    pub fn asked_again(&self, hold: &HoldView, now: Moment) {
+    pub fn record_retry(&self, hold: &HoldView, now: Moment) {
         self.unnoted.lock().insert(PodKey::new(&hold.namespace, &hold.spec.victim_name), now.wall);
         self.note(hold, now.wall, now);
     }
 
     /// Has the requests noted after which no other came, until `stop`.
-    pub async fn keep_up(self, index: Index, clock: Clock, stop: CancellationToken) {
+    pub async fn flush_periodically(self, index: Index, clock: Clock, stop: CancellationToken) {
         while stop.run_until_cancelled(tokio::time::sleep(CATCH_UP_EVERY)).await.is_some() {
-            self.catch_up(&index, clock.now());
+            self.flush_retries(&index, clock.now());
         }
     }
 
-    pub(super) fn catch_up(&self, index: &Index, now: Moment) {
+    pub(super) fn flush_retries(&self, index: &Index, now: Moment) {
         let unnoted = std::mem::take(&mut *self.unnoted.lock());
         for (pod, at) in unnoted {
             let waits = index.victim(&pod.namespace, &pod.name, &DefaultPolicy::default(), true, |facts| {
@@ -223,8 +223,8 @@ impl Writer {
             let result = write_with_retries(&self.client, &entry).await;
             self.metrics.record(result.as_ref().map_or_else(ApplyError::label, |written| written.label()));
             match &entry.what {
-                What::Hold(spec, _) => tell(&entry.namespace, spec, &result),
-                What::Asked { name, .. } => tell_asked(&entry.namespace, name, &result),
+                What::Hold(spec, _) => log_hold_write(&entry.namespace, spec, &result),
+                What::Asked { name, .. } => log_request_write(&entry.namespace, name, &result),
             }
             self.waiting.lock().remove(&entry.key());
         }
@@ -252,7 +252,7 @@ impl Written {
     }
 }
 
-fn tell(namespace: &str, spec: &HoldSpec, result: &Result<Written, ApplyError>) {
+fn log_hold_write(namespace: &str, spec: &HoldSpec, result: &Result<Written, ApplyError>) {
     match result {
         // One line an episode, from the replica whose write created the record.
         Ok(Written::Created) => tracing::info!(
@@ -275,7 +275,7 @@ fn tell(namespace: &str, spec: &HoldSpec, result: &Result<Written, ApplyError>) 
     }
 }
 
-fn tell_asked(namespace: &str, hold: &str, result: &Result<Written, ApplyError>) {
+fn log_request_write(namespace: &str, hold: &str, result: &Result<Written, ApplyError>) {
     match result {
         Ok(_) => {}
         Err(error) if error.is_benign() => tracing::debug!(%error, %namespace, hold, "nothing to be noted on"),

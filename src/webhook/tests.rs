@@ -211,8 +211,8 @@ fn what_the_endpoints_did_not_get_to_is_let_through_with_its_uid_and_a_word() {
     let json = HeaderValue::from_static("application/json");
     let body = Bytes::from_static(EVICTION.as_bytes());
     let uri = EVICTION_PATH.parse().unwrap();
-    for trouble in [Trouble::Overloaded, Trouble::Panicked, Trouble::TimedOut] {
-        let response = unserved(Unserved { trouble, uri: &uri, content_type: Some(&json), body: &body });
+    for reason in [UnservedReason::Overloaded, UnservedReason::Panicked, UnservedReason::TimedOut] {
+        let response = unserved(Unserved { reason, uri: &uri, content_type: Some(&json), body: &body });
         assert_eq!(response.status(), StatusCode::OK);
         let bytes =
             tokio::runtime::Runtime::new().unwrap().block_on(response.into_body().collect()).unwrap().to_bytes();

@@ -3,7 +3,7 @@
 use belay_decide::answer::{Allowed, Answer as Decided, Held};
 use belay_decide::busy::OnBusy;
 use belay_decide::hold;
-use belay_decide::hold::unseen::{self, Concern};
+use belay_decide::hold::unseen::{self, PodProtection};
 use belay_decide::view::Strategy;
 use jiff::Timestamp;
 
@@ -16,7 +16,7 @@ use crate::cluster::project;
 use crate::cluster::watch::subset::PodSubset;
 use crate::settings::Settings;
 
-/// The hold of a pod that has got further than the cache, by which it was to be let go. `is_judged`: its busy rule let it
+/// The hold of a pod that has got further than the cache, by which it was to be let go. `is_allowed_by_rule`: its busy rule let it
 /// go, which has had a look at the API server itself where one was due.
 ///
 /// Where it cannot be read it goes, as the cache says: an API server that does not answer a read will hardly evict it.
@@ -24,7 +24,7 @@ pub(super) async fn held(
     handlers: &Handlers,
     settings: &Settings,
     asked: &hold::Request<'_>,
-    is_judged: bool,
+    is_allowed_by_rule: bool,
     by_cache: &Decided,
     live: Option<&LiveReader>,
 ) -> Option<Held> {
@@ -35,10 +35,10 @@ pub(super) async fn held(
     let now = handlers.clock.now();
     let (namespace, name) = (asked.namespace, asked.name);
     let may_be_behind = !settings.rules.excludes(namespace) && handlers.is_synced();
-    if !may_be_behind || !is_doubtful(handlers, settings, asked, by_cache, now.wall) {
+    if !may_be_behind || !may_be_stale(handlers, settings, asked, by_cache, now.wall) {
         return None;
     }
-    let live = match live?.pod_itself(namespace, name).await {
+    let live = match live?.read_pod(namespace, name).await {
         Ok(live) => live?,
         Err(problem) => {
             tracing::warn!(%namespace, pod = %name, %problem, "a pod that is new, or not known, could not be looked at");
@@ -48,7 +48,7 @@ pub(super) async fn held(
     let view = project::pod(&live, false);
     let mut memory = handlers.unseen.lock();
     let first = memory.get(&view.uid).map_or(now, |Unseen(first)| first);
-    let mut concern = concern(handlers, settings, asked, is_judged, &live);
+    let mut concern = concern(handlers, settings, asked, is_allowed_by_rule, &live);
     // The cache knows that it runs, and has judged that.
     concern.unready &= *by_cache != Decided::Allow(Allowed::NotReady);
     let held = unseen::hold(asked, &settings.rules, &view, concern, first, now)?;
@@ -58,7 +58,7 @@ pub(super) async fn held(
     Some(held)
 }
 
-fn is_doubtful(
+fn may_be_stale(
     handlers: &Handlers,
     settings: &Settings,
     asked: &hold::Request<'_>,
@@ -69,7 +69,7 @@ fn is_doubtful(
         // One that was held has been seen, and its deadline and its release are not to be doubted.
         let is_remembered = |uid: &str| handlers.victims.lock().get(uid).is_some();
         let was_held = || facts.hold.is_some() || facts.victim.is_some_and(|victim| is_remembered(&victim.uid));
-        unseen::is_doubtful(by_cache, facts.victim, now) && !was_held()
+        unseen::may_be_stale(by_cache, facts.victim, now) && !was_held()
     })
 }
 
@@ -77,9 +77,9 @@ fn concern(
     handlers: &Handlers,
     settings: &Settings,
     asked: &hold::Request<'_>,
-    is_judged: bool,
+    is_allowed_by_rule: bool,
     live: &PodSubset,
-) -> Concern {
+) -> PodProtection {
     let meta = &live.metadata;
     let owners = meta.owner_references.iter().flatten();
     let mut sets = owners.filter(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet");
@@ -88,8 +88,8 @@ fn concern(
         handlers.index.holds_new_pod(asked.namespace, &workload, &settings.default_policy, asked.evictor)
     });
     let rule = governing(handlers, meta).and_then(|number| handlers.index.rules().get(number));
-    Concern {
-        rule: !is_judged && rule.is_some_and(|rule| rule.spec.on_busy == OnBusy::Hold),
+    PodProtection {
+        rule: !is_allowed_by_rule && rule.is_some_and(|rule| rule.spec.on_busy == OnBusy::Hold),
         policy: strategy.is_some(),
         unready: strategy == Some(Strategy::Recreate),
     }

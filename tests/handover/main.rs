@@ -10,11 +10,11 @@ mod autoscalers;
 #[path = "../e2e/busy_support.rs"]
 mod busy_support;
 mod cordons;
-mod doom;
 mod drain;
 mod evictors;
 mod foreign;
 mod leaving;
+mod node_removal;
 mod policies;
 mod refused;
 mod scene;

@@ -2,7 +2,7 @@
 
 use belay_e2e::chance::Chance;
 use belay_e2e::programs;
-use belay_simulate::fit::{Question, fit};
+use belay_simulate::fit::{FitQuery, fit};
 use belay_simulate::objects::{DaemonSet, Node};
 use belay_simulate::template::templates;
 use belay_simulate::{Builder, Options};
@@ -110,7 +110,7 @@ fn the_nodes_that_exist_get_a_pod_where_the_controller_wants_one() {
     agree(|controller, set, nodes| {
         let wanted: Vec<String> = controller.ask(&json!({"daemonSet": set, "nodes": nodes}));
         let daemon_sets = vec![serde_json::from_value(set.clone()).expect("a DaemonSet")];
-        let question = Question { daemon_sets, has_manifests: true, ..Question::default() };
+        let question = FitQuery { daemon_sets, has_manifests: true, ..FitQuery::default() };
         let report = fit(builder(nodes), Timestamp::UNIX_EPOCH, Options::default(), question).expect("an answer");
         let predicted: Vec<String> = report.pods.into_iter().map(|pod| pod.on.unwrap_or_default()).collect();
         assert_eq!(predicted, wanted, "{set}\n{}", json!(nodes));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use belay_simulate::fit::{PodFit, Question, fit};
+use belay_simulate::fit::{FitQuery, PodFit, fit};
 use belay_simulate::{Options, Reason};
 use serde_json::{Value, json};
 
@@ -55,7 +55,7 @@ fn without_node(snapshot: &Snapshot, node: &str, cpu: Option<&str>) -> (Snapshot
 
 fn ask(snapshot: &Snapshot, pod: &str) -> PodFit {
     let (namespace, name) = pod.split_once('/').expect("a pod");
-    let question = Question { named: vec![(namespace.to_owned(), name.to_owned())], ..Question::default() };
+    let question = FitQuery { named: vec![(namespace.to_owned(), name.to_owned())], ..FitQuery::default() };
     let report = fit(planned::filled(snapshot), snapshot.now.parse().expect("a time"), Options::default(), question);
     report.expect("it is there").pods.remove(0)
 }

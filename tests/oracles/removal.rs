@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use belay_decide::cost::{CostPod, Readiness, Standing, removal};
+use belay_decide::cost::{CostOwner, CostPod, Readiness, removal};
 use belay_decide::ownership::Record;
 use belay_decide::view::PodPhase;
 use belay_e2e::chance::Chance;
@@ -86,7 +86,7 @@ fn pod(chance: &mut Chance, nodes: usize) -> CostPod {
         sidecar_restarts: if chance.one_in(4) { chance.below(3) as i32 } else { 0 },
         created: time(chance),
         priority: 0,
-        standing: Standing::Absent,
+        cost_owner: CostOwner::Absent,
         movable: true,
         hold: None,
         blocked_since: None,
@@ -155,7 +155,7 @@ fn a_removal_order_is_predicted_as_exactly_as_kubernetes_determines_it() {
     for (number, (case, answer)) in cases.iter().zip(ask::kubernetes(&questions)).enumerate() {
         let pods: Vec<&CostPod> = case.pods.iter().collect();
         let related: Vec<&CostPod> = case.related.iter().collect();
-        let cost = |at: usize| Standing::read(case.costs[at].as_deref(), &Record::default()).effective();
+        let cost = |at: usize| CostOwner::read(case.costs[at].as_deref(), &Record::default()).effective();
         let predicted = removal::order(&pods, &related, cost, NOW);
         let active: Vec<usize> = (0..pods.len()).filter(|&at| pods[at].is_active()).collect();
         assert_eq!(sorted(predicted.clone()), sorted(finest(&answer, &active)), "case {number}");

@@ -50,7 +50,7 @@ fn a_plan_by_prefixes_is_what_karpenter_does_and_kube_scheduler_takes_its_pods()
     assert!(tally.commands * 3 > tally.snapshots, "something could go in {} of {}", tally.commands, tally.snapshots);
     let told: BTreeSet<&str> = tally.reasons.keys().map(String::as_str).collect();
     let silent = |reason: &&Reason| {
-        !told.contains(reason.as_str()) && !OF_PENDING_PODS.contains(reason) && !reason.is_of_the_unpredictable()
+        !told.contains(reason.as_str()) && !OF_PENDING_PODS.contains(reason) && !reason.is_unpredictable()
     };
     let silent: Vec<&Reason> = Reason::ALL.iter().filter(silent).collect();
     assert!(silent.is_empty(), "no plan named {silent:?}");

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use belay_decide::cost::{
-    Constraint, CostPod, Ground, Input, Keep, LeftAlone, NodeFacts, Nodes, Options, Pass, Readiness, SetKind, SetView,
-    Standing, at_bind, pass, removal,
+    Constraint, CostOwner, CostPod, Input, Keep, NodeFacts, Nodes, Options, Pass, Readiness, SetKind, SetView,
+    SkipReason, ValueContext, at_bind, pass, removal,
 };
 use belay_decide::view::{NodeView, PodPhase};
 use belay_e2e::chance::Chance;
@@ -51,7 +51,7 @@ impl Case {
         };
         let set = SetView {
             kind: SetKind::ReplicaSet,
-            left_alone: None,
+            skip_reason: None,
             namespace: "shop".into(),
             name: "web".into(),
             uid: "web-set".into(),
@@ -113,7 +113,7 @@ impl Case {
             sidecar_restarts: 0,
             created: self.now,
             priority: 0,
-            standing: Standing::Absent,
+            cost_owner: CostOwner::Absent,
             movable: true,
             hold: None,
             blocked_since: None,
@@ -126,12 +126,13 @@ impl Case {
         let looked = self.look();
         self.run(chance);
         let coming = self.pods.pop().expect("it was just made");
-        let ground = Ground { nodes: &self.nodes, ranking: &looked.ranking, options: &self.options, now: self.now };
+        let context =
+            ValueContext { nodes: &self.nodes, ranking: &looked.ranking, options: &self.options, now: self.now };
         let siblings: Vec<&CostPod> = self.pods.iter().collect();
         let node = coming.node.clone().expect("it was put on a node");
         let unbound = CostPod { node: None, ..coming.clone() };
-        let value = at_bind(&self.set, &siblings, &unbound, &node, &ground);
-        self.pods.push(CostPod { standing: value.map_or(Standing::Absent, Standing::Ours), ..coming });
+        let value = at_bind(&self.set, &siblings, &unbound, &node, &context);
+        self.pods.push(CostPod { cost_owner: value.map_or(CostOwner::Absent, CostOwner::Ours), ..coming });
     }
 
     fn look(&self) -> Pass {
@@ -144,15 +145,15 @@ impl Case {
         let looked = self.look();
         for at in looked.writes {
             let pod = &mut self.pods[at];
-            if pod.standing.is_open() {
-                pod.standing = looked.desired[at].map_or(Standing::Absent, Standing::Ours);
+            if pod.cost_owner.is_open() {
+                pod.cost_owner = looked.desired[at].map_or(CostOwner::Absent, CostOwner::Ours);
             }
         }
     }
 
     fn scale_down(&mut self, count: usize) {
         let pods: Vec<&CostPod> = self.pods.iter().collect();
-        let order = removal::order(&pods, &[], |at| pods[at].standing.effective(), self.now).concat();
+        let order = removal::order(&pods, &[], |at| pods[at].cost_owner.effective(), self.now).concat();
         let gone: BTreeSet<usize> = order.into_iter().take(count).collect();
         let mut places = 0..;
         self.pods.retain(|_| places.next().is_some_and(|at| !gone.contains(&at)));
@@ -196,11 +197,11 @@ impl Case {
                 }
                 1 if chance.one_in(5) => pod.readiness = Readiness::NotReady(Some(self.now)),
                 2 if chance.one_in(4) => {
-                    pod.standing = Standing::Theirs { value: chance.below(9) as i32, replaced: false };
+                    pod.cost_owner = CostOwner::Theirs { value: chance.below(9) as i32, replaced: false };
                 }
                 3 if chance.one_in(6) => {
                     pod.node = None;
-                    pod.standing = Standing::Absent;
+                    pod.cost_owner = CostOwner::Absent;
                     pod.phase = PodPhase::Pending;
                 }
                 _ => {}
@@ -210,8 +211,8 @@ impl Case {
     }
 
     fn question(&self) -> Question {
-        let cost = |pod: &CostPod| match pod.standing {
-            Standing::Ours(value) | Standing::Theirs { value, .. } => Some(value.to_string()),
+        let cost = |pod: &CostPod| match pod.cost_owner {
+            CostOwner::Ours(value) | CostOwner::Theirs { value, .. } => Some(value.to_string()),
             _ => None,
         };
         Question::new(self.now, self.pods.iter().map(|pod| Pod::of(pod, cost(pod))).collect(), Vec::new())
@@ -246,7 +247,7 @@ impl Case {
         let limit = skew(&counts).max(constraint.max_skew as usize) + starting;
         let mut tried = 0;
         for at in counted {
-            if self.pods[at].serves() && !matches!(self.pods[at].standing, Standing::Ours(_)) {
+            if self.pods[at].serves() && !matches!(self.pods[at].cost_owner, CostOwner::Ours(_)) {
                 break;
             }
             remove(&mut counts, at);
@@ -294,7 +295,7 @@ fn without_values_kubernetes_does_not_keep_the_skew() {
     let mut cases: Vec<Case> = (0..200).map(|_| Case::new(&mut chance)).collect();
     for pod in cases.iter_mut().flat_map(|case| &mut case.pods) {
         // To be checked like one of ours, and sorted like none.
-        pod.standing = Standing::Ours(0);
+        pod.cost_owner = CostOwner::Ours(0);
     }
     let questions: Vec<Question> = cases.iter().map(Case::question).collect();
     let answers = ask::kubernetes(&questions);
@@ -309,23 +310,23 @@ fn the_pod_that_somebody_names_is_the_first_in_kubernetes_own_order() {
     let mut chance = chance();
     let recipes = [
         (None, -2_000_000_000, true),
-        (Some(LeftAlone::OptedOut), -1, true),
-        (Some(LeftAlone::Steered), -1, true),
+        (Some(SkipReason::OptedOut), -1, true),
+        (Some(SkipReason::Steered), -1, true),
         (None, -1, false),
     ];
-    for (left_alone, value, always) in recipes {
+    for (skip_reason, value, always) in recipes {
         let cases = (0..CASES / 20).map(|_| {
             let mut case = Case::new(&mut chance);
             case.pass();
-            case.set.left_alone = left_alone;
+            case.set.skip_reason = skip_reason;
             case.pass();
             case.bind(&mut chance);
             let named = chance.below(case.pods.len());
-            case.pods[named].standing = Standing::Theirs { value, replaced: true };
+            case.pods[named].cost_owner = CostOwner::Theirs { value, replaced: true };
             (named, case.question())
         });
         let (named, questions): (Vec<usize>, Vec<Question>) = cases.unzip();
         let first: Vec<usize> = ask::kubernetes(&questions).iter().map(|answer| answer.order[0]).collect();
-        assert_eq!(first == named, always, "{value} with {left_alone:?}");
+        assert_eq!(first == named, always, "{value} with {skip_reason:?}");
     }
 }

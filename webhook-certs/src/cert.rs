@@ -76,7 +76,7 @@ pub struct Certificate {
     /// and its key usages are absent or include signing certificates.
     pub(crate) is_anchor: bool,
     /// Whether a server may use it: its extended key usages are absent, any, or those of a server among others.
-    pub(crate) is_servers: bool,
+    pub(crate) allows_server_auth: bool,
     /// The bits of the subject's public key, to match a private key against.
     pub(crate) public_key: Vec<u8>,
 }
@@ -112,9 +112,9 @@ impl Certificate {
             parsed.key_usage().map_err(|error| error.to_string())?.is_none_or(|usage| usage.value.key_cert_sign());
         let is_anchor = signs && (is_ca || parsed.version() == x509_parser::x509::X509Version::V1);
         let usages = parsed.extended_key_usage().map_err(|error| error.to_string())?;
-        let is_servers = usages.is_none_or(|usages| usages.value.any || usages.value.server_auth);
+        let allows_server_auth = usages.is_none_or(|usages| usages.value.any || usages.value.server_auth);
         let public_key = parsed.public_key().subject_public_key.data.to_vec();
-        Ok(Self { der, validity, subject, is_ca, is_anchor, is_servers, public_key })
+        Ok(Self { der, validity, subject, is_ca, is_anchor, allows_server_auth, public_key })
     }
 
     /// Every certificate in a PEM text, in order. Text between the blocks and blocks of other
@@ -137,7 +137,7 @@ impl Certificate {
     /// Whether a caller that trusts this certificate accepts any server by it at some time: those that it signed, where
     /// it is an authority, or else the one that serves this very certificate.
     pub fn can_anchor(&self) -> bool {
-        self.is_ca || self.is_servers
+        self.is_ca || self.allows_server_auth
     }
 
     /// Whether a caller that trusts this certificate accepts any server by it at `now`.

@@ -17,7 +17,7 @@ pub const KEEP: SignedDuration = SignedDuration::from_mins(10);
 
 /// Why authorities cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum GivenError {
+pub enum ExternalCaError {
     /// They cannot be read.
     #[error("ca.crt does not hold PEM certificates ({detail}); the webhook configurations are left as they are")]
     NotCertificates {
@@ -34,7 +34,7 @@ pub enum GivenError {
 
 /// What the live configurations are to hold now.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wanted {
+pub struct DesiredBundle {
     /// Byte for byte: PEM, LF line ends.
     pub ca_bundle: Vec<u8>,
     /// Where it differs, in the order given.
@@ -44,10 +44,10 @@ pub struct Wanted {
 }
 
 /// Reads the authorities of a `ca.crt`, all of them. A server's certificate that is trusted itself counts as one.
-pub fn authorities(ca_crt: &[u8], now: Timestamp) -> Result<Vec<Certificate>, GivenError> {
-    let found = Certificate::all_from_pem(ca_crt).map_err(|detail| GivenError::NotCertificates { detail })?;
+pub fn authorities(ca_crt: &[u8], now: Timestamp) -> Result<Vec<Certificate>, ExternalCaError> {
+    let found = Certificate::all_from_pem(ca_crt).map_err(|detail| ExternalCaError::NotCertificates { detail })?;
     if !found.iter().any(|certificate| certificate.anchors(now)) {
-        return Err(GivenError::NoAuthority);
+        return Err(ExternalCaError::NoAuthority);
     }
     Ok(found)
 }
@@ -64,13 +64,13 @@ pub fn longest(authorities: &[Certificate]) -> Option<Validity> {
 /// all of them. So they are believed once, at the beginning, when nothing else tells what replicas are served by; from
 /// then on only what was given itself is kept.
 #[derive(Debug)]
-pub struct Given {
+pub struct ExternalCa {
     given: Vec<Certificate>,
     /// With the moment since when.
     kept: Vec<(Certificate, Timestamp)>,
 }
 
-impl Given {
+impl ExternalCa {
     /// Begins with these authorities and what is trusted beside them, as read from the API itself (what a watch saw last
     /// may lack what a former leader wrote). Only what every entry trusts counts, save entries that trust nobody, since
     /// they are new: a replica is served by nothing else for long, and an edit of one entry does not get into the others.
@@ -80,7 +80,7 @@ impl Given {
     }
 
     /// What every entry is to hold at `now`, given these authorities.
-    pub fn wanted(&mut self, given: &[Certificate], live: &[LiveCaBundle], now: Timestamp) -> Wanted {
+    pub fn wanted(&mut self, given: &[Certificate], live: &[LiveCaBundle], now: Timestamp) -> DesiredBundle {
         let left = std::mem::replace(&mut self.given, given.to_vec()).into_iter().map(|certificate| (certificate, now));
         self.kept.extend(left);
         for (_, since) in &mut self.kept {
@@ -94,7 +94,7 @@ impl Given {
         let bundle = given.iter().chain(self.kept.iter().map(|(certificate, _)| certificate));
         let ca_bundle = bundle.map(Certificate::to_pem).collect::<String>().into_bytes();
         let targets = live.iter().filter(|live| live.ca_bundle != ca_bundle).map(|live| live.entry.clone()).collect();
-        Wanted { ca_bundle, targets, until }
+        DesiredBundle { ca_bundle, targets, until }
     }
 }
 

@@ -31,9 +31,9 @@ fn live(bundles: &[Vec<u8>]) -> Vec<LiveCaBundle> {
 }
 
 /// What a process wants that begins with this.
-fn at_first(given: &[Certificate], bundles: &[Vec<u8>]) -> Wanted {
+fn at_first(given: &[Certificate], bundles: &[Vec<u8>]) -> DesiredBundle {
     let live = live(bundles);
-    Given::begin(given, &live, day_one()).wanted(given, &live, day_one())
+    ExternalCa::begin(given, &live, day_one()).wanted(given, &live, day_one())
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn an_authority_that_is_not_given_any_more_stays_for_ten_minutes_from_then() {
     let (old, new) = (ca(), ca());
     let (given, both) = ([new.clone()], pem(&[&new, &old]));
     let before = live(&[pem(&[&old]), pem(&[&old])]);
-    let mut memory = Given::begin(std::slice::from_ref(&old), &before, day_one() - SignedDuration::from_hours(5));
+    let mut memory = ExternalCa::begin(std::slice::from_ref(&old), &before, day_one() - SignedDuration::from_hours(5));
     let wanted = memory.wanted(&given, &before, day_one());
     assert_eq!((&wanted.ca_bundle, wanted.targets.len(), wanted.until), (&both, 2, Some(after(10))));
     let during = live(&[both.clone(), both]);
@@ -58,7 +58,7 @@ fn an_authority_that_is_not_given_any_more_stays_for_ten_minutes_from_then() {
     let wanted = memory.wanted(&given, &during, after(10));
     assert_eq!((wanted.ca_bundle, wanted.targets.len(), wanted.until), (pem(&[&new]), 2, None));
     // What a process that starts now finds, it counts from now.
-    let wanted = Given::begin(&given, &during, after(10)).wanted(&given, &during, after(10));
+    let wanted = ExternalCa::begin(&given, &during, after(10)).wanted(&given, &during, after(10));
     assert_eq!(wanted.until, Some(after(20)));
 }
 
@@ -67,8 +67,8 @@ fn one_of_many_authorities_that_is_not_given_any_more_stays_as_long_as_a_single_
     let (many, new) = ((0..20).map(|_| ca()).collect::<Vec<_>>(), ca());
     let bundle = pem(&many.iter().collect::<Vec<_>>());
     let others = [&many[1..], std::slice::from_ref(&new)].concat();
-    let known = Given::begin(&many, &live(std::slice::from_ref(&bundle)), day_one());
-    let unknown = Given::begin(&others, &live(std::slice::from_ref(&bundle)), day_one());
+    let known = ExternalCa::begin(&many, &live(std::slice::from_ref(&bundle)), day_one());
+    let unknown = ExternalCa::begin(&others, &live(std::slice::from_ref(&bundle)), day_one());
     for mut memory in [known, unknown] {
         let wanted = memory.wanted(&others, &live(std::slice::from_ref(&bundle)), day_one());
         let kept = pem(&others.iter().chain([&many[0]]).collect::<Vec<_>>());
@@ -103,7 +103,7 @@ fn at_first_what_every_entry_trusts_is_kept_and_what_an_edit_put_into_one_is_not
 fn what_an_edit_puts_into_all_entries_later_is_put_right_at_once() {
     let (given, foreign) = ([ca()], ca());
     let bundle = pem(&[&given[0]]);
-    let mut memory = Given::begin(&given, &live(std::slice::from_ref(&bundle)), day_one());
+    let mut memory = ExternalCa::begin(&given, &live(std::slice::from_ref(&bundle)), day_one());
     for edited in [pem(&[&foreign]), pem(&[&given[0], &foreign])] {
         let wanted = memory.wanted(&given, &live(&[edited.clone(), edited]), after(1));
         assert_eq!((&wanted.ca_bundle, wanted.targets.len(), wanted.until), (&bundle, 2, None));
@@ -115,7 +115,7 @@ fn an_edit_takes_no_trust_from_replicas_that_have_yet_to_move_over() {
     let (old, new) = (ca(), ca());
     let given = [new.clone()];
     let before = live(&[pem(&[&old]), pem(&[&old])]);
-    let mut memory = Given::begin(std::slice::from_ref(&old), &before, day_one());
+    let mut memory = ExternalCa::begin(std::slice::from_ref(&old), &before, day_one());
     memory.wanted(&given, &before, day_one());
     let wanted = memory.wanted(&given, &live(&[vec![], pem(&[&new])]), after(1));
     assert_eq!((wanted.ca_bundle, wanted.until), (pem(&[&new, &old]), Some(after(10))));
@@ -126,7 +126,7 @@ fn what_comes_back_is_given_and_what_is_not_given_once_more_begins_anew() {
     let (old, new) = (ca(), ca());
     let (one, both) = ([new.clone()], [new.clone(), old.clone()]);
     let found = live(&[pem(&[&new, &old])]);
-    let mut memory = Given::begin(&one, &found, day_one());
+    let mut memory = ExternalCa::begin(&one, &found, day_one());
     assert_eq!(memory.wanted(&one, &found, day_one()).until, Some(after(10)));
     let wanted = memory.wanted(&both, &found, after(9));
     assert_eq!((wanted.ca_bundle, wanted.until), (pem(&[&new, &old]), None));

@@ -1,6 +1,6 @@
 //! One replica's side where the certificate comes from files: which pair to serve, and whether callers accept it.
 //!
-//! The rule is the one of leaves that a replica signs itself (`succession`): the old pair stays until the new
+//! The rule is the one of leaves that a replica signs itself (`switchover`): the old pair stays until the new
 //! one loses no caller, whoever writes the bundles and whenever. A file that is bad changes nothing.
 
 use jiff::Timestamp;
@@ -8,14 +8,14 @@ use jiff::Timestamp;
 use crate::pair::{Files, Pair, PairError};
 use crate::plan::LiveCaBundle;
 use crate::replica::{NotReady, Tick};
-use crate::succession::{Callers, Waiting};
+use crate::switchover::{Callers, SwitchDelay};
 
 /// A replica that serves what it finds in files.
 #[derive(Debug)]
 pub struct Mounted {
     names: Vec<String>,
     served: Option<Pair>,
-    candidate: Option<(Pair, Waiting)>,
+    candidate: Option<(Pair, SwitchDelay)>,
 }
 
 impl Mounted {
@@ -42,7 +42,7 @@ impl Mounted {
         }
         let (candidate, mut waits) = match waiting.filter(|(waiting, _)| waiting.chain() == found.chain()) {
             Some(waiting) => waiting,
-            None => (found, Waiting::default()),
+            None => (found, SwitchDelay::default()),
         };
         let served = self.served.as_ref().map(|pair| (pair.chain(), pair.validity()));
         if let Some(until) = waits.until(served, candidate.chain(), self.callers(live), now) {

@@ -109,7 +109,7 @@ pub enum Step {
     /// Make the next authority and put it into the Secret's bundle.
     Publish,
     /// Write a fact with its time into the Secret.
-    Record(Fact),
+    Record(BundleStatus),
     /// Let the next authority sign, and keep the old one trusted.
     Activate,
     /// Drop the authorities that nothing valid was signed by from the Secret's bundle.
@@ -126,13 +126,13 @@ pub enum Step {
         /// Always later than `now`.
         until: Timestamp,
         /// What is due then.
-        reason: Awaited,
+        reason: WaitReason,
     },
 }
 
 /// What [`Step::Record`] writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fact {
+pub enum BundleStatus {
     /// From now on every live configuration holds the whole bundle.
     AllHold,
     /// Not every live configuration does any more; what waits for it starts over.
@@ -141,7 +141,7 @@ pub enum Fact {
 
 /// What a [`Step::Wait`] waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Awaited {
+pub enum WaitReason {
     /// The active authority reaches two thirds of its life.
     Renewal,
     /// Every API server has had time to see the next authority.
@@ -185,7 +185,7 @@ pub fn plan(secret: Option<&CaSecret>, live: &[LiveCaBundle], now: Timestamp) ->
         // First the record: once the bundle is repaired, nothing shows any more that an API server
         // may have seen the gap, and the wait for it to settle would be cut short.
         return if secret.observed_at.is_some() {
-            Step::Record(Fact::NotAllHold)
+            Step::Record(BundleStatus::NotAllHold)
         } else {
             Step::PatchBundles { ca_bundle, targets }
         };
@@ -203,7 +203,7 @@ pub fn plan(secret: Option<&CaSecret>, live: &[LiveCaBundle], now: Timestamp) ->
 /// Old authorities leave the bundle when the last leaf they can have signed is expired.
 fn retirement(secret: &CaSecret, now: Timestamp) -> Option<Step> {
     secret.retiring().next()?;
-    Some(once_held_for(LEAF_LIFETIME, Step::Retire, Awaited::Retirement, secret, now))
+    Some(once_held_for(LEAF_LIFETIME, Step::Retire, WaitReason::Retirement, secret, now))
 }
 
 /// The way of the next authority, given that every live configuration holds the whole bundle.
@@ -212,7 +212,7 @@ fn rotation(secret: &CaSecret, now: Timestamp) -> Step {
     let Some(next) = secret.next() else {
         let until = active.renew_at();
         return if active.contains(now) && now < until {
-            Step::Wait { until, reason: Awaited::Renewal }
+            Step::Wait { until, reason: WaitReason::Renewal }
         } else {
             Step::Publish
         };
@@ -226,14 +226,14 @@ fn rotation(secret: &CaSecret, now: Timestamp) -> Step {
         // Nobody accepts what the active one signed: there is no call that a wait could save.
         return Step::Activate;
     }
-    once_held_for(SETTLE, Step::Activate, Awaited::Settled, secret, now)
+    once_held_for(SETTLE, Step::Activate, WaitReason::Settled, secret, now)
 }
 
 /// `step`, once every live configuration has held the whole bundle for `time`.
-fn once_held_for(time: SignedDuration, step: Step, reason: Awaited, secret: &CaSecret, now: Timestamp) -> Step {
+fn once_held_for(time: SignedDuration, step: Step, reason: WaitReason, secret: &CaSecret, now: Timestamp) -> Step {
     // A time that lies ahead was written by a clock that was wrong, and says nothing.
     let Some(since) = secret.observed_at.filter(|&at| at <= now) else {
-        return Step::Record(Fact::AllHold);
+        return Step::Record(BundleStatus::AllHold);
     };
     let until = later(since, time);
     if until <= now { step } else { Step::Wait { until, reason } }
@@ -322,10 +322,10 @@ fn published(mut secret: CaSecret, next: Ca) -> CaSecret {
     secret
 }
 
-fn recorded(mut secret: CaSecret, fact: Fact, now: Timestamp) -> CaSecret {
+fn recorded(mut secret: CaSecret, fact: BundleStatus, now: Timestamp) -> CaSecret {
     secret.observed_at = match fact {
-        Fact::AllHold => Some(now),
-        Fact::NotAllHold => None,
+        BundleStatus::AllHold => Some(now),
+        BundleStatus::NotAllHold => None,
     };
     secret
 }

@@ -61,7 +61,7 @@ fn a_cluster_without_a_secret_gets_one_and_then_its_configurations_are_filled() 
     assert_eq!(plan(Some(&secret), &blank, day_one()), Step::PatchBundles { ca_bundle, targets });
 
     let until = secret.active().certificate().validity.renew_at();
-    let waits = Step::Wait { until, reason: Awaited::Renewal };
+    let waits = Step::Wait { until, reason: WaitReason::Renewal };
     assert_eq!(plan(Some(&secret), &live(&secret), day_one()), waits);
 }
 
@@ -84,9 +84,9 @@ fn a_rotation_publishes_waits_until_all_have_seen_it_activates_and_retires_a_lea
     assert_eq!(plan(Some(&published), &lagging, due), Step::PatchBundles { ca_bundle, targets });
 
     let seen = later(due, minutes(5));
-    let observed = then(&published, &Step::Record(Fact::AllHold), seen);
+    let observed = then(&published, &Step::Record(BundleStatus::AllHold), seen);
     let settled = later(seen, SETTLE);
-    let wait = Step::Wait { until: settled, reason: Awaited::Settled };
+    let wait = Step::Wait { until: settled, reason: WaitReason::Settled };
     let just_before = settled.checked_sub(SignedDuration::from_secs(1)).unwrap();
     assert_eq!(plan(Some(&observed), &live(&observed), just_before), wait);
 
@@ -95,14 +95,14 @@ fn a_rotation_publishes_waits_until_all_have_seen_it_activates_and_retires_a_lea
     assert_eq!(activated.bundle, observed.bundle, "the old one stays trusted, no patch is needed");
 
     let retire = later(settled, LEAF_LIFETIME);
-    let wait = Step::Wait { until: retire, reason: Awaited::Retirement };
+    let wait = Step::Wait { until: retire, reason: WaitReason::Retirement };
     assert_eq!(plan(Some(&activated), &live(&activated), later(settled, days(6))), wait);
     let retired = then(&activated, &Step::Retire, retire);
     assert_eq!(retired.bundle, vec![next.certificate().clone()]);
     let ca_bundle = retired.bundle_pem();
     let step = plan(Some(&retired), &live(&activated), retire);
     assert!(matches!(&step, Step::PatchBundles { ca_bundle: to, .. } if *to == ca_bundle), "{step:?}");
-    let wait = Step::Wait { until: next.certificate().validity.renew_at(), reason: Awaited::Renewal };
+    let wait = Step::Wait { until: next.certificate().validity.renew_at(), reason: WaitReason::Renewal };
     assert_eq!(plan(Some(&retired), &live(&retired), retire), wait);
 }
 
@@ -138,7 +138,7 @@ fn what_everybody_trusts_instead_is_trusted_on_for_a_leaf_life_and_then_dropped(
     let both = [secret.bundle_pem(), other.bundle_pem()].concat();
     let patch = plan(Some(&adopted), &elsewhere, day_one());
     assert!(matches!(&patch, Step::PatchBundles { ca_bundle, .. } if *ca_bundle == both), "{patch:?}");
-    let observed = then(&adopted, &Step::Record(Fact::AllHold), day_one());
+    let observed = then(&adopted, &Step::Record(BundleStatus::AllHold), day_one());
     let retired = then(&observed, &Step::Retire, later(day_one(), LEAF_LIFETIME));
     assert_eq!(retired.bundle, secret.bundle);
 }
@@ -165,19 +165,19 @@ fn nothing_is_adopted_that_nobody_can_be_served_by() {
 fn an_outside_edit_while_the_next_authority_settles_starts_the_wait_over() {
     let secret = created(day_one());
     let due = secret.active().certificate().validity.renew_at();
-    let observed = then(&then(&secret, &Step::Publish, due), &Step::Record(Fact::AllHold), due);
+    let observed = then(&then(&secret, &Step::Publish, due), &Step::Record(BundleStatus::AllHold), due);
     let edited = live_with(|place| if place == 0 { vec![] } else { observed.bundle_pem() });
 
     let soon = later(due, minutes(1));
     let step = plan(Some(&observed), &edited, soon);
-    assert_eq!(step, Step::Record(Fact::NotAllHold));
+    assert_eq!(step, Step::Record(BundleStatus::NotAllHold));
     let recorded = step.apply(Some(&observed), "belay", soon).unwrap().unwrap();
     assert!(matches!(plan(Some(&recorded), &edited, soon), Step::PatchBundles { .. }));
 
     // Repaired: had the first record stayed, the next one would activate here.
     let later_on = later(due, SETTLE);
-    let again = then(&recorded, &Step::Record(Fact::AllHold), later_on);
-    let wait = Step::Wait { until: later(later_on, SETTLE), reason: Awaited::Settled };
+    let again = then(&recorded, &Step::Record(BundleStatus::AllHold), later_on);
+    let wait = Step::Wait { until: later(later_on, SETTLE), reason: WaitReason::Settled };
     assert_eq!(plan(Some(&again), &live(&again), later_on), wait);
 }
 
@@ -203,8 +203,8 @@ fn a_deleted_secret_is_made_anew_and_goes_on_trusting_what_was_trusted() {
     let step = plan(Some(&secret), &live, later(now, days(30)));
     assert!(matches!(step, Step::PatchBundles { .. }), "{step:?}");
     let patched = later(now, days(30));
-    let observed = then(&secret, &Step::Record(Fact::AllHold), patched);
-    let wait = Step::Wait { until: later(patched, LEAF_LIFETIME), reason: Awaited::Retirement };
+    let observed = then(&secret, &Step::Record(BundleStatus::AllHold), patched);
+    let wait = Step::Wait { until: later(patched, LEAF_LIFETIME), reason: WaitReason::Retirement };
     assert_eq!(plan(Some(&observed), &self::live(&observed), patched), wait);
     let retired = then(&observed, &Step::Retire, later(patched, LEAF_LIFETIME));
     assert_eq!(retired.bundle, vec![secret.active().certificate().clone()]);
@@ -214,17 +214,17 @@ fn a_deleted_secret_is_made_anew_and_goes_on_trusting_what_was_trusted() {
 fn a_bundle_that_lacked_the_new_authority_puts_the_retirement_of_the_old_one_off() {
     let secret = created(day_one());
     let due = secret.active().certificate().validity.renew_at();
-    let observed = then(&then(&secret, &Step::Publish, due), &Step::Record(Fact::AllHold), due);
+    let observed = then(&then(&secret, &Step::Publish, due), &Step::Record(BundleStatus::AllHold), due);
     let settled = later(due, SETTLE);
     let activated = then(&observed, &Step::Activate, settled);
     // Somebody puts the old bundle back, and it stays: a replica there goes on with the old authority.
     let edited = live_with(|place| if place == 0 { secret.bundle_pem() } else { activated.bundle_pem() });
     let late = later(settled, days(10));
     let step = plan(Some(&activated), &edited, late);
-    assert_eq!(step, Step::Record(Fact::NotAllHold));
+    assert_eq!(step, Step::Record(BundleStatus::NotAllHold));
     let recorded = step.apply(Some(&activated), "belay", late).unwrap().unwrap();
     assert!(matches!(plan(Some(&recorded), &edited, late), Step::PatchBundles { .. }));
-    let again = then(&recorded, &Step::Record(Fact::AllHold), late);
+    let again = then(&recorded, &Step::Record(BundleStatus::AllHold), late);
     then(&again, &Step::Retire, later(late, LEAF_LIFETIME));
 }
 
@@ -283,17 +283,17 @@ fn a_next_authority_that_waited_for_too_long_is_replaced() {
 fn times_that_are_lost_or_lie_ahead_are_taken_to_be_now() {
     let secret = created(day_one());
     let due = secret.active().certificate().validity.renew_at();
-    let observed = then(&then(&secret, &Step::Publish, due), &Step::Record(Fact::AllHold), due);
+    let observed = then(&then(&secret, &Step::Publish, due), &Step::Record(BundleStatus::AllHold), due);
 
     let clock_set_back = due.checked_sub(minutes(10)).unwrap();
-    let observed = then(&observed, &Step::Record(Fact::AllHold), clock_set_back);
+    let observed = then(&observed, &Step::Record(BundleStatus::AllHold), clock_set_back);
     let activated = then(&observed, &Step::Activate, due);
-    then(&activated, &Step::Record(Fact::AllHold), clock_set_back);
+    then(&activated, &Step::Record(BundleStatus::AllHold), clock_set_back);
 
     let mut data = activated.to_data();
     data.remove("observed-at");
     let lost = CaSecret::parse(&data).unwrap();
-    let found = then(&lost, &Step::Record(Fact::AllHold), due);
+    let found = then(&lost, &Step::Record(BundleStatus::AllHold), due);
     assert_eq!(found, activated);
 }
 
@@ -304,13 +304,13 @@ fn a_step_planned_for_another_secret_is_refused() {
         (Step::Create { keep: vec![] }, Some(&secret)),
         (Step::Publish, None),
         (Step::Retire, None),
-        (Step::Record(Fact::AllHold), None),
+        (Step::Record(BundleStatus::AllHold), None),
         (Step::Activate, Some(&secret)),
     ] {
         let error = step.apply(secret, "belay", day_one()).unwrap_err();
         assert!(error.to_string().starts_with(&format!("the step {} does not", step.name())), "{error}");
     }
-    let wait = Step::Wait { until: day_one(), reason: Awaited::Renewal };
+    let wait = Step::Wait { until: day_one(), reason: WaitReason::Renewal };
     assert!(wait.apply(None, "belay", day_one()).unwrap().is_none());
 }
 
@@ -319,5 +319,5 @@ fn no_configuration_at_all_holds_nothing_up() {
     let secret = created(day_one());
     let due = secret.active().certificate().validity.renew_at();
     let published = then(&secret, &Step::Publish, due);
-    assert_eq!(plan(Some(&published), &[], due), Step::Record(Fact::AllHold));
+    assert_eq!(plan(Some(&published), &[], due), Step::Record(BundleStatus::AllHold));
 }

@@ -2,7 +2,7 @@
 //!
 //! A replica reads the CA Secret and the live configurations through watches, each of which may
 //! lag. Its own rule therefore does not rely on the controller's order of steps: a leaf signed by
-//! another authority than the one being served takes over as `succession` says.
+//! another authority than the one being served takes over as `switchover` says.
 
 use jiff::Timestamp;
 
@@ -10,7 +10,7 @@ use crate::ca::Ca;
 use crate::leaf::{Leaf, LeafError, LeafRequest};
 use crate::plan::{Entry, LiveCaBundle};
 use crate::secret::CaSecret;
-use crate::succession::{Callers, Waiting};
+use crate::switchover::{Callers, SwitchDelay};
 use crate::verify::VerifyError;
 
 /// Why a replica is not ready to serve. Prints as one line.
@@ -69,7 +69,7 @@ struct Signed {
 #[derive(Debug)]
 struct Candidate {
     signed: Signed,
-    waits: Waiting,
+    waits: SwitchDelay,
 }
 
 impl Signed {
@@ -122,7 +122,7 @@ impl Replica {
         let waiting = self.candidate.take();
         let mut candidate = match waiting.filter(|it| it.signed.by == signer && it.signed.is_fresh(now)) {
             Some(candidate) => candidate,
-            None => Candidate { signed: Signed::sign(&signer, &self.request, now)?, waits: Waiting::default() },
+            None => Candidate { signed: Signed::sign(&signer, &self.request, now)?, waits: SwitchDelay::default() },
         };
         let served = self.served().map(|leaf| (leaf.chain(), leaf.validity()));
         let until = candidate.waits.until(served, candidate.signed.leaf.chain(), self.callers(live), now);

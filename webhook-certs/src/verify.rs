@@ -98,7 +98,7 @@ fn verify_itself(leaf: &Certificate, name: &ServerName<'_>, now: Timestamp) -> R
     if !leaf.validity.contains(now) {
         return refused(format!("it is not valid now but {}", leaf.validity));
     }
-    if !leaf.is_servers {
+    if !leaf.allows_server_auth {
         return refused("its extended key usages do not name servers".to_owned());
     }
     ParsedCertificate::try_from(leaf.der())

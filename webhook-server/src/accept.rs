@@ -79,7 +79,7 @@ async fn find_room(room: &Arc<Semaphore>, shared: &Shared) -> Result<OwnedSemaph
             // A closed semaphore ends no loop: nobody closes it.
             permit = &mut permit => return permit.map_err(Error::other),
             _ = looking.tick() => {
-                if shared.crowd.make_room(spare_after) {
+                if shared.connections.make_room(spare_after) {
                     shared.telemetry.made_room();
                 }
             }

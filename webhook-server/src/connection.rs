@@ -22,7 +22,7 @@ use tokio::time::{Instant, interval_at, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::crowd::Place;
+use super::connections::ConnectionSlot;
 use super::head_timer::{Activity, HeadTimer};
 use super::stall_timer::StallTimer;
 use super::{Phase, Shared, request};
@@ -41,13 +41,13 @@ pub(super) async fn live(shared: Arc<Shared>, stream: TcpStream, phase: watch::R
     let _open = shared.telemetry.connection();
     // Answers are small and waited for. A socket that is gone already says so at the next read.
     let _ = stream.set_nodelay(true);
-    let place = shared.crowd.join();
+    let place = shared.connections.join();
     let Some(tls) = shared.tls.clone() else { return serve(&shared, &place, stream, false, phase).await };
     let mut cut = phase.clone();
     let handshake = timeout(shared.options.handshake_timeout, handshake(&tls, stream));
     let finished = tokio::select! {
         finished = handshake => finished,
-        () = place.asked_to_go() => return,
+        () = place.close_requested() => return,
         () = reached(&mut cut, Phase::Cut) => return note_cut(&shared, 0),
     };
     match finished.unwrap_or(Err("Timeout")) {
@@ -58,7 +58,7 @@ pub(super) async fn live(shared: Arc<Shared>, stream: TcpStream, phase: watch::R
         Err(reason) => {
             shared.telemetry.handshake_failed(reason);
             if reason == REFUSED {
-                tell_refusal(&shared);
+                log_refusal(&shared);
             }
         }
     }
@@ -85,8 +85,8 @@ fn handshake_failure(error: &io::Error) -> &'static str {
     }
 }
 
-fn tell_refusal(shared: &Shared) {
-    if shared.refusal_told.is_due() {
+fn log_refusal(shared: &Shared) {
+    if shared.refusal_log.is_due() {
         tracing::warn!(
             "a caller does not trust the serving certificate; if it is an API server, compare the caBundle of the \
              webhook configurations with the CA Secret and see the controller's log"
@@ -94,8 +94,13 @@ fn tell_refusal(shared: &Shared) {
     }
 }
 
-async fn serve<S>(shared: &Arc<Shared>, place: &Place<'_>, stream: S, is_h2: bool, phase: watch::Receiver<Phase>)
-where
+async fn serve<S>(
+    shared: &Arc<Shared>,
+    place: &ConnectionSlot<'_>,
+    stream: S,
+    is_h2: bool,
+    phase: watch::Receiver<Phase>,
+) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let activity = &place.activity;
@@ -129,7 +134,7 @@ where
                 connection.as_mut().graceful_shutdown();
             }
             // Where a request has come meanwhile, another connection has to go.
-            () = place.asked_to_go() => {
+            () = place.close_requested() => {
                 if activity.active() == 0 {
                     if is_leaving || !is_h2 {
                         return;

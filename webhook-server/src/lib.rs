@@ -13,15 +13,15 @@
 //! before, with the request to close (`Connection: close`, GOAWAY) on each answer; then what is idle is closed
 //! and what is in flight is waited for.
 //!
-//! `accept` takes connections, `connection` lives one's life, `crowd` knows them all, `request` answers, `head_timer` ends slow heads and
+//! `accept` takes connections, `connection` lives one's life, `connections` knows them all, `request` answers, `head_timer` ends slow heads and
 //! `stall_timer` what is written to nobody.
 
 mod accept;
 mod connection;
-mod crowd;
+mod connections;
 mod head_timer;
+mod log_throttle;
 mod request;
-mod seldom;
 mod stall_timer;
 mod telemetry;
 #[cfg(test)]
@@ -42,9 +42,9 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crowd::Crowd;
-pub use request::{Trouble, Unserved};
-pub use seldom::Seldom;
+use connections::Connections;
+pub use log_throttle::LogThrottle;
+pub use request::{Unserved, UnservedReason};
 pub use telemetry::Telemetry;
 
 /// How long connections that are cut may take to notice. They notice at once unless a handler blocks its thread.
@@ -149,12 +149,12 @@ struct Shared {
     telemetry: Telemetry,
     in_flight: Semaphore,
     budget: Semaphore,
-    crowd: Crowd,
+    connections: Connections,
     leaving: AtomicBool,
     cut_connections: AtomicUsize,
     cut_requests: AtomicUsize,
     /// When it was last said that a caller refuses our certificate.
-    refusal_told: Seldom,
+    refusal_log: LogThrottle,
 }
 
 impl Server {
@@ -210,11 +210,11 @@ impl Server {
         let shared = Arc::new(Shared {
             in_flight: Semaphore::new(options.max_in_flight),
             budget: Semaphore::new(request::kibibytes(options.body_budget) as usize),
-            crowd: Crowd::default(),
+            connections: Connections::default(),
             leaving: AtomicBool::new(false),
             cut_connections: AtomicUsize::new(0),
             cut_requests: AtomicUsize::new(0),
-            refusal_told: Seldom::new(),
+            refusal_log: LogThrottle::new(),
             tls,
             router,
             options,
@@ -222,7 +222,7 @@ impl Server {
             telemetry,
         });
         let phase = watch::Sender::new(Phase::Serving);
-        let connections = TaskTracker::new();
+        let tasks = TaskTracker::new();
 
         let lingered = async {
             terminate.cancelled().await;
@@ -232,7 +232,7 @@ impl Server {
         };
         accept::until(lingered, &listener, &shared, |permit, stream| {
             let life = connection::live(Arc::clone(&shared), stream, phase.subscribe());
-            connections.spawn(async move {
+            tasks.spawn(async move {
                 life.await;
                 drop(permit);
             });
@@ -241,11 +241,11 @@ impl Server {
         drop(listener);
 
         phase.send_replace(Phase::Closing);
-        connections.close();
-        if timeout(drain, connections.wait()).await.is_err() {
+        tasks.close();
+        if timeout(drain, tasks.wait()).await.is_err() {
             phase.send_replace(Phase::Cut);
-            if timeout(CUT_BOUND, connections.wait()).await.is_err() {
-                tracing::warn!(connections = connections.len(), "connections did not end: a handler blocks its thread");
+            if timeout(CUT_BOUND, tasks.wait()).await.is_err() {
+                tracing::warn!(connections = tasks.len(), "connections did not end: a handler blocks its thread");
             }
         }
         let count = |counter: &AtomicUsize| counter.load(Ordering::Relaxed);

@@ -27,7 +27,7 @@ const SMALL_BODY: usize = 32 << 10;
 
 /// Why the router did not answer a request that was read whole. The name is the metric's label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum UnservedReason {
     /// There were too many requests in flight when it came.
     Overloaded,
     /// The handler panicked.
@@ -36,7 +36,7 @@ pub enum Trouble {
     TimedOut,
 }
 
-impl Trouble {
+impl UnservedReason {
     /// The name.
     pub fn name(self) -> &'static str {
         match self {
@@ -51,7 +51,7 @@ impl Trouble {
 #[derive(Clone, Copy, Debug)]
 pub struct Unserved<'a> {
     /// Why.
-    pub trouble: Trouble,
+    pub reason: UnservedReason,
     /// Where it went to.
     pub uri: &'a Uri,
     /// What its body is.
@@ -94,23 +94,23 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
     };
     let uri = parts.uri.clone();
     let content_type = parts.headers.get(CONTENT_TYPE).cloned();
-    let stand_in = |trouble: Trouble| {
-        shared.telemetry.unserved(trouble.name());
-        let Some(fallback) = &shared.fallback else { return plain_answer(shared, trouble) };
-        let unserved = Unserved { trouble, uri: &uri, content_type: content_type.as_ref(), body: &body };
+    let stand_in = |reason: UnservedReason| {
+        shared.telemetry.unserved(reason.name());
+        let Some(fallback) = &shared.fallback else { return plain_answer(shared, reason) };
+        let unserved = Unserved { reason, uri: &uri, content_type: content_type.as_ref(), body: &body };
         catch_unwind(AssertUnwindSafe(|| fallback(unserved)))
             .unwrap_or_else(|_| plain(shared, StatusCode::INTERNAL_SERVER_ERROR, "internal error"))
     };
     if permit.is_err() {
-        return stand_in(Trouble::Overloaded);
+        return stand_in(UnservedReason::Overloaded);
     }
     let request = Request::from_parts(parts, Body::from(body.clone()));
     let handled = async { shared.router.clone().oneshot(request).await };
     match timeout_at(deadline, AssertUnwindSafe(handled).catch_unwind()).await {
         Ok(Ok(Ok(response))) => response,
         Ok(Ok(Err(never))) => match never {},
-        Ok(Err(_panic)) => stand_in(Trouble::Panicked),
-        Err(_elapsed) => stand_in(Trouble::TimedOut),
+        Ok(Err(_panic)) => stand_in(UnservedReason::Panicked),
+        Err(_elapsed) => stand_in(UnservedReason::TimedOut),
     }
 }
 
@@ -223,11 +223,11 @@ fn refuse(shared: &Shared, unread: &Unread) -> Response {
 }
 
 /// What is answered where the caller gave no fallback.
-fn plain_answer(shared: &Shared, trouble: Trouble) -> Response {
-    match trouble {
-        Trouble::Overloaded => plain(shared, StatusCode::SERVICE_UNAVAILABLE, "too many requests at once"),
-        Trouble::Panicked => plain(shared, StatusCode::INTERNAL_SERVER_ERROR, "internal error"),
-        Trouble::TimedOut => plain(shared, StatusCode::SERVICE_UNAVAILABLE, "not answered in time"),
+fn plain_answer(shared: &Shared, reason: UnservedReason) -> Response {
+    match reason {
+        UnservedReason::Overloaded => plain(shared, StatusCode::SERVICE_UNAVAILABLE, "too many requests at once"),
+        UnservedReason::Panicked => plain(shared, StatusCode::INTERNAL_SERVER_ERROR, "internal error"),
+        UnservedReason::TimedOut => plain(shared, StatusCode::SERVICE_UNAVAILABLE, "not answered in time"),
     }
 }
 

@@ -7,7 +7,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 use super::connection::REFUSED;
-use super::request::Trouble;
+use super::request::UnservedReason;
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Reason {
@@ -51,7 +51,9 @@ impl Telemetry {
         );
         // What alerts count is served from 0 on: an increase is not seen of a series that begins with its first step.
         telemetry.handshake_failures.get_or_create(&Reason { reason: REFUSED }).inc_by(0);
-        for reason in [Trouble::Overloaded, Trouble::Panicked, Trouble::TimedOut].map(Trouble::name) {
+        for reason in
+            [UnservedReason::Overloaded, UnservedReason::Panicked, UnservedReason::TimedOut].map(UnservedReason::name)
+        {
             telemetry.unserved.get_or_create(&Reason { reason }).inc_by(0);
         }
         telemetry

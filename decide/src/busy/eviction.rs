@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::patience::impatience;
+use super::evictor_timeout::evictor_timeout_warning;
 use super::reconcile::{FORGOTTEN_AFTER, since};
 use super::rule::{OnBusy, OnIdle, Rule, State};
-use super::state::{Because, Found, Seen, Verdict, judge, later};
-use crate::answer::{Allowed, Answer, Held, moment};
+use super::state::{OwnerLookup, StateInputs, StateReason, Verdict, evaluate_state, later};
+use crate::answer::{Allowed, Answer, Held, format_time};
 use crate::drain::Moment;
 use crate::hold::{Request, Rules, UNRECORDED_GRACE};
 use crate::policy::evictor_matches;
@@ -20,11 +20,11 @@ use crate::view::PodPhase;
 use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Phase, WorkloadRef, deadline};
 
 /// A pod that is seen busy is told as busy within seconds, by the controller's clock.
-const TOLD_WITHIN: SignedDuration = SignedDuration::from_secs(60);
+const HINTS_WRITTEN_WITHIN: SignedDuration = SignedDuration::from_secs(60);
 
 /// A hold to be retired that no controller has taken up by then holds nobody: none leads, a right is missing, or the
 /// owner is not the pod's alone. Far longer than a change of leaders takes (some 15 s).
-const NO_TAKER: SignedDuration = SignedDuration::from_secs(60);
+const RETIRE_PICKUP_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
 /// What is known about the pod.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ pub struct Facts<'a> {
     /// Its rule.
     pub rule: &'a Rule,
     /// What its state is read from.
-    pub seen: Seen<'a>,
+    pub seen: StateInputs<'a>,
     /// Its hold for being busy.
     pub busy: Option<&'a HoldView>,
     /// Its hold to be retired.
@@ -71,7 +71,7 @@ pub struct Memory {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// The rule has nothing against it; whatever else protects the pod is asked next.
-    Pass(Passed),
+    Pass(PassReason),
     /// Idle by the cache: to be asked again with live facts.
     ReadLive,
     /// This is the answer.
@@ -80,9 +80,9 @@ pub enum Step {
 
 impl Step {
     /// The rule has judged a pod that runs, and lets it go: no look at the pod alone knows better.
-    pub fn is_judged(&self) -> bool {
+    pub fn is_allowed_by_rule(&self) -> bool {
         match self {
-            Self::Pass(passed) => *passed != Passed::NotBegun,
+            Self::Pass(passed) => *passed != PassReason::NotBegun,
             Self::Decided(decision) => decision.release().is_some(),
             Self::ReadLive => false,
         }
@@ -95,7 +95,7 @@ impl Step {
 
 /// Why a rule has nothing against an eviction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Passed {
+pub enum PassReason {
     /// The pod is idle, or done.
     Idle,
     /// The pod has not begun.
@@ -163,41 +163,41 @@ fn decide_for_pod(
     }
     let verdict = match facts.read {
         Read::Failed(_) if rule.spec.on_unknown == super::OnUnknown::Busy => {
-            Verdict { state: State::Busy, because: Because::OwnerMissing, changes_at: None }
+            Verdict { state: State::Busy, because: StateReason::OwnerMissing, changes_at: None }
         }
-        _ => judge(rule, seen, now.wall),
+        _ => evaluate_state(rule, seen, now.wall),
     };
     let retiring = facts.retire.filter(|hold| hold.is_of(HoldReason::Retire, &pod.uid));
     let is_retired = rule.spec.on_idle == OnIdle::DeleteOwner && is_retired_by_owner(seen);
-    let owner_goes = is_retired && matches!(seen.owner, Found::Owner(owner) if owner.terminating);
-    let has_no_taker = retiring.is_some_and(|hold| has_no_taker(hold, now.wall));
+    let owner_goes = is_retired && matches!(seen.owner, OwnerLookup::Owner(owner) if owner.terminating);
+    let is_not_picked_up = retiring.is_some_and(|hold| is_not_picked_up(hold, now.wall));
     let context = Context { request, facts, verdict: &verdict, memory, now };
     match verdict.state {
-        State::Done => Step::Pass(Passed::Idle),
+        State::Done => Step::Pass(PassReason::Idle),
         // Its owner was told to go and has the last word on when.
-        _ if owner_goes || (is_retired && retiring.is_some() && !has_no_taker) => {
+        _ if owner_goes || (is_retired && retiring.is_some() && !is_not_picked_up) => {
             context.hold(HoldReason::Retire, retiring)
         }
-        State::Busy | State::Starting if rule.spec.on_busy == OnBusy::Allow => Step::Pass(Passed::NotHeld),
+        State::Busy | State::Starting if rule.spec.on_busy == OnBusy::Allow => Step::Pass(PassReason::NotHeld),
         // Nothing has begun that could be lost.
-        State::Starting if pod.phase == PodPhase::Pending => Step::Pass(Passed::NotBegun),
+        State::Starting if pod.phase == PodPhase::Pending => Step::Pass(PassReason::NotBegun),
         State::Busy | State::Starting => {
             context.hold(HoldReason::Busy, facts.busy.filter(|hold| hold.is_of(HoldReason::Busy, &pod.uid)))
         }
         State::Idle if facts.read == Read::Cached => Step::ReadLive,
-        State::Idle if is_retired && !has_no_taker => context.hold(HoldReason::Retire, None),
-        State::Idle => Step::Pass(Passed::Idle),
+        State::Idle if is_retired && !is_not_picked_up => context.hold(HoldReason::Retire, None),
+        State::Idle => Step::Pass(PassReason::Idle),
     }
 }
 
 /// An owner without a namespace is not deleted: who may make pods in one namespace could name any object of the cluster
 /// as their owner.
-fn is_retired_by_owner(seen: &Seen<'_>) -> bool {
-    matches!(seen.owner, Found::Owner(owner) if !owner.namespace.is_empty())
+fn is_retired_by_owner(seen: &StateInputs<'_>) -> bool {
+    matches!(seen.owner, OwnerLookup::Owner(owner) if !owner.namespace.is_empty())
 }
 
-fn has_no_taker(hold: &HoldView, now: Timestamp) -> bool {
-    hold.status.phase == Phase::Pending && now >= later(hold.spec.requested_at, NO_TAKER)
+fn is_not_picked_up(hold: &HoldView, now: Timestamp) -> bool {
+    hold.status.phase == Phase::Pending && now >= later(hold.spec.requested_at, RETIRE_PICKUP_TIMEOUT)
 }
 
 struct Context<'a> {
@@ -252,7 +252,7 @@ impl Context<'_> {
             (Some(_), Some(_)) if goes_on => Some(*memory),
             // The controller has told since when, of the job that we were asked about first. One that began later is
             // another: that drain was given up, or its pod was starting for long.
-            (None, Some(since)) if since <= later(memory.first.wall, TOLD_WITHIN) => Some(*memory),
+            (None, Some(since)) if since <= later(memory.first.wall, HINTS_WRITTEN_WITHIN) => Some(*memory),
             (then, now) if then == now => Some(*memory),
             _ => None,
         }
@@ -267,7 +267,7 @@ impl Context<'_> {
             uid: uid.to_owned(),
         };
         let workload = match (self.facts.seen.owner, &self.facts.rule.spec.owner) {
-            (Found::Owner(owner), Some(rule)) => named(&rule.kind, &owner.name, &owner.uid),
+            (OwnerLookup::Owner(owner), Some(rule)) => named(&rule.kind, &owner.name, &owner.uid),
             _ => pod
                 .controller
                 .as_ref()
@@ -292,8 +292,8 @@ impl Context<'_> {
         let (reason, awaited) = match (waits, self.facts.read) {
             (HoldReason::Retire, _) => {
                 let owner = match self.facts.seen.owner {
-                    Found::Owner(owner) => format!("its owner {}", owner.name),
-                    Found::Missing | Found::NotAsked => "its owner".to_owned(),
+                    OwnerLookup::Owner(owner) => format!("its owner {}", owner.name),
+                    OwnerLookup::Missing | OwnerLookup::NotAsked => "its owner".to_owned(),
                 };
                 ("OwnerRetiring", format!("{owner} is to retire it"))
             }
@@ -304,11 +304,13 @@ impl Context<'_> {
             _ if verdict.state == State::Starting => ("PodStarting", awaited(rule, verdict)),
             _ => ("PodBusy", awaited(rule, verdict)),
         };
-        let impatient = impatience(self.request.evictor, until.duration_since(now));
+        let impatient = evictor_timeout_warning(self.request.evictor, until.duration_since(now));
         let impatient = impatient.map(|limit| format!("; note: {limit}")).unwrap_or_default();
         let name = &self.facts.seen.pod.name;
-        let message =
-            format!("belay: holding {name}: {awaited}; released by {} at the latest{impatient}", moment(until, now));
+        let message = format!(
+            "belay: holding {name}: {awaited}; released by {} at the latest{impatient}",
+            format_time(until, now)
+        );
         Held { victim: name.to_string(), reason, awaited, message, deadline: until, retry_after_seconds: None }
     }
 }
@@ -317,15 +319,17 @@ impl Context<'_> {
 pub(super) fn awaited(rule: &Rule, verdict: &Verdict) -> String {
     let name = &rule.spec.name;
     match (&verdict.because, verdict.state) {
-        (Because::PodFinished, _) => "it has ended".to_owned(),
-        (Because::OwnerMissing, _) => format!("its owner is missing, so it counts as busy (rule {name}, onUnknown)"),
-        (Because::Failed(index, error), _) => {
+        (StateReason::PodFinished, _) => "it has ended".to_owned(),
+        (StateReason::OwnerMissing, _) => {
+            format!("its owner is missing, so it counts as busy (rule {name}, onUnknown)")
+        }
+        (StateReason::Failed(index, error), _) => {
             format!("whether it is busy is unknown, so it counts as busy (rule {name}, states[{index}]: {error})")
         }
-        (Because::OwnerNotSeenYet, _) => format!("it is new and its owner is not seen yet (rule {name})"),
-        (Because::StartupGrace, _) => format!("it is starting (rule {name}, startupGrace)"),
-        (Because::Expression(index), State::Starting) => format!("it is starting (rule {name}, states[{index}])"),
-        (Because::Expression(index), _) => format!("it is busy (rule {name}, states[{index}])"),
-        (Because::NoneTrue, _) => format!("it is idle (rule {name})"),
+        (StateReason::OwnerNotSeenYet, _) => format!("it is new and its owner is not seen yet (rule {name})"),
+        (StateReason::StartupGrace, _) => format!("it is starting (rule {name}, startupGrace)"),
+        (StateReason::Expression(index), State::Starting) => format!("it is starting (rule {name}, states[{index}])"),
+        (StateReason::Expression(index), _) => format!("it is busy (rule {name}, states[{index}])"),
+        (StateReason::NoneTrue, _) => format!("it is idle (rule {name})"),
     }
 }

@@ -60,14 +60,14 @@ pub fn own_keys(costs_are_ranked: bool) -> Vec<Key> {
 }
 
 /// A record of what Belay wrote has a key that only busy rules look after.
-pub fn are_in(record: &str, costs_are_ranked: bool) -> bool {
+pub fn has_busy_hints(record: &str, costs_are_ranked: bool) -> bool {
     let record = Record::parse(Some(record));
     let keys = own_keys(costs_are_ranked);
-    record.keys().any(|key| keys.contains(key) && !is_victims(key, &record))
+    record.keys().any(|key| keys.contains(key) && !is_victim_cost(key, &record))
 }
 
 /// What Belay wrote says of a pod that it is busy.
-pub fn say_busy(record: &Record) -> bool {
+pub fn record_says_busy(record: &Record) -> bool {
     keys().iter().any(|key| match (key.name(), record.written(key)) {
         (_, None) => false,
         (SAFE_TO_EVICT, Some(value)) => value != "true",
@@ -78,19 +78,19 @@ pub fn say_busy(record: &Record) -> bool {
 
 /// The hints that these switches ask for, and that are somebody else's on a pod.
 pub fn foreign(switches: &HintSwitches, record: &Record, marks: &BTreeMap<Key, String>) -> Vec<Key> {
-    let (asked_for, _) = desired(switches, Told::Busy(Timestamp::UNIX_EPOCH), Timestamp::UNIX_EPOCH);
+    let (asked_for, _) = desired(switches, HintState::Busy(Timestamp::UNIX_EPOCH), Timestamp::UNIX_EPOCH);
     let asked_for = asked_for.into_iter().filter_map(|(key, value)| value.map(|_| key));
     asked_for.filter(|key| holder(record, key, marks.get(key).map(String::as_str)) == Holder::Other).collect()
 }
 
 /// This key is the deletion cost that a handover gave its victim, which no busy rule touches.
-pub fn is_victims(key: &Key, record: &Record) -> bool {
+pub fn is_victim_cost(key: &Key, record: &Record) -> bool {
     key.name() == DELETION_COST && record.written(key).and_then(parse_cost) == Some(VICTIM)
 }
 
 /// What a pod is to be told to the others as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum HintState {
     /// It may go.
     Free,
     /// It may go, since it has been busy for longer than may be; that it was so since then stays noted.
@@ -103,16 +103,16 @@ pub enum Told {
 /// part of Belay looks after is left out.
 pub fn desired(
     switches: &HintSwitches,
-    told: Told,
+    hint_state: HintState,
     now: Timestamp,
 ) -> (BTreeMap<Key, Option<String>>, Option<Timestamp>) {
-    let since = match told {
-        Told::Free => None,
-        Told::Overdue(since) | Told::Busy(since) => Some(since),
+    let since = match hint_state {
+        HintState::Free => None,
+        HintState::Overdue(since) | HintState::Busy(since) => Some(since),
     };
-    let busy = matches!(told, Told::Busy(_));
+    let busy = matches!(hint_state, HintState::Busy(_));
     let while_busy = |on: bool, value: &str| (on && busy).then(|| value.to_owned());
-    let (safe, changes_at) = safe_to_evict(switches.cluster_autoscaler, told, now);
+    let (safe, changes_at) = safe_to_evict(switches.cluster_autoscaler, hint_state, now);
     let values = [
         since.map(|since| since.to_string()),
         safe.map(str::to_owned),
@@ -131,24 +131,28 @@ pub fn desired(
 /// A job that follows within the debounce need not begin with `"false"`: the pod has not been told as free in between.
 pub(super) fn keep_on_completion(
     switches: HintSwitches,
-    told: Told,
+    hint_state: HintState,
     record: &Record,
     desired: &mut BTreeMap<Key, Option<String>>,
 ) {
     let key = Key::annotation(SAFE_TO_EVICT);
-    if let (AutoscalerHint::OnCompletion, Told::Busy(_), Some(value @ "on-completion")) =
-        (switches.cluster_autoscaler, told, record.written(&key))
+    if let (AutoscalerHint::OnCompletion, HintState::Busy(_), Some(value @ "on-completion")) =
+        (switches.cluster_autoscaler, hint_state, record.written(&key))
     {
         desired.insert(key, Some(value.to_owned()));
     }
 }
 
-fn safe_to_evict(hint: AutoscalerHint, told: Told, now: Timestamp) -> (Option<&'static str>, Option<Timestamp>) {
-    match (hint, told) {
+fn safe_to_evict(
+    hint: AutoscalerHint,
+    hint_state: HintState,
+    now: Timestamp,
+) -> (Option<&'static str>, Option<Timestamp>) {
+    match (hint, hint_state) {
         (AutoscalerHint::None, _) => (None, None),
-        (_, Told::Free | Told::Overdue(_)) => (Some("true"), None),
-        (AutoscalerHint::SafeToEvict, Told::Busy(_)) => (Some("false"), None),
-        (AutoscalerHint::OnCompletion, Told::Busy(since)) => {
+        (_, HintState::Free | HintState::Overdue(_)) => (Some("true"), None),
+        (AutoscalerHint::SafeToEvict, HintState::Busy(_)) => (Some("false"), None),
+        (AutoscalerHint::OnCompletion, HintState::Busy(since)) => {
             let at = super::state::later(since, ON_COMPLETION_AFTER);
             if now < at { (Some("false"), Some(at)) } else { (Some("on-completion"), None) }
         }

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::hints::{self, BUSY_SINCE, DELETION_COST, Told};
+use super::hints::{self, BUSY_SINCE, DELETION_COST, HintState};
 use super::rule::{OnBusy, Rule, State};
-use super::state::{BusyPod, Seen, Verdict, judge, later};
+use super::state::{BusyPod, StateInputs, Verdict, evaluate_state, later};
 use crate::action::{Action, Event, Reference};
 use crate::ownership::{self, Holder, Key, MANAGED_ANNOTATION, Record, Removals};
 use crate::view::ObjectRef;
@@ -26,7 +26,7 @@ pub(super) const FORGOTTEN_AFTER: SignedDuration = SignedDuration::from_secs(60)
 #[derive(Clone, Debug)]
 pub struct Input<'a> {
     /// The pod with its rule and what its state is read from; absent where it is gone or governed by no rule.
-    pub governed: Option<(&'a Rule, Seen<'a>)>,
+    pub governed: Option<(&'a Rule, StateInputs<'a>)>,
     /// UID of the pod of this name that is known to be there, governed or not.
     pub living: Option<&'a str>,
     /// How many other unfinished pods have the same controller.
@@ -112,7 +112,7 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
     if let Some((rule, seen)) = &input.governed {
         let memory = memory.filter(|memory| memory.uid == seen.pod.uid).cloned();
         let mut memory = memory.unwrap_or_else(|| Memory { uid: seen.pod.uid.clone(), ..Memory::default() });
-        let verdict = judge(rule, seen, now);
+        let verdict = evaluate_state(rule, seen, now);
         plan.wake(verdict.changes_at);
         plan.state = Some(verdict.state);
         // During a drain jobs count as one: else a worker whose queue is full would never let it end.
@@ -122,16 +122,16 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
         }
         memory.idle_since = (verdict.state != State::Busy).then(|| memory.idle_since.unwrap_or(now));
         if is_told(seen.pod) {
-            let told = told(rule, seen, &verdict, &mut memory, &mut plan, now);
-            write(rule, seen, (told, is_drained), &mut memory, &mut plan, now);
+            let hint_state = hint_state(rule, seen, &verdict, &mut memory, &mut plan, now);
+            write(rule, seen, (hint_state, is_drained), &mut memory, &mut plan, now);
         }
-        holds::look(input, Some((rule, seen, &verdict, &memory)), &mut plan);
+        holds::reconcile(input, Some((rule, seen, &verdict, &memory)), &mut plan);
         // Without a trace of having been busy there is no debounce to remember.
         let was_busy = noted(seen, now).or(memory.busy_since).is_some() || !input.holds.is_empty();
         memory.idle_since = memory.idle_since.filter(|_| was_busy);
         plan.memory = memory.is_worth_keeping().then_some(memory);
     } else {
-        holds::look(input, None, &mut plan);
+        holds::reconcile(input, None, &mut plan);
     }
     plan
 }
@@ -146,7 +146,9 @@ fn is_drained(input: &Input<'_>, rule: &Rule, pod: &BusyPod) -> bool {
 /// What is being deleted is left alone: nobody asks whether it may go. What has ended stays in lists, so it is written to
 /// once more where it says that it is busy.
 fn is_told(pod: &BusyPod) -> bool {
-    !pod.terminating && !pod.mirror && (!pod.is_finished() || hints::say_busy(&Record::parse(pod.managed.as_deref())))
+    !pod.terminating
+        && !pod.mirror
+        && (!pod.is_finished() || hints::record_says_busy(&Record::parse(pod.managed.as_deref())))
 }
 
 /// By how much the clock that told the beginning may be behind the one that told the pod's creation.
@@ -154,7 +156,7 @@ const CLOCKS_DIFFER_BY: SignedDuration = SignedDuration::from_secs(60);
 
 /// When the pod was first seen busy, as far as that is our own word. The record says so also where the annotation was
 /// stripped. What was busy before the pod was created was another, whose annotations it has: it was restored, or copied.
-pub(super) fn since(seen: &Seen<'_>) -> Option<Timestamp> {
+pub(super) fn since(seen: &StateInputs<'_>) -> Option<Timestamp> {
     let key = Key::annotation(BUSY_SINCE);
     let present = seen.pod.marks.get(&key).map(String::as_str);
     let record = Record::parse(seen.pod.managed.as_deref());
@@ -167,7 +169,7 @@ pub(super) fn since(seen: &Seen<'_>) -> Option<Timestamp> {
 
 /// The same, where it can be: what is to begin later was written by somebody else, record and all. (A webhook whose
 /// clock was set back must not take it so: it would hold the pod anew.)
-fn noted(seen: &Seen<'_>, now: Timestamp) -> Option<Timestamp> {
+fn noted(seen: &StateInputs<'_>, now: Timestamp) -> Option<Timestamp> {
     since(seen).filter(|since| *since <= later(now, CLOCKS_DIFFER_BY))
 }
 
@@ -176,13 +178,20 @@ fn noted(seen: &Seen<'_>, now: Timestamp) -> Option<Timestamp> {
 const NOTES_IN_MAX_BUSY: i32 = 100;
 
 /// What the pod is to be told as.
-fn told(rule: &Rule, seen: &Seen<'_>, verdict: &Verdict, memory: &mut Memory, plan: &mut Plan, now: Timestamp) -> Told {
+fn hint_state(
+    rule: &Rule,
+    seen: &StateInputs<'_>,
+    verdict: &Verdict,
+    memory: &mut Memory,
+    plan: &mut Plan,
+    now: Timestamp,
+) -> HintState {
     let noted = noted(seen, now);
     let known = noted.max(memory.busy_since);
-    let told = match (verdict.state, known) {
-        (State::Busy, None) => Told::Busy(whole_seconds(now)),
+    let hint_state = match (verdict.state, known) {
+        (State::Busy, None) => HintState::Busy(whole_seconds(now)),
         (State::Busy, Some(since)) => busy_or_overdue(rule, since, plan, now),
-        (_, None) | (State::Done, Some(_)) => Told::Free,
+        (_, None) | (State::Done, Some(_)) => HintState::Free,
         // A pod between two jobs, or a status that flickers: only what lasts is told.
         (State::Idle | State::Starting, Some(since)) => {
             let idle_since = memory.idle_since.unwrap_or(now);
@@ -190,51 +199,55 @@ fn told(rule: &Rule, seen: &Seen<'_>, verdict: &Verdict, memory: &mut Memory, pl
             if now < until {
                 plan.wake(Some(until));
                 // The pause is no part of the job.
-                if idle_since < later(since, rule.spec.max_busy) { Told::Busy(since) } else { Told::Overdue(since) }
+                if idle_since < later(since, rule.spec.max_busy) {
+                    HintState::Busy(since)
+                } else {
+                    HintState::Overdue(since)
+                }
             } else {
-                Told::Free
+                HintState::Free
             }
         }
     };
-    memory.busy_since = match told {
-        Told::Busy(since) | Told::Overdue(since) if noted != Some(since) => Some(since),
+    memory.busy_since = match hint_state {
+        HintState::Busy(since) | HintState::Overdue(since) if noted != Some(since) => Some(since),
         _ => None,
     };
     // With a deletion cost each job is a write anyway.
     let Some(noted) = noted.filter(|_| memory.busy_since.is_some() && !rule.spec.hints.deletion_cost) else {
-        return told;
+        return hint_state;
     };
     let due = later(noted, rule.spec.max_busy / NOTES_IN_MAX_BUSY);
     if now >= due {
-        return told;
+        return hint_state;
     }
     plan.wake(Some(due));
-    Told::Busy(noted)
+    HintState::Busy(noted)
 }
 
 /// Plans what brings the pod's hints to what it is told as.
 fn write(
     rule: &Rule,
-    seen: &Seen<'_>,
-    (told, is_drained): (Told, bool),
+    seen: &StateInputs<'_>,
+    (hint_state, is_drained): (HintState, bool),
     memory: &mut Memory,
     plan: &mut Plan,
     now: Timestamp,
 ) {
     let pod = seen.pod;
-    let (mut desired, changes_at) = hints::desired(&rule.spec.hints, told, now);
+    let (mut desired, changes_at) = hints::desired(&rule.spec.hints, hint_state, now);
     plan.wake(changes_at);
     let record = Record::parse(pod.managed.as_deref());
     // A scale-down follows a job's end within seconds, and takes one pod in any case: only autoscalers need the debounce.
     if memory.idle_since.is_some() {
         desired.entry(Key::annotation(DELETION_COST)).and_modify(|cost| *cost = None);
     }
-    hints::keep_on_completion(rule.spec.hints, told, &record, &mut desired);
+    hints::keep_on_completion(rule.spec.hints, hint_state, &record, &mut desired);
     if !pod.is_finished() {
         plan.foreign = hints::foreign(&rule.spec.hints, &record, &pod.marks);
     }
-    desired.retain(|key, _| !hints::is_victims(key, &record));
-    memory.removals.look_at(&pod.resource_version);
+    desired.retain(|key, _| !hints::is_victim_cost(key, &record));
+    memory.removals.observe(&pod.resource_version);
     let outcome = ownership::reconcile(&record, &pod.marks, &desired, &mut memory.removals, now);
     plan.yielded += outcome.yielded.len();
     let changes = outcome.write_of_pod(&record);
@@ -242,7 +255,7 @@ fn write(
         return;
     }
     let is_told = |key: &Key| key.name() != MANAGED_ANNOTATION && !outcome.restored.contains(key);
-    let overdue = matches!(told, Told::Overdue(_)) && changes.keys().any(is_told);
+    let overdue = matches!(hint_state, HintState::Overdue(_)) && changes.keys().any(is_told);
     let object = ObjectRef {
         namespace: pod.namespace.to_string(),
         name: pod.name.to_string(),
@@ -266,13 +279,13 @@ fn write(
     plan.sequences.push(sequence);
 }
 
-fn busy_or_overdue(rule: &Rule, since: Timestamp, plan: &mut Plan, now: Timestamp) -> Told {
+fn busy_or_overdue(rule: &Rule, since: Timestamp, plan: &mut Plan, now: Timestamp) -> HintState {
     let until = later(since, rule.spec.max_busy);
     if now >= until {
-        return Told::Overdue(since);
+        return HintState::Overdue(since);
     }
     plan.wake(Some(until));
-    Told::Busy(since)
+    HintState::Busy(since)
 }
 
 /// Annotations tell times to people: a second is exact enough.
@@ -281,7 +294,7 @@ pub(super) fn whole_seconds(at: Timestamp) -> Timestamp {
 }
 
 fn event(
-    seen: &Seen<'_>,
+    seen: &StateInputs<'_>,
     warning: bool,
     reason: &'static str,
     action: &'static str,
@@ -307,7 +320,7 @@ pub fn forget(
     costs_are_ranked: bool,
 ) -> Option<Action> {
     let record = Record::parse(managed);
-    let keys = hints::own_keys(costs_are_ranked).into_iter().filter(|key| !hints::is_victims(key, &record));
+    let keys = hints::own_keys(costs_are_ranked).into_iter().filter(|key| !hints::is_victim_cost(key, &record));
     let desired: BTreeMap<_, _> = keys.map(|key| (key, None)).collect();
     let mut outcome = ownership::reconcile(&record, marks, &desired, &mut Removals::default(), Timestamp::UNIX_EPOCH);
     outcome.record.drop_given_up(&desired);

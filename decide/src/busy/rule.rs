@@ -321,7 +321,7 @@ impl Rule {
     }
 
     /// The kinds of object that it asks about a pod: its owner's, and what leads to it.
-    pub fn asked_kinds(&self) -> impl Iterator<Item = &GroupKind> {
+    pub fn owner_kinds(&self) -> impl Iterator<Item = &GroupKind> {
         self.spec.owner.iter().flat_map(|owner| owner.through.iter().chain([&owner.kind]))
     }
 }

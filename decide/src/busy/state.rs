@@ -82,7 +82,7 @@ pub struct Owner {
 
 /// The owner, as far as it is known.
 #[derive(Clone, Copy, Debug)]
-pub enum Found<'a> {
+pub enum OwnerLookup<'a> {
     /// The rule asks for none.
     NotAsked,
     /// It is not there, or not of the UID that the pod names.
@@ -93,11 +93,11 @@ pub enum Found<'a> {
 
 /// Everything that a state is read from.
 #[derive(Clone, Debug)]
-pub struct Seen<'a> {
+pub struct StateInputs<'a> {
     /// The pod.
     pub pod: &'a BusyPod,
     /// Its owner.
-    pub owner: Found<'a>,
+    pub owner: OwnerLookup<'a>,
     /// What the rule reads of each linked pod.
     pub linked: Vec<&'a Json>,
 }
@@ -108,14 +108,14 @@ pub struct Verdict {
     /// The state.
     pub state: State,
     /// What decided it.
-    pub because: Because,
+    pub because: StateReason,
     /// When it changes though nothing is written.
     pub changes_at: Option<Timestamp>,
 }
 
 /// What decided a state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Because {
+pub enum StateReason {
     /// The pod has ended, whatever its owner says.
     PodFinished,
     /// The expression of this number, from 0.
@@ -132,7 +132,7 @@ pub enum Because {
     Failed(usize, EvaluationError),
 }
 
-impl Because {
+impl StateReason {
     /// The state is not known; the rule says what the pod counts as.
     pub fn is_unknown(&self) -> bool {
         matches!(self, Self::OwnerMissing | Self::Failed(..))
@@ -147,20 +147,20 @@ const OWNER_LATENESS: SignedDuration = SignedDuration::from_secs(30);
 const READ_AGAIN: SignedDuration = SignedDuration::from_secs(30);
 
 /// Reads a pod's state.
-pub fn judge(rule: &Rule, seen: &Seen<'_>, now: Timestamp) -> Verdict {
+pub fn evaluate_state(rule: &Rule, seen: &StateInputs<'_>, now: Timestamp) -> Verdict {
     let pod = seen.pod;
     if pod.is_finished() {
-        return Verdict { state: State::Done, because: Because::PodFinished, changes_at: None };
+        return Verdict { state: State::Done, because: StateReason::PodFinished, changes_at: None };
     }
     let owner = match seen.owner {
-        Found::NotAsked => None,
-        Found::Owner(owner) => Some(current(rule, owner, pod.created)),
-        Found::Missing => {
+        OwnerLookup::NotAsked => None,
+        OwnerLookup::Owner(owner) => Some(current(rule, owner, pod.created)),
+        OwnerLookup::Missing => {
             let seen_by = later(pod.created, OWNER_LATENESS);
             return if now < seen_by {
-                Verdict { state: State::Starting, because: Because::OwnerNotSeenYet, changes_at: Some(seen_by) }
+                Verdict { state: State::Starting, because: StateReason::OwnerNotSeenYet, changes_at: Some(seen_by) }
             } else {
-                unknown(rule, Because::OwnerMissing)
+                unknown(rule, StateReason::OwnerMissing)
             };
         }
     };
@@ -169,15 +169,17 @@ pub fn judge(rule: &Rule, seen: &Seen<'_>, now: Timestamp) -> Verdict {
     for (index, (state, expression)) in rule.states.iter().enumerate() {
         match expression.evaluate(&inputs) {
             Ok(false) => {}
-            Ok(true) if *state == State::Idle => return idle(rule, pod, Because::Expression(index), changes_at, now),
-            Ok(true) => return Verdict { state: *state, because: Because::Expression(index), changes_at },
-            Err(error) => return Verdict { changes_at, ..unknown(rule, Because::Failed(index, error)) },
+            Ok(true) if *state == State::Idle => {
+                return idle(rule, pod, StateReason::Expression(index), changes_at, now);
+            }
+            Ok(true) => return Verdict { state: *state, because: StateReason::Expression(index), changes_at },
+            Err(error) => return Verdict { changes_at, ..unknown(rule, StateReason::Failed(index, error)) },
         }
     }
-    idle(rule, pod, Because::NoneTrue, changes_at, now)
+    idle(rule, pod, StateReason::NoneTrue, changes_at, now)
 }
 
-fn unknown(rule: &Rule, because: Because) -> Verdict {
+fn unknown(rule: &Rule, because: StateReason) -> Verdict {
     let state = match rule.spec.on_unknown {
         OnUnknown::Busy => State::Busy,
         OnUnknown::Idle => State::Idle,
@@ -188,11 +190,11 @@ fn unknown(rule: &Rule, because: Because) -> Verdict {
 /// Idle, or still starting: a runner that was made for a job looks idle until the job shows.
 ///
 /// A pod that does not get ready counts from its creation, or one that never does would be held as starting for ever.
-fn idle(rule: &Rule, pod: &BusyPod, because: Because, changes_at: Option<Timestamp>, now: Timestamp) -> Verdict {
+fn idle(rule: &Rule, pod: &BusyPod, because: StateReason, changes_at: Option<Timestamp>, now: Timestamp) -> Verdict {
     let until = later(pod.ready_since.unwrap_or(pod.created), rule.spec.startup_grace);
     if now < until {
         let changes_at = Some(changes_at.map_or(until, |at| at.min(until)));
-        return Verdict { state: State::Starting, because: Because::StartupGrace, changes_at };
+        return Verdict { state: State::Starting, because: StateReason::StartupGrace, changes_at };
     }
     Verdict { state: State::Idle, because, changes_at }
 }

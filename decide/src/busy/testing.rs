@@ -12,8 +12,8 @@ use serde_json::{Value as Json, json};
 
 use super::reconcile::{Input, Memory, NodeDrain, Plan, reconcile};
 use super::{
-    AutoscalerHint, BusyPod, ControllerRef, Found, HintSwitches, OnBusy, OnIdle, OnUnknown, Owner, OwnerRule, Rule,
-    RuleSpec, Seen, State, Verdict, judge,
+    AutoscalerHint, BusyPod, ControllerRef, HintSwitches, OnBusy, OnIdle, OnUnknown, Owner, OwnerLookup, OwnerRule,
+    Rule, RuleSpec, State, StateInputs, Verdict, evaluate_state,
 };
 use crate::action::Action;
 use crate::drain::Moment;
@@ -148,17 +148,17 @@ impl Scene {
         Rule::compile(self.rule.clone()).expect("the scene's rule compiles")
     }
 
-    pub(crate) fn seen(&self) -> Seen<'_> {
+    pub(crate) fn seen(&self) -> StateInputs<'_> {
         let owner = match (&self.rule.owner, &self.owner) {
-            (None, _) => Found::NotAsked,
-            (_, None) => Found::Missing,
-            (_, Some(owner)) => Found::Owner(owner),
+            (None, _) => OwnerLookup::NotAsked,
+            (_, None) => OwnerLookup::Missing,
+            (_, Some(owner)) => OwnerLookup::Owner(owner),
         };
-        Seen { pod: &self.pod, owner, linked: self.linked.iter().collect() }
+        StateInputs { pod: &self.pod, owner, linked: self.linked.iter().collect() }
     }
 
-    pub(crate) fn judge(&self) -> Verdict {
-        judge(&self.compiled(), &self.seen(), self.now)
+    pub(crate) fn evaluate_state(&self) -> Verdict {
+        evaluate_state(&self.compiled(), &self.seen(), self.now)
     }
 
     /// The controller's look; nothing is done about it.

@@ -16,7 +16,7 @@ mod view;
 
 pub use action::Action;
 pub use execution::{Execution, Reason, Replacement, Source, Step, Withdrawal};
-pub use node_claim::{Needs, added_do_not_disrupt, node_claim};
-pub use step::{Input, Next, Question, Verdict, begin, next};
+pub use node_claim::{NodeClaimRequirements, added_do_not_disrupt, node_claim};
+pub use step::{Input, Next, ValidationRequest, Verdict, begin, next};
 pub use turns::Turns;
-pub use view::{NodeClaimView, NodeView, Seen};
+pub use view::{NodeClaimView, NodeView, ObservedState};

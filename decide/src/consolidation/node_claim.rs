@@ -19,7 +19,7 @@ const HASHES: [&str; 2] = ["karpenter.sh/nodepool-hash", "karpenter.sh/nodepool-
 
 /// What the plan adds to the NodePool's template.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Needs {
+pub struct NodeClaimRequirements {
     /// `spec.requirements`.
     pub requirements: Json,
     /// `spec.resources.requests`.
@@ -34,7 +34,7 @@ pub fn added_do_not_disrupt(value: &str) -> bool {
 }
 
 /// The NodeClaim of this name for that NodePool.
-pub fn node_claim(pool: &Json, name: &str, needs: &Needs) -> Result<Json, Withdrawal> {
+pub fn node_claim(pool: &Json, name: &str, needs: &NodeClaimRequirements) -> Result<Json, Withdrawal> {
     let (meta, template) = (&pool["metadata"], &pool["spec"]["template"]);
     let pool_name = meta["name"].as_str().unwrap_or_default();
     let unfit = |what: &str| Reason::ReplacementChanged.because(format!("the NodePool {pool_name} {what}"));

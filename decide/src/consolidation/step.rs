@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use super::action::regarding;
 use super::undo::{leftovers, undo};
-use super::{Action, Execution, NodeClaimView, Reason, Replacement, Seen, Source, Step, Withdrawal};
+use super::{Action, Execution, NodeClaimView, ObservedState, Reason, Replacement, Source, Step, Withdrawal};
 use crate::view::ObjectRef;
 
 /// kube-scheduler may still bind a pod for which it chose the node before it saw the taint. The record has whole seconds, so
@@ -31,12 +31,12 @@ const MODE_CHANGED: &str = "consolidation.mode is not Execute any more, or a cle
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a> {
     /// The cluster.
-    pub seen: &'a Seen,
+    pub seen: &'a ObservedState,
     /// The mode is `Execute`.
     pub executes: bool,
     /// What the API server said where it refused the last write for good.
     pub refusal: Option<&'a str>,
-    /// The answer to the [`Question`] that the same input gave.
+    /// The answer to the [`ValidationRequest`] that the same input gave.
     pub verdict: Option<&'a Verdict>,
     /// The time.
     pub now: Timestamp,
@@ -47,7 +47,7 @@ pub type Verdict = Result<Option<Json>, Withdrawal>;
 
 /// Can these nodes go, on the cluster of now?
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Question {
+pub struct ValidationRequest {
     /// Their names.
     pub nodes: Vec<String>,
     /// Their pools.
@@ -66,7 +66,7 @@ pub enum Next {
     /// Look again soon.
     Wait,
     /// Answer this, and decide again with the [`Verdict`].
-    Validate(Question),
+    Validate(ValidationRequest),
     /// Write these, in their order.
     Write(Vec<Action>),
 }
@@ -161,9 +161,10 @@ impl Command<'_> {
             return Ok(Next::Write(taints));
         }
         let nodes = sources.iter().map(|source| source.node.clone()).collect();
-        let question = Question { nodes, node_pools: execution.node_pools.clone(), launch: None, started: None };
+        let question =
+            ValidationRequest { nodes, node_pools: execution.node_pools.clone(), launch: None, started: None };
         if execution.step == Step::Tainting {
-            return self.first_look(question);
+            return self.first_validation(question);
         }
         let replacement = self.replacement()?;
         let is_early = execution.step == Step::Validating && self.waited() < BINDINGS;
@@ -173,7 +174,7 @@ impl Command<'_> {
         // Also for a leader that finds some nodes deleted: what its predecessor saw may be long ago.
         let Some(verdict) = input.verdict else {
             let started = replacement.map(|claim| claim.object.name.clone());
-            return Ok(Next::Validate(Question { started, ..question }));
+            return Ok(Next::Validate(ValidationRequest { started, ..question }));
         };
         verdict.clone()?;
         let delete =
@@ -206,9 +207,9 @@ impl Command<'_> {
     }
 
     /// The step is recorded before the NodeClaim is created: one that is missing then is never asked for a second time.
-    fn first_look(&self, question: Question) -> Result<Next, Withdrawal> {
+    fn first_validation(&self, question: ValidationRequest) -> Result<Next, Withdrawal> {
         let Some(verdict) = self.input.verdict else {
-            return Ok(Next::Validate(Question { launch: self.execution.replacement.clone(), ..question }));
+            return Ok(Next::Validate(ValidationRequest { launch: self.execution.replacement.clone(), ..question }));
         };
         Ok(Next::Write(match verdict.clone()? {
             Some(claim) => vec![self.enter(Step::Launching), Action::CreateNodeClaim(claim)],

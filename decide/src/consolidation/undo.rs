@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::{Action, NodeView, Seen};
+use super::{Action, NodeView, ObservedState};
 use crate::action::Reference;
 
 /// For what no record tells of: the ConsolidationPlan was deleted, or a write arrived after it was given up.
-pub(super) fn leftovers(seen: &Seen) -> Vec<Action> {
+pub(super) fn leftovers(seen: &ObservedState) -> Vec<Action> {
     let goes =
         |node: &NodeView| seen.claims.iter().any(|claim| claim.is_deleting && claim.provider_id == node.provider_id);
     let mut actions = undo(seen, &[], seen.nodes.iter().any(|node| node.is_tainted && goes(node)));
@@ -25,7 +25,7 @@ pub(super) fn leftovers(seen: &Seen) -> Vec<Action> {
 
 /// A replacement stays where it has pods, or has started while `pods_move` off nodes that go; else it is deleted. The taint
 /// comes off the `sources` whether or not it is seen there: the view may be older than the write.
-pub(super) fn undo(seen: &Seen, sources: &[String], pods_move: bool) -> Vec<Action> {
+pub(super) fn undo(seen: &ObservedState, sources: &[String], pods_move: bool) -> Vec<Action> {
     let mut actions = Vec::new();
     let replacements = || seen.claims.iter().filter(|claim| claim.is_replacement);
     for claim in replacements().filter(|claim| !claim.is_deleting) {

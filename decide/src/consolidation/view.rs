@@ -5,7 +5,7 @@ use crate::view::ObjectRef;
 
 /// The record, and the nodes and NodeClaims that it names or that carry something of Belay's.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct ObservedState {
     /// The ConsolidationPlan; absent where there is none.
     pub plan: Option<ObjectRef>,
     /// Its `status.execution`.
@@ -49,7 +49,7 @@ pub struct NodeClaimView {
     pub is_replacement: bool,
 }
 
-impl Seen {
+impl ObservedState {
     /// Absent where it is gone; a successor of its name is another one.
     pub(super) fn claim_of(&self, source: &Source) -> Option<&NodeClaimView> {
         self.claims.iter().find(|claim| claim.object.uid == source.uid)

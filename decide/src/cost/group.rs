@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::view::{CostPod, Keep, NodeFacts, Options, PodHold};
 use super::{code, pools};
-use crate::doom;
+use crate::node_removal;
 
 /// How soon a node ought to empty: the first group first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,7 +82,7 @@ impl Occupancy {
             if let Some(since) = pod.blocked_since {
                 occupancy.blocked = occupancy.blocked.take().into_iter().chain([(since, name())]).min();
             }
-            if let Some(rank) = pod.standing.written().and_then(code::rank_of) {
+            if let Some(rank) = pod.cost_owner.written().and_then(code::rank_of) {
                 match occupancy.votes.binary_search_by_key(&rank, |vote| vote.0) {
                     Ok(at) => occupancy.votes[at].1 += 1,
                     Err(at) => occupancy.votes.insert(at, (rank, 1)),
@@ -99,14 +99,14 @@ impl Occupancy {
 
     /// The rank that the node has, and how many values of ours on its pods say so. While its values are being written
     /// some still say the old one: then it has that of the most, of as many the highest.
-    pub(super) fn standing_rank(&self) -> Option<(i32, u32)> {
+    pub(super) fn current_rank(&self) -> Option<(i32, u32)> {
         self.votes.iter().copied().max_by_key(|(_, count)| *count)
     }
 }
 
 /// It was not long ago that the last pod that had to stay left a node. A time that is far ahead is of a clock that was set
 /// back.
-pub(super) fn is_lately_freed(freed: Timestamp, options: &Options, now: Timestamp) -> bool {
+pub(super) fn is_recently_freed(freed: Timestamp, options: &Options, now: Timestamp) -> bool {
     options.is_recent(freed, now) && freed.duration_since(now) < options.settle
 }
 
@@ -132,7 +132,7 @@ pub(super) fn group(
     {
         return Err(Protection::OtherPool);
     }
-    let group = if facts.leaving || doom::reason(&facts.node).is_some() {
+    let group = if facts.leaving || node_removal::reason(&facts.node).is_some() {
         Group::Draining
     } else if facts.drifted {
         Group::Drifted
@@ -152,7 +152,7 @@ pub(super) fn group(
     if group != Group::Normal {
         return Ok(if facts.planned { group.min(Group::Planned) } else { group });
     }
-    if freed.is_some_and(|freed| is_lately_freed(freed, options, now)) {
+    if freed.is_some_and(|freed| is_recently_freed(freed, options, now)) {
         return Err(Protection::JustFreed);
     }
     if let Some((since, pod)) = &occupancy.blocked

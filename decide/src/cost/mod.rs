@@ -46,14 +46,14 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use crate::view::cost::Standing;
+pub use crate::view::cost::CostOwner;
 pub use crate::view::cost::{BOUND, COST_ANNOTATION, VICTIM};
 pub use group::{Group, Occupancy, Protection};
 pub use nodes::Nodes;
 pub use pass::{Input, Pass, pass, pass_remembering};
 pub use ranking::{Freed, Occupancies, Ranked, Ranking, Remembered, Verdict, rank};
-pub use values::{Ground, Withheld, at_bind, desired, spread_over, withheld};
-pub use view::{Constraint, CostPod, Keep, LeftAlone, NodeFacts, Options, PodHold, Readiness, SetKind, SetView};
+pub use values::{ValueContext, Withheld, at_bind, desired, spread_over, withheld};
+pub use view::{Constraint, CostPod, Keep, NodeFacts, Options, PodHold, Readiness, SetKind, SetView, SkipReason};
 pub use write::{Write, bind_annotations, write};
 
 /// The annotation by which a workload keeps ranks off its pods, with the value `Off`.

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use super::group::Occupancy;
 use super::nodes::Nodes;
 use super::ranking::{Occupancies, Ranking, Remembered, rank};
-use super::values::{Ground, desired};
+use super::values::{ValueContext, desired};
 use super::view::{CostPod, Options, SetView};
 
 /// A cluster.
@@ -61,18 +61,18 @@ pub fn pass_remembering(input: &Input<'_>, remembered: Remembered<'_>) -> Pass {
     }
     let occupancies: Occupancies = on_node.into_iter().map(|(node, pods)| (node.into(), Occupancy::of(pods))).collect();
     let ranking = rank(input.nodes, &occupancies, remembered, input.options, input.now);
-    let ground = Ground { nodes: input.nodes, ranking: &ranking, options: input.options, now: input.now };
+    let context = ValueContext { nodes: input.nodes, ranking: &ranking, options: input.options, now: input.now };
     let mut wanted = vec![None; input.pods.len()];
     for set in input.sets {
         let Some(places) = of_set.get(&*set.uid) else { continue };
         let pods: Vec<&CostPod> = places.iter().map(|&at| &input.pods[at]).collect();
-        for (&at, value) in places.iter().zip(desired(set, &pods, &ground)) {
+        for (&at, value) in places.iter().zip(desired(set, &pods, &context)) {
             wanted[at] = value;
         }
     }
     let asks = |at: &usize| {
         let pod = &input.pods[*at];
-        pod.is_active() && pod.standing.asks_for_a_write(wanted[*at])
+        pod.is_active() && pod.cost_owner.needs_write(wanted[*at])
     };
     let writes = (0..input.pods.len()).filter(asks).collect();
     Pass { ranking, desired: wanted, writes }

@@ -204,7 +204,7 @@ pub fn rank(
     let mut at_pods = AtPods(occupancies.iter().peekable());
     for (place, (name, facts)) in nodes.iter().enumerate() {
         let occupancy = at_pods.of(name).unwrap_or(&nothing);
-        let standing = occupancy.standing_rank();
+        let standing = occupancy.current_rank();
         // A node without pods needs no rank that no value says.
         let kept = || Some((last_rank(place, name).filter(|_| occupancy.pods > 0)?, 0));
         let standing = standing.or_else(kept);

@@ -38,7 +38,7 @@ pub(super) fn node(name: &str, zone: &str) -> NodeFacts {
 pub(super) fn set(name: &str, replicas: i32) -> SetView {
     SetView {
         kind: super::SetKind::ReplicaSet,
-        left_alone: None,
+        skip_reason: None,
         namespace: "shop".into(),
         name: name.into(),
         uid: format!("{name}-set").into(),
@@ -67,7 +67,7 @@ pub(super) fn pod(name: &str, set: &str, node: &str) -> CostPod {
         sidecar_restarts: 0,
         created: START - SignedDuration::from_hours(1),
         priority: 0,
-        standing: Standing::Absent,
+        cost_owner: CostOwner::Absent,
         movable: true,
         hold: None,
         blocked_since: None,
@@ -135,10 +135,10 @@ impl World {
         for at in looked.writes {
             let pod = &mut self.pods[at];
             written.insert(pod.name.to_string());
-            pod.standing = match (pod.standing, looked.desired[at]) {
-                (Standing::Theirs { value, .. }, _) => Standing::Theirs { value, replaced: false },
-                (_, Some(value)) => Standing::Ours(value),
-                (_, None) => Standing::Absent,
+            pod.cost_owner = match (pod.cost_owner, looked.desired[at]) {
+                (CostOwner::Theirs { value, .. }, _) => CostOwner::Theirs { value, replaced: false },
+                (_, Some(value)) => CostOwner::Ours(value),
+                (_, None) => CostOwner::Absent,
             };
         }
         self.last = Some(looked.ranking);
@@ -163,7 +163,7 @@ impl World {
         let ranking = self.look().ranking;
         let at = self.run(set, node);
         let set = self.sets.iter().find(|known| &*known.name == set).expect("the ReplicaSet is there");
-        let ground = Ground { nodes: &self.nodes, ranking: &ranking, options: &self.options, now: self.now };
+        let context = ValueContext { nodes: &self.nodes, ranking: &ranking, options: &self.options, now: self.now };
         let coming = CostPod {
             node: None,
             phase: PodPhase::Pending,
@@ -172,9 +172,9 @@ impl World {
             ..self.pods[at].clone()
         };
         let siblings: Vec<&CostPod> = self.pods[..at].iter().filter(|pod| pod.set == coming.set).collect();
-        let value = at_bind(set, &siblings, &coming, node, &ground);
+        let value = at_bind(set, &siblings, &coming, node, &context);
         let bound = CostPod { node: Some(node.into()), ..coming };
-        self.pods[at] = CostPod { standing: value.map_or(Standing::Absent, Standing::Ours), ..bound };
+        self.pods[at] = CostPod { cost_owner: value.map_or(CostOwner::Absent, CostOwner::Ours), ..bound };
         at
     }
 
@@ -195,7 +195,7 @@ impl World {
     pub(super) fn removal(&self, set: &str) -> Vec<usize> {
         let places = self.members(set);
         let pods: Vec<&CostPod> = places.iter().map(|&at| &self.pods[at]).collect();
-        let batches = removal::order(&pods, &[], |at| pods[at].standing.effective(), self.now);
+        let batches = removal::order(&pods, &[], |at| pods[at].cost_owner.effective(), self.now);
         batches.concat().into_iter().map(|at| places[at]).collect()
     }
 
@@ -222,7 +222,7 @@ impl World {
     pub(super) fn values(&self, set: &str, node: &str) -> Vec<i32> {
         let places = self.members(set);
         let on_node = places.iter().map(|&at| &self.pods[at]).filter(|pod| pod.node.as_deref() == Some(node));
-        let mut values: Vec<i32> = on_node.filter_map(|pod| pod.standing.written()).collect();
+        let mut values: Vec<i32> = on_node.filter_map(|pod| pod.cost_owner.written()).collect();
         values.sort_unstable();
         values
     }

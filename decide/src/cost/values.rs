@@ -9,13 +9,13 @@ use super::code::{self, Code};
 use super::nodes::Nodes;
 use super::ranking::{Ranking, Verdict};
 use super::spread::{self, Member, Place};
-use super::view::{Constraint, CostPod, LOWEST_PRIORITY, LeftAlone, NodeFacts, Options, SetView};
+use super::view::{Constraint, CostPod, LOWEST_PRIORITY, NodeFacts, Options, SetView, SkipReason};
 use super::{BOUND, VICTIM};
-use crate::view::cost::Standing;
+use crate::view::cost::CostOwner;
 
 /// What values are decided on.
 #[derive(Clone, Copy, Debug)]
-pub struct Ground<'a> {
+pub struct ValueContext<'a> {
     /// All nodes.
     pub nodes: &'a Nodes,
     /// Their ranks.
@@ -50,18 +50,18 @@ pub fn withheld(set: &SetView, pods: &[&CostPod]) -> Option<Withheld> {
     if set.replicas < 2 && active(pods) < 2 {
         return Some(Withheld::SinglePod);
     }
-    if set.left_alone == Some(LeftAlone::OptedOut) {
+    if set.skip_reason == Some(SkipReason::OptedOut) {
         return Some(Withheld::OptedOut);
     }
     if set.stood_down {
         return Some(Withheld::StoodDown);
     }
     // A victim of the Scale handover goes before its siblings whatever they carry.
-    let is_victim = |pod: &CostPod| pod.standing == Standing::OtherPart(VICTIM);
-    let steers = |pod: &CostPod| !pod.standing.is_open() && pod.standing.effective() < 0 && !is_victim(pod);
+    let is_victim = |pod: &CostPod| pod.cost_owner == CostOwner::OtherPart(VICTIM);
+    let steers = |pod: &CostPod| !pod.cost_owner.is_open() && pod.cost_owner.effective() < 0 && !is_victim(pod);
     let steering = pods.iter().filter(|pod| pod.is_active() && steers(pod));
     let steered = steering.map(|pod| &*pod.name).min().map(|pod| Withheld::Steered { pod: pod.into() });
-    steered.or(set.left_alone.map(|_| Withheld::WasSteered))
+    steered.or(set.skip_reason.map(|_| Withheld::WasSteered))
 }
 
 fn active(pods: &[&CostPod]) -> usize {
@@ -79,21 +79,21 @@ fn is_shrinking(set: &SetView, pods: &[&CostPod]) -> bool {
 ///
 /// While the ReplicaSet shrinks no value is taken off: of those that go it would be in vain, and of the others there
 /// may be no need any more after that.
-pub fn desired(set: &SetView, pods: &[&CostPod], ground: &Ground<'_>) -> Vec<Option<i32>> {
+pub fn desired(set: &SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> Vec<Option<i32>> {
     // Of pods that are about to be one or none no other gets a value either.
     let nothing = set.replicas < 2 || withheld(set, pods).is_some();
-    let sites: Vec<Site<'_>> = pods.iter().map(|pod| Site::of(pod, ground)).collect();
+    let sites: Vec<PlacedPod<'_>> = pods.iter().map(|pod| PlacedPod::of(pod, context)).collect();
     let mut values: Vec<_> = sites
         .iter()
         .map(|site| match site.place {
-            _ if !site.pod.is_active() => site.pod.standing.written(),
+            _ if !site.pod.is_active() => site.pod.cost_owner.written(),
             Some(Place::Ranked(rank)) if site.may_be_steered && !nothing => Some(rank),
             _ => None,
         })
         .collect();
-    let levels = if nothing { Vec::new() } else { levels(set, &sites, ground.options) };
+    let levels = if nothing { Vec::new() } else { levels(set, &sites, context.options) };
     if !levels.is_empty() {
-        spread_out(&sites, &levels, ground, &mut values);
+        spread_out(&sites, &levels, context, &mut values);
     }
     if is_shrinking(set, pods) {
         for (site, value) in sites.iter().zip(&mut values) {
@@ -105,18 +105,18 @@ pub fn desired(set: &SetView, pods: &[&CostPod], ground: &Ground<'_>) -> Vec<Opt
 
 /// The value that a pod ought to carry once it is bound to a node, for the bind's own write. `pods` are those of its
 /// ReplicaSet, with or without it. Absent is to write none: also over somebody else's.
-pub fn at_bind(set: &SetView, pods: &[&CostPod], pod: &CostPod, node: &str, ground: &Ground<'_>) -> Option<i32> {
-    if !matches!(pod.standing, Standing::Absent) {
+pub fn at_bind(set: &SetView, pods: &[&CostPod], pod: &CostPod, node: &str, context: &ValueContext<'_>) -> Option<i32> {
+    if !matches!(pod.cost_owner, CostOwner::Absent) {
         return None;
     }
-    let bound = pod.bound_to(node, ground.now);
+    let bound = pod.bound_to(node, context.now);
     let mut pods: Vec<&CostPod> = pods.iter().copied().filter(|other| other.uid != pod.uid).collect();
     pods.push(&bound);
-    desired(set, &pods, ground).pop()?
+    desired(set, &pods, context).pop()?
 }
 
 /// A pod where it is.
-struct Site<'a> {
+struct PlacedPod<'a> {
     pod: &'a CostPod,
     /// Its node; absent also for one that is not known.
     node: Option<&'a NodeFacts>,
@@ -126,24 +126,24 @@ struct Site<'a> {
     may_be_steered: bool,
 }
 
-impl<'a> Site<'a> {
-    fn of(pod: &'a CostPod, ground: &Ground<'a>) -> Self {
+impl<'a> PlacedPod<'a> {
+    fn of(pod: &'a CostPod, context: &ValueContext<'a>) -> Self {
         let name = pod.node.as_deref();
-        let node = name.and_then(|name| ground.nodes.get(name));
-        let place = name.map(|name| match ground.ranking.verdict(name) {
+        let node = name.and_then(|name| context.nodes.get(name));
+        let place = name.map(|name| match context.ranking.verdict(name) {
             Some(Verdict::Ranked(ranked)) => Place::Ranked(ranked.rank),
             Some(Verdict::Protected(_) | Verdict::Waiting { .. }) | None => Place::Unranked,
         });
         let stood_down = node.is_some_and(|node| node.stood_down);
-        let may_be_steered = pod.standing.is_open() && pod.priority >= LOWEST_PRIORITY && !stood_down;
+        let may_be_steered = pod.cost_owner.is_open() && pod.priority >= LOWEST_PRIORITY && !stood_down;
         Self { pod, node, place, may_be_steered }
     }
 
     /// The value of ours that the pod carries, if it may stay for the time being.
     fn harmless(&self) -> Option<i32> {
         let is_sound = |value: &i32| self.pod.priority >= LOWEST_PRIORITY && (-BOUND..0).contains(value);
-        match self.pod.standing {
-            Standing::Ours(value) if self.pod.is_active() && self.place.is_some() => Some(value).filter(is_sound),
+        match self.pod.cost_owner {
+            CostOwner::Ours(value) if self.pod.is_active() && self.place.is_some() => Some(value).filter(is_sound),
             _ => None,
         }
     }
@@ -158,7 +158,7 @@ impl<'a> Site<'a> {
 ///
 /// One that is only wished for (`ScheduleAnyway`) is kept like a hard one, unless its domains are nodes: to keep nodes
 /// level is never to empty one, and the workload allows that.
-fn levels<'a>(set: &'a SetView, sites: &[Site<'_>], options: &Options) -> Vec<(&'a str, i32)> {
+fn levels<'a>(set: &'a SetView, sites: &[PlacedPod<'_>], options: &Options) -> Vec<(&'a str, i32)> {
     let usable = |constraint: &&Constraint| constraint.hard || *constraint.key != *HOSTNAME;
     let constraints = set.constraints.iter().filter(usable);
     let mut levels: Vec<(&str, i32)> = constraints.map(|constraint| (&*constraint.key, constraint.max_skew)).collect();
@@ -172,14 +172,14 @@ fn levels<'a>(set: &'a SetView, sites: &[Site<'_>], options: &Options) -> Vec<(&
 
 /// Over which topology keys removals keep a ReplicaSet level, the first before the others, and how far apart their
 /// domains may be. `pods` are its pods, in any order.
-pub fn spread_over<'a>(set: &'a SetView, pods: &[&CostPod], ground: &Ground<'_>) -> Vec<(&'a str, i32)> {
-    let sites: Vec<Site<'_>> = pods.iter().map(|pod| Site::of(pod, ground)).collect();
-    levels(set, &sites, ground.options)
+pub fn spread_over<'a>(set: &'a SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> Vec<(&'a str, i32)> {
+    let sites: Vec<PlacedPod<'_>> = pods.iter().map(|pod| PlacedPod::of(pod, context)).collect();
+    levels(set, &sites, context.options)
 }
 
 /// Puts tiers into values.
-fn spread_out(sites: &[Site<'_>], levels: &[(&str, i32)], ground: &Ground<'_>, values: &mut [Option<i32>]) {
-    let (options, now) = (ground.options, ground.now);
+fn spread_out(sites: &[PlacedPod<'_>], levels: &[(&str, i32)], context: &ValueContext<'_>, values: &mut [Option<i32>]) {
+    let (options, now) = (context.options, context.now);
     let active = sites.iter().enumerate().filter(|(_, site)| site.pod.is_active());
     // Pods without a node go first whatever their value.
     let bound = active.filter_map(|(at, site)| site.place.map(|place| (at, site, place)));
@@ -189,10 +189,10 @@ fn spread_out(sites: &[Site<'_>], levels: &[(&str, i32)], ground: &Ground<'_>, v
     let domains: Vec<Vec<Option<&str>>> =
         planned.iter().map(|(_, site, _)| levels.iter().map(|(key, _)| site.domain(key)).collect()).collect();
 
-    let standing = |site: &Site<'_>| site.pod.standing.written();
+    let standing = |site: &PlacedPod<'_>| site.pod.cost_owner.written();
     let tall = planned.iter().filter(|(_, site, _)| standing(site).is_some_and(code::is_tall)).count();
-    let code = Code::of(highest_pile(&domains), tall * 2 > planned.len());
-    let tier = |site: &Site<'_>| standing(site).and_then(|value| code.tier(value));
+    let code = Code::of(largest_domain_size(&domains), tall * 2 > planned.len());
+    let tier = |site: &PlacedPod<'_>| standing(site).and_then(|value| code.tier(value));
     let members: Vec<Member<'_>> = planned
         .iter()
         .zip(domains)
@@ -219,7 +219,7 @@ fn spread_out(sites: &[Site<'_>], levels: &[(&str, i32)], ground: &Ground<'_>, v
 }
 
 /// How many pods lie in the fullest domain of the first constraint.
-fn highest_pile(domains: &[Vec<Option<&str>>]) -> u32 {
+fn largest_domain_size(domains: &[Vec<Option<&str>>]) -> u32 {
     let mut first: Vec<Option<&str>> = domains.iter().map(|domains| domains.first().copied().flatten()).collect();
     first.sort_unstable();
     first.chunk_by(PartialEq::eq).map(|pile| pile.len() as u32).max().unwrap_or(0)

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use jiff::{SignedDuration, Timestamp};
 
 use super::BOUND;
-use crate::view::cost::Standing;
+use crate::view::cost::CostOwner;
 use crate::view::{NodeView, PodPhase};
 
 /// The most nodes that may be ranked. More would leave no room between their ranks.
@@ -115,7 +115,7 @@ pub struct CostPod {
     /// `spec.priority`; 0 where absent.
     pub priority: i32,
     /// The annotation as it stands, and whose it is.
-    pub standing: Standing,
+    pub cost_owner: CostOwner,
     /// It would have to run elsewhere if its node went: everything but DaemonSet and mirror pods.
     pub movable: bool,
     /// Why it keeps its node from being emptied, if so.
@@ -168,7 +168,7 @@ impl SetKind {
 
 /// Why a workload chooses by itself which of its pods go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LeftAlone {
+pub enum SkipReason {
     /// It says so, by [`OPT_OUT`](super::OPT_OUT).
     OptedOut,
     /// Somebody else wrote a value below 0 on a pod of it.
@@ -193,7 +193,7 @@ pub struct SetView {
     /// Another controller writes deletion costs here, so Belay does not.
     pub stood_down: bool,
     /// Why its workload gets no values, if so.
-    pub left_alone: Option<LeftAlone>,
+    pub skip_reason: Option<SkipReason>,
 }
 
 /// A topology spread constraint, over the pods of one ReplicaSet.

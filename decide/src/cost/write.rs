@@ -29,7 +29,7 @@ pub fn write(known: &KnownPod, desired: Option<i32>, removals: &mut Removals, no
     let record = Record::parse(known.managed.as_deref());
     let present = known.present.iter().map(|value| (key.clone(), value.to_string())).collect();
     let desired = BTreeMap::from([(key.clone(), desired.map(|value| value.to_string()))]);
-    removals.look_at(&known.resource_version);
+    removals.observe(&known.resource_version);
     let outcome = ownership::reconcile(&record, &present, &desired, removals, now);
     let changes = outcome.write_of_pod(&record);
     if changes.is_empty() {

@@ -20,7 +20,7 @@ fn told(by_rule: ByRule, by_policy: Option<Answer>, unseen: Option<Held>, dry_ru
 
 #[test]
 fn the_rule_is_asked_before_the_policy_and_a_dry_run_is_told_what_came_of_both() {
-    let (idle, busy) = (ByRule::Says(Step::Pass(Passed::Idle)), rule(Answer::Hold(held("PodBusy"))));
+    let (idle, busy) = (ByRule::Says(Step::Pass(PassReason::Idle)), rule(Answer::Hold(held("PodBusy"))));
     let (waits, free) = (Some(Answer::Hold(held("AwaitingRestart"))), Some(Answer::Allow(Allowed::NotProtected)));
     let released = rule(Answer::Allow(Allowed::DeadlinePassed));
     let table = [

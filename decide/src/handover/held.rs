@@ -42,17 +42,17 @@ impl Held {
             Situation::Rolling(Replacement::AvailableAt(_, at)) => Some(*at),
             _ => None,
         };
-        Self::told(victim, reason, awaited, comes_at, deadline, now)
+        Self::with_message(victim, reason, awaited, comes_at, deadline, now)
     }
 
     /// Words a hold of a victim that waits for a stand-in (Scale).
-    pub fn beside(
+    pub fn awaiting_stand_in(
         workload: &Workload<'_>,
         victim: &PodView,
         awaited: &Awaited<'_>,
         deadline: Timestamp,
         now: Timestamp,
     ) -> Self {
-        Self::told(victim, awaited.reason(), awaited.describe(workload), awaited.comes_at(), deadline, now)
+        Self::with_message(victim, awaited.reason(), awaited.describe(workload), awaited.comes_at(), deadline, now)
     }
 }

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::doomed;
+use super::leaving;
 use super::plan::{Input, Plan};
 use crate::action::{Action, Event, Reference};
 use crate::drain;
@@ -33,7 +33,7 @@ pub(super) fn note_awaited(deployment: &DeploymentView, hold: &HoldView, status:
 /// The Event that an eviction is held: once, with the step that takes the hold up. Of a hold that began without one
 /// people were told already.
 pub(super) fn held_event(deployment: &DeploymentView, hold: &HoldView) -> Vec<Action> {
-    if hold.status.phase != Phase::Pending || hold.spec.trigger == HoldTrigger::Doom {
+    if hold.status.phase != Phase::Pending || hold.spec.trigger == HoldTrigger::NodeRemoval {
         return Vec::new();
     }
     let evictor = if hold.spec.evictor.is_empty() { "somebody" } else { &hold.spec.evictor };
@@ -50,8 +50,9 @@ pub(super) fn held_event(deployment: &DeploymentView, hold: &HoldView) -> Vec<Ac
 
 /// Nobody waits for an open hold any more: its drain is over, and it did not begin by a node that is still about to go.
 pub(super) fn is_abandoned(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> bool {
-    let is_urgent = hold.spec.trigger == HoldTrigger::Doom && doomed::would_begin_on(input, &hold.spec.victim_node);
-    !is_urgent && !drain::nobody_asked(hold) && is_drain_over(input, hold, plan)
+    let is_urgent =
+        hold.spec.trigger == HoldTrigger::NodeRemoval && leaving::would_begin_on(input, &hold.spec.victim_node);
+    !is_urgent && !drain::is_unrequested(hold) && is_drain_over(input, hold, plan)
 }
 
 /// Whether a hold's drain is over; where it is not, the plan looks again when it may be.
@@ -65,7 +66,7 @@ pub(super) fn is_drain_over(input: &Input<'_>, hold: &HoldView, plan: &mut Plan)
 
 /// Releases a victim that nobody asks for any more.
 pub(super) fn abandon(hold: &HoldView, now: Timestamp) -> Vec<Action> {
-    release(hold, Outcome::Abandoned, hold.status.in_vain("nobody asks for its eviction any more"), now)
+    release(hold, Outcome::Abandoned, hold.status.ending_message("nobody asks for its eviction any more"), now)
 }
 
 /// Releases the victim, for the rest of its drain.
@@ -87,20 +88,26 @@ pub(super) fn release(hold: &HoldView, outcome: Outcome, message: String, now: T
 
 /// A released hold whose victim stays is completed when its drain is over. But while a handover would begin by itself it
 /// stays released, and so keeps that from being tried again before the node has stayed in between.
-pub(super) fn outlived(input: &Input<'_>, hold: &HoldView, victim: &PodView, plan: &mut Plan) -> Vec<Action> {
+pub(super) fn complete_if_victim_stayed(
+    input: &Input<'_>,
+    hold: &HoldView,
+    victim: &PodView,
+    plan: &mut Plan,
+) -> Vec<Action> {
     if victim.terminating {
         return Vec::new();
     }
     let has_stayed =
-        !doomed::would_begin_on(input, &hold.spec.victim_node) || hold.status.message.contains(NODE_STAYED);
-    let on_doom = input.protection.is_some_and(|protection| protection.settings.trigger == Trigger::OnDoom);
+        !leaving::would_begin_on(input, &hold.spec.victim_node) || hold.status.message.contains(NODE_STAYED);
+    let starts_on_node_removal =
+        input.protection.is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
     let mut status = hold.status.clone();
     if is_drain_over(input, hold, plan) {
         status = with_remark(&status, "the pod has stayed, and its next eviction is held anew");
         if has_stayed {
             (status.phase, status.completed_at) = (Phase::Completed, Some(input.now));
         }
-    } else if has_stayed && on_doom && status.outcome.is_some_and(Outcome::is_failure) {
+    } else if has_stayed && starts_on_node_removal && status.outcome.is_some_and(Outcome::is_failure) {
         // By the drain's end it may be about to go again.
         status = with_remark(&status, NODE_STAYED);
     }

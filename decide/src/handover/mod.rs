@@ -3,10 +3,10 @@
 //! [`situation`] reads where a workload stands with respect to one victim; the webhook answers from it and the
 //! controller acts on it. [`reconcile`] is the controller's step: holds and workload in, actions out.
 
-pub mod close;
-mod doomed;
 mod held;
 mod hold_status;
+mod leaving;
+pub mod live;
 pub mod plan;
 pub mod reconcile;
 mod restart;
@@ -17,7 +17,7 @@ pub mod situation;
 mod tests;
 
 pub use self::plan::{HandoverRules, Plan};
-pub use close::ClosePod;
-pub use doomed::has_begun;
+pub use leaving::has_begun;
+pub use live::LivePod;
 pub use reconcile::reconcile;
 pub use situation::{Situation, Workload, situation};

@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::Workload;
-use super::close::ClosePod;
+use super::live::LivePod;
 use crate::action::Action;
 use crate::drain;
 use crate::policy::Protection;
@@ -20,7 +20,7 @@ pub struct Input<'a> {
     /// Its holds, each with its victim where a pod of that UID still exists.
     pub holds: Vec<(&'a HoldView, Option<&'a PodView>)>,
     /// Its pods as a close look at the API shows them, where the plan before this one asked for that.
-    pub close: Option<&'a [ClosePod]>,
+    pub live: Option<&'a [LivePod]>,
     /// Why the API server refused the last try to restart the workload or to raise its replicas; absent where it did not.
     pub refused: Option<&'a str>,
     /// What the platform configured.
@@ -61,8 +61,8 @@ pub struct Plan {
     pub sequences: Vec<Vec<Action>>,
     /// When to look again, if nothing changes before.
     pub wake_at: Option<Timestamp>,
-    /// The decision needs [`Input::close`]; without it there is nothing more to be done.
-    pub look_closer: bool,
+    /// The decision needs [`Input::live`]; without it there is nothing more to be done.
+    pub needs_live_pods: bool,
 }
 
 impl Plan {

@@ -6,18 +6,18 @@
 //! of it.
 
 use super::plan::{Input, Plan};
-use super::{doomed, restart, revisions, scale};
+use super::{leaving, restart, revisions, scale};
 use crate::action::Action;
 use crate::policy::Mode;
 
 /// Decides what to write for one workload.
 pub fn reconcile(input: &Input<'_>) -> Plan {
     let mut plan = Plan::default();
-    let in_time = doomed::in_time(input);
-    let holds = in_time.iter().map(|(hold, victim)| (&**hold, *victim)).collect();
+    let with_node_deadlines = leaving::with_node_deadlines(input);
+    let holds = with_node_deadlines.iter().map(|(hold, victim)| (&**hold, *victim)).collect();
     let before = input;
     let input = &Input { holds, ..input.clone() };
-    if doomed::ahead(input, &mut plan).is_break() {
+    if leaving::start_proactive_handovers(input, &mut plan).is_break() {
         return plan;
     }
     let mut holds = input.holds.clone();
@@ -34,15 +34,15 @@ pub fn reconcile(input: &Input<'_>) -> Plan {
         scale::keep_copy(workload, &mut plan);
         revisions::prune(input, workload, &mut plan);
     }
-    doomed::note_deadlines(input, before, &mut plan);
+    leaving::note_deadlines(input, before, &mut plan);
     if let Some(manager) = input.protection.and_then(|protection| protection.settings.field_manager.as_ref()) {
-        plan.sequences.iter_mut().flatten().for_each(|action| number_as(action, manager));
+        plan.sequences.iter_mut().flatten().for_each(|action| set_field_manager(action, manager));
     }
     plan
 }
 
 /// A number that Belay writes belongs to whom the policy names, as a template's slot does.
-fn number_as(action: &mut Action, manager: &str) {
+fn set_field_manager(action: &mut Action, manager: &str) {
     if let Action::Surge { field_manager, .. } | Action::Scale { field_manager, .. } = action {
         *field_manager = Some(manager.to_owned());
     }

@@ -3,13 +3,13 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::hold_status::{
-    NODE_STAYED, abandon, complete, completed, event, held_event, is_abandoned, note_awaited, outlived, release,
-    with_remark,
+    NODE_STAYED, abandon, complete, complete_if_victim_stayed, completed, event, held_event, is_abandoned,
+    note_awaited, release, with_remark,
 };
 use super::plan::{Input, Plan};
 use super::scale::object_of;
 use super::situation::Replacement;
-use super::{Situation, Workload, doomed, revisions, situation};
+use super::{Situation, Workload, leaving, revisions, situation};
 use crate::action::Action;
 use crate::answer::Held;
 use crate::policy::{self, OnFailure, Protection, Settings};
@@ -49,7 +49,7 @@ fn open(
     };
     let deployment = workload.deployment;
     let Some(victim) = victim.filter(|victim| !victim.terminating) else {
-        return went(input, workload, hold);
+        return victim_gone(input, workload, hold);
     };
     let Some(protection) = input.protection else {
         let why = format!("the {} is no longer protected", deployment.kind.as_str());
@@ -92,7 +92,7 @@ fn open(
     // A pause is a new spec: until that is observed it is not known whether a replacement is there.
     let unsupported = unsupported.filter(|_| deployment.is_observed());
     let told =
-        Held::new(deployment, victim, &situation, hold.spec.deadline, now).hindered(victim, unsupported, None, now);
+        Held::new(deployment, victim, &situation, hold.spec.deadline, now).with_blocker(victim, unsupported, None, now);
     let status = HoldStatus {
         phase: Phase::Active,
         reason: told.reason.to_owned(),
@@ -111,7 +111,7 @@ fn was_reverted(deployment: &DeploymentView, hold: &HoldView, record: Option<&Ha
 }
 
 /// The victim is going or gone. That is a handover only where a rollout can have taken it.
-fn went(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> Vec<Action> {
+fn victim_gone(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> Vec<Action> {
     let (deployment, now) = (workload.deployment, input.now);
     let of_victim = Some(hold.spec.victim_hash.as_str());
     let soon = now.saturating_add(CLOCK_SKEW).unwrap_or(now);
@@ -193,7 +193,7 @@ fn restart(
 /// The deadline has passed. The victim is released; where the policy says so, the template is put back first, while the
 /// victim still serves.
 fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &str) -> Vec<Action> {
-    let why = hold.status.in_vain(why);
+    let why = hold.status.ending_message(why);
     let rolls_back = input.protection.is_some_and(|protection| protection.settings.on_failure == OnFailure::RollBack);
     // The hold is written first, for its version's sake: one that is over by now must not take the template back. The
     // release comes with the next look, which sees the record or the refusal.
@@ -204,7 +204,7 @@ fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &st
         ..hold.status.clone()
     };
     let undo =
-        revisions::put_back(input, workload, hold, status, &why).filter(|_| rolls_back && input.refused.is_none());
+        revisions::roll_back(input, workload, hold, status, &why).filter(|_| rolls_back && input.refused.is_none());
     undo.unwrap_or_else(|| {
         let is_back = workload.deployment.record_for(hold).is_some_and(|record| record.rolled_back);
         let why = if is_back { format!("{why}; the pod template was put back") } else { why };
@@ -214,22 +214,22 @@ fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &st
 
 /// A released hold is completed when its victim is gone and the workload is whole again, or when its drain is over.
 fn ended(input: &Input<'_>, hold: &HoldView, victim: Option<&PodView>, plan: &mut Plan) -> Vec<Action> {
-    let came_back = doomed::came_back(input, hold);
+    let came_back = leaving::landed_on_victim_node(input, hold);
     match (hold.status.phase, victim) {
-        _ if came_back && !doomed::would_begin_on(input, &hold.spec.victim_node) => {
+        _ if came_back && !leaving::would_begin_on(input, &hold.spec.victim_node) => {
             vec![Action::UpdateHold { hold: hold.object(), status: with_remark(&hold.status, NODE_STAYED) }]
         }
         (Phase::Completed, _) if came_back => Vec::new(),
         (Phase::Completed, _) => completed(input, hold, victim, plan),
-        (_, Some(victim)) => outlived(input, hold, victim, plan),
+        (_, Some(victim)) => complete_if_victim_stayed(input, hold, victim, plan),
         (_, None) => {
-            let whole = input.workload.is_none_or(|workload| is_whole(workload, input.now, plan));
+            let whole = input.workload.is_none_or(|workload| is_fully_available(workload, input.now, plan));
             complete(hold, whole, plan, input.now)
         }
     }
 }
 
-fn is_whole(workload: &Workload<'_>, now: Timestamp, plan: &mut Plan) -> bool {
+fn is_fully_available(workload: &Workload<'_>, now: Timestamp, plan: &mut Plan) -> bool {
     let deployment = workload.deployment;
     if policy::supported(deployment, &Settings::default(), None).is_err() {
         return true;

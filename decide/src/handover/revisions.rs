@@ -15,7 +15,7 @@ use crate::view::{ObjectRef, PodView, ReplicaSetView, Strategy, WorkloadKind};
 
 /// Takes our own restart back, once, where nobody has released over it: the hold's new status, the template, and a
 /// word about it.
-pub(super) fn put_back(
+pub(super) fn roll_back(
     input: &Input<'_>,
     workload: &Workload<'_>,
     hold: &HoldView,
@@ -62,7 +62,7 @@ pub(super) fn withdraw(
         return None;
     }
     let withdrawn = |why: &str| {
-        put_back(input, workload, hold, with_remark(&hold.status, &format!("{why}, the restart is withdrawn")), why)
+        roll_back(input, workload, hold, with_remark(&hold.status, &format!("{why}, the restart is withdrawn")), why)
     };
     // With Recreate that is found out when the old pod has ended, and nothing runs until its ReplicaSet is back.
     if let Some(why) = workload.deployment.failure.as_ref().filter(|_| workload.newest().is_none()) {
@@ -72,10 +72,11 @@ pub(super) fn withdraw(
         return None;
     }
     // The old pod is about to end with its node, and a node may be on its way for the new one.
-    if workload.dooms.get(hold.spec.victim_node.as_str()).is_some_and(|doomed| doomed.until().is_some()) {
+    if workload.node_removals.get(hold.spec.victim_node.as_str()).is_some_and(|leaving| leaving.until().is_some()) {
         return None;
     }
-    let replacement = situation::nearest(workload, workload.newest_pods().map(|pod| situation::lacks(pod, true, 0)));
+    let replacement =
+        situation::nearest(workload, workload.newest_pods().map(|pod| situation::replacement_state(pod, true, 0)));
     let why = replacement.obstacle()?;
     // It has a node, and gets the volume as soon as the drainer takes the victim.
     if matches!(replacement, Replacement::AwaitsVolume(..)) && victim.is_some() && !is_drain_over(input, hold, plan) {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use crate::doom::Doomed;
+use crate::node_removal::NodeRemoval;
 use crate::view::hold::REFUSED;
 use crate::view::{AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, Strategy, WorkloadKind};
 
@@ -23,9 +23,9 @@ pub struct Workload<'a> {
     pub pods: Vec<&'a PodView>,
     /// Names of nodes that are about to go, for this workload: cordoned or tainted ones, and the nodes of its
     /// own victims. An eviction says something about its pod, never about the node's other pods.
-    pub doomed_nodes: BTreeSet<&'a str>,
+    pub leaving_nodes: BTreeSet<&'a str>,
     /// What is known of the nodes of its pods that are about to go, or may be (soft signals).
-    pub dooms: BTreeMap<&'a str, &'a Doomed>,
+    pub node_removals: BTreeMap<&'a str, &'a NodeRemoval>,
     /// What governs its replicas, where that is not the Deployment itself.
     pub autoscaler: Option<&'a AutoscalerView>,
     /// Names of the nodes of its pods that do not answer.
@@ -79,7 +79,7 @@ pub enum Replacement<'a> {
     /// It is ready, and counts as available at this time.
     AvailableAt(&'a PodView, Timestamp),
     /// It is ready, on a node that is about to go: being available there releases nobody.
-    OnDoomedNode(&'a PodView),
+    OnLeavingNode(&'a PodView),
 }
 
 impl<'a> Workload<'a> {
@@ -124,7 +124,7 @@ pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) 
     let stays = |pod: &PodView| {
         pod.node
             .as_deref()
-            .is_some_and(|node| !workload.doomed_nodes.contains(node) && victim.node.as_deref() != Some(node))
+            .is_some_and(|node| !workload.leaving_nodes.contains(node) && victim.node.as_deref() != Some(node))
     };
     // Who scales up in the middle of a rollout may get one more pod of the old revision, which stays while it is needed.
     let is_added =
@@ -145,7 +145,7 @@ pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) 
             .map_or(Situation::Unobserved, |why| Situation::Rolling(Replacement::Refused(why)));
     };
     if victim.replica_set.as_deref() != Some(&*newest.uid) {
-        let lacking = others.iter().map(|pod| lacks(pod, stays(pod), min_ready));
+        let lacking = others.iter().map(|pod| replacement_state(pod, stays(pod), min_ready));
         return Situation::Rolling(nearest(workload, lacking));
     }
     // The victim would be counted, were its ReplicaSet the newest: that one is not made yet.
@@ -176,10 +176,10 @@ pub(super) fn nearest<'a>(
 }
 
 /// What a pod that does not serve yet lacks.
-pub(super) fn lacks(pod: &PodView, stays: bool, min_ready: i32) -> Replacement<'_> {
+pub(super) fn replacement_state(pod: &PodView, stays: bool, min_ready: i32) -> Replacement<'_> {
     match pod.available_at(min_ready) {
         Some(at) if stays => Replacement::AvailableAt(pod, at),
-        Some(_) => Replacement::OnDoomedNode(pod),
+        Some(_) => Replacement::OnLeavingNode(pod),
         None if pod.node.is_none() && pod.unschedulable => Replacement::Unschedulable(pod),
         None if pod.phase == PodPhase::Running => Replacement::NotReady(pod),
         None => Replacement::Starting(pod),
@@ -205,7 +205,7 @@ impl<'a> Replacement<'a> {
             Self::NotReady(pod) => (1, Some(pod)),
             Self::Starting(pod) => (2, Some(pod)),
             Self::Unschedulable(pod) | Self::AwaitsVolume(pod, _) => (3, Some(pod)),
-            Self::OnDoomedNode(pod) => (4, Some(pod)),
+            Self::OnLeavingNode(pod) => (4, Some(pod)),
             Self::NotCreated | Self::Refused(_) | Self::AfterTermination => (5, None),
         };
         (rank, pod.map(|pod| &*pod.name))
@@ -232,7 +232,7 @@ impl<'a> Replacement<'a> {
                 };
                 format!("replacement {} is not yet available (0/1{wait})", pod.name)
             }
-            Self::OnDoomedNode(pod) => format!(
+            Self::OnLeavingNode(pod) => format!(
                 "replacement {} is on node {}, which is about to go too",
                 pod.name,
                 pod.node.as_deref().unwrap_or("?")
@@ -250,7 +250,7 @@ impl<'a> Replacement<'a> {
             Self::Starting(_) => "ReplacementStarting",
             Self::NotReady(_) => "ReplacementNotReady",
             Self::AvailableAt(..) => "ReplacementNotAvailable",
-            Self::OnDoomedNode(_) => "ReplacementOnDoomedNode",
+            Self::OnLeavingNode(_) => "ReplacementOnDoomedNode",
         }
     }
 }

@@ -158,7 +158,7 @@ fn decide_for_pod(
     }
     let (Some(workload), Some(protection)) = (facts.workload, facts.protection) else {
         return Decision::allow(
-            facts.mistake.map_or(Allowed::NotProtected, |why| Allowed::OptedInInVain(why.to_owned())),
+            facts.mistake.map_or(Allowed::NotProtected, |why| Allowed::InvalidOptIn(why.to_owned())),
         );
     };
     let ignored = |patterns: &[String]| policy::evictor_matches(patterns, request.evictor);
@@ -208,15 +208,15 @@ fn hold_or_release(
         record: None,
     };
     if let Some(failed) = hold.filter(|hold| hold.status.outcome.is_some_and(Outcome::is_failure)) {
-        return release(Allowed::ReleasedUnreplaced(failed.why_it_passes(drain.abandon_after)));
+        return release(Allowed::ReleasedUnreplaced(failed.allow_message(drain.abandon_after)));
     }
     let scales = protection.settings.mode == Mode::Scale;
     let let_go = scales && scale::is_let_go(workload, &victim.uid);
     if memory.released || let_go || hold.is_some_and(|hold| hold.status.phase.is_released()) {
         return release(Allowed::Released);
     }
-    let doomed = victim.node.as_deref().and_then(|node| workload.dooms.get(node));
-    let until = doomed.and_then(|doomed| doomed.until());
+    let leaving = victim.node.as_deref().and_then(|node| workload.node_removals.get(node));
+    let until = leaving.and_then(|leaving| leaving.until());
     let bounds = Bounds::of(&memory, drain.hold, record.map(|record| (record.requested_at, record.deadline)), until);
     let situation = situation(workload, victim, now.wall);
     // A stand-in serves one victim of several, and only who writes that down may say which.
@@ -237,13 +237,13 @@ fn hold_or_release(
     }
     let told = if scales {
         let awaited = scale::awaited(workload, victim, now.wall);
-        Held::beside(workload, victim, &awaited, bounds.deadline, now.wall)
+        Held::awaiting_stand_in(workload, victim, &awaited, bounds.deadline, now.wall)
     } else {
         Held::new(workload.deployment, victim, &situation, bounds.deadline, now.wall)
     };
     let refusal = hold.map(|hold| &hold.status).filter(|status| status.is_refused()).map(|status| &*status.message);
     let unsupported = unsupported.filter(|_| workload.deployment.is_observed());
-    let answer = Answer::Hold(told.hindered(victim, unsupported, refusal, now.wall));
+    let answer = Answer::Hold(told.with_blocker(victim, unsupported, refusal, now.wall));
     let spec = hold.is_none().then(|| HoldSpec {
         victim_name: victim.name.to_string(),
         victim_uid: victim.uid.to_string(),

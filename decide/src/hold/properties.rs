@@ -60,7 +60,7 @@ impl Question {
         if let Some(protection) = &mut scene.protection {
             protection.settings.readiness_deadline_seconds = self.limit;
         }
-        let [paused, several, terminating, unready, doomed, unprotected, waiting, shuffled] = self.flags;
+        let [paused, several, terminating, unready, leaving, unprotected, waiting, shuffled] = self.flags;
         scene.deployment.paused = paused;
         scene.deployment.replicas = if several { 2 } else { 1 };
         scene.deployment.min_ready_seconds = if waiting { 10 } else { 0 };
@@ -68,8 +68,8 @@ impl Question {
         if unready {
             scene.victim().ready_since = None;
         }
-        if doomed {
-            scene.doomed.push("node-2");
+        if leaving {
+            scene.leaving.push("node-2");
         }
         if unprotected {
             scene.protection = None;

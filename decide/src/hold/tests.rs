@@ -8,7 +8,7 @@ use cases::{holds, let_through, released, released_hold};
 use jiff::SignedDuration;
 
 use super::*;
-use crate::doom::Doomed;
+use crate::node_removal::NodeRemoval;
 use crate::policy::Unsupported;
 use crate::testing::{NEW, OLD, REPLACEMENT, Scene, VICTIM, after, hold, record};
 use crate::view::handover::HandoverRecord;
@@ -25,7 +25,7 @@ struct Case {
     controller_is_stopped: bool,
     known: bool,
     /// What is known of `node-1`.
-    node: Option<Doomed>,
+    node: Option<NodeRemoval>,
     namespace: &'static str,
     uid: Option<&'static str>,
     dry_run: bool,
@@ -83,8 +83,8 @@ impl Case {
     }
 
     fn decide(&self) -> Decision {
-        let dooms = self.node.iter().map(|doomed| ("node-1", doomed)).collect();
-        let workload = Workload { dooms, ..self.scene.workload() };
+        let node_removals = self.node.iter().map(|leaving| ("node-1", leaving)).collect();
+        let workload = Workload { node_removals, ..self.scene.workload() };
         let known = self.known && !self.scene.pods.is_empty();
         crate::testing::decide_eviction(
             &Request {
@@ -132,7 +132,7 @@ fn lets_through_without_a_trace_what_needs_no_protection() {
 fn a_victim_is_held_no_longer_than_its_node_lasts() {
     let on_spot = |since, notice: Option<i64>| {
         let notice = notice.map(SignedDuration::from_secs);
-        let node = Doomed { by: "AWS".into(), since, soft: false, notice, deadline: None, only_cordoned: false };
+        let node = NodeRemoval { by: "AWS".into(), since, soft: false, notice, deadline: None, only_cordoned: false };
         Case::of(Scene::quiet()).with(|case| case.node = Some(node)).decide()
     };
     let deadline = |decision: Decision| decision.record.map(|hold| hold.deadline);
@@ -223,7 +223,7 @@ fn the_client_waits_inside_its_call_only_when_the_release_is_near() {
         ("one second is near", ready(29, |_| ()), Some(1)),
         ("four seconds are not", ready(26, |_| ()), None),
         ("a pod that is not ready may take for ever", ready(29, |scene| scene.replacement().ready_since = None), None),
-        ("no release comes from a doomed node", ready(29, |scene| scene.doomed.push("node-2")), None),
+        ("no release comes from a doomed node", ready(29, |scene| scene.leaving.push("node-2")), None),
     ];
     for (name, case, expected) in table {
         let decision = case.decide();

@@ -26,7 +26,7 @@ const SEEN_BY_ALL: SignedDuration = SignedDuration::from_secs(30);
 
 /// What has an interest in a pod, by what the API server says of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Concern {
+pub struct PodProtection {
     /// A busy rule selects it that holds busy pods.
     pub rule: bool,
     /// Its Deployment is protected.
@@ -36,7 +36,7 @@ pub struct Concern {
 }
 
 /// Whether this answer may be owed to a cache that is behind; `victim` is the pod as it knows it.
-pub fn is_doubtful(answer: &Answer, victim: Option<&PodView>, now: Timestamp) -> bool {
+pub fn may_be_stale(answer: &Answer, victim: Option<&PodView>, now: Timestamp) -> bool {
     let Answer::Allow(allowed) = answer else { return false };
     match allowed {
         Allowed::UnknownPod
@@ -47,7 +47,7 @@ pub fn is_doubtful(answer: &Answer, victim: Option<&PodView>, now: Timestamp) ->
         | Allowed::NotReady => true,
         // Nothing had begun that could be lost.
         Allowed::Idle => victim.is_some_and(|victim| victim.phase == PodPhase::Pending),
-        Allowed::NotProtected | Allowed::OptedInInVain(_) => {
+        Allowed::NotProtected | Allowed::InvalidOptIn(_) => {
             let since = victim.and_then(|victim| victim.ready_since);
             since.is_none_or(|since| now.duration_since(since) < SEEN_BY_ALL)
         }
@@ -61,7 +61,7 @@ pub fn hold(
     request: &Request<'_>,
     rules: &Rules,
     live: &PodView,
-    concern: Concern,
+    concern: PodProtection,
     first: Moment,
     now: Moment,
 ) -> Option<Held> {
@@ -112,20 +112,20 @@ mod tests {
             (Answer::Allow(Allowed::NotSynced), young, false),
             (Answer::Hold(Held::unseen(&serving(), old, young)), young, false),
         ] {
-            assert_eq!(is_doubtful(&answer, Some(&serving()), now), expected, "{answer:?}");
+            assert_eq!(may_be_stale(&answer, Some(&serving()), now), expected, "{answer:?}");
         }
         let waiting = PodView { phase: PodPhase::Pending, ..serving() };
-        assert!(is_doubtful(&Answer::Allow(Allowed::Idle), Some(&waiting), old), "it may have started");
-        assert!(is_doubtful(&Answer::Allow(Allowed::NotProtected), None, old), "what is not known may be young");
+        assert!(may_be_stale(&Answer::Allow(Allowed::Idle), Some(&waiting), old), "it may have started");
+        assert!(may_be_stale(&Answer::Allow(Allowed::NotProtected), None, old), "what is not known may be young");
     }
 
     #[test]
     fn a_pod_that_got_further_than_the_cache_is_held_for_half_a_minute_where_somebody_is_concerned() {
         let (rule, policy) = (
-            Concern { rule: true, policy: false, unready: false },
-            Concern { rule: false, policy: true, unready: false },
+            PodProtection { rule: true, policy: false, unready: false },
+            PodProtection { rule: false, policy: true, unready: false },
         );
-        let nobody = Concern { rule: false, policy: false, unready: false };
+        let nobody = PodProtection { rule: false, policy: false, unready: false };
         let unready = PodView { ready_since: None, ..serving() };
         let waiting = PodView { phase: PodPhase::Pending, ..unready.clone() };
         let unbound = PodView { node: None, ..waiting.clone() };
@@ -141,7 +141,7 @@ mod tests {
             ("governed", drainer, serving(), rule, 0, true),
             ("of nobody's concern", drainer, serving(), nobody, 0, false),
             ("governed and not ready", drainer, unready.clone(), rule, 0, true),
-            ("of Recreate and not ready", drainer, unready.clone(), Concern { unready: true, ..policy }, 0, true),
+            ("of Recreate and not ready", drainer, unready.clone(), PodProtection { unready: true, ..policy }, 0, true),
             ("protected and not ready", drainer, unready, policy, 0, false),
             ("not started", drainer, waiting, rule, 0, false),
             ("not bound", drainer, unbound, rule, 0, false),

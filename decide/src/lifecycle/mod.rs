@@ -18,7 +18,7 @@ mod tests;
 use jiff::Timestamp;
 
 pub use entry::entry;
-pub use respond::{Asked, Input, Plan, respond, withdrawn};
+pub use respond::{EvictionAnswer, Input, Plan, respond, withdrawn};
 
 pub use crate::handover::has_begun;
 
@@ -65,7 +65,7 @@ pub struct EvictionView {
 
 impl EvictionView {
     /// Somebody still wants the pod gone.
-    fn stands(&self) -> bool {
+    fn is_requested(&self) -> bool {
         !self.failed && self.state != Some(State::Canceled)
     }
 

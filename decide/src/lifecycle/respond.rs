@@ -32,7 +32,7 @@ const NOT_RECORDED: &str =
     "NotRecorded: the hold could not be recorded; an eviction of the pod is answered by the webhook";
 
 /// How soon a pod is looked for again.
-const LOOK_AGAIN: SignedDuration = SignedDuration::from_secs(1);
+const REQUEUE_AFTER: SignedDuration = SignedDuration::from_secs(1);
 
 /// A hold that is made is seen within moments, and nothing is reported before. Where none can be made for so long,
 /// whatever the reason, the turn is at an end: nobody would ever be told more than that it goes on, and what comes after
@@ -44,7 +44,7 @@ const LONGEST_MESSAGE: usize = 4000;
 
 /// What an eviction of the pod, asked for now, is answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub struct EvictionAnswer {
     /// The answer.
     pub answer: Answer,
     /// The hold to be made, where none is seen.
@@ -61,7 +61,7 @@ pub struct Input<'a> {
     /// The handover of the pod's workload has begun ([`crate::handover::has_begun`]).
     pub begun: bool,
     /// What the pod's eviction is answered, where the plan before this one asked for that.
-    pub asked: Option<&'a Asked>,
+    pub asked: Option<&'a EvictionAnswer>,
     /// The time.
     pub now: Timestamp,
 }
@@ -76,7 +76,7 @@ pub struct Plan {
     /// When to look again, if nothing changes before and nothing fails.
     pub wake_at: Option<Timestamp>,
     /// The decision needs [`Input::asked`]; without it there is nothing more to be done.
-    pub ask: bool,
+    pub needs_answer: bool,
 }
 
 impl Plan {
@@ -91,7 +91,7 @@ pub fn respond(input: &Input<'_>) -> Plan {
     let mut plan = Plan::default();
     let eviction = input.eviction;
     let of_pod = || input.holds.iter().copied().filter(|hold| hold.spec.victim_uid == eviction.pod_uid);
-    keep_asked_for(input, of_pod(), &mut plan);
+    refresh_last_request(input, of_pod(), &mut plan);
     if !eviction.is_active() {
         return plan;
     }
@@ -108,7 +108,7 @@ pub fn respond(input: &Input<'_>) -> Plan {
         return plan;
     }
     let Some(asked) = input.asked else {
-        plan.ask = true;
+        plan.needs_answer = true;
         return plan;
     };
     match &asked.answer {
@@ -129,11 +129,11 @@ pub fn respond(input: &Input<'_>) -> Plan {
             None => report(eviction, &held.awaited, held.deadline, input.now, &mut plan),
         },
         Answer::Allow(Allowed::UnknownPod | Allowed::NotSynced) if may_come(eviction, input.now) => {
-            plan.wake(LOOK_AGAIN, input.now);
+            plan.wake(REQUEUE_AFTER, input.now);
         }
         Answer::Allow(reason) => {
             let released = of_pod().max_by_key(|hold| (hold.status.released_at, &hold.name));
-            complete(eviction, &last_word(released, reason), input.now, &mut plan);
+            complete(eviction, &final_message(released, reason), input.now, &mut plan);
         }
     }
     plan
@@ -184,7 +184,7 @@ fn unrecorded_at<'a>(eviction: &EvictionView, holds: impl Iterator<Item = &'a Ho
 }
 
 /// How the last hold ended, or why there is none.
-fn last_word(released: Option<&HoldView>, reason: &Allowed) -> String {
+fn final_message(released: Option<&HoldView>, reason: &Allowed) -> String {
     if let (Allowed::Released | Allowed::ReleasedUnreplaced(_) | Allowed::Terminating, Some(hold)) = (reason, released)
     {
         let outcome = hold.status.outcome.map_or(Phase::Released.as_str(), Outcome::as_str);
@@ -196,8 +196,8 @@ fn last_word(released: Option<&HoldView>, reason: &Allowed) -> String {
 
 /// An Eviction asks all the while that it stands, where drainers ask again and again: what is given up because nobody
 /// asks any more has to see that.
-fn keep_asked_for<'a>(input: &Input<'_>, holds: impl Iterator<Item = &'a HoldView>, plan: &mut Plan) {
-    if !input.eviction.stands() || input.eviction.evicted || input.eviction.state.is_none() {
+fn refresh_last_request<'a>(input: &Input<'_>, holds: impl Iterator<Item = &'a HoldView>, plan: &mut Plan) {
+    if !input.eviction.is_requested() || input.eviction.evicted || input.eviction.state.is_none() {
         return;
     }
     let standing = |hold: &&HoldView| {
@@ -231,7 +231,7 @@ pub fn withdrawn(
 ) -> Vec<Vec<Action>> {
     let is_wanted = |hold: &HoldView| {
         let uid = &hold.spec.victim_uid;
-        evictions.iter().any(|eviction| eviction.pod_uid == *uid && eviction.stands())
+        evictions.iter().any(|eviction| eviction.pod_uid == *uid && eviction.is_requested())
     };
     let of_ours = holds.iter().filter(|hold| {
         hold.spec.trigger == HoldTrigger::EvictionRequest
@@ -241,10 +241,10 @@ pub fn withdrawn(
     // What stands there before a handover has begun, a webhook has written: somebody else asks as well.
     let unasked = of_ours.filter(|hold| hold.status.last_requested_at.is_none());
     let over = unasked.filter(|hold| !is_wanted(hold) && !begun(hold));
-    over.map(|hold| vec![Action::DeleteHold { hold: hold.object() }, told(hold)]).collect()
+    over.map(|hold| vec![Action::DeleteHold { hold: hold.object() }, withdrawn_event(hold)]).collect()
 }
 
-fn told(hold: &HoldView) -> Action {
+fn withdrawn_event(hold: &HoldView) -> Action {
     let (victim, by) = (&hold.spec.victim_name, &hold.spec.evictor);
     let note = format!("The EvictionRequest of {by} for {victim} was withdrawn before its handover began");
     Action::Event(Event {

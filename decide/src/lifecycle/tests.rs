@@ -4,7 +4,7 @@ mod entries;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::respond::{Asked, Input, Plan};
+use super::respond::{EvictionAnswer, Input, Plan};
 use super::{EvictionView, Reported, State, has_begun, respond, withdrawn};
 use crate::action::Action;
 use crate::answer::{Allowed, Answer, Held};
@@ -56,7 +56,7 @@ fn released(outcome: Outcome) -> HoldView {
     HoldView { status: hold.status.released(outcome, "replacement web-58c6-y is available".into(), after(30)), ..hold }
 }
 
-fn held() -> Asked {
+fn held() -> EvictionAnswer {
     let answer = Answer::Hold(Held {
         victim: VICTIM.into(),
         reason: "AwaitingRestart",
@@ -65,10 +65,10 @@ fn held() -> Asked {
         deadline: after(600),
         retry_after_seconds: None,
     });
-    Asked { answer, record: Some(hold(VICTIM, OLD).spec) }
+    EvictionAnswer { answer, record: Some(hold(VICTIM, OLD).spec) }
 }
 
-fn look(eviction: &EvictionView, holds: &[&HoldView], asked: Option<&Asked>, now: Timestamp) -> Plan {
+fn look(eviction: &EvictionView, holds: &[&HoldView], asked: Option<&EvictionAnswer>, now: Timestamp) -> Plan {
     respond(&Input { eviction, holds, begun: false, asked, now })
 }
 
@@ -93,7 +93,7 @@ fn report(plan: &Plan) -> &crate::action::Report {
 
 #[test]
 fn a_turn_begins_with_the_hold_that_the_webhook_would_have_made_and_a_first_report() {
-    assert!(look(&active(), &[], None, after(1)).ask, "the pod has to be looked at first");
+    assert!(look(&active(), &[], None, after(1)).needs_answer, "the pod has to be looked at first");
     let plan = look(&active(), &[], Some(&held()), after(1));
     assert_eq!(words(&plan), [[format!("{VICTIM}: hold, EvictionRequest")]]);
     assert_eq!(plan.wake_at, Some(after(31)), "it is told of when it is seen");
@@ -144,7 +144,7 @@ fn progress_is_what_the_hold_says_told_at_once_but_never_within_twenty_seconds()
     ];
     for (name, eviction, now, heartbeat, wake) in table {
         let plan = look(&eviction, &[&hold], None, after(now));
-        assert!(!plan.ask, "{name}");
+        assert!(!plan.needs_answer, "{name}");
         assert_eq!(plan.wake_at, Some(after(wake)), "{name}");
         match heartbeat {
             Some(at) => {
@@ -167,11 +167,11 @@ fn a_hold_that_nobody_has_taken_up_is_no_news() {
 
 #[test]
 fn completion_is_told_at_once_when_the_hold_is_released_and_says_how_it_ended() {
-    let asked = Asked { answer: Answer::Allow(Allowed::Released), record: None };
+    let asked = EvictionAnswer { answer: Answer::Allow(Allowed::Released), record: None };
     for outcome in [Outcome::HandedOver, Outcome::Expired, Outcome::NotNeeded, Outcome::JobEnded] {
         let hold = released(outcome);
         let eviction = reported(29, "replacement web-58c6-y is starting");
-        assert!(look(&eviction, &[&hold], None, after(30)).ask, "another hold may be due after it");
+        assert!(look(&eviction, &[&hold], None, after(30)).needs_answer, "another hold may be due after it");
         let plan = look(&eviction, &[&hold], Some(&asked), after(30));
         let report = report(&plan);
         assert_eq!((report.completed, report.heartbeat, report.expected), (Some(after(30)), None, None));
@@ -191,7 +191,8 @@ fn what_is_not_held_is_completed_with_the_reason() {
         ),
     ];
     for (reason, message) in table {
-        let plan = look(&active(), &[], Some(&Asked { answer: Answer::Allow(reason), record: None }), after(1));
+        let plan =
+            look(&active(), &[], Some(&EvictionAnswer { answer: Answer::Allow(reason), record: None }), after(1));
         assert_eq!((report(&plan).completed, &*report(&plan).message), (Some(after(1)), message));
     }
 }
@@ -199,7 +200,7 @@ fn what_is_not_held_is_completed_with_the_reason() {
 #[test]
 fn a_pod_that_is_not_seen_yet_is_waited_for_a_moment() {
     for reason in [Allowed::UnknownPod, Allowed::NotSynced] {
-        let asked = Asked { answer: Answer::Allow(reason), record: None };
+        let asked = EvictionAnswer { answer: Answer::Allow(reason), record: None };
         let plan = look(&active(), &[], Some(&asked), after(9));
         assert_eq!((plan.sequences.len(), plan.wake_at), (0, Some(after(10))));
         assert!(report(&look(&active(), &[], Some(&asked), after(10))).completed.is_some());
@@ -238,7 +239,7 @@ fn times_are_whole_seconds_and_never_before_what_was_reported() {
     let plan = look(&eviction, &[&hold], None, behind);
     assert_eq!(report(&plan).heartbeat, Some(START), "the evictionrequest-controller's clock is ahead");
     eviction.reported.heartbeat = Some(after(3));
-    let asked = Asked { answer: Answer::Allow(Allowed::NotProtected), record: None };
+    let asked = EvictionAnswer { answer: Answer::Allow(Allowed::NotProtected), record: None };
     let plan = look(&eviction, &[], Some(&asked), after(2) + SignedDuration::from_millis(700));
     assert_eq!(report(&plan).completed, Some(after(3)));
     let mut late = hold;
@@ -262,12 +263,12 @@ fn a_message_is_no_longer_than_the_api_server_takes() {
 fn a_busy_pod_is_asked_about_each_time_since_its_hold_waits_for_that() {
     let mut busy = taken_up("it may go; the drainer has to ask again");
     busy.spec.reason = HoldReason::Busy;
-    assert!(look(&active(), &[&busy], None, after(1)).ask);
+    assert!(look(&active(), &[&busy], None, after(1)).needs_answer);
     let mut still = held();
     still.record = None;
     let plan = look(&active(), &[&busy], Some(&still), after(1));
     assert_eq!(report(&plan).message, "Deployment web is about to be restarted to replace it");
-    let idle = Asked { answer: Answer::Allow(Allowed::Idle), record: None };
+    let idle = EvictionAnswer { answer: Answer::Allow(Allowed::Idle), record: None };
     let plan = look(&reported(1, "Runner w is busy"), &[&busy], Some(&idle), after(2));
     assert_eq!((report(&plan).completed, &*report(&plan).message), (Some(after(2)), "Idle: nothing holds the pod"));
     let handover = taken_up("replacement web-58c6-y is starting");
@@ -277,7 +278,7 @@ fn a_busy_pod_is_asked_about_each_time_since_its_hold_waits_for_that() {
     }
     let mut other = handover.clone();
     other.spec.victim_uid = "another".into();
-    assert!(look(&active(), &[&other], None, after(1)).ask, "the hold of another pod of that name");
+    assert!(look(&active(), &[&other], None, after(1)).needs_answer, "the hold of another pod of that name");
 }
 
 #[test]

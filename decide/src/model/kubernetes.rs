@@ -11,7 +11,7 @@ use super::World;
 use super::cluster::{Api, NODES, Pod, Set};
 use crate::steer::{self, Replacing};
 use crate::testing::after;
-use crate::view::{Mark, PodPhase, PodView, ReplicaSetView, Strategy};
+use crate::view::{PodPhase, PodView, ReplicaSetView, ScaleDownMark, Strategy};
 
 /// `maxSurge`; `maxUnavailable` is 0.
 const SURGE: i32 = 1;
@@ -65,8 +65,8 @@ impl World {
         let workload = Replacing { holds: &holds, going: &self.api.cordoned };
         let avoid = steer::avoid(&workload);
         let view = PodView {
-            marked: false,
-            mark: Mark::Free,
+            has_busy_hints: false,
+            scale_down_mark: ScaleDownMark::Free,
             namespace: "shop".into(),
             name: format!("{}-{number}", set.view.name).into(),
             uid: format!("pod{number}-{hash}").into(),

@@ -134,7 +134,7 @@ fn a_label_and_an_annotation_of_one_name_are_two_keys() {
 fn removed_at(times: &[i64]) -> Vec<&'static str> {
     let (mut record, mut removals) = (recorded(Of::Value("v")), Removals::default());
     let done = times.iter().enumerate().map(|(version, seconds)| {
-        removals.look_at(&version.to_string());
+        removals.observe(&version.to_string());
         let outcome = reconcile(&record, &BTreeMap::new(), &wanted(Some("v")), &mut removals, after(*seconds));
         record = outcome.record.clone();
         in_words(&outcome).2
@@ -171,7 +171,7 @@ fn each_key_is_given_up_for_itself() {
     let record = Record(BTreeMap::from([(key(), Some("v".to_owned())), (other(), Some("w".to_owned()))]));
     let desired = BTreeMap::from([(key(), Some("v".to_owned())), (other(), Some("w".to_owned()))]);
     let mut look = |version: &str, there: &BTreeMap<Key, String>| {
-        removals.look_at(version);
+        removals.observe(version);
         reconcile(&record, there, &desired, &mut removals, after(0))
     };
     let both = BTreeMap::new();
@@ -188,7 +188,7 @@ fn each_key_is_given_up_for_itself() {
 fn one_removal_that_is_seen_several_times_is_one() {
     let mut removals = Removals::default();
     let mut look = |version: &str| {
-        removals.look_at(version);
+        removals.observe(version);
         let outcome =
             reconcile(&recorded(Of::Value("v")), &BTreeMap::new(), &wanted(Some("v")), &mut removals, after(0));
         in_words(&outcome).2

@@ -1,7 +1,7 @@
 use super::*;
 use crate::testing::{START, deployment};
 use crate::view::surge::{self, SurgeRecord};
-use crate::view::{Governor, IntOrPercent, ObjectRef};
+use crate::view::{IntOrPercent, ObjectRef, ScalerKind};
 
 type Case<'a> = (&'a str, Option<&'a str>, &'a [&'a PolicyView], &'a DefaultPolicy, Option<Source>);
 
@@ -71,7 +71,7 @@ fn a_restart_needs_one_running_replica_and_a_strategy_that_surges() {
 #[test]
 fn a_surge_needs_room_below_the_autoscalers_maximum_but_for_what_it_has_taken_itself() {
     let autoscaler = |surge: Option<SurgeRecord>, paused| AutoscalerView {
-        governor: Governor::HorizontalPodAutoscaler,
+        scaler_kind: ScalerKind::HorizontalPodAutoscaler,
         object: ObjectRef {
             namespace: "shop".into(),
             name: "web".into(),

@@ -1,7 +1,7 @@
 use super::*;
 use crate::testing::{deployment, protection};
 use crate::view::surge::SurgeRecord;
-use crate::view::{Governor, IntOrPercent, ObjectRef};
+use crate::view::{IntOrPercent, ObjectRef, ScalerKind};
 
 type Case<'a> = (&'a str, Option<&'a str>, Vec<Target<'a>>, [(Option<bool>, &'a str); 3]);
 
@@ -18,7 +18,7 @@ fn target<'a>(deployment: &'a DeploymentView, protection: Option<&'a Protection>
 
 fn autoscaler(maximum: i32) -> AutoscalerView {
     AutoscalerView {
-        governor: Governor::HorizontalPodAutoscaler,
+        scaler_kind: ScalerKind::HorizontalPodAutoscaler,
         object: ObjectRef {
             namespace: "shop".into(),
             name: "web-hpa".into(),
@@ -122,7 +122,7 @@ fn the_status_tells_what_the_next_drain_will_meet() {
 
 #[test]
 fn the_status_of_a_policy_that_scales_says_by_what_and_how_far() {
-    let settings = Settings { mode: Mode::Scale, trigger: Trigger::OnDoom, ..Settings::default() };
+    let settings = Settings { mode: Mode::Scale, trigger: Trigger::OnNodeRemoval, ..Settings::default() };
     let policy = PolicyView { settings: settings.clone(), ..policy() };
     let ours = Protection { settings, ..protection() };
     let three = DeploymentView { replicas: 3, ..deployment("shop", "web") };

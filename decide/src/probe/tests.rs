@@ -34,7 +34,7 @@ fn what_a_replica_says_is_understood_whatever_else_was_answered() {
 fn an_answer_without_the_word_is_no_answer_of_the_webhook() {
     let refused = |code| Verdict::Refused { message: format!("HTTP {code}: words") };
     let unreachable = |code| Verdict::Unreachable { message: format!("HTTP {code}: words") };
-    let silent = || Verdict::NotReached(Miss::Silent);
+    let silent = || Verdict::NotReached(NotReachedReason::Silent);
     let other = echo("fedcba9876543210", "belay-webhook-1").unwrap();
     let longer = echo("0123456789abcdef0", "belay-webhook-1").unwrap();
     let unserved = "belay: too many requests at once; request let through unlooked at";
@@ -45,17 +45,17 @@ fn an_answer_without_the_word_is_no_answer_of_the_webhook() {
         (
             "the word of another probe",
             reply(404, &[&other]),
-            Verdict::NotReached(Miss::Unserved { warning: other.clone() }),
+            Verdict::NotReached(NotReachedReason::Unserved { warning: other.clone() }),
         ),
         (
             "a word that only begins like it",
             reply(404, &[&longer]),
-            Verdict::NotReached(Miss::Unserved { warning: longer.clone() }),
+            Verdict::NotReached(NotReachedReason::Unserved { warning: longer.clone() }),
         ),
         (
             "a replica that had no time for it",
             reply(404, &[unserved]),
-            Verdict::NotReached(Miss::Unserved { warning: unserved.into() }),
+            Verdict::NotReached(NotReachedReason::Unserved { warning: unserved.into() }),
         ),
         ("the namespace is gone", Reply { missing: "namespaces".into(), ..reply(404, &[]) }, refused(404)),
         ("a missing right", reply(403, &[]), refused(403)),
@@ -91,14 +91,14 @@ fn evictions_reach_what_the_canary_reaches_only_by_the_same_way() {
         bend(&mut entries);
         entries
     };
-    let elsewhere = |to: &str| Miss::LeadsElsewhere {
+    let elsewhere = |to: &str| NotReachedReason::LeadsElsewhere {
         to: to.into(),
         expected: "belay-system/belay-webhook:443/validate/eviction".into(),
     };
     let table = [
         ("as the chart makes them", entries(), None),
-        ("no entry of evictions", with(|all| all.eviction = None), Some(Miss::NoEvictionEntry)),
-        ("no canary", with(|all| all.canary = None), Some(Miss::NoCanaryEntry)),
+        ("no entry of evictions", with(|all| all.eviction = None), Some(NotReachedReason::NoEvictionEntry)),
+        ("no canary", with(|all| all.canary = None), Some(NotReachedReason::NoCanaryEntry)),
         (
             "another Service",
             with(|all| all.eviction.as_mut().unwrap().server = "x/y:443".into()),
@@ -115,56 +115,60 @@ fn evictions_reach_what_the_canary_reaches_only_by_the_same_way() {
                 all.eviction.as_mut().unwrap().ca_bundle.clear();
                 all.canary.as_mut().unwrap().ca_bundle.clear();
             }),
-            Some(Miss::NoAuthority),
+            Some(NotReachedReason::NoAuthority),
         ),
         (
             "other certificates",
             with(|all| all.eviction.as_mut().unwrap().ca_bundle.push(2)),
-            Some(Miss::OtherAuthority),
+            Some(NotReachedReason::OtherAuthority),
         ),
     ];
     for (name, entries, miss) in table {
         let expected = miss.clone().map_or_else(reached, Verdict::NotReached);
         assert_eq!(reached().for_evictions(&entries), expected, "{name}");
-        let silent = Verdict::NotReached(Miss::Silent).for_evictions(&entries);
-        assert_eq!(silent, Verdict::NotReached(miss.unwrap_or(Miss::Silent)), "{name}: it says why nobody answered");
+        let silent = Verdict::NotReached(NotReachedReason::Silent).for_evictions(&entries);
+        assert_eq!(
+            silent,
+            Verdict::NotReached(miss.unwrap_or(NotReachedReason::Silent)),
+            "{name}: it says why nobody answered"
+        );
         let unknown = Verdict::Refused { message: "no".into() };
         assert_eq!(unknown.clone().for_evictions(&entries), unknown, "{name}");
     }
     assert_eq!(Verdict::without_asking(&entries()), None);
     let no_canary = with(|all| all.canary = None);
-    assert_eq!(Verdict::without_asking(&no_canary), Some(Verdict::NotReached(Miss::NoCanaryEntry)));
+    assert_eq!(Verdict::without_asking(&no_canary), Some(Verdict::NotReached(NotReachedReason::NoCanaryEntry)));
 }
 
 /// Reached, missed, or not known.
 fn verdict(letter: char) -> Verdict {
     match letter {
         '+' => reached(),
-        '-' => Verdict::NotReached(Miss::Silent),
+        '-' => Verdict::NotReached(NotReachedReason::Silent),
         _ => Verdict::Unreachable { message: "refused".into() },
     }
 }
 
 /// A name, what is found, and what is told at which of these.
-type History = (&'static str, &'static str, &'static [(usize, News)]);
+type History = (&'static str, &'static str, &'static [(usize, Transition)]);
 
 #[test]
 fn people_are_told_of_changes_that_last_and_of_each_once() {
     let table: &[History] = &[
         ("all is well", "+++", &[]),
         ("a single miss", "+-+-+", &[]),
-        ("an outage", "+---++", &[(2, News::Lost), (4, News::Back)]),
-        ("from the start", "--+", &[(1, News::Lost), (2, News::Back)]),
-        ("twice", "--+--", &[(1, News::Lost), (2, News::Back), (4, News::Lost)]),
+        ("an outage", "+---++", &[(2, Transition::Lost), (4, Transition::Back)]),
+        ("from the start", "--+", &[(1, Transition::Lost), (2, Transition::Back)]),
+        ("twice", "--+--", &[(1, Transition::Lost), (2, Transition::Back), (4, Transition::Lost)]),
         ("the API server is away for a moment", "+?+?", &[]),
-        ("or for long", "+???+", &[(2, News::Unknown), (4, News::Back)]),
-        ("it goes amid an outage", "--??+", &[(1, News::Lost), (4, News::Back)]),
-        ("misses around it", "-?-", &[(2, News::Lost)]),
-        ("what is not known becomes known", "??--", &[(1, News::Unknown), (3, News::Lost)]),
+        ("or for long", "+???+", &[(2, Transition::Unknown), (4, Transition::Back)]),
+        ("it goes amid an outage", "--??+", &[(1, Transition::Lost), (4, Transition::Back)]),
+        ("misses around it", "-?-", &[(2, Transition::Lost)]),
+        ("what is not known becomes known", "??--", &[(1, Transition::Unknown), (3, Transition::Lost)]),
     ];
     for (name, found, told) in table {
         let mut memory = Memory::default();
-        let news = found.chars().enumerate().filter_map(|(at, letter)| Some((at, memory.follow(&verdict(letter))?)));
+        let news = found.chars().enumerate().filter_map(|(at, letter)| Some((at, memory.observe(&verdict(letter))?)));
         assert_eq!(news.collect::<Vec<_>>(), *told, "{name}");
     }
 }
@@ -172,13 +176,13 @@ fn people_are_told_of_changes_that_last_and_of_each_once() {
 #[test]
 fn every_miss_says_what_to_do_or_where_to_look() {
     let misses = [
-        Miss::NoConfiguration,
-        Miss::NoEvictionEntry,
-        Miss::NoCanaryEntry,
-        Miss::LeadsElsewhere { to: "x".into(), expected: "y".into() },
-        Miss::NoAuthority,
-        Miss::OtherAuthority,
-        Miss::Silent,
+        NotReachedReason::NoConfiguration,
+        NotReachedReason::NoEvictionEntry,
+        NotReachedReason::NoCanaryEntry,
+        NotReachedReason::LeadsElsewhere { to: "x".into(), expected: "y".into() },
+        NotReachedReason::NoAuthority,
+        NotReachedReason::OtherAuthority,
+        NotReachedReason::Silent,
     ];
     for miss in misses {
         let text = miss.to_string();

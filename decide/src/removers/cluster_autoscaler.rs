@@ -7,7 +7,7 @@
 use belay_core::annotations::{EXPENDABLE_BELOW, SAFE_TO_EVICT, SafeToEvict};
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Budgets, Draft, LocalVolumeKind, Outlook, PodFacts, Stage, Verdict};
+use super::{Budgets, Draft, LocalVolumeKind, PodFacts, Prediction, Stage, Verdict};
 use crate::evictors::CLUSTER_AUTOSCALER;
 
 /// Names of volumes that do not count as local storage, separated by commas; spaces are not taken off.
@@ -52,7 +52,7 @@ pub(super) fn hint(pod: &PodFacts<'_>) -> Option<SafeToEvict> {
     pod.annotation(SAFE_TO_EVICT).and_then(SafeToEvict::read)
 }
 
-pub(super) fn outlook(pod: &PodFacts<'_>, now: Timestamp) -> Outlook {
+pub(super) fn prediction(pod: &PodFacts<'_>, now: Timestamp) -> Prediction {
     let draft = unseen(pod, now).unwrap_or_else(|| {
         let draft = lost_controller(pod).or_else(|| daemon(pod)).unwrap_or_else(|| by_hint(pod, now));
         if pod.stage == Stage::Terminating && draft.verdict != Verdict::Ignored {

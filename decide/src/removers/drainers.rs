@@ -5,7 +5,7 @@
 //! (`drainLabelFilter`); aws/aws-node-termination-handler `pkg/node/node.go`. The clouds' own upgraders say only that
 //! they evict and respect budgets.
 
-use super::{Draft, LocalVolumeKind, Outlook, PodFacts, Stage, Verdict};
+use super::{Draft, LocalVolumeKind, PodFacts, Prediction, Stage, Verdict};
 use crate::busy::hints::BUSY_LABEL;
 use crate::evictors::{
     AKS_UPGRADE, AWS_NODE_TERMINATION_HANDLER, CLUSTER_API, EKS_NODE_GROUP, Evictor, GKE_UPGRADE, KUBECTL, KURED,
@@ -14,12 +14,12 @@ use crate::evictors::{
 /// Cluster API's label; `skip` and `wait-completed`, in any letters, are read.
 const CLUSTER_API_DRAIN: &str = "cluster.x-k8s.io/drain";
 
-pub(super) fn outlooks(pod: &PodFacts<'_>) -> Vec<Outlook> {
+pub(super) fn predictions(pod: &PodFacts<'_>) -> Vec<Prediction> {
     let plain = [EKS_NODE_GROUP, AKS_UPGRADE, GKE_UPGRADE, AWS_NODE_TERMINATION_HANDLER];
-    let mut outlooks = vec![kubectl(pod)];
-    outlooks.extend(plain.iter().map(|evictor| drain(pod, evictor).by(evictor.name)));
-    outlooks.extend([cluster_api(pod), kured(pod)]);
-    outlooks
+    let mut predictions = vec![kubectl(pod)];
+    predictions.extend(plain.iter().map(|evictor| drain(pod, evictor).by(evictor.name)));
+    predictions.extend([cluster_api(pod), kured(pod)]);
+    predictions
 }
 
 /// What every drain does: DaemonSet and static pods stay out of it, all others are evicted.
@@ -36,7 +36,7 @@ fn drain(pod: &PodFacts<'_>, evictor: &Evictor) -> Draft {
     Draft::eviction(pod, evictor)
 }
 
-fn kubectl(pod: &PodFacts<'_>) -> Outlook {
+fn kubectl(pod: &PodFacts<'_>) -> Prediction {
     let mut draft = drain(pod, &KUBECTL);
     let mut flags = Vec::new();
     if pod.out_of_reach().is_none() && pod.stage == Stage::Active {
@@ -57,7 +57,7 @@ fn kubectl(pod: &PodFacts<'_>) -> Outlook {
     draft.by(KUBECTL.name)
 }
 
-fn cluster_api(pod: &PodFacts<'_>) -> Outlook {
+fn cluster_api(pod: &PodFacts<'_>) -> Prediction {
     let draft = drain(pod, &CLUSTER_API);
     let draft = match pod.label(CLUSTER_API_DRAIN) {
         Some(value) if pod.stage == Stage::Active && matches!(draft.verdict, Verdict::Goes | Verdict::Waits) => {
@@ -80,7 +80,7 @@ fn cluster_api(pod: &PodFacts<'_>) -> Outlook {
     draft.by(CLUSTER_API.name)
 }
 
-fn kured(pod: &PodFacts<'_>) -> Outlook {
+fn kured(pod: &PodFacts<'_>) -> Prediction {
     let draft = drain(pod, &KURED);
     let busy = pod.label(BUSY_LABEL) == Some("true") && pod.stage == Stage::Active;
     let draft = if busy {

@@ -8,13 +8,13 @@
 use belay_core::do_not_disrupt::{DO_NOT_DISRUPT, DoNotDisrupt};
 use jiff::Timestamp;
 
-use super::{Draft, Outlook, PodFacts, Stage, Verdict};
+use super::{Draft, PodFacts, Prediction, Stage, Verdict};
 use crate::evictors::KARPENTER;
 
 const TOLERATES: &str =
     "it tolerates the taint karpenter.sh/disrupted, so it is neither evicted nor waited for and ends with its node";
 
-pub(super) fn outlook(pod: &PodFacts<'_>, now: Timestamp) -> Outlook {
+pub(super) fn prediction(pod: &PodFacts<'_>, now: Timestamp) -> Prediction {
     draft(pod, now).by(KARPENTER.name)
 }
 

@@ -6,14 +6,14 @@
 //! and FAQ; Kubernetes `pkg/controller/controller_utils.go` (`ActivePodsWithRanks`), and
 //! `pkg/registry/core/pod/storage/eviction.go` for what an eviction is and a deletion is not.
 
-use super::{Draft, Outlook, PodFacts, Stage, Verdict};
+use super::{Draft, PodFacts, Prediction, Stage, Verdict};
 use crate::busy::hints::{DELETION_COST, PREFER_NO_EVICTION, REMOVAL_DISABLED, RESTRICT_SCALE_DOWN};
 use crate::evictors::{CAST_AI, DESCHEDULER};
 
 /// Its presence, with any value, makes the descheduler forget its own protections.
 const EVICT: &str = "descheduler.alpha.kubernetes.io/evict";
 
-pub(super) fn descheduler(pod: &PodFacts<'_>) -> Outlook {
+pub(super) fn descheduler(pod: &PodFacts<'_>) -> Prediction {
     descheduling(pod).by(DESCHEDULER.name)
 }
 
@@ -45,7 +45,7 @@ fn descheduling(pod: &PodFacts<'_>) -> Draft {
     }
 }
 
-pub(super) fn cast_ai(pod: &PodFacts<'_>) -> Outlook {
+pub(super) fn cast_ai(pod: &PodFacts<'_>) -> Prediction {
     let disabled = pod.label(REMOVAL_DISABLED) == Some("true") || pod.annotation(REMOVAL_DISABLED) == Some("true");
     let draft = if let Some(why) = pod.out_of_reach() {
         Draft::new(Verdict::Ignored, why)
@@ -60,7 +60,7 @@ pub(super) fn cast_ai(pod: &PodFacts<'_>) -> Outlook {
     draft.by(CAST_AI.name)
 }
 
-pub(super) fn spot_ocean(pod: &PodFacts<'_>) -> Outlook {
+pub(super) fn spot_ocean(pod: &PodFacts<'_>) -> Prediction {
     let draft = if let Some(why) = pod.out_of_reach() {
         Draft::new(Verdict::Ignored, why)
     } else if pod.is_of_daemon_set() {
@@ -76,7 +76,7 @@ pub(super) fn spot_ocean(pod: &PodFacts<'_>) -> Outlook {
 }
 
 /// A ReplicaSet or ReplicationController that gets smaller. Other kinds choose by ordinal or not at all.
-pub(super) fn scale_down(pod: &PodFacts<'_>) -> Option<Outlook> {
+pub(super) fn scale_down(pod: &PodFacts<'_>) -> Option<Prediction> {
     if !matches!(pod.controller_kind, Some("ReplicaSet" | "ReplicationController")) || pod.stage != Stage::Active {
         return None;
     }
@@ -89,7 +89,7 @@ pub(super) fn scale_down(pod: &PodFacts<'_>) -> Option<Outlook> {
 }
 
 /// Removal that no eviction webhook sees and no hint stops.
-pub(super) fn deletion(pod: &PodFacts<'_>) -> Outlook {
+pub(super) fn deletion(pod: &PodFacts<'_>) -> Prediction {
     let draft = match pod.out_of_reach() {
         Some(why) => Draft::new(Verdict::Ignored, why),
         None => Draft::new(

@@ -81,7 +81,7 @@ impl Pod {
         Self { namespace, ..self }
     }
 
-    fn outlooks(&self) -> Vec<Outlook> {
+    fn predictions(&self) -> Vec<Prediction> {
         let facts = PodFacts {
             namespace: self.namespace,
             labels: &self.labels,
@@ -99,20 +99,23 @@ impl Pod {
             held: self.held,
             tolerates_disruption: false,
         };
-        outlooks(&facts, now())
+        predictions(&facts, now())
     }
 
-    fn outlook(&self, remover: &str) -> Outlook {
-        self.outlooks().into_iter().find(|outlook| outlook.remover == remover).expect("the remover has an outlook")
+    fn prediction(&self, remover: &str) -> Prediction {
+        self.predictions()
+            .into_iter()
+            .find(|prediction| prediction.remover == remover)
+            .expect("the remover has an outlook")
     }
 }
 
 /// Each line: the pod, the verdict, and a part of the reason.
 fn check(remover: &str, table: &[(Pod, Verdict, &str)]) {
     for (line, (pod, verdict, because)) in table.iter().enumerate() {
-        let outlook = pod.outlook(remover);
-        assert_eq!(outlook.verdict, *verdict, "{remover}, line {line}: {}", outlook.because);
-        assert!(outlook.because.contains(because), "{remover}, line {line}: {}", outlook.because);
+        let prediction = pod.prediction(remover);
+        assert_eq!(prediction.verdict, *verdict, "{remover}, line {line}: {}", prediction.because);
+        assert!(prediction.because.contains(because), "{remover}, line {line}: {}", prediction.because);
     }
 }
 
@@ -285,7 +288,7 @@ fn kubectl_drain_names_the_flags_without_which_it_does_not_begin() {
         ],
     );
     for plain in [pod(), pod().with(&[host]), pod().of(None).with(&[WORK]).at(Stage::Finished)] {
-        assert!(!plain.outlook("kubectl drain").because.contains("without"));
+        assert!(!plain.prediction("kubectl drain").because.contains("without"));
     }
 }
 
@@ -316,7 +319,7 @@ fn kured_can_be_told_of_the_busy_label() {
             (busy(), Goes, "--blocking-pod-selector=belay.dev/busy=true"),
         ],
     );
-    assert!(!busy().at(Stage::Finished).outlook("kured").because.contains("blocking"));
+    assert!(!busy().at(Stage::Finished).prediction("kured").because.contains("blocking"));
 }
 
 #[test]
@@ -353,7 +356,7 @@ fn nothing_holds_a_deletion_and_a_scale_down_only_chooses_by_cost() {
         &[(cost().held(), Goes, "pod-deletion-cost is 1048576"), (pod(), Goes, "counts as 0")],
     );
     for other in [pod().of(Some("StatefulSet")), pod().of(None), pod().at(Stage::Finished)] {
-        assert!(other.outlooks().iter().all(|outlook| outlook.remover != "ReplicaSet scale-down"));
+        assert!(other.predictions().iter().all(|prediction| prediction.remover != "ReplicaSet scale-down"));
     }
     check(
         "deletion",
@@ -366,7 +369,7 @@ fn nothing_holds_a_deletion_and_a_scale_down_only_chooses_by_cost() {
 
 #[test]
 fn the_removers_come_in_one_order_each_once() {
-    let names: Vec<_> = pod().outlooks().iter().map(|outlook| outlook.remover).collect();
+    let names: Vec<_> = pod().predictions().iter().map(|prediction| prediction.remover).collect();
     assert_eq!(
         names,
         [
@@ -386,7 +389,7 @@ fn the_removers_come_in_one_order_each_once() {
             "deletion",
         ]
     );
-    assert_eq!(pod().outlooks(), pod().outlooks());
+    assert_eq!(pod().predictions(), pod().predictions());
 }
 
 #[test]
@@ -399,8 +402,8 @@ fn what_belay_writes_on_a_busy_pod_keeps_every_remover_that_reads_hints_away_and
         .labelled("autoscaling.cast.ai/removal-disabled", "true")
         .labelled("spotinst.io/restrict-scale-down", "true")
         .held();
-    for outlook in busy.outlooks() {
-        let unstoppable = ["ReplicaSet scale-down", "deletion"].contains(&outlook.remover);
-        assert_eq!(outlook.verdict == Goes, unstoppable, "{outlook:?}");
+    for prediction in busy.predictions() {
+        let unstoppable = ["ReplicaSet scale-down", "deletion"].contains(&prediction.remover);
+        assert_eq!(prediction.verdict == Goes, unstoppable, "{prediction:?}");
     }
 }

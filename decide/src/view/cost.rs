@@ -15,7 +15,7 @@ pub const VICTIM: i32 = -BOUND;
 
 /// The annotation of a pod as it stands, and whose it is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Standing {
+pub enum CostOwner {
     /// There is none.
     #[default]
     Absent,
@@ -37,7 +37,7 @@ pub enum Standing {
     OtherPart(i32),
 }
 
-impl Standing {
+impl CostOwner {
     /// Reads the annotation against the record of what Belay wrote.
     pub fn read(present: Option<&str>, record: &Record) -> Self {
         let key = Key::annotation(COST_ANNOTATION);
@@ -80,7 +80,7 @@ impl Standing {
 
     /// There is something to write, or a record to give up, where this value is desired. Exactly then
     /// [`ownership::reconcile`] has something to say.
-    pub fn asks_for_a_write(self, desired: Option<i32>) -> bool {
+    pub fn needs_write(self, desired: Option<i32>) -> bool {
         match self {
             Self::Absent => desired.is_some(),
             Self::Ours(value) => desired != Some(value),
@@ -105,7 +105,7 @@ pub fn parse_cost(text: &str) -> Option<i32> {
 /// Whether a pod is marked to go first in a scale-down, as victims of the Scale handover are
 /// ([`VICTIM`]).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Mark {
+pub enum ScaleDownMark {
     /// It is not, and may be.
     #[default]
     Free,
@@ -117,15 +117,15 @@ pub enum Mark {
     Taken,
 }
 
-impl Mark {
+impl ScaleDownMark {
     /// Reads it off what stands on the pod: the annotation's value, and the record of what Belay wrote.
     pub fn read(cost: Option<&str>, record: &Record) -> Self {
         let victim = record.written(&Key::annotation(COST_ANNOTATION)).and_then(parse_cost) == Some(VICTIM);
-        match (Standing::read(cost, record), victim) {
-            (Standing::OtherPart(_), true) if cost.is_none() => Self::Stripped,
-            (Standing::OtherPart(_), true) => Self::Lowest,
-            (Standing::Theirs { .. } | Standing::GivenUp | Standing::OtherPart(_), _) => Self::Taken,
-            (Standing::Absent | Standing::Ours(_) | Standing::Stripped(_), _) => Self::Free,
+        match (CostOwner::read(cost, record), victim) {
+            (CostOwner::OtherPart(_), true) if cost.is_none() => Self::Stripped,
+            (CostOwner::OtherPart(_), true) => Self::Lowest,
+            (CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::OtherPart(_), _) => Self::Taken,
+            (CostOwner::Absent | CostOwner::Ours(_) | CostOwner::Stripped(_), _) => Self::Free,
         }
     }
 }

@@ -62,7 +62,7 @@ pub enum HoldTrigger {
     #[default]
     Eviction,
     /// Its node was seen to be about to go.
-    Doom,
+    NodeRemoval,
     /// An EvictionRequest of `lifecycle.k8s.io` named it.
     EvictionRequest,
 }
@@ -72,7 +72,7 @@ impl HoldTrigger {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Eviction => "Eviction",
-            Self::Doom => "Doom",
+            Self::NodeRemoval => "Doom",
             Self::EvictionRequest => "EvictionRequest",
         }
     }
@@ -229,7 +229,7 @@ impl HoldView {
     }
 
     /// Why the eviction of its victim passes after a handover that failed.
-    pub fn why_it_passes(&self, abandon_after: SignedDuration) -> String {
+    pub fn allow_message(&self, abandon_after: SignedDuration) -> String {
         format!(
             "{} was released in this drain ({}: {}) and passes unprotected, until nobody has asked for its eviction for \
              {abandon_after:#}",
@@ -260,7 +260,7 @@ impl HoldStatus {
     }
 
     /// Why it ends, with what it has waited for in vain.
-    pub(crate) fn in_vain(&self, why: &str) -> String {
+    pub(crate) fn ending_message(&self, why: &str) -> String {
         match &*self.reason {
             "RollingBack" => self.message.clone(),
             _ if self.message.is_empty() => why.to_owned(),

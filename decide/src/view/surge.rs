@@ -23,14 +23,14 @@ const COPY_COUNTS_FOR: SignedDuration = SignedDuration::from_hours(48);
 
 /// Whose number a copy speaks of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Raised {
+pub enum RaisedField {
     /// The workload's own. Number, record and copy are one write.
     Replicas,
     /// Its autoscaler's.
     Minimum,
 }
 
-impl Raised {
+impl RaisedField {
     fn word(self) -> &'static str {
         match self {
             Self::Replicas => "replicas",
@@ -71,7 +71,7 @@ pub fn of_workload(
     revision: Option<u64>,
     now: Timestamp,
 ) -> Option<SurgeRecord> {
-    let label = |record| Raised::Replicas.label(record);
+    let label = |record| RaisedField::Replicas.label(record);
     match (&record, &copy) {
         (Some(one), Some(other)) => {
             // A release that keeps no copy has written since.
@@ -80,12 +80,12 @@ pub fn of_workload(
         }
         // An undo has brought it back: it is to be taken away, and has raised nothing.
         (Some(old), None) if old.revision.is_some() && old.revision != revision => Some(old.void()),
-        _ => record.or(copy.map(|copy| alone(copy, now))),
+        _ => record.or(copy.map(|copy| from_copy_only(copy, now))),
     }
 }
 
 /// What a copy says without its record: one that is too old is to be taken away, and has raised nothing.
-pub fn alone(copy: SurgeRecord, now: Timestamp) -> SurgeRecord {
+pub fn from_copy_only(copy: SurgeRecord, now: Timestamp) -> SurgeRecord {
     if now.duration_since(copy.since) > COPY_COUNTS_FOR { copy.void() } else { copy }
 }
 
@@ -124,11 +124,11 @@ pub struct SurgeRecord {
     pub renewed: bool,
 }
 
-/// How far a surge is. It begins as [`Stage::Raised`], and is over when its record is taken away.
+/// How far a surge is. It begins as [`Stage::RaisedField`], and is over when its record is taken away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// The number is raised. [`SurgeRecord::grown`] and [`SurgeRecord::lowered`] change by how much.
-    Raised,
+    RaisedField,
     /// Somebody set the number, and it is [raised once more](SurgeRecord::renewed) from there. It is not a third time.
     Renewed,
     /// The number is the original one again, by the last [`SurgeRecord::lowered`] or by [`SurgeRecord::void`]; the record stays
@@ -140,7 +140,7 @@ impl SurgeRecord {
     /// How far it is.
     pub fn stage(&self) -> Stage {
         match (self.surge > 0, self.renewed) {
-            (true, false) => Stage::Raised,
+            (true, false) => Stage::RaisedField,
             (true, true) => Stage::Renewed,
             (false, _) => Stage::PutBack,
         }
@@ -247,12 +247,12 @@ mod tests {
 
     #[test]
     fn a_surge_is_raised_renewed_once_and_put_back_with_its_last_replica() {
-        let raised = Raised::Replicas.read(Some("replicas.3.3.1.0"), "uid", None).unwrap().grown(2, Vec::new());
+        let raised = RaisedField::Replicas.read(Some("replicas.3.3.1.0"), "uid", None).unwrap().grown(2, Vec::new());
         let renewed = raised.renewed(Some(5), 5, 4);
         let less = |record: &SurgeRecord, less| record.lowered(less, Vec::new(), Vec::new());
         let table = [
-            (&raised, Stage::Raised, Some(5)),
-            (&less(&raised, 1), Stage::Raised, Some(4)),
+            (&raised, Stage::RaisedField, Some(5)),
+            (&less(&raised, 1), Stage::RaisedField, Some(4)),
             (&less(&raised, 2), Stage::PutBack, Some(3)),
             (&renewed, Stage::Renewed, Some(7)),
             (&renewed.void(), Stage::PutBack, Some(5)),

@@ -27,18 +27,18 @@ fn a_mark_is_ours_only_where_the_record_says_so() {
     let given_up = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));
     let none = Record::default();
     let table = [
-        ("nothing stands there", None, &none, Mark::Free),
-        ("a rank stands there", Some("-7"), &ranked, Mark::Free),
-        ("a rank was taken away", None, &ranked, Mark::Free),
-        ("it is marked", Some("-1048576"), &victim, Mark::Lowest),
-        ("the mark was taken away", None, &victim, Mark::Stripped),
-        ("the mark was changed", Some("5"), &victim, Mark::Taken),
-        ("a user's value", Some("5"), &none, Mark::Taken),
-        ("a user's value that happens to be the mark", Some("-1048576"), &none, Mark::Taken),
-        ("given up", None, &given_up, Mark::Taken),
+        ("nothing stands there", None, &none, ScaleDownMark::Free),
+        ("a rank stands there", Some("-7"), &ranked, ScaleDownMark::Free),
+        ("a rank was taken away", None, &ranked, ScaleDownMark::Free),
+        ("it is marked", Some("-1048576"), &victim, ScaleDownMark::Lowest),
+        ("the mark was taken away", None, &victim, ScaleDownMark::Stripped),
+        ("the mark was changed", Some("5"), &victim, ScaleDownMark::Taken),
+        ("a user's value", Some("5"), &none, ScaleDownMark::Taken),
+        ("a user's value that happens to be the mark", Some("-1048576"), &none, ScaleDownMark::Taken),
+        ("given up", None, &given_up, ScaleDownMark::Taken),
     ];
     for (name, cost, record, expected) in table {
-        assert_eq!(Mark::read(cost, record), expected, "{name}");
+        assert_eq!(ScaleDownMark::read(cost, record), expected, "{name}");
     }
 }
 

@@ -232,7 +232,7 @@ impl PodClaims {
 
 impl PodClaim {
     /// A sentence about it.
-    pub(crate) fn tell(&self, names: &Names, what: impl std::fmt::Display) -> String {
+    pub(crate) fn describe(&self, names: &Names, what: impl std::fmt::Display) -> String {
         let kind = if matches!(self.kind, ClaimKind::Extended(_)) { "extended resource" } else { "claim" };
         format!("{kind} {}: {what}", names.text(self.name))
     }
@@ -285,7 +285,7 @@ impl Devices {
     }
 
     /// Why a claim that is allocated keeps a pod off a node, where it does.
-    pub(crate) fn kept_off(
+    pub(crate) fn allocation_conflict(
         &self,
         names: &Names,
         claims: &PodClaims,
@@ -301,7 +301,7 @@ impl Devices {
             } else {
                 return None;
             };
-            Some(claim.tell(names, what))
+            Some(claim.describe(names, what))
         })
     }
 
@@ -315,7 +315,7 @@ impl Devices {
     ) -> String {
         let what = inventory.explain(&self.catalog, usage, node, &unallocated.specs, refusal);
         match unallocated.places.get(refusal.claim()) {
-            Some(place) => claims.all[*place].tell(names, what),
+            Some(place) => claims.all[*place].describe(names, what),
             None => what,
         }
     }

@@ -136,7 +136,7 @@ impl Builder {
         let needed = self.admission.needed.clone();
         self.admission.admit(&meta.namespace, &mut spec);
         spec.tolerations = tolerations;
-        super::asked::keep_to_its_node(&mut spec);
+        super::fit_targets::pin_to_node_name(&mut spec);
         let requests = self.requests(&requests::of_spec(&spec));
         let mut shape = Shape::new(&mut self.names, &meta.namespace, &template.metadata.labels, &spec, requests);
         if let Some((live, priority)) = current {

@@ -18,7 +18,7 @@ use super::source::Source;
 use super::volumes::Finder;
 use super::{
     Builder, Cluster, DeviceObjects, Node, Options, Pod, PodVolumes, Pool, PoolKind, Resource, Selection, Taint,
-    claims_maker, known_types, node, topology,
+    claims_builder, known_types, node, topology,
 };
 use crate::fresh::carried::Predictor;
 use crate::fresh::published::Published;
@@ -37,7 +37,7 @@ pub(crate) enum Purpose {
 }
 
 /// What only those need who make more fresh nodes than the pools' next ones.
-pub(crate) struct Rest {
+pub(crate) struct PredictorInput {
     pub(crate) devices: DeviceObjects,
     pub(crate) types: Vec<InstanceType>,
 }
@@ -48,7 +48,12 @@ impl Builder {
         self.finish_for(Purpose::Plan, now, options).0
     }
 
-    pub(crate) fn finish_for(mut self, purpose: Purpose, now: Timestamp, mut options: Options) -> (Cluster, Rest) {
+    pub(crate) fn finish_for(
+        mut self,
+        purpose: Purpose,
+        now: Timestamp,
+        mut options: Options,
+    ) -> (Cluster, PredictorInput) {
         let sources = self.sources();
         let kubelets = sources.iter().filter_map(|source| source.node.status.node_info.kubelet_version.parse().ok());
         options.kubernetes_version = options.kubernetes_version.or(kubelets.max());
@@ -56,7 +61,7 @@ impl Builder {
         let knows_prices = !self.types.is_empty();
         let mut daemons = self.daemons(&sources);
         let estimated_types = self.complete_types(&sources, &pools);
-        self.know_resources(&sources);
+        self.register_resources(&sources);
         self.expect_devices(&sources);
         let mut nodes = self.nodes(&sources, &pools, now, &options, knows_prices);
         let selection = Selection::new(nodes.iter().map(|node| (node.name, &*node.labels, &*node.taints)));
@@ -77,7 +82,7 @@ impl Builder {
         let (capacities, mut allocatables) =
             (amounts(|status| &status.capacity), amounts(|status| &status.allocatable));
         let Self { mut names, resources, shapes, seen, .. } = self;
-        let maker = claims_maker::Maker {
+        let maker = claims_builder::Maker {
             objects: &self.devices,
             names: &mut names,
             seen: &seen,
@@ -116,11 +121,11 @@ impl Builder {
             seen,
             admitted_by: self.admission.needed,
         };
-        let rest = Rest { devices: self.devices, types: self.types };
-        cluster.know_offers(purpose, &rest);
-        cluster.know_topology(purpose, &self.namespaces);
-        cluster.know_what_is_left(purpose);
-        cluster.merge_asked_shapes();
+        let rest = PredictorInput { devices: self.devices, types: self.types };
+        cluster.build_offers(purpose, &rest);
+        cluster.build_topology(purpose, &self.namespaces);
+        cluster.compute_free_resources(purpose);
+        cluster.merge_target_shapes();
         (cluster, rest)
     }
 
@@ -172,7 +177,7 @@ impl Builder {
     }
 
     /// Gives every resource that anything has or asks for a number.
-    fn know_resources(&mut self, sources: &[Source]) {
+    fn register_resources(&mut self, sources: &[Source]) {
         let of_types = self.types.iter().flat_map(|one| {
             one.capacity.keys().chain(one.allocatable.iter().flat_map(|allocatable| allocatable.keys()))
         });
@@ -389,7 +394,7 @@ impl Builder {
 
 impl Cluster {
     /// One who tells what its fresh nodes carry.
-    pub(crate) fn predictor<'a>(&'a mut self, rest: &'a Rest) -> Predictor<'a> {
+    pub(crate) fn predictor<'a>(&'a mut self, rest: &'a PredictorInput) -> Predictor<'a> {
         Predictor {
             names: &mut self.names,
             devices: &mut self.devices,
@@ -407,7 +412,7 @@ impl Cluster {
         }
     }
 
-    fn know_offers(&mut self, purpose: Purpose, rest: &Rest) {
+    fn build_offers(&mut self, purpose: Purpose, rest: &PredictorInput) {
         let knows_pools = self.seen.contains(&objects::Kind::NodePool);
         let is_told_by_nodes =
             |pool: &Pool| purpose == Purpose::Fit && (pool.kind == PoolKind::NodeGroup || !knows_pools);
@@ -416,7 +421,7 @@ impl Cluster {
         self.offers = self.predictor(rest).offers(&groups);
     }
 
-    fn know_topology(&mut self, purpose: Purpose, namespaces: &HashMap<Name, Labels>) {
+    fn build_topology(&mut self, purpose: Purpose, namespaces: &HashMap<Name, Labels>) {
         let maker = topology::Maker {
             names: &self.names,
             nodes: &self.nodes,

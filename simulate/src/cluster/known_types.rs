@@ -23,7 +23,7 @@ impl Builder {
         let are_given = !self.types.is_empty();
         let mut estimated = BTreeSet::new();
         if are_given {
-            know_allocatable(&mut self.types, &live);
+            infer_allocatable(&mut self.types, &live);
         } else {
             let zones: BTreeSet<&str> = sources.iter().filter_map(|source| source.node.metadata.label(ZONE)).collect();
             // Metrics of another region offer nothing here.
@@ -37,9 +37,10 @@ impl Builder {
         let of_pools =
             pools.iter().flat_map(|pool| &pool.object).flat_map(|pool| &pool.spec.template.spec.requirements);
         let named = of_pools.map(|one| &*one.key).chain(self.names.texts());
-        let asked: BTreeSet<&str> = named.filter(|key| provider_labels::is_of_types(key)).collect();
+        let asked: BTreeSet<&str> = named.filter(|key| provider_labels::is_instance_type_label(key)).collect();
         for one in &mut self.types {
-            one.requirements.retain(|one| !provider_labels::is_of_types(&one.key) || asked.contains(&*one.key));
+            one.requirements
+                .retain(|one| !provider_labels::is_instance_type_label(&one.key) || asked.contains(&*one.key));
             let shown = live.iter().find(|other| other.name == one.name);
             for key in &asked {
                 if one.label(key).is_some() {
@@ -66,7 +67,7 @@ pub(super) fn price(meta: &Meta) -> Option<f64> {
 const OVERHEAD: [(&str, i64); 2] = [("cpu", 100), ("memory", 10 * (1 << 20) * 1000)];
 
 /// What pods can have of a machine: what a node of its type shows, else what is said of the type, else all but a little.
-fn know_allocatable(types: &mut [InstanceType], live: &[InstanceType]) {
+fn infer_allocatable(types: &mut [InstanceType], live: &[InstanceType]) {
     for one in types {
         let shown = live.iter().find(|other| other.name == one.name).and_then(|other| other.allocatable.clone());
         one.allocatable =
@@ -107,7 +108,7 @@ fn of_one(name: &str, nodes: &[&Node]) -> InstanceType {
     let models = if started.is_empty() { nodes } else { &started };
     let mut labels: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (key, value) in models.iter().flat_map(|node| &node.metadata.labels) {
-        if OF_TYPES.contains(&&**key) || provider_labels::is_of_types(key) {
+        if OF_TYPES.contains(&&**key) || provider_labels::is_instance_type_label(key) {
             labels.entry(key).or_default().insert(value);
         }
     }

@@ -4,15 +4,15 @@
 //! numbers, resources stand in one flat array, pods of one workload are of one [`Shape`](shape::Shape).
 
 mod admission;
-pub(crate) mod asked;
 mod builder;
 pub(crate) mod claims;
-mod claims_maker;
+mod claims_builder;
 pub(crate) mod daemons;
 pub(crate) mod expression;
 mod finish;
+pub(crate) mod fit_targets;
+mod free_resources;
 mod known_types;
-mod left;
 mod node;
 mod nominations;
 mod pod;
@@ -35,8 +35,8 @@ use std::sync::Arc;
 use jiff::Timestamp;
 
 pub use builder::{Builder, Options, Preferences};
-pub(crate) use claims_maker::DeviceObjects;
-pub(crate) use finish::{Purpose, Rest};
+pub(crate) use claims_builder::DeviceObjects;
+pub(crate) use finish::{PredictorInput, Purpose};
 pub(crate) use node::{Node, UNSCHEDULABLE};
 pub(crate) use nominations::NOMINATED_FOR;
 pub(crate) use pod::Pod;
@@ -145,7 +145,7 @@ impl Cluster {
     pub(crate) fn untolerated(&self, taints: &[Taint], pod: u32) -> Option<String> {
         let tolerations = &self.shape(&self.pods[pod as usize]).tolerations;
         let untolerated = taints.iter().filter(|taint| !taint.is_tolerated(&self.names, tolerations));
-        untolerated.min_by_key(|taint| taint.is_wish(&self.names)).map(|taint| taint.text(&self.names))
+        untolerated.min_by_key(|taint| taint.is_preference(&self.names)).map(|taint| taint.text(&self.names))
     }
 
     /// The names of all NodePools and node groups.

@@ -4,8 +4,8 @@ use belay_core::PodPhase;
 use belay_core::annotations::{DELETION_COST, EXPENDABLE_BELOW, SAFE_TO_EVICT, SafeToEvict};
 use jiff::Timestamp;
 
-use super::asked::Asked;
 use super::claims::ClaimName;
+use super::fit_targets::FitTarget;
 use crate::names::{Name, Names};
 use crate::objects;
 
@@ -45,7 +45,7 @@ pub(crate) struct Pod {
     pub(crate) created: Option<Timestamp>,
     /// The first of its scheduling gates.
     pub(crate) gate: Name,
-    pub(crate) asked: Asked,
+    pub(crate) asked: FitTarget,
     /// The node for which its DaemonSet would make it, where it does not exist.
     pub(crate) only_on: Option<u32>,
     /// Its ResourceClaims, as it names them.
@@ -62,7 +62,7 @@ pub(crate) struct Pod {
 
 impl Pod {
     /// Nobody makes it anew when its node goes.
-    pub(crate) fn is_lost(&self) -> bool {
+    pub(crate) fn is_unmanaged_and_movable(&self) -> bool {
         self.kind == Kind::Nobody && self.is_movable
     }
 
@@ -115,7 +115,7 @@ pub(super) struct Entry {
     pub(super) cost: f64,
     pub(super) priority: i32,
     pub(super) gate: Name,
-    pub(super) asked: Asked,
+    pub(super) asked: FitTarget,
     pub(super) only_on: Option<u32>,
     pub(super) claim_names: Box<[ClaimName]>,
     pub(super) claims: Box<[Name]>,
@@ -145,7 +145,7 @@ impl Entry {
             cost: 0.0,
             priority: 0,
             gate: Name::NONE,
-            asked: Asked::No,
+            asked: FitTarget::No,
             only_on: None,
             claim_names: Box::default(),
             claims: Box::default(),
@@ -198,7 +198,7 @@ impl Entry {
             cost: eviction_cost(meta, spec.priority),
             priority: spec.priority,
             gate: spec.scheduling_gates.first().map_or(Name::NONE, |gate| names.intern(&gate.name)),
-            asked: Asked::No,
+            asked: FitTarget::No,
             only_on: None,
             claim_names: ClaimName::all(names, pod),
             claims: claims.map(|name| names.intern(&name)).collect(),

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use belay_core::pod_disruption_budget::{Allowance, blocks};
+use belay_core::pod_disruption_budget::{BudgetStatus, blocks};
 
 use super::expression::LabelSelector;
 use super::shape::Shape;
@@ -15,9 +15,9 @@ pub(super) struct PodBudgets(HashMap<Name, Vec<Budget>>);
 struct Budget {
     name: Name,
     selector: LabelSelector,
-    now: Allowance,
+    now: BudgetStatus,
     /// When all of its pods are healthy.
-    at_best: Allowance,
+    at_best: BudgetStatus,
 }
 
 /// How budgets stand in the way of a pod's eviction.
@@ -43,8 +43,8 @@ impl PodBudgets {
             all.entry(names.intern(&metadata.namespace)).or_default().push(Budget {
                 name: names.intern(&metadata.name),
                 selector: LabelSelector::of(names, selector),
-                now: Allowance { is_exhausted: status.disruptions_allowed <= 0, lets_unready_go },
-                at_best: Allowance { is_exhausted: is_closed, lets_unready_go },
+                now: BudgetStatus { is_exhausted: status.disruptions_allowed <= 0, lets_unready_go },
+                at_best: BudgetStatus { is_exhausted: is_closed, lets_unready_go },
             });
         }
         Self(all)

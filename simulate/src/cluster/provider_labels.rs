@@ -26,7 +26,7 @@ const OF_FAMILIES: [&str; 10] = [
 ];
 
 /// The label is a provider's and hangs on the type: `instance-…`, on Azure `sku-…`.
-pub(crate) fn is_of_types(key: &str) -> bool {
+pub(crate) fn is_instance_type_label(key: &str) -> bool {
     let name = key.strip_prefix("karpenter.").and_then(|rest| rest.split_once('/'));
     key.starts_with(AUTO_MODE)
         || name.is_some_and(|(_, name)| name.starts_with("instance-") || name.starts_with("sku-"))

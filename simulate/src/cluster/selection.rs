@@ -103,16 +103,21 @@ impl Selection {
     }
 
     /// Some node has a taint that is a wish.
-    pub(crate) fn has_wishes(&self, names: &Names) -> bool {
-        self.taints.iter().any(|(taint, _)| taint.is_wish(names))
+    pub(crate) fn has_preferences(&self, names: &Names) -> bool {
+        self.taints.iter().any(|(taint, _)| taint.is_preference(names))
     }
 
     /// The nodes all of whose taints are tolerated; wishes among them count where it is said.
-    pub(crate) fn by_taints(&self, names: &Names, tolerations: &[Toleration], wishes: bool) -> NodeSet {
+    pub(crate) fn by_taints(
+        &self,
+        names: &Names,
+        tolerations: &[Toleration],
+        with_prefer_no_schedule: bool,
+    ) -> NodeSet {
         let mut set = NodeSet::all(self.nodes);
         for (taint, nodes) in &self.taints {
-            if !taint.is_tolerated(names, tolerations) && (wishes || !taint.is_wish(names)) {
-                set.take_out(nodes);
+            if !taint.is_tolerated(names, tolerations) && (with_prefer_no_schedule || !taint.is_preference(names)) {
+                set.subtract(nodes);
             }
         }
         set

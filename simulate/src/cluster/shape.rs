@@ -177,9 +177,9 @@ impl Shape {
                 .map(|constraint| Spread::of(names, constraint, pod_labels))
                 .collect(),
             affinity: pod_terms(names, &affinity.pod_affinity.required, namespace, pod_labels),
-            preferred_affinity: wishes(names, &affinity.pod_affinity.preferred, namespace, pod_labels),
+            preferred_affinity: soft_terms(names, &affinity.pod_affinity.preferred, namespace, pod_labels),
             anti_affinity: pod_terms(names, &affinity.pod_anti_affinity.required, namespace, pod_labels),
-            preferred_anti_affinity: wishes(names, &affinity.pod_anti_affinity.preferred, namespace, pod_labels),
+            preferred_anti_affinity: soft_terms(names, &affinity.pod_anti_affinity.preferred, namespace, pod_labels),
             ports: ports(names, spec),
             namespace,
             labels,
@@ -194,15 +194,15 @@ fn pod_terms(names: &mut Names, terms: &[objects::PodTerm], namespace: Name, lab
     terms.iter().map(|term| PodTerm::of(names, term, namespace, labels)).collect()
 }
 
-fn wishes(
+fn soft_terms(
     names: &mut Names,
-    wishes: &[objects::PreferredPodTerm],
+    soft_terms: &[objects::PreferredPodTerm],
     namespace: Name,
     labels: &PodLabels,
 ) -> Box<[PodTerm]> {
-    let mut wishes: Vec<_> = wishes.iter().collect();
-    wishes.sort_by_key(|wish| std::cmp::Reverse(wish.weight));
-    wishes.iter().map(|wish| PodTerm::of(names, &wish.pod_affinity_term, namespace, labels)).collect()
+    let mut soft_terms: Vec<_> = soft_terms.iter().collect();
+    soft_terms.sort_by_key(|wish| std::cmp::Reverse(wish.weight));
+    soft_terms.iter().map(|wish| PodTerm::of(names, &wish.pod_affinity_term, namespace, labels)).collect()
 }
 
 fn ports(names: &mut Names, spec: &PodSpec) -> Box<[HostPort]> {

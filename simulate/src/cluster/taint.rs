@@ -28,7 +28,7 @@ impl Taint {
     }
 
     /// It is a wish: kube-scheduler puts pods there all the same.
-    pub(crate) fn is_wish(self, names: &Names) -> bool {
+    pub(crate) fn is_preference(self, names: &Names) -> bool {
         names.text(self.effect) == "PreferNoSchedule"
     }
 

@@ -52,20 +52,20 @@ pub(crate) enum GroupKind {
     /// A pod wants to be where there is one of them.
     Affinity,
     /// A pod wants to be where there is none of them.
-    AntiAffinity { is_wish: bool },
+    AntiAffinity { is_preference: bool },
     /// Pods that want none of those that it selects beside them: it counts who wants it.
     Repelling,
 }
 
 impl GroupKind {
     /// Its pods keep another one away.
-    pub(crate) fn keeps_away(self) -> bool {
+    pub(crate) fn is_anti_affinity(self) -> bool {
         matches!(self, Self::AntiAffinity { .. } | Self::Repelling)
     }
 
     /// A pod that is going still keeps others away; but nobody can count on it, and no wish is given up for it.
     pub(crate) fn counts_leaving(self) -> bool {
-        matches!(self, Self::AntiAffinity { is_wish: false } | Self::Repelling)
+        matches!(self, Self::AntiAffinity { is_preference: false } | Self::Repelling)
     }
 }
 
@@ -113,10 +113,10 @@ const FEW_VALUES: usize = 32;
 
 impl Domains {
     /// Takes the nodes that have this value out of a set.
-    pub(crate) fn take_out(&self, set: &mut NodeSet, value: Name) {
+    pub(crate) fn subtract(&self, set: &mut NodeSet, value: Name) {
         let Ok(place) = self.values.binary_search_by_key(&value, |domain| domain.value) else { return };
         match self.sets.get(place) {
-            Some(nodes) => set.take_out(nodes),
+            Some(nodes) => set.subtract(nodes),
             None => self.values[place].nodes.iter().for_each(|node| set.remove(*node)),
         }
     }
@@ -173,7 +173,7 @@ type GroupKey = (GroupKind, u32, Box<[PodSelector]>);
 type FilterKey = (Box<[Expression]>, Option<Box<[NodeTerm]>>, Option<Box<[Toleration]>>);
 
 #[derive(Default)]
-struct Known {
+struct Lookups {
     groups: HashMap<GroupKey, u32>,
     /// By the label and the number of the filter.
     domains: HashMap<(Name, u32), u32>,
@@ -203,7 +203,7 @@ impl Maker<'_> {
         is_lifted: impl Fn(&Pod) -> bool,
     ) -> Topology {
         let mut topology = Topology::default();
-        let mut known = Known::default();
+        let mut known = Lookups::default();
         // All nodes count for rules that say nothing of them.
         known.filters.insert((Box::default(), None, None), 0);
         known.counted.push(NodeSet::all(self.nodes.len()));
@@ -231,9 +231,9 @@ impl Maker<'_> {
         topology
     }
 
-    fn rules(&self, topology: &mut Topology, known: &mut Known, shape: &Shape) -> Rules {
+    fn rules(&self, topology: &mut Topology, known: &mut Lookups, shape: &Shape) -> Rules {
         let filters: Vec<u32> = shape.spread.iter().map(|constraint| self.filter(known, shape, constraint)).collect();
-        let Known { groups: groups_known, domains: domains_known, counted, tolerations, .. } = known;
+        let Lookups { groups: groups_known, domains: domains_known, counted, tolerations, .. } = known;
         let mut group = |kind, key, selectors: Box<[PodSelector]>, filter: u32| {
             let Topology { groups, domains, .. } = &mut *topology;
             let domains = once(domains_known, domains, (key, filter), |(key, filter)| {
@@ -251,8 +251,11 @@ impl Maker<'_> {
         let mut rules = Rules {
             affinity: terms(GroupKind::Affinity, &shape.affinity),
             preferred_affinity: terms(GroupKind::Affinity, &shape.preferred_affinity),
-            anti_affinity: terms(GroupKind::AntiAffinity { is_wish: false }, &shape.anti_affinity),
-            preferred_anti_affinity: terms(GroupKind::AntiAffinity { is_wish: true }, &shape.preferred_anti_affinity),
+            anti_affinity: terms(GroupKind::AntiAffinity { is_preference: false }, &shape.anti_affinity),
+            preferred_anti_affinity: terms(
+                GroupKind::AntiAffinity { is_preference: true },
+                &shape.preferred_anti_affinity,
+            ),
             repels: terms(GroupKind::Repelling, &shape.anti_affinity),
             ..Rules::default()
         };
@@ -276,7 +279,7 @@ impl Maker<'_> {
     }
 
     /// The number of the nodes that count for a constraint.
-    fn filter(&self, known: &mut Known, shape: &Shape, constraint: &Spread) -> u32 {
+    fn filter(&self, known: &mut Lookups, shape: &Shape, constraint: &Spread) -> u32 {
         let (selector, terms) = if constraint.honours_affinity {
             (shape.node_selector.clone(), shape.required_terms.clone())
         } else {

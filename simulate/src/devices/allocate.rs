@@ -66,7 +66,7 @@ impl Refusal {
 
 /// What is asked, and of what.
 #[derive(Clone, Copy)]
-pub(super) struct Question<'a> {
+pub(super) struct AllocationQuery<'a> {
     pub(super) inventory: &'a Inventory,
     pub(super) catalog: &'a Catalog,
     pub(super) usage: &'a Usage,
@@ -83,14 +83,14 @@ impl Inventory {
         node: u32,
         claims: &[Spec],
     ) -> Result<Vec<Allocation>, Refusal> {
-        let question = Question { inventory: self, catalog, usage, node, claims };
+        let question = AllocationQuery { inventory: self, catalog, usage, node, claims };
         question.check()?;
         question.count()?;
         Search::new(question, None).run()
     }
 }
 
-impl Question<'_> {
+impl AllocationQuery<'_> {
     /// What kube-scheduler checks before it tries any device.
     #[inline]
     fn check(&self) -> Result<(), Refusal> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::allocate::{Cause, Question};
+use super::allocate::{AllocationQuery, Cause};
 use super::claim::{Alternative, Claim, Constraint, MAX_RESULTS, Request};
 use super::search::{MAX_DEVICES, MAX_STEPS, Search};
 use super::selectors::Verdict;
@@ -15,7 +15,7 @@ const MAX_QUOTED: usize = 120;
 impl Inventory {
     /// Why [`Self::allocate`] refused, when it was asked the same. It speaks of the claim that the refusal names.
     pub fn explain(&self, catalog: &Catalog, usage: &Usage, node: u32, claims: &[Spec], refusal: Refusal) -> String {
-        let question = Question { inventory: self, catalog, usage, node, claims };
+        let question = AllocationQuery { inventory: self, catalog, usage, node, claims };
         let Some(claim) = claims.get(refusal.claim()).map(|spec| catalog.get(*spec)) else { return String::new() };
         if let Some(fault) = &claim.fault {
             return fault.to_string();
@@ -51,7 +51,7 @@ impl Inventory {
     }
 }
 
-impl Question<'_> {
+impl AllocationQuery<'_> {
     fn name(&self, device: DeviceId) -> String {
         let device = self.inventory.device(device);
         format!("{}/{}/{}", device.driver, device.pool, device.name)
@@ -82,7 +82,7 @@ impl Question<'_> {
         for device in &matching {
             match self.usage.obstacle(self.inventory, self.catalog, asked, *device) {
                 Some(Obstacle::Taken) => {}
-                Some(obstacle) => *hindered.entry(self.hindrance(asked, *device, obstacle)).or_default() += 1,
+                Some(obstacle) => *hindered.entry(self.describe_obstacle(asked, *device, obstacle)).or_default() += 1,
                 None => free += 1,
             }
         }
@@ -101,7 +101,7 @@ impl Question<'_> {
     }
 
     /// Reads on from "it has".
-    fn hindrance(&self, asked: &Alternative, id: DeviceId, obstacle: Obstacle) -> String {
+    fn describe_obstacle(&self, asked: &Alternative, id: DeviceId, obstacle: Obstacle) -> String {
         let device = self.inventory.get(id);
         match obstacle {
             Obstacle::Taken => "a claim".to_owned(),

@@ -140,7 +140,7 @@ impl Usage {
     }
 
     /// A further share of it takes no counters.
-    pub(super) fn has_paid(&self, device: &Device, id: DeviceId) -> bool {
+    pub(super) fn has_consumed_counters(&self, device: &Device, id: DeviceId) -> bool {
         device.is_shared && self.holders[id.0 as usize].shares > 0
     }
 
@@ -163,7 +163,7 @@ impl Usage {
         if device.is_barred {
             return Some(Obstacle::Barred);
         }
-        if !device.counters.is_empty() && !asked.admin_access && !self.has_paid(device, id) {
+        if !device.counters.is_empty() && !asked.admin_access && !self.has_consumed_counters(device, id) {
             let is_short = |(counter, amount): &&(u32, Quantity)| self.counter_left(*counter) < wide(*amount);
             if let Some((counter, _)) = device.counters.iter().find(is_short) {
                 return Some(Obstacle::Counter(*counter));

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use belay_core::labels::ZONE;
 
-use super::{Answer, Because, FitReport, FreshNode, FreshNodes, PodFit};
+use super::{Because, FitReport, FreshNode, FreshNodes, PodFit, PodResult};
 use crate::Reason;
 use crate::cluster::Cluster;
-use crate::cluster::asked::Asked;
 use crate::cluster::claims::{HeldDevices, MOST_RESERVATIONS};
+use crate::cluster::fit_targets::FitTarget;
 use crate::fresh::{NewNode, Requirement, price};
-use crate::simulation::{Grant, OffPool, Scheduler, Seat};
+use crate::simulation::{Grant, Placement, PoolRefusal, Scheduler};
 use crate::template::words::{self, allocated};
 use crate::template::{AllocatedDevice, Unpredictable};
 use crate::unread::{self, Needs};
@@ -28,27 +28,27 @@ pub(super) fn describe(
     cluster: &Cluster,
     scheduler: &Scheduler<'_>,
     queue: &[u32],
-    answers: &HashMap<u32, Answer>,
+    answers: &HashMap<u32, PodResult>,
 ) -> FitReport {
     let mut counts: HashMap<u32, usize> = HashMap::new();
     let fresh: Vec<Named<'_>> = scheduler.fresh.iter().map(|node| name(cluster, node, &mut counts)).collect();
     let grants: HashMap<u32, &Grant> = scheduler.grants().iter().map(|(pod, grant)| (*pod, grant)).collect();
     let mut unpredictable = of_daemons(cluster, scheduler, &fresh, answers);
-    let asked = queue.iter().filter(|pod| cluster.pods[**pod as usize].asked == Asked::Yes);
+    let asked = queue.iter().filter(|pod| cluster.pods[**pod as usize].asked == FitTarget::Yes);
     let pods = asked.filter_map(|number| {
         let (answer, pod) = (answers.get(number)?, cluster.pod_name(*number));
         let on = answer.seat.map(|seat| match seat {
-            Seat::Node(node) => cluster.node_name(node).to_owned(),
-            Seat::Fresh(node) => fresh[node].told.name.clone(),
+            Placement::Node(node) => cluster.node_name(node).to_owned(),
+            Placement::Fresh(node) => fresh[node].told.name.clone(),
         });
-        let mut because = answer.off_nodes.to_vec();
-        for (pool, off) in &*answer.off_pools {
+        let mut because = answer.node_refusals.to_vec();
+        for (pool, off) in &*answer.pool_refusals {
             let pool = cluster.pool_name(*pool);
             let (reason, message) = match off {
-                OffPool::Sure(why) => (why.reason, why.message.clone()),
-                OffPool::Unpredictable(doubt) => {
-                    unpredictable.insert(words::unpredictable(&cluster.names, pod.clone(), Some(pool), doubt));
-                    (Reason::Devices, format!("cannot be told: {}", doubt.why.message))
+                PoolRefusal::Sure(why) => (why.reason, why.message.clone()),
+                PoolRefusal::Unpredictable(uncertainty) => {
+                    unpredictable.insert(words::unpredictable(&cluster.names, pod.clone(), Some(pool), uncertainty));
+                    (Reason::Devices, format!("cannot be told: {}", uncertainty.why.message))
                 }
             };
             because.push(Because { reason, nodes: None, example: None, node_pool: Some(pool.to_owned()), message });
@@ -122,13 +122,13 @@ fn of_daemons(
     cluster: &Cluster,
     scheduler: &Scheduler<'_>,
     fresh: &[Named<'_>],
-    answers: &HashMap<u32, Answer>,
+    answers: &HashMap<u32, PodResult>,
 ) -> BTreeSet<Unpredictable> {
     let mut carried: BTreeSet<(u32, u32)> =
         fresh.iter().filter_map(|named| Some((named.node.template, named.kind?.1))).collect();
-    let lacks_devices = |off: &OffPool| !matches!(off, OffPool::Sure(why) if why.reason != Reason::Devices);
-    let off_pools = answers.values().flat_map(|answer| &*answer.off_pools);
-    let lacking: BTreeSet<u32> = off_pools.filter(|(_, off)| lacks_devices(off)).map(|(pool, _)| *pool).collect();
+    let lacks_devices = |off: &PoolRefusal| !matches!(off, PoolRefusal::Sure(why) if why.reason != Reason::Devices);
+    let pool_refusals = answers.values().flat_map(|answer| &*answer.pool_refusals);
+    let lacking: BTreeSet<u32> = pool_refusals.filter(|(_, off)| lacks_devices(off)).map(|(pool, _)| *pool).collect();
     for (number, template) in
         (0..).zip(&cluster.offers.templates).filter(|(_, template)| lacking.contains(&template.pool))
     {
@@ -160,14 +160,14 @@ fn granted(
     pod: u32,
     grant: &Grant,
     fresh: &[Named<'_>],
-    answers: &HashMap<u32, Answer>,
+    answers: &HashMap<u32, PodResult>,
 ) -> Vec<AllocatedDevice> {
     let claims =
         cluster.pods[pod as usize].devices.iter().flat_map(|number| &cluster.devices.of_pods[*number as usize].all);
     let of_claims = claims.zip(grant).filter_map(|(claim, held)| match &held.as_ref()?.devices {
         HeldDevices::Live(allocation) => Some(allocated(cluster, claim.name, allocation, None)),
         HeldDevices::Fresh { pod, place } => {
-            let Seat::Fresh(node) = answers.get(pod)?.seat? else { return None };
+            let Placement::Fresh(node) = answers.get(pod)?.seat? else { return None };
             let Named { node, kind, told, .. } = &fresh[node];
             let on = (&*node.carried(cluster, (*kind)?).machine, &*told.name);
             Some(allocated(cluster, claim.name, node.allocation((*kind)?, *pod, *place)?, Some(on)))

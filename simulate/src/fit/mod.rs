@@ -14,15 +14,15 @@ use jiff::Timestamp;
 
 pub use report::{Because, FitReport, FreshNode, FreshNodes, PodFit};
 
-use crate::cluster::asked::Asked;
+use crate::cluster::fit_targets::FitTarget;
 use crate::cluster::{Cluster, Purpose};
 use crate::objects::{DaemonSet, Pod};
-use crate::simulation::{Alike, OffPool, Scheduler, Seat};
+use crate::simulation::{Alike, Placement, PoolRefusal, Scheduler};
 use crate::{Builder, Options};
 
 /// Which pods are asked about; where none is, all that are pending.
 #[derive(Clone, Debug, Default)]
-pub struct Question {
+pub struct FitQuery {
     /// Pods of the cluster, by namespace and name.
     pub named: Vec<(String, String)>,
     /// Pods that do not exist yet, as their controllers would make them, before admission.
@@ -47,15 +47,15 @@ impl std::error::Error for NotFound {}
 
 /// What was found for one pod.
 #[derive(Clone, Debug, Default)]
-struct Answer {
-    seat: Option<Seat>,
+struct PodResult {
+    seat: Option<Placement>,
     /// What keeps it off the nodes that exist, or off all.
-    off_nodes: Rc<[Because]>,
-    off_pools: Rc<[(u32, OffPool)]>,
+    node_refusals: Rc<[Because]>,
+    pool_refusals: Rc<[(u32, PoolRefusal)]>,
 }
 
 /// Where the pods would run, in the cluster as it is at that time.
-pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: Question) -> Result<FitReport, NotFound> {
+pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: FitQuery) -> Result<FitReport, NotFound> {
     builder.ask(question)?;
     let (cluster, _) = builder.finish_for(Purpose::Fit, now, options);
     let queue = queue(&cluster);
@@ -75,7 +75,7 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: Que
         });
         // kube-scheduler tries a pod again when others have come that it waits for.
         let has_placed = waiting.len() < before;
-        waiting.retain(|pod| run.scheduler.may_heal(*pod));
+        waiting.retain(|pod| run.scheduler.may_fit_later(*pod));
         if !has_placed || waiting.is_empty() {
             break;
         }
@@ -86,7 +86,7 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: Que
 /// The pods in the order in which kube-scheduler takes them: higher priority first, then older, then by name, in which numbers
 /// count as such. Those that do not exist yet are the youngest.
 fn queue(cluster: &Cluster) -> Vec<u32> {
-    let asked = (0..).zip(&cluster.pods).filter(|(_, pod)| pod.asked != Asked::No);
+    let asked = (0..).zip(&cluster.pods).filter(|(_, pod)| pod.asked != FitTarget::No);
     let mut queue: Vec<u32> = asked.map(|(number, _)| number).collect();
     queue.sort_by_cached_key(|pod| {
         let pod = &cluster.pods[*pod as usize];
@@ -109,44 +109,44 @@ struct Run<'a> {
     scheduler: Scheduler<'a>,
     /// The last answer for pods of each kind that no node took. Nodes only fill up, so that none takes the next such pod, unless
     /// it waits for others.
-    known: HashMap<Alike, Answer>,
+    known: HashMap<Alike, PodResult>,
 }
 
 impl Run<'_> {
-    fn answer(&mut self, number: u32) -> Answer {
+    fn answer(&mut self, number: u32) -> PodResult {
         let (pod, scheduler) = (&self.cluster.pods[number as usize], &mut self.scheduler);
         if let Some(node) = pod.node {
-            return Answer { seat: Some(Seat::Node(node)), ..Answer::default() };
+            return PodResult { seat: Some(Placement::Node(node)), ..PodResult::default() };
         }
         if let Some(why) = scheduler.held_back(number) {
             let because =
                 Because { reason: why.reason, nodes: None, example: None, node_pool: None, message: why.message };
-            return Answer { off_nodes: [because].into(), ..Answer::default() };
+            return PodResult { node_refusals: [because].into(), ..PodResult::default() };
         }
         if pod.is_daemon() {
             let seat = scheduler.place_on_node(number);
-            let is_told = seat.is_none() && pod.asked == Asked::Yes;
-            let off_nodes = if is_told { scheduler.off_nodes(number).into() } else { Rc::default() };
-            return Answer { seat, off_nodes, ..Answer::default() };
+            let is_told = seat.is_none() && pod.asked == FitTarget::Yes;
+            let node_refusals = if is_told { scheduler.node_refusals(number).into() } else { Rc::default() };
+            return PodResult { seat, node_refusals, ..PodResult::default() };
         }
-        let (known, may_heal) = (self.known.get(&pod.alike()), scheduler.may_heal(number));
-        if let Some(known) = known.filter(|known| known.seat.is_none() && !may_heal) {
+        let (known, may_fit_later) = (self.known.get(&pod.alike()), scheduler.may_fit_later(number));
+        if let Some(known) = known.filter(|known| known.seat.is_none() && !may_fit_later) {
             return known.clone();
         }
         if let Some(seat) = scheduler.place_on_node(number) {
-            return Answer { seat: Some(seat), ..Answer::default() };
+            return PodResult { seat: Some(seat), ..PodResult::default() };
         }
-        let off_nodes = match known {
-            Some(known) => Rc::clone(&known.off_nodes),
-            None => scheduler.off_nodes(number).into(),
+        let node_refusals = match known {
+            Some(known) => Rc::clone(&known.node_refusals),
+            None => scheduler.node_refusals(number).into(),
         };
         let seat = scheduler.place_on_fresh(number);
-        let off_pools = match known {
+        let pool_refusals = match known {
             _ if seat.is_some() => Rc::default(),
-            Some(known) if known.seat.is_none() => Rc::clone(&known.off_pools),
-            _ => scheduler.off_pools(number).into(),
+            Some(known) if known.seat.is_none() => Rc::clone(&known.pool_refusals),
+            _ => scheduler.pool_refusals(number).into(),
         };
-        let answer = Answer { seat, off_nodes, off_pools };
+        let answer = PodResult { seat, node_refusals, pool_refusals };
         self.known.insert(pod.alike(), answer.clone());
         answer
     }

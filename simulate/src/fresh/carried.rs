@@ -7,7 +7,7 @@ use super::InstanceType;
 use super::machine::{Machine, Origin};
 use super::model::Model;
 use super::published::Published;
-use super::unpredictable::{Doubt, Judge};
+use super::unpredictable::{Uncertainty, UncertaintyCheck};
 use crate::Reason;
 use crate::cluster::claims::{Devices, PodClaims, Reachable, Unallocated};
 use crate::cluster::daemons::Daemon;
@@ -17,13 +17,13 @@ use crate::cluster::{Node, Pod, Pool, Selection, Taint};
 use crate::devices::{Allocation, Usage};
 use crate::names::{Name, Names};
 use crate::objects::ResourceSliceSpec;
-use crate::quantity::for_people;
+use crate::quantity::humanize;
 use crate::reason::Why;
 use crate::template::PodSource;
 
 /// What the pods that come with a fresh node take of it.
 #[derive(Clone, Debug)]
-pub(crate) struct Carried {
+pub(crate) struct DaemonOverhead {
     /// By the resources' numbers.
     pub(crate) requests: Box<[i64]>,
     pub(crate) ports: Vec<HostPort>,
@@ -39,7 +39,7 @@ pub(crate) enum Outcome {
     /// It runs; its own claims, by their places, have these devices.
     Runs(Vec<(usize, Allocation)>),
     /// It takes its CPU, memory and ports; of its devices nothing can be said.
-    Unpredictable(Doubt),
+    Unpredictable(Uncertainty),
     /// It stays pending, and takes nothing.
     NoRoom(Why),
 }
@@ -50,10 +50,10 @@ impl Outcome {
     }
 }
 
-impl Carried {
+impl DaemonOverhead {
     /// One of its pods takes devices of which nobody can tell which.
     pub(crate) fn has_unknown_claims(&self) -> bool {
-        let is_unknown = |outcome: &Outcome| matches!(outcome, Outcome::Unpredictable(doubt) if doubt.why.reason != Reason::StaticPodClaim);
+        let is_unknown = |outcome: &Outcome| matches!(outcome, Outcome::Unpredictable(uncertainty) if uncertainty.why.reason != Reason::StaticPodClaim);
         self.pods.iter().any(|(_, outcome)| is_unknown(outcome))
     }
 
@@ -73,7 +73,7 @@ impl Carried {
 
 /// A fresh node of which all labels are known.
 #[derive(Clone, Debug)]
-pub(crate) struct Likeness {
+pub(crate) struct FreshNodeSpec {
     pub(crate) name: Name,
     pub(crate) labels: Labels,
     pub(crate) taints: Box<[Taint]>,
@@ -107,7 +107,7 @@ pub(crate) struct Predictor<'a> {
 
 impl Predictor<'_> {
     /// The DaemonSets that want a pod on such a node.
-    pub(crate) fn daemon_sets(&self, likeness: &Likeness, model: Option<&Model>) -> Vec<bool> {
+    pub(crate) fn daemon_sets(&self, likeness: &FreshNodeSpec, model: Option<&Model>) -> Vec<bool> {
         let selection = Selection::new([(likeness.name, &*likeness.labels, &*likeness.taints)].into_iter());
         let wants = |daemon: &Arc<Daemon>| match model.filter(|_| daemon.is_inferred) {
             Some(model) => {
@@ -190,8 +190,8 @@ impl Predictor<'_> {
     }
 
     /// Puts the static pods on a node, and those of the DaemonSets that are wanted.
-    pub(crate) fn carry(&self, empty: &Empty<'_>, static_pods: &[Arc<Daemon>], wanted: &[bool]) -> Carried {
-        let mut carried = Carried {
+    pub(crate) fn carry(&self, empty: &Empty<'_>, static_pods: &[Arc<Daemon>], wanted: &[bool]) -> DaemonOverhead {
+        let mut carried = DaemonOverhead {
             requests: vec![0; self.resources.len()].into(),
             ports: Vec::new(),
             pods: Vec::new(),
@@ -216,7 +216,7 @@ impl Predictor<'_> {
         carried
     }
 
-    fn lacks(&self, empty: &Empty<'_>, carried: &Carried, shape: &Shape) -> Option<Why> {
+    fn lacks(&self, empty: &Empty<'_>, carried: &DaemonOverhead, shape: &Shape) -> Option<Why> {
         if let Some(port) = shape.ports.iter().find(|port| carried.ports.iter().any(|other| port.conflicts_with(other)))
         {
             return Some(Why { reason: Reason::HostPorts, message: format!("its host port {} is taken", port.port) });
@@ -226,32 +226,32 @@ impl Predictor<'_> {
             let left = empty.allocatable[place].saturating_sub(carried.requests[place]);
             let name = self.names.text(self.resources[place]);
             let words =
-                || format!("it asks for {} {name}, and {} is left", for_people(name, *amount), for_people(name, left));
+                || format!("it asks for {} {name}, and {} is left", humanize(name, *amount), humanize(name, left));
             (*amount > left).then(|| Why { reason: Reason::Resources, message: words() })
         })
     }
 
     /// The kubelet and the API server both refuse it (kubernetes/kubernetes#131844).
-    fn static_claim(&self, daemon: &Daemon) -> Option<Doubt> {
+    fn static_claim(&self, daemon: &Daemon) -> Option<Uncertainty> {
         let claim = daemon.claim_names.first().filter(|_| daemon.source == PodSource::Static)?.name;
         let message =
             format!("claim {}: a static pod cannot have claims, and its are left out", self.names.text(claim));
-        Some(Doubt { claim, why: Why { reason: Reason::StaticPodClaim, message } })
+        Some(Uncertainty { claim, why: Why { reason: Reason::StaticPodClaim, message } })
     }
 
     fn allocate(&self, empty: &Empty<'_>, usage: &mut Usage, claims: &PodClaims) -> Outcome {
         let (names, devices, inventory) = (&*self.names, &*self.devices, &empty.machine.inventory);
         if let Some((claim, why)) = claims.not_found() {
-            return Outcome::Unpredictable(Doubt { claim, why });
+            return Outcome::Unpredictable(Uncertainty { claim, why });
         }
         let reaches = |reach: &Reachable| reach.terms.iter().any(|term| (empty.matches)(names, term));
-        if let Some(message) = devices.kept_off(names, claims, &devices.claims, reaches) {
+        if let Some(message) = devices.allocation_conflict(names, claims, &devices.claims, reaches) {
             return Outcome::NoRoom(Why { reason: Reason::Devices, message });
         }
         if let Some((claim, _)) = claims.shared().find(|(_, number)| devices.claims[*number].held.is_none()) {
             let what = "all pods of the DaemonSet share it, and the first one that is placed decides where it is";
-            let why = Why { reason: Reason::SharedClaim, message: claim.tell(names, what) };
-            return Outcome::Unpredictable(Doubt { claim: claim.name, why });
+            let why = Why { reason: Reason::SharedClaim, message: claim.describe(names, what) };
+            return Outcome::Unpredictable(Uncertainty { claim: claim.name, why });
         }
         let mut unallocated = Unallocated::default();
         unallocated.collect(claims, &devices.claims, empty.allocatable);
@@ -263,8 +263,12 @@ impl Predictor<'_> {
                 Outcome::Runs(unallocated.places.into_iter().zip(allocations).collect())
             }
             Err(refusal) => {
-                match (Judge { names, devices, machine: &empty.machine }).doubt(claims, &unallocated, refusal) {
-                    Some(doubt) => Outcome::Unpredictable(doubt),
+                match (UncertaintyCheck { names, devices, machine: &empty.machine }).uncertainty(
+                    claims,
+                    &unallocated,
+                    refusal,
+                ) {
+                    Some(uncertainty) => Outcome::Unpredictable(uncertainty),
                     None => {
                         let message =
                             devices.explain(names, (inventory, usage, Machine::NODE), (claims, &unallocated), refusal);

@@ -16,7 +16,7 @@ pub(crate) mod unpredictable;
 
 pub use instance_type::{InstanceType, Offering};
 pub(crate) use machine::Machine;
-pub(crate) use new_claims::Claiming;
-pub(crate) use new_node::{Asked, Launched, NewNode, Refusal, host_name};
+pub(crate) use new_claims::ClaimingPod;
+pub(crate) use new_node::{Launched, NewNode, PodRequirements, Refusal, host_name};
 pub(crate) use offers::{Offer, Offers, Template, Type};
 pub(crate) use requirement::{Requirement, Requirements};

@@ -13,12 +13,12 @@ use crate::names::{Name, Names};
 use crate::template::PodSource;
 
 /// Taints that tell of a node's state, or that it has while it starts (Cluster Autoscaler, `utils/taints/taints.go`).
-const PASSING_TAINTS: [&str; 3] =
+const EPHEMERAL_TAINTS: [&str; 3] =
     ["DeletionCandidateOfClusterAutoscaler", "cloud.google.com/impending-node-termination", "NodeWithImpairedVolumes"];
 
 /// Others of that kind, by what their keys begin with: those of Kubernetes' own controllers, those by which operators tell
 /// Cluster Autoscaler so, Karpenter's, and those of handlers of interruptions.
-const PASSING_TAINT_PREFIXES: [&str; 9] = [
+const EPHEMERAL_TAINT_PREFIXES: [&str; 9] = [
     "node.kubernetes.io/",
     "node.cloudprovider.kubernetes.io/",
     "readiness.k8s.io/",
@@ -31,7 +31,7 @@ const PASSING_TAINT_PREFIXES: [&str; 9] = [
 ];
 
 /// What the startup taints of Cilium and of AWS' CSI drivers end with.
-const PASSING_TAINT_SUFFIX: &str = "/agent-not-ready";
+const EPHEMERAL_TAINT_SUFFIX: &str = "/agent-not-ready";
 
 /// A live node, and the others that it stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,9 +126,9 @@ impl Taint {
     /// It tells of a node's state, or is there only while the node starts.
     pub(crate) fn passes(self, names: &Names) -> bool {
         let key = names.text(self.key);
-        PASSING_TAINTS.contains(&key)
+        EPHEMERAL_TAINTS.contains(&key)
             || REMOVING.contains(&key)
-            || PASSING_TAINT_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
-            || key.ends_with(PASSING_TAINT_SUFFIX)
+            || EPHEMERAL_TAINT_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+            || key.ends_with(EPHEMERAL_TAINT_SUFFIX)
     }
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::carried::Carried;
-use super::new_node::leaves_a_choice;
-use super::unpredictable::{Doubt, Judge};
+use super::carried::DaemonOverhead;
+use super::new_node::satisfies_min_values;
+use super::unpredictable::{Uncertainty, UncertaintyCheck};
 use super::{Machine, NewNode, Refusal};
 use crate::cluster::Cluster;
 use crate::cluster::claims::{ClaimState, PodClaims, Unallocated};
@@ -12,7 +12,7 @@ use crate::devices::{self, Allocation, Usage};
 
 /// What the pods on a new node have of the devices of one machine that it could be.
 #[derive(Clone, Debug)]
-pub(crate) struct Given {
+pub(crate) struct GrantedDevices {
     usage: Usage,
     /// The pod, the place of its claim, and the devices.
     allocations: Vec<(u32, usize, Arc<Allocation>)>,
@@ -20,7 +20,7 @@ pub(crate) struct Given {
 
 /// A pod that claims devices.
 #[derive(Clone, Copy)]
-pub(crate) struct Claiming<'a> {
+pub(crate) struct ClaimingPod<'a> {
     pub(crate) pod: u32,
     pub(crate) claims: &'a PodClaims,
     pub(crate) states: &'a [ClaimState],
@@ -28,7 +28,7 @@ pub(crate) struct Claiming<'a> {
 
 impl NewNode {
     /// The same node as those types alone that have devices for the pod, which gets them.
-    pub(crate) fn with_claims(mut self, cluster: &Cluster, claiming: Claiming<'_>) -> Result<Self, Refusal> {
+    pub(crate) fn with_claims(mut self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> Result<Self, Refusal> {
         let mut given = Vec::new();
         for kind in self.kinds() {
             if let (unallocated, Ok(allocations)) = self.allocate(cluster, claiming, kind) {
@@ -36,7 +36,7 @@ impl NewNode {
                 let mut all = self
                     .given(kind.1)
                     .cloned()
-                    .unwrap_or_else(|| Given { usage: carried.usage.clone(), allocations: Vec::new() });
+                    .unwrap_or_else(|| GrantedDevices { usage: carried.usage.clone(), allocations: Vec::new() });
                 for (place, allocation) in unallocated.places.into_iter().zip(allocations) {
                     all.usage.take(&carried.machine.inventory, &allocation);
                     all.allocations.push((claiming.pod, place, Arc::new(allocation)));
@@ -47,19 +47,19 @@ impl NewNode {
         self.devices = given;
         self.types.retain(|(_, carried)| self.devices.iter().any(|(other, _)| other == carried));
         let types = self.types.iter().map(|(number, _)| *number);
-        if self.types.is_empty() || !leaves_a_choice(cluster, &self.requirements, &types) {
+        if self.types.is_empty() || !satisfies_min_values(cluster, &self.requirements, &types) {
             return Err(Refusal::Devices);
         }
         Ok(self)
     }
 
     /// One of its types has devices for the pod.
-    pub(crate) fn has_devices(&self, cluster: &Cluster, claiming: Claiming<'_>) -> bool {
+    pub(crate) fn has_devices(&self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> bool {
         self.kinds().into_iter().any(|kind| self.allocate(cluster, claiming, kind).1.is_ok())
     }
 
     /// Why none of its types has devices for the pod: what cannot be told, else what the machine with most of them lacks.
-    pub(crate) fn why_no_devices(&self, cluster: &Cluster, claiming: Claiming<'_>) -> Result<String, Doubt> {
+    pub(crate) fn why_no_devices(&self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> Result<String, Uncertainty> {
         let (names, devices) = (&cluster.names, &cluster.devices);
         let mut kinds = self.kinds();
         kinds.sort_by_key(|kind| std::cmp::Reverse(self.carried(cluster, *kind).machine.inventory.devices().count()));
@@ -73,8 +73,10 @@ impl NewNode {
         for kind in kinds {
             let (unallocated, Err(refusal)) = self.allocate(cluster, claiming, kind) else { continue };
             let machine = &*self.carried(cluster, kind).machine;
-            if let Some(doubt) = (Judge { names, devices, machine }).doubt(claiming.claims, &unallocated, refusal) {
-                return Err(doubt);
+            if let Some(uncertainty) =
+                (UncertaintyCheck { names, devices, machine }).uncertainty(claiming.claims, &unallocated, refusal)
+            {
+                return Err(uncertainty);
             }
             let on = (&machine.inventory, self.usage(cluster, kind), Machine::NODE);
             first.get_or_insert_with(|| devices.explain(names, on, (claiming.claims, &unallocated), refusal));
@@ -89,7 +91,7 @@ impl NewNode {
     }
 
     /// What comes with it, if it is of this type.
-    pub(crate) fn carried<'a>(&self, cluster: &'a Cluster, (_, carried): (u32, u32)) -> &'a Carried {
+    pub(crate) fn carried<'a>(&self, cluster: &'a Cluster, (_, carried): (u32, u32)) -> &'a DaemonOverhead {
         &cluster.offers.templates[self.template as usize].carried[carried as usize]
     }
 
@@ -101,7 +103,7 @@ impl NewNode {
         kinds
     }
 
-    fn given(&self, carried: u32) -> Option<&Given> {
+    fn given(&self, carried: u32) -> Option<&GrantedDevices> {
         self.devices.iter().find(|(other, _)| *other == carried).map(|(_, given)| &**given)
     }
 
@@ -112,7 +114,7 @@ impl NewNode {
     fn allocate(
         &self,
         cluster: &Cluster,
-        claiming: Claiming<'_>,
+        claiming: ClaimingPod<'_>,
         kind: (u32, u32),
     ) -> (Unallocated, Result<Vec<Allocation>, devices::Refusal>) {
         let mut unallocated = Unallocated::default();

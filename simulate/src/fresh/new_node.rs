@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::new_claims::Given;
+use super::new_claims::GrantedDevices;
 use super::{Requirement, Requirements, Type};
 use crate::cluster::expression::Expression;
 use crate::cluster::shape::{HostPort, Shape};
@@ -30,7 +30,7 @@ pub(crate) struct NewNode {
     pub(crate) requests: Vec<i64>,
     ports: Vec<HostPort>,
     /// What they have of its devices, by the number of what it carries; empty until one has any.
-    pub(super) devices: Vec<(u32, Arc<Given>)>,
+    pub(super) devices: Vec<(u32, Arc<GrantedDevices>)>,
     /// Stands for its name.
     pub(crate) name: Name,
 }
@@ -81,11 +81,11 @@ pub(crate) enum Refusal {
 }
 
 /// What a pod asks of a new node.
-pub(crate) struct Asked<'a> {
+pub(crate) struct PodRequirements<'a> {
     pub(crate) shape: &'a Shape,
     /// Its node selector and affinity, wishes included while they count.
     pub(crate) requirements: &'a Requirements,
-    pub(crate) tolerates_wishes: bool,
+    pub(crate) tolerates_prefer_no_schedule: bool,
     /// One of each volume's terms has to match.
     pub(crate) volumes: &'a [Vec<Box<[Expression]>>],
 }
@@ -168,14 +168,14 @@ impl NewNode {
     pub(crate) fn with(
         &self,
         cluster: &Cluster,
-        asked: &Asked<'_>,
+        asked: &PodRequirements<'_>,
         narrow: impl Fn(&Requirements) -> Option<Requirements>,
     ) -> Result<Self, Refusal> {
         let names = &cluster.names;
         let template = &cluster.offers.templates[self.template as usize];
         let tolerations = &asked.shape.tolerations;
         let tolerates = |taint: &crate::cluster::Taint| {
-            (asked.tolerates_wishes && taint.is_wish(names)) || taint.is_tolerated(names, tolerations)
+            (asked.tolerates_prefer_no_schedule && taint.is_preference(names)) || taint.is_tolerated(names, tolerations)
         };
         if !template.taints.iter().all(tolerates) {
             return Err(Refusal::Taints);
@@ -225,7 +225,7 @@ impl NewNode {
                 && one.can_have(cluster, &requirements)
         };
         let types: Vec<(u32, u32)> = self.types.iter().filter(does).copied().collect();
-        if types.is_empty() || !leaves_a_choice(cluster, &requirements, &types.iter().map(|(number, _)| *number)) {
+        if types.is_empty() || !satisfies_min_values(cluster, &requirements, &types.iter().map(|(number, _)| *number)) {
             return Err(Refusal::NoInstanceType);
         }
         let ports = self.ports.iter().chain(&shape.ports).cloned().collect();
@@ -241,7 +241,7 @@ impl Type {
 }
 
 /// `minValues`: so many values of a label are still possible among the types.
-pub(crate) fn leaves_a_choice(
+pub(crate) fn satisfies_min_values(
     cluster: &Cluster,
     requirements: &Requirements,
     types: &(impl Iterator<Item = u32> + Clone),
@@ -258,7 +258,7 @@ pub(crate) fn leaves_a_choice(
 }
 
 /// What the volumes ask together: one term of each.
-fn alternatives(cluster: &Cluster, asked: &Asked<'_>) -> Vec<Requirements> {
+fn alternatives(cluster: &Cluster, asked: &PodRequirements<'_>) -> Vec<Requirements> {
     let mut all = vec![Requirements::default()];
     for terms in asked.volumes {
         let both = all.iter().flat_map(|so_far| {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use belay_core::labels::HOSTNAME;
 
-use super::carried::{Empty, Likeness, Predictor};
+use super::carried::{Empty, FreshNodeSpec, Predictor};
 use super::model::{Model, is_zonal};
 use super::offers::Template;
 use super::{Offer, Offers, Requirement, Requirements, Type, host_name};
@@ -38,7 +38,7 @@ impl Predictor<'_> {
             }
             template.named_by =
                 labels.iter().filter(|(_, value)| *value == host_name(0)).map(|(key, _)| *key).collect();
-            let likeness = Likeness { name: host_name(0), labels, taints: template.taints.clone() };
+            let likeness = FreshNodeSpec { name: host_name(0), labels, taints: template.taints.clone() };
             let matches = |names: &Names, term: &[Expression]| likeness.matches(names, term);
             let allocatable = &self.allocatable(&model);
             let empty = Empty { allocatable, machine: machine.clone(), matches: &matches };
@@ -61,7 +61,7 @@ impl Predictor<'_> {
     }
 }
 
-impl Likeness {
+impl FreshNodeSpec {
     /// Its labels are as all of these want them.
     pub(crate) fn matches(&self, names: &Names, term: &[Expression]) -> bool {
         term.iter().all(|expression| expression.matches(names, value_of(&self.labels, expression.key)))

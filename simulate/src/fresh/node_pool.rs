@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::carried::{Carried, Empty, Likeness, Outcome, Predictor};
+use super::carried::{DaemonOverhead, Empty, FreshNodeSpec, Outcome, Predictor};
 use super::model::Model;
 use super::offers::Template;
 use super::{Offer, Offers, Requirement, Requirements, Type};
@@ -32,7 +32,7 @@ impl Predictor<'_> {
             (0..).zip(nodes).filter(|(_, node)| node.pool == Some(number)).map(|(node, _)| node).collect();
         let model = Model::among(names, nodes, its.iter().copied());
         let static_pods = model.map(|model| self.static_pods(&model)).unwrap_or_default();
-        let mut all: Vec<Carried> = Vec::new();
+        let mut all: Vec<DaemonOverhead> = Vec::new();
         let mut known: HashMap<CarriedKey, u32> = HashMap::new();
         for (number, one) in (0..).zip(&offers.types) {
             if !self.can_be(offers, &template, one) {
@@ -53,7 +53,7 @@ impl Predictor<'_> {
                 self.daemons.iter().zip(&wanted).filter_map(|(daemon, is_wanted)| daemon.claims.filter(|_| *is_wanted));
             let shares = claims.any(|claims| self.devices.of_pods[claims as usize].shared().next().is_some());
             let mut key = (wanted, Arc::as_ptr(&empty.machine), by_class.collect(), shares.then_some(one.name));
-            let holds = |carried: &Carried| carried.fits_into(&one.allocatable);
+            let holds = |carried: &DaemonOverhead| carried.fits_into(&one.allocatable);
             let place = known.get(&key).copied().filter(|place| holds(&all[*place as usize]));
             let place = place.unwrap_or_else(|| {
                 let carried = self.as_karpenter_counts(self.carry(&empty, &static_pods, &key.0));
@@ -89,7 +89,7 @@ impl Predictor<'_> {
     }
 
     /// Karpenter launches no type that is too small for all DaemonSets, as if those that find no room took it all the same.
-    fn as_karpenter_counts(&self, mut carried: Carried) -> Carried {
+    fn as_karpenter_counts(&self, mut carried: DaemonOverhead) -> DaemonOverhead {
         let lacks_room = |outcome: &Outcome| matches!(outcome, Outcome::NoRoom(why) if why.reason != Reason::Devices);
         let shapes = carried.pods.iter().filter(|(_, outcome)| lacks_room(outcome)).map(|(daemon, _)| daemon.shape);
         for shape in shapes.collect::<Vec<_>>() {
@@ -131,7 +131,8 @@ impl Predictor<'_> {
     ) -> Vec<bool> {
         let (names, nodes) = (&*self.names, self.nodes);
         let could_get = |daemon: &Shape| {
-            let tolerates = |taint: &Taint| taint.is_wish(names) || taint.is_tolerated(names, &daemon.tolerations);
+            let tolerates =
+                |taint: &Taint| taint.is_preference(names) || taint.is_tolerated(names, &daemon.tolerations);
             let fits =
                 |term: &[Expression]| offers.can_match(names, template, one, &[&daemon.node_selector, term].concat());
             let is_placed = match daemon.required_terms.as_deref() {
@@ -149,7 +150,7 @@ impl Predictor<'_> {
                 let of_type = one.requirements.get(*key).filter(|of_type| !of_type.has(names, *value));
                 *value = of_type.and_then(|of_type| of_type.values().first().copied()).unwrap_or(*value);
             }
-            let likeness = Likeness { name, labels, taints: template.taints.clone() };
+            let likeness = FreshNodeSpec { name, labels, taints: template.taints.clone() };
             wanted.iter_mut().zip(self.daemon_sets(&likeness, Some(model))).for_each(|(one, other)| *one |= other);
         }
         wanted

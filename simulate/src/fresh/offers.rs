@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 
-use super::carried::{Carried, Predictor};
+use super::carried::{DaemonOverhead, Predictor};
 use super::{InstanceType, Requirement, Requirements};
 use crate::cluster::claims::back_by_class;
 use crate::cluster::expression::Expression;
@@ -54,7 +54,7 @@ pub(crate) struct Offers {
     pub(crate) normalized: HashMap<Name, Name>,
     pub(crate) capacity_type: Option<Name>,
     /// A pool gives its nodes a taint that is a wish.
-    pub(crate) has_taints_that_are_wishes: bool,
+    pub(crate) has_prefer_no_schedule_taints: bool,
 }
 
 /// An instance type in numbers.
@@ -84,7 +84,7 @@ pub(crate) struct Template {
     pub(crate) taints: Box<[Taint]>,
     /// The numbers of the types that it could be, each with the number of what it carries then.
     pub(crate) types: Vec<(u32, u32)>,
-    pub(crate) carried: Vec<Carried>,
+    pub(crate) carried: Vec<DaemonOverhead>,
     /// Only its live nodes tell of it, and whoever launches it heeds no wishes of pods.
     pub(crate) is_of_group: bool,
     /// The labels that hold a node's own name, beside the usual one.
@@ -190,7 +190,7 @@ impl Predictor<'_> {
         offers.is_no_pool_ready = open.is_empty() && pools.iter().any(|pool| pool.object.is_some());
         for (number, pool) in open {
             let template = self.of_node_pool(&offers, number, pool);
-            offers.has_taints_that_are_wishes |= template.taints.iter().any(|taint| taint.is_wish(self.names));
+            offers.has_prefer_no_schedule_taints |= template.taints.iter().any(|taint| taint.is_preference(self.names));
             if template.types.is_empty() { &mut offers.without_types } else { &mut offers.templates }.push(template);
         }
         let mut groups: Vec<Template> =

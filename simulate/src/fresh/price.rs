@@ -1,7 +1,7 @@
 //! Whether one new node is cheaper than those that it replaces (Karpenter, `pkg/controllers/disruption/consolidation.go`,
 //! `multinodeconsolidation.go`, `pkg/cloudprovider/types.go`).
 
-use super::new_node::leaves_a_choice;
+use super::new_node::satisfies_min_values;
 use super::{NewNode, Offer, Requirement, Requirements, Type};
 use crate::cluster::Cluster;
 use crate::names::Name;
@@ -14,7 +14,7 @@ const MOST_TYPES: usize = 600;
 const SPOT_CHOICE: usize = 15;
 
 /// What is cheaper only by this is as dear: sums of prices are not exact.
-const AS_DEAR: f64 = 1e-9;
+const PRICE_EPSILON: f64 = 1e-9;
 
 /// In this order a new node is launched where several would do.
 const CAPACITY_TYPES: [&str; 3] = ["reserved", "spot", "on-demand"];
@@ -66,7 +66,7 @@ impl Type {
     }
 
     /// What it costs at most, of the capacity type that would be launched.
-    fn dearest(&self, cluster: &Cluster, requirements: &Requirements) -> Option<f64> {
+    fn highest_price(&self, cluster: &Cluster, requirements: &Requirements) -> Option<f64> {
         let key = cluster.offers.capacity_type?;
         CAPACITY_TYPES.iter().find_map(|capacity_type| {
             let is_of = |offer: &&Offer| {
@@ -94,7 +94,7 @@ pub(crate) fn replace(
     let capacity_type = cluster.offers.capacity_type.unwrap_or(Name::NONE);
     let nodes = removed.iter().map(|node| &cluster.nodes[*node as usize]);
     let price: Option<f64> = nodes.clone().map(|node| node.price).sum();
-    let price = price.ok_or(NoReplacement::UnknownPrice)? - if as_karpenter { 0.0 } else { AS_DEAR };
+    let price = price.ok_or(NoReplacement::UnknownPrice)? - if as_karpenter { 0.0 } else { PRICE_EPSILON };
     let [spot, on_demand] = ["spot", "on-demand"].map(|text| names.find(text));
     let may_be =
         |of: &Requirements, value: Option<Name>| value.is_some_and(|value| of.of(capacity_type).has(names, value));
@@ -162,10 +162,10 @@ fn cheaper_than(
     types: &mut Vec<u32>,
     price: f64,
 ) -> Result<(), NoReplacement> {
-    let dearest = |number: &u32| cluster.offers.types[*number as usize].dearest(cluster, requirements);
-    let is_unknown = types.iter().all(|number| dearest(number).is_none());
-    types.retain(|number| dearest(number).is_some_and(|dearest| dearest < price));
-    if types.is_empty() || !leaves_a_choice(cluster, requirements, &types.iter().copied()) {
+    let highest_price = |number: &u32| cluster.offers.types[*number as usize].highest_price(cluster, requirements);
+    let is_unknown = types.iter().all(|number| highest_price(number).is_none());
+    types.retain(|number| highest_price(number).is_some_and(|highest_price| highest_price < price));
+    if types.is_empty() || !satisfies_min_values(cluster, requirements, &types.iter().copied()) {
         return Err(if is_unknown { NoReplacement::UnknownPrice } else { NoReplacement::NotCheaper });
     }
     Ok(())

@@ -10,7 +10,7 @@ use crate::reason::Why;
 
 /// What cannot be told of a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Doubt {
+pub(crate) struct Uncertainty {
     /// What the pod calls it.
     pub(crate) claim: Name,
     pub(crate) why: Why,
@@ -22,32 +22,37 @@ enum Finding {
     Local,
     /// None, for sure.
     Nothing,
-    Doubt(Reason, String),
+    Uncertainty(Reason, String),
 }
 
 /// Judges the claims that a fresh node has refused.
-pub(crate) struct Judge<'a> {
+pub(crate) struct UncertaintyCheck<'a> {
     pub(crate) names: &'a Names,
     pub(crate) devices: &'a Devices,
     pub(crate) machine: &'a Machine,
 }
 
-impl Judge<'_> {
+impl UncertaintyCheck<'_> {
     /// What keeps the refusal from being sure, if anything does.
-    pub(crate) fn doubt(&self, claims: &PodClaims, unallocated: &Unallocated, refusal: Refusal) -> Option<Doubt> {
+    pub(crate) fn uncertainty(
+        &self,
+        claims: &PodClaims,
+        unallocated: &Unallocated,
+        refusal: Refusal,
+    ) -> Option<Uncertainty> {
         let mut first = None;
         for (number, (spec, place)) in unallocated.specs.iter().zip(&unallocated.places).enumerate() {
             let claim = &claims.all[*place];
             let findings = match self.devices.catalog.fault(*spec) {
                 Some(fault @ Fault::InvalidSelector { .. }) => {
-                    vec![Finding::Doubt(Reason::InvalidSelector, fault.to_string())]
+                    vec![Finding::Uncertainty(Reason::InvalidSelector, fault.to_string())]
                 }
                 Some(Fault::ClassNotFound { .. }) if self.devices.unread.contains(&Kind::DeviceClass) => {
-                    vec![Finding::Doubt(Reason::UnknownDevices, "no DeviceClass was read".into())]
+                    vec![Finding::Uncertainty(Reason::UnknownDevices, "no DeviceClass was read".into())]
                 }
                 Some(_) => vec![Finding::Nothing],
                 None if refusal.is_given_up() && refusal.claim() == number => {
-                    vec![Finding::Doubt(
+                    vec![Finding::Uncertainty(
                         Reason::SearchLimit,
                         "there are more ways to give out the devices than are tried".into(),
                     )]
@@ -60,9 +65,9 @@ impl Judge<'_> {
                     Finding::Local => {}
                     // However the rest would turn out.
                     Finding::Nothing => return None,
-                    Finding::Doubt(reason, what) => {
-                        let why = Why { reason, message: claim.tell(self.names, what) };
-                        first = first.or(Some(Doubt { claim: claim.name, why }));
+                    Finding::Uncertainty(reason, what) => {
+                        let why = Why { reason, message: claim.describe(self.names, what) };
+                        first = first.or(Some(Uncertainty { claim: claim.name, why }));
                     }
                 }
             }
@@ -83,12 +88,12 @@ impl Judge<'_> {
         };
         let unusable = self.machine.inventory.unusable_pools().find(|pool| is_asked(pool.driver));
         if let Some(pool) = unusable {
-            return Finding::Doubt(Reason::IncompletePool, incomplete(pool.driver, pool.pool, pool.why));
+            return Finding::Uncertainty(Reason::IncompletePool, incomplete(pool.driver, pool.pool, pool.why));
         }
         if let Some(device) = live.non_local.map(|device| self.devices.inventory.device(device)) {
             let (driver, pool, name) = (device.driver, device.pool, device.name);
             let what = format!("the request {request} selects {driver}/{pool}/{name}, which no node brings with it");
-            return Finding::Doubt(Reason::NonLocalDevice, what);
+            return Finding::Uncertainty(Reason::NonLocalDevice, what);
         }
         if !own.is_empty() {
             return Finding::Local;
@@ -97,19 +102,19 @@ impl Judge<'_> {
             Origin::Node(..)
                 if self.machine.slices.is_empty() && self.devices.unread.contains(&Kind::ResourceSlice) =>
             {
-                return Finding::Doubt(Reason::UnknownDevices, "no ResourceSlice was read".into());
+                return Finding::Uncertainty(Reason::UnknownDevices, "no ResourceSlice was read".into());
             }
             Origin::Node(_, peers) => peers.iter().any(|node| live.nodes.contains(*node)),
             Origin::InstanceType => true,
             Origin::Unknown => {
                 let what =
                     "no node tells which devices such a machine brings; give its resourceSlices in --instance-types";
-                return Finding::Doubt(Reason::UnknownDevices, what.to_owned());
+                return Finding::Uncertainty(Reason::UnknownDevices, what.to_owned());
             }
         };
         let is_read = |name: &&String| self.devices.catalog.expressions(spec).any(|text| text.contains(&**name));
         match self.machine.identifying.iter().find(is_read).filter(|_| is_of_its_kind) {
-            Some(name) => Finding::Doubt(
+            Some(name) => Finding::Uncertainty(
                 Reason::PinnedDevice,
                 format!("the request {request} selects by the attribute {name}, which is different on each machine"),
             ),

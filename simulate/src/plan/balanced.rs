@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Candidate, Ground};
+use super::{Candidate, PlanContext};
 use crate::cluster::{Cluster, Node, Policy};
 
 /// A share of the pool's cost that is saved has to be at least this part of the share of its pods that are disturbed
@@ -42,15 +42,15 @@ fn disruption(cluster: &Cluster, node: &Node) -> f64 {
 }
 
 /// Every pool that is consolidated so agrees that this is worth it.
-pub(crate) fn approves(ground: &Ground<'_>, set: &[usize], savings: f64) -> bool {
+pub(crate) fn approves(context: &PlanContext<'_>, set: &[usize], savings: f64) -> bool {
     let mut pools: BTreeMap<u32, Vec<&Candidate>> = BTreeMap::new();
-    for candidate in set.iter().map(|candidate| &ground.candidates[*candidate]) {
+    for candidate in set.iter().map(|candidate| &context.candidates[*candidate]) {
         pools.entry(candidate.pool).or_default().push(candidate);
     }
     let cost = |candidates: &[&Candidate]| candidates.iter().map(|one| one.price.unwrap_or(0.0)).sum::<f64>();
     let total: f64 = pools.values().map(|its| cost(its)).sum();
     pools.iter().all(|(pool, its)| {
-        let Some(totals) = ground.totals.get(pool) else { return true };
+        let Some(totals) = context.totals.get(pool) else { return true };
         // What is saved belongs to the pools by what their nodes cost.
         let share = if total > 0.0 && pools.len() > 1 { cost(its) / total } else { 1.0 };
         totals.approve(savings * share, its.iter().map(|one| one.disruption).sum())
@@ -58,9 +58,9 @@ pub(crate) fn approves(ground: &Ground<'_>, set: &[usize], savings: f64) -> bool
 }
 
 /// Even if it were replaced by nothing, its pool would say whether it is worth it.
-pub(crate) fn could_approve(ground: &Ground<'_>, candidate: usize) -> bool {
-    let candidate = &ground.candidates[candidate];
-    let totals = ground.totals.get(&candidate.pool).filter(|totals| totals.cost > 0.0);
+pub(crate) fn could_approve(context: &PlanContext<'_>, candidate: usize) -> bool {
+    let candidate = &context.candidates[candidate];
+    let totals = context.totals.get(&candidate.pool).filter(|totals| totals.cost > 0.0);
     totals.is_none_or(|totals| totals.approve(candidate.price.unwrap_or(0.0), candidate.disruption))
 }
 

@@ -6,7 +6,7 @@ use belay_core::duration;
 use jiff::SignedDuration;
 
 use super::handed_over::{hands_over, is_handed_over};
-use super::{Candidate, Ground, PlanOptions};
+use super::{Candidate, PlanContext, PlanOptions};
 use crate::cluster::{Cluster, Pool, PoolKind};
 use crate::names::Name;
 use crate::objects::{Budget, IntOrText};
@@ -104,8 +104,8 @@ impl Budgets {
     }
 
     /// The limits that any of these meets.
-    pub(crate) fn of(&self, ground: &Ground<'_>, candidates: &[usize]) -> Vec<&Limit> {
-        let met: BTreeSet<usize> = candidates.iter().flat_map(|one| ground.limits[*one].iter().copied()).collect();
+    pub(crate) fn of(&self, context: &PlanContext<'_>, candidates: &[usize]) -> Vec<&Limit> {
+        let met: BTreeSet<usize> = candidates.iter().flat_map(|one| context.limits[*one].iter().copied()).collect();
         met.into_iter().map(|number| &self.0[number]).collect()
     }
 }
@@ -116,23 +116,23 @@ pub(crate) struct Left(Vec<u32>);
 
 impl Left {
     /// One more may go.
-    pub(crate) fn allows(&self, ground: &Ground<'_>, candidate: usize) -> bool {
-        ground.limits[candidate].iter().all(|limit| self.0[*limit] > 0)
+    pub(crate) fn allows(&self, context: &PlanContext<'_>, candidate: usize) -> bool {
+        context.limits[candidate].iter().all(|limit| self.0[*limit] > 0)
     }
 
     /// One more goes, if it may.
-    pub(crate) fn take(&mut self, ground: &Ground<'_>, candidate: usize) -> bool {
-        let is_allowed = self.allows(ground, candidate);
+    pub(crate) fn take(&mut self, context: &PlanContext<'_>, candidate: usize) -> bool {
+        let is_allowed = self.allows(context, candidate);
         if is_allowed {
-            ground.limits[candidate].iter().for_each(|limit| self.0[*limit] -= 1);
+            context.limits[candidate].iter().for_each(|limit| self.0[*limit] -= 1);
         }
         is_allowed
     }
 
     /// All of these go, if they may.
-    pub(crate) fn take_all(&mut self, ground: &Ground<'_>, set: &[usize]) -> bool {
+    pub(crate) fn take_all(&mut self, context: &PlanContext<'_>, set: &[usize]) -> bool {
         let mut left = self.clone();
-        let is_allowed = set.iter().all(|candidate| left.take(ground, *candidate));
+        let is_allowed = set.iter().all(|candidate| left.take(context, *candidate));
         if is_allowed {
             *self = left;
         }
@@ -140,8 +140,12 @@ impl Left {
     }
 
     /// The first of these that may go together, in their order.
-    pub(crate) fn first_of(mut self, ground: &Ground<'_>, candidates: impl IntoIterator<Item = usize>) -> Vec<usize> {
-        candidates.into_iter().filter(|candidate| self.take(ground, *candidate)).collect()
+    pub(crate) fn first_of(
+        mut self,
+        context: &PlanContext<'_>,
+        candidates: impl IntoIterator<Item = usize>,
+    ) -> Vec<usize> {
+        candidates.into_iter().filter(|candidate| self.take(context, *candidate)).collect()
     }
 }
 

@@ -37,7 +37,7 @@ pub(crate) struct Candidates {
     /// In Karpenter's order: those that save most for each pod first.
     pub(crate) eligible: Vec<Candidate>,
     /// The numbers of the others, by name.
-    pub(crate) excluded: Vec<(u32, Kept)>,
+    pub(crate) excluded: Vec<(u32, ExclusionReason)>,
 }
 
 pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
@@ -75,14 +75,14 @@ pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
 }
 
 /// Why a node is no candidate.
-pub(crate) struct Kept {
+pub(crate) struct ExclusionReason {
     pub(crate) reason: Reason,
     pub(crate) message: String,
     /// What somebody could change, where it does not pass by itself and nothing else keeps the node.
     pub(crate) by: Option<String>,
 }
 
-impl Kept {
+impl ExclusionReason {
     fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into(), by: None }
     }
@@ -92,11 +92,11 @@ impl Kept {
     }
 }
 
-type Exclusion = Option<Kept>;
+type Exclusion = Option<ExclusionReason>;
 
 /// What speaks against a node before its pods are asked.
 fn exclusion(cluster: &Cluster, node: &Node, pool: Option<&Pool>, disruption: f64, search: Search) -> Exclusion {
-    let is = |reason: Reason, message: &str| Some(Kept::new(reason, message));
+    let is = |reason: Reason, message: &str| Some(ExclusionReason::new(reason, message));
     let group = pool.filter(|pool| pool.kind == PoolKind::NodeGroup);
     if node.is_consolidating {
         return is(Reason::Deleting, "Belay has tainted it for a command; if none is under way, run belay cleanup");
@@ -149,7 +149,7 @@ fn exclusion(cluster: &Cluster, node: &Node, pool: Option<&Pool>, disruption: f6
     }
     if pool.policy() == Policy::WhenEmpty {
         let message = format!("the NodePool {name} gives up empty nodes only (consolidationPolicy: WhenEmpty)");
-        return Some(Kept::new(Reason::Policy, message).by(format!("the NodePool {name}")));
+        return Some(ExclusionReason::new(Reason::Policy, message).by(format!("the NodePool {name}")));
     }
     waits(cluster, node, pool)
 }
@@ -164,15 +164,16 @@ pub(super) fn waits(cluster: &Cluster, node: &Node, pool: &Pool) -> Exclusion {
                 "Never" => format!("the NodePool {name} is never consolidated (consolidateAfter: Never)"),
                 _ => format!("the consolidateAfter of the NodePool {name} is no duration: {after:?}"),
             };
-            Some(Kept::new(Reason::ConsolidateAfter, message).by(format!("the NodePool {name}")))
+            Some(ExclusionReason::new(Reason::ConsolidateAfter, message).by(format!("the NodePool {name}")))
         }
         Some(_) if node.is_consolidatable => None,
-        Some(after) if after.is_zero() => {
-            Some(Kept::new(Reason::ConsolidateAfter, "its NodeClaim does not have the condition Consolidatable"))
-        }
+        Some(after) if after.is_zero() => Some(ExclusionReason::new(
+            Reason::ConsolidateAfter,
+            "its NodeClaim does not have the condition Consolidatable",
+        )),
         Some(after) => {
             let message = format!("pods came to it or went from it less than {after:#} ago (consolidateAfter)");
-            Some(Kept::new(Reason::ConsolidateAfter, message))
+            Some(ExclusionReason::new(Reason::ConsolidateAfter, message))
         }
     }
 }
@@ -182,11 +183,11 @@ pub(super) fn keeps(cluster: &Cluster, node: &Node) -> Exclusion {
     let is_group = node.pool.is_some_and(|pool| cluster.pools[pool as usize].kind == PoolKind::NodeGroup);
     let own = node.kept_by.filter(|key| is_group || key.starts_with("karpenter.sh/")).map(|key| {
         let by = format!("the annotation of {}", cluster.text(node.name));
-        Kept::new(Reason::DoNotDisrupt, format!("it has the annotation {key}")).by(by)
+        ExclusionReason::new(Reason::DoNotDisrupt, format!("it has the annotation {key}")).by(by)
     });
     let annotated = |pod: u32, key: &str, value: &str| {
         let pod = format!("the pod {}", cluster.pod_name(pod));
-        Kept::new(Reason::DoNotDisrupt, format!("{pod} has {key}{value}")).by(pod)
+        ExclusionReason::new(Reason::DoNotDisrupt, format!("{pod} has {key}{value}")).by(pod)
     };
     let pods = || node.pods.iter().copied().map(|number| (number, &cluster.pods[number as usize]));
     let annotation = |(number, pod): (u32, &Pod)| match pod.do_not_disrupt.map(|value| cluster.text(value)) {
@@ -205,14 +206,15 @@ pub(super) fn keeps(cluster: &Cluster, node: &Node) -> Exclusion {
         let names: Vec<String> = names.iter().map(|name| format!("{namespace}/{}", cluster.text(*name))).collect();
         Some(if let [name] = &names[..] {
             let budget = format!("the PodDisruptionBudget {name}");
-            Kept::new(Reason::PodDisruptionBudget, format!("{budget} does not let the pod {pod} go now")).by(budget)
+            ExclusionReason::new(Reason::PodDisruptionBudget, format!("{budget} does not let the pod {pod} go now"))
+                .by(budget)
         } else {
             let words = format!("several PodDisruptionBudgets ({})", names.join(", "));
             let message = format!("the pod {pod} has {words}, and cannot be evicted until only one selects it");
-            Kept::new(Reason::PodDisruptionBudget, message)
+            ExclusionReason::new(Reason::PodDisruptionBudget, message)
         })
     };
-    let mut of_pods: Vec<Kept> = pods().filter_map(annotation).chain(pods().filter_map(budget)).collect();
+    let mut of_pods: Vec<ExclusionReason> = pods().filter_map(annotation).chain(pods().filter_map(budget)).collect();
     // The same whatever order the pods come in.
     of_pods.sort_by(|one, other| (one.reason, &one.message).cmp(&(other.reason, &other.message)));
     first(own.into_iter().chain(of_pods))
@@ -225,12 +227,12 @@ fn busy(cluster: &Cluster, node: &Node, busy_pods: &BTreeSet<(Name, Name)>) -> E
         !pod.is_terminating && busy_pods.contains(&(pod.namespace, pod.name))
     };
     let pod = node.pods.iter().filter(is_busy).map(|pod| cluster.pod_name(*pod)).min()?;
-    Some(Kept::new(Reason::DoNotDisrupt, format!("the pod {pod} is busy")))
+    Some(ExclusionReason::new(Reason::DoNotDisrupt, format!("the pod {pod} is busy")))
 }
 
 /// The first reason. Where there are several, to change one thing is not enough.
-fn first(mut reasons: impl Iterator<Item = Kept>) -> Exclusion {
+fn first(mut reasons: impl Iterator<Item = ExclusionReason>) -> Exclusion {
     let first = reasons.next()?;
     let is_alone = reasons.all(|other| other.by == first.by);
-    Some(Kept { by: first.by.filter(|_| is_alone), ..first })
+    Some(ExclusionReason { by: first.by.filter(|_| is_alone), ..first })
 }

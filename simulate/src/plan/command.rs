@@ -2,7 +2,7 @@
 
 use std::cmp::{Ordering, Reverse};
 
-use super::{Ground, Search, balanced};
+use super::{PlanContext, Search, balanced};
 use crate::cluster::{Cluster, PoolKind};
 use crate::fresh::price::{self, NoReplacement, Replacement};
 use crate::simulation::{Failure, Fit, Place, Simulator};
@@ -35,35 +35,39 @@ pub(crate) enum Refusal {
 
 impl Command {
     /// Simulates that these candidates go.
-    pub(crate) fn find(ground: &Ground<'_>, simulator: &mut Simulator<'_>, set: &[usize]) -> Result<Self, Refusal> {
-        let of = |candidate: &usize| &ground.candidates[*candidate];
+    pub(crate) fn find(
+        context: &PlanContext<'_>,
+        simulator: &mut Simulator<'_>,
+        set: &[usize],
+    ) -> Result<Self, Refusal> {
+        let of = |candidate: &usize| &context.candidates[*candidate];
         let is_karpenters =
-            |candidate: &usize| ground.cluster.pools[of(candidate).pool as usize].kind == PoolKind::NodePool;
-        if ground.cluster.offers.is_no_pool_ready && set.iter().any(is_karpenters) {
+            |candidate: &usize| context.cluster.pools[of(candidate).pool as usize].kind == PoolKind::NodePool;
+        if context.cluster.offers.is_no_pool_ready && set.iter().any(is_karpenters) {
             return Err(Refusal::NoPoolIsReady);
         }
         let nodes: Vec<u32> = set.iter().map(|candidate| of(candidate).node).collect();
         let fit = simulator.remove(&nodes).map_err(Refusal::Pod)?;
-        let as_karpenter = ground.options.search == Search::Prefixes;
+        let as_karpenter = context.options.search == Search::Prefixes;
         let replacement = match &fit.new_node {
-            Some(node) => Some(price::replace(ground.cluster, &nodes, node, as_karpenter).map_err(Refusal::Price)?),
+            Some(node) => Some(price::replace(context.cluster, &nodes, node, as_karpenter).map_err(Refusal::Price)?),
             None => None,
         };
         let savings =
-            ground.price(set).map(|cost| cost - replacement.as_ref().map_or(0.0, |replacement| replacement.price));
-        if savings.is_some_and(|savings| !balanced::approves(ground, set, savings)) {
+            context.price(set).map(|cost| cost - replacement.as_ref().map_or(0.0, |replacement| replacement.price));
+        if savings.is_some_and(|savings| !balanced::approves(context, set, savings)) {
             return Err(Refusal::Unrest);
         }
         Ok(Self { lane: String::new(), set: set.to_vec(), fit, replacement, savings })
     }
 
-    pub(crate) fn nodes(&self, ground: &Ground<'_>) -> Vec<u32> {
-        self.set.iter().map(|candidate| ground.candidates[*candidate].node).collect()
+    pub(crate) fn nodes(&self, context: &PlanContext<'_>) -> Vec<u32> {
+        self.set.iter().map(|candidate| context.candidates[*candidate].node).collect()
     }
 
     /// The node goes by this, or gets pods.
-    pub(crate) fn touches(&self, ground: &Ground<'_>, node: u32) -> bool {
-        self.nodes(ground).contains(&node) || self.fit.moves.iter().any(|(_, place)| *place == Place::Node(node))
+    pub(crate) fn touches(&self, context: &PlanContext<'_>, node: u32) -> bool {
+        self.nodes(context).contains(&node) || self.fit.moves.iter().any(|(_, place)| *place == Place::Node(node))
     }
 
     /// Both launch a node of the same pool, whose limits are not reckoned for two.
@@ -73,15 +77,15 @@ impl Command {
             && template(self).is_some_and(|template| cluster.offers.templates[template as usize].has_limits())
     }
 
-    pub(crate) fn merit(&self, ground: &Ground<'_>) -> Merit {
-        Merit::new(ground, &self.set, self.savings)
+    pub(crate) fn score(&self, context: &PlanContext<'_>) -> Score {
+        Score::new(context, &self.set, self.savings)
     }
 
     /// The better one first: by merit, then by the lane's name, then by those of the nodes.
-    pub(crate) fn compare(&self, other: &Self, ground: &Ground<'_>) -> Ordering {
-        (self.merit(ground).cmp(&other.merit(ground)))
+    pub(crate) fn compare(&self, other: &Self, context: &PlanContext<'_>) -> Ordering {
+        (self.score(context).cmp(&other.score(context)))
             .then_with(|| self.lane.cmp(&other.lane))
-            .then_with(|| ground.names(&self.set).cmp(&ground.names(&other.set)))
+            .then_with(|| context.names(&self.set).cmp(&context.names(&other.set)))
     }
 }
 
@@ -90,22 +94,22 @@ const PRECISION: f64 = 1e9;
 
 /// How good a command is; the better one sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Merit {
+pub(crate) struct Score {
     /// Unknown ones last.
     savings: Reverse<Option<i64>>,
     nodes: Reverse<usize>,
     disruption: i64,
 }
 
-impl Merit {
-    fn new(ground: &Ground<'_>, set: &[usize], savings: Option<f64>) -> Self {
+impl Score {
+    fn new(context: &PlanContext<'_>, set: &[usize], savings: Option<f64>) -> Self {
         let exact = |sum: f64| (sum * PRECISION).round() as i64;
-        let disruption = exact(set.iter().map(|candidate| ground.candidates[*candidate].disruption).sum());
+        let disruption = exact(set.iter().map(|candidate| context.candidates[*candidate].disruption).sum());
         Self { savings: Reverse(savings.map(exact)), nodes: Reverse(set.len()), disruption }
     }
 
     /// What a set would come to if nothing had to replace it.
-    pub(crate) fn at_best(ground: &Ground<'_>, set: &[usize]) -> Self {
-        Self::new(ground, set, ground.price(set))
+    pub(crate) fn at_best(context: &PlanContext<'_>, set: &[usize]) -> Self {
+        Self::new(context, set, context.price(set))
     }
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use belay_core::labels::{CAPACITY_TYPE, ZONE};
 
-use super::candidates::Kept;
+use super::candidates::ExclusionReason;
 use super::command::Refusal;
 use super::report::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport,
 };
-use super::{Command, Ground, Lane, diagnosis};
+use super::{Command, Lane, PlanContext, diagnosis};
 use crate::Reason;
 use crate::fresh::Requirement;
 use crate::fresh::price::{NoReplacement, Replacement};
@@ -18,37 +18,37 @@ use crate::template::words::fresh_name;
 use crate::unread::{Needs, unread};
 
 pub(super) fn describe(
-    ground: &Ground<'_>,
+    context: &PlanContext<'_>,
     lanes: Vec<Lane>,
     commands: &[Command],
-    excluded: &[(u32, Kept)],
+    excluded: &[(u32, ExclusionReason)],
     next_lane: Option<String>,
     simulator: &mut Simulator<'_>,
 ) -> Plan {
-    let is_cut = lanes.iter().any(|lane| lane.is_cut(ground));
+    let is_cut = lanes.iter().any(|lane| lane.is_cut(context));
     let exhausted = lanes.iter().all(Lane::is_over) && !is_cut;
-    simulator.start_again();
+    simulator.reset();
     let explained = (EXPLAINED / lanes.len().max(1)).max(EXPLAINED_OF_EACH);
     let lanes: Vec<LaneReport> =
-        lanes.into_iter().map(|lane| lane_report(ground, lane, explained, simulator)).collect();
-    let diagnosis = diagnosis::diagnosis(ground, &lanes, commands, excluded, simulator);
-    let mut commands = commands.iter().map(|command| command_report(ground, command));
+        lanes.into_iter().map(|lane| lane_report(context, lane, explained, simulator)).collect();
+    let diagnosis = diagnosis::diagnosis(context, &lanes, commands, excluded, simulator);
+    let mut commands = commands.iter().map(|command| command_report(context, command));
     let (command, further) = (commands.next(), commands.collect());
     Plan {
-        planned_for: ground.cluster.now,
+        planned_for: context.cluster.now,
         command,
         further,
         lanes,
-        excluded: excluded.iter().map(|(node, kept)| excluded_report(ground, *node, kept)).collect(),
+        excluded: excluded.iter().map(|(node, kept)| excluded_report(context, *node, kept)).collect(),
         exhausted,
         diagnosis,
-        unread: unread(ground.cluster, Needs::Plan),
+        unread: unread(context.cluster, Needs::Plan),
         next_lane,
     }
 }
 
-fn excluded_report(ground: &Ground<'_>, node: u32, kept: &Kept) -> Excluded {
-    let cluster = ground.cluster;
+fn excluded_report(context: &PlanContext<'_>, node: u32, kept: &ExclusionReason) -> Excluded {
+    let cluster = context.cluster;
     Excluded {
         node: cluster.node_name(node).to_owned(),
         node_pool: cluster.nodes[node as usize].pool.map(|pool| cluster.pool_name(pool).to_owned()),
@@ -57,17 +57,17 @@ fn excluded_report(ground: &Ground<'_>, node: u32, kept: &Kept) -> Excluded {
     }
 }
 
-fn command_report(ground: &Ground<'_>, command: &Command) -> CommandReport {
-    let cluster = ground.cluster;
+fn command_report(context: &PlanContext<'_>, command: &Command) -> CommandReport {
+    let cluster = context.cluster;
     let text = |name| cluster.text(name).to_owned();
     let mut pools: Vec<String> = command
         .set
         .iter()
-        .map(|candidate| text(cluster.pools[ground.candidates[*candidate].pool as usize].name))
+        .map(|candidate| text(cluster.pools[context.candidates[*candidate].pool as usize].name))
         .collect();
     pools.sort_unstable();
     pools.dedup();
-    let replacement = command.replacement.as_ref().map(|replacement| replacement_report(ground, replacement));
+    let replacement = command.replacement.as_ref().map(|replacement| replacement_report(context, replacement));
     let mut moves: Vec<Move> = command
         .fit
         .moves
@@ -85,7 +85,7 @@ fn command_report(ground: &Ground<'_>, command: &Command) -> CommandReport {
     CommandReport {
         decision: if replacement.is_some() { "Replace" } else { "Delete" },
         lane: command.lane.clone(),
-        nodes: ground.names(&command.set).into_iter().map(str::to_owned).collect(),
+        nodes: context.names(&command.set).into_iter().map(str::to_owned).collect(),
         node_pools: pools,
         savings_per_hour: command.savings.map(|savings| format!("{savings:.4}")),
         replacement,
@@ -93,8 +93,8 @@ fn command_report(ground: &Ground<'_>, command: &Command) -> CommandReport {
     }
 }
 
-pub(super) fn replacement_report(ground: &Ground<'_>, replacement: &Replacement) -> ReplacementReport {
-    let cluster = ground.cluster;
+pub(super) fn replacement_report(context: &PlanContext<'_>, replacement: &Replacement) -> ReplacementReport {
+    let cluster = context.cluster;
     let pool = cluster.offers.templates[replacement.template as usize].pool;
     let values = |key: &str| {
         let Some(key) = cluster.names.find(key) else { return Vec::new() };
@@ -125,8 +125,8 @@ const EXPLAINED: usize = 500;
 /// And so many of each lane at least.
 const EXPLAINED_OF_EACH: usize = 10;
 
-fn lane_report(ground: &Ground<'_>, lane: Lane, explained: usize, simulator: &mut Simulator<'_>) -> LaneReport {
-    let budget = lane.budget(ground);
+fn lane_report(context: &PlanContext<'_>, lane: Lane, explained: usize, simulator: &mut Simulator<'_>) -> LaneReport {
+    let budget = lane.budget(context);
     let result = if lane.candidates.is_empty() {
         LaneResult::TooFewCandidates
     } else if budget.as_ref().is_some_and(|budget| budget.left == 0) {
@@ -144,7 +144,7 @@ fn lane_report(ground: &Ground<'_>, lane: Lane, explained: usize, simulator: &mu
     let mut refused: Vec<_> = lane.refused.iter().collect();
     refused.sort_by_key(|(set, _)| set.len());
     for (set, refusal) in refused.into_iter().take(explained) {
-        let obstacle = obstacle(ground, set, *refusal, simulator);
+        let obstacle = obstacle(context, set, *refusal, simulator);
         let about = obstacle.pod.clone().or_else(|| (set.len() == 1).then(|| obstacle.nodes[0].clone()));
         let known = obstacles.entry((obstacle.reason, about)).or_insert_with(|| obstacle.clone());
         if (obstacle.nodes.len(), &obstacle.nodes) < (known.nodes.len(), &known.nodes) {
@@ -169,35 +169,35 @@ fn lane_report(ground: &Ground<'_>, lane: Lane, explained: usize, simulator: &mu
 
 impl Lane {
     /// How many of its candidates may go together; absent where no budget says anything.
-    fn budget(&self, ground: &Ground<'_>) -> Option<LaneBudget> {
-        let limits = ground.budgets.of(ground, &self.candidates);
+    fn budget(&self, context: &PlanContext<'_>) -> Option<LaneBudget> {
+        let limits = context.budgets.of(context, &self.candidates);
         if limits.is_empty() {
             return None;
         }
-        let left = ground.budgets.left().first_of(ground, self.candidates.iter().copied()).len();
+        let left = context.budgets.left().first_of(context, self.candidates.iter().copied()).len();
         let several = limits.len() > 1;
         let words = |limit: &&super::budget::Limit| {
-            let pool = ground.cluster.text(ground.cluster.pools[limit.pool as usize].name);
+            let pool = context.cluster.text(context.cluster.pools[limit.pool as usize].name);
             if several { format!("{pool}: {}", limit.because) } else { limit.because.clone() }
         };
         Some(LaneBudget { left, because: limits.iter().map(words).collect::<Vec<_>>().join("; ") })
     }
 
     /// A budget keeps some of its candidates.
-    fn is_cut(&self, ground: &Ground<'_>) -> bool {
-        self.budget(ground).is_some_and(|budget| budget.left < self.candidates.len())
+    fn is_cut(&self, context: &PlanContext<'_>) -> bool {
+        self.budget(context).is_some_and(|budget| budget.left < self.candidates.len())
     }
 }
 
 pub(super) fn obstacle(
-    ground: &Ground<'_>,
+    context: &PlanContext<'_>,
     set: &[usize],
     refusal: Refusal,
     simulator: &mut Simulator<'_>,
 ) -> Obstacle {
-    let cluster = ground.cluster;
-    let nodes: Vec<u32> = set.iter().map(|candidate| ground.candidates[*candidate].node).collect();
-    let names = ground.names(set).into_iter().map(str::to_owned).collect();
+    let cluster = context.cluster;
+    let nodes: Vec<u32> = set.iter().map(|candidate| context.candidates[*candidate].node).collect();
+    let names = context.names(set).into_iter().map(str::to_owned).collect();
     // Where new nodes would hold all pods, what keeps the first of them off the nodes that stay.
     let mut needs_new_node = |words: &str| match simulator.first_on_new_node(&nodes) {
         Some((pod, why)) => {

@@ -4,7 +4,7 @@ use super::candidates::{self, Candidates};
 use super::command::{Command, Refusal};
 use super::describe::obstacle;
 use super::node_claim::{self, NodeClaimNeeds};
-use super::{CommandReport, Ground, PlanOptions, Unread, plan, refused_pools};
+use super::{CommandReport, PlanContext, PlanOptions, Unread, plan, refused_pools};
 use crate::Reason;
 use crate::cluster::Cluster;
 use crate::objects::Object;
@@ -27,14 +27,14 @@ pub enum Replaced {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invalid {
     /// Why.
-    pub reason: Objection,
+    pub reason: ValidationFailure,
     /// The same in a sentence.
     pub message: String,
 }
 
 /// Why a command does not hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Objection {
+pub enum ValidationFailure {
     /// A node's pool is not named for `Execute`, or not handed over.
     NotHandedOver,
     /// A node may not go.
@@ -49,7 +49,7 @@ pub enum Objection {
     PoolLimits,
 }
 
-impl Objection {
+impl ValidationFailure {
     fn because(self, message: String) -> Invalid {
         Invalid { reason: self, message }
     }
@@ -61,7 +61,7 @@ pub fn choose_command(
     options: &PlanOptions,
     pools: &[String],
     is_wanted: &dyn Fn(&CommandReport) -> bool,
-    go_on: &mut dyn FnMut() -> bool,
+    has_time: &mut dyn FnMut() -> bool,
 ) -> Option<CommandReport> {
     // No pool would mean all of them.
     if pools.is_empty() {
@@ -70,7 +70,7 @@ pub fn choose_command(
     let mut first = |only_deletes: bool| {
         let options =
             PlanOptions { node_pools: pools.to_vec(), avoids_empty_nodes: true, only_deletes, ..options.clone() };
-        let found = plan(cluster, &options, go_on);
+        let found = plan(cluster, &options, has_time);
         let is_found = found.command.is_some();
         let chosen = found.command.into_iter().chain(found.further).filter(is_wanted).find_map(|mut command| {
             command.nodes.truncate(LARGEST_COMMAND);
@@ -118,19 +118,19 @@ pub fn validate(
     let candidates = candidates::find(cluster, &options);
     let set: Vec<usize> =
         nodes.iter().map(|name| candidate(cluster, &options, &candidates, name)).collect::<Result<_, _>>()?;
-    let ground = Ground::new(cluster, &options, &candidates.eligible);
-    if !ground.budgets.left().take_all(&ground, &set) {
-        let limits = ground.budgets.of(&ground, &set);
+    let context = PlanContext::new(cluster, &options, &candidates.eligible);
+    if !context.budgets.left().take_all(&context, &set) {
+        let limits = context.budgets.of(&context, &set);
         let words: Vec<String> =
             limits.iter().map(|limit| format!("{}: {}", cluster.pool_name(limit.pool), limit.because)).collect();
-        return Err(Objection::NoBudget.because(format!("the budgets have no room ({})", words.join("; "))));
+        return Err(ValidationFailure::NoBudget.because(format!("the budgets have no room ({})", words.join("; "))));
     }
     let mut simulator = Simulator::new(cluster);
     simulator.limit(&options);
     let numbers: Vec<u32> = set.iter().map(|one| candidates.eligible[*one].node).collect();
     match replaced {
-        Replaced::ByNothingNew => without_a_new_node(&ground, &mut simulator, &set, &numbers).map(|()| None),
-        Replaced::ByNodeOf(pool) => with_a_new_node(&ground, &mut simulator, &set, pool).map(Some),
+        Replaced::ByNothingNew => without_a_new_node(&context, &mut simulator, &set, &numbers).map(|()| None),
+        Replaced::ByNodeOf(pool) => with_a_new_node(&context, &mut simulator, &set, pool).map(Some),
     }
 }
 
@@ -139,65 +139,66 @@ fn candidate(cluster: &Cluster, options: &PlanOptions, all: &Candidates, name: &
     let Some(number) = all.eligible.iter().position(|one| cluster.node_name(one.node) == name) else {
         let kept = all.excluded.iter().find(|(node, _)| cluster.node_name(*node) == name);
         let why = kept.map_or("it is gone", |(_, kept)| &kept.message);
-        return Err(Objection::NoCandidate.because(format!("{name} is no candidate any more: {why}")));
+        return Err(ValidationFailure::NoCandidate.because(format!("{name} is no candidate any more: {why}")));
     };
     let pool = [cluster.pool_name(all.eligible[number].pool).to_owned()];
     if !options.execute_node_pools.contains(&pool[0]) {
         let message = format!("the pool {} is not in consolidation.executeNodePools", pool[0]);
-        return Err(Objection::NotHandedOver.because(message));
+        return Err(ValidationFailure::NotHandedOver.because(message));
     }
     match refused_pools(cluster, &pool).pop() {
-        Some(refused) => Err(Objection::NotHandedOver.because(refused.message)),
+        Some(refused) => Err(ValidationFailure::NotHandedOver.because(refused.message)),
         None => Ok(number),
     }
 }
 
 fn without_a_new_node(
-    ground: &Ground<'_>,
+    context: &PlanContext<'_>,
     simulator: &mut Simulator<'_>,
     set: &[usize],
     nodes: &[u32],
 ) -> Result<(), Invalid> {
-    let fit = simulator.remove(nodes).map_err(|failure| refused(ground, simulator, set, Refusal::Pod(failure)))?;
+    let fit = simulator.remove(nodes).map_err(|failure| refused(context, simulator, set, Refusal::Pod(failure)))?;
     match fit.moves.iter().find(|(_, place)| *place == Place::NewNode) {
         Some((pod, _)) => {
-            let pod = ground.cluster.pod_name(*pod);
-            Err(Objection::NoPlace.because(format!("the pod {pod} has no place on the nodes that stay")))
+            let pod = context.cluster.pod_name(*pod);
+            Err(ValidationFailure::NoPlace.because(format!("the pod {pod} has no place on the nodes that stay")))
         }
         None => Ok(()),
     }
 }
 
 fn with_a_new_node(
-    ground: &Ground<'_>,
+    context: &PlanContext<'_>,
     simulator: &mut Simulator<'_>,
     set: &[usize],
     pool: &str,
 ) -> Result<NodeClaimNeeds, Invalid> {
-    let command = Command::find(ground, simulator, set).map_err(|refusal| refused(ground, simulator, set, refusal))?;
+    let command =
+        Command::find(context, simulator, set).map_err(|refusal| refused(context, simulator, set, refusal))?;
     let Some((node, replacement)) = command.fit.new_node.as_ref().zip(command.replacement.as_ref()) else {
-        return Err(Objection::ReplacementChanged.because("the pods need no new node any more".to_owned()));
+        return Err(ValidationFailure::ReplacementChanged.because("the pods need no new node any more".to_owned()));
     };
-    let template = &ground.cluster.offers.templates[replacement.template as usize];
-    let other = ground.cluster.pool_name(template.pool);
+    let template = &context.cluster.offers.templates[replacement.template as usize];
+    let other = context.cluster.pool_name(template.pool);
     if other != pool {
         let message = format!("the new node would be of the NodePool {other} now, not of {pool}");
-        return Err(Objection::ReplacementChanged.because(message));
+        return Err(ValidationFailure::ReplacementChanged.because(message));
     }
     // The types are those that fit once the nodes are gone. Beyond that, Karpenter creates no NodeClaim for a pool that is
     // above its limits (`provisioner.go`, `Create`), and asks that of nobody else.
     if template.limits.iter().map(|(_, left)| left).chain(&template.nodes_left).any(|left| *left < 0) {
-        return Err(Objection::PoolLimits.because(format!("the NodePool {pool} is above its limits")));
+        return Err(ValidationFailure::PoolLimits.because(format!("the NodePool {pool} is above its limits")));
     }
-    Ok(node_claim::needs(ground, node, replacement))
+    Ok(node_claim::needs(context, node, replacement))
 }
 
-fn refused(ground: &Ground<'_>, simulator: &mut Simulator<'_>, set: &[usize], refusal: Refusal) -> Invalid {
-    let obstacle = obstacle(ground, set, refusal, simulator);
+fn refused(context: &PlanContext<'_>, simulator: &mut Simulator<'_>, set: &[usize], refusal: Refusal) -> Invalid {
+    let obstacle = obstacle(context, set, refusal, simulator);
     let reason = match refusal {
-        _ if obstacle.reason == Reason::PoolLimits => Objection::PoolLimits,
-        Refusal::Pod(_) => Objection::NoPlace,
-        Refusal::Price(_) | Refusal::Unrest | Refusal::NoPoolIsReady => Objection::ReplacementChanged,
+        _ if obstacle.reason == Reason::PoolLimits => ValidationFailure::PoolLimits,
+        Refusal::Pod(_) => ValidationFailure::NoPlace,
+        Refusal::Price(_) | Refusal::Unrest | Refusal::NoPoolIsReady => ValidationFailure::ReplacementChanged,
     };
     reason.because(match obstacle.pod {
         Some(pod) => format!("the pod {pod} has no place: {}", obstacle.message),

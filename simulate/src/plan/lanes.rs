@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::command::Refusal;
-use super::search::{Answer, Sets};
-use super::{Command, Coverage, Ground, Search};
+use super::search::{SetResult, Sets};
+use super::{Command, Coverage, PlanContext, Search};
 use crate::cluster::PoolKind;
 use crate::simulation::Simulator;
 
@@ -30,17 +30,17 @@ pub(crate) struct Lane {
 }
 
 /// All lanes, in the order of their names, the whole cluster first.
-pub(crate) fn lanes(ground: &Ground<'_>) -> Vec<Lane> {
-    let cluster = ground.cluster;
-    let coverage = ground.options.coverage;
+pub(crate) fn lanes(context: &PlanContext<'_>) -> Vec<Lane> {
+    let cluster = context.cluster;
+    let coverage = context.options.coverage;
     let (whole, pools, zones) = match coverage {
         Coverage::Cluster => (true, false, false),
         Coverage::NodePool => (false, true, false),
         Coverage::NodePoolAz => (false, true, true),
         Coverage::Hybrid => (true, true, true),
     };
-    let all = || (0..ground.candidates.len()).collect::<Vec<_>>();
-    let kind = |candidate: &usize| cluster.pools[ground.candidates[*candidate].pool as usize].kind;
+    let all = || (0..context.candidates.len()).collect::<Vec<_>>();
+    let kind = |candidate: &usize| cluster.pools[context.candidates[*candidate].pool as usize].kind;
     let mut lanes: Vec<(String, Vec<usize>)> = Vec::new();
     let of_karpenter: Vec<usize> =
         all().into_iter().filter(|candidate| kind(candidate) == PoolKind::NodePool).collect();
@@ -50,14 +50,14 @@ pub(crate) fn lanes(ground: &Ground<'_>) -> Vec<Lane> {
     }
     let with_nodes: BTreeSet<u32> = cluster.nodes.iter().filter_map(|node| node.pool).collect();
     let is_asked =
-        |name: &str| ground.options.node_pools.is_empty() || ground.options.node_pools.iter().any(|one| one == name);
+        |name: &str| context.options.node_pools.is_empty() || context.options.node_pools.iter().any(|one| one == name);
     for (number, pool) in (0..).zip(&cluster.pools) {
         let name = cluster.text(pool.name);
         if !with_nodes.contains(&number) || !is_asked(name) || (pool.kind == PoolKind::NodePool && !pools) {
             continue;
         }
         let its: Vec<usize> =
-            all().into_iter().filter(|candidate| ground.candidates[*candidate].pool == number).collect();
+            all().into_iter().filter(|candidate| context.candidates[*candidate].pool == number).collect();
         let (of_pool, of_zone) = match pool.kind {
             PoolKind::NodePool => ("NodePool", "NodePoolAZ"),
             PoolKind::NodeGroup => ("NodeGroup", "NodeGroupAZ"),
@@ -65,7 +65,7 @@ pub(crate) fn lanes(ground: &Ground<'_>) -> Vec<Lane> {
         if zones {
             let mut of_zones: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
             for candidate in &its {
-                if let Some(zone) = cluster.nodes[ground.candidates[*candidate].node as usize].zone {
+                if let Some(zone) = cluster.nodes[context.candidates[*candidate].node as usize].zone {
                     of_zones.entry(cluster.text(zone)).or_default().push(*candidate);
                 }
             }
@@ -74,8 +74,8 @@ pub(crate) fn lanes(ground: &Ground<'_>) -> Vec<Lane> {
         lanes.push((format!("{of_pool}/{name}"), its));
     }
     let make = |(place, (name, candidates)): (usize, (String, Vec<usize>))| {
-        let mut search = Sets::new(ground, &candidates);
-        let upcoming = search.next(ground, None);
+        let mut search = Sets::new(context, &candidates);
+        let upcoming = search.next(context, None);
         Lane { name, place, search, upcoming, candidates, found: Vec::new(), sets: 0, refused: Vec::new() }
     };
     lanes.into_iter().enumerate().map(make).collect()
@@ -92,33 +92,33 @@ impl Lane {
     }
 
     /// Simulates the next set.
-    pub(crate) fn step(&mut self, ground: &Ground<'_>, simulator: &mut Simulator<'_>) {
+    pub(crate) fn step(&mut self, context: &PlanContext<'_>, simulator: &mut Simulator<'_>) {
         let Some(set) = self.upcoming.take() else { return };
         self.sets += 1;
-        match Command::find(ground, simulator, &set) {
+        match Command::find(context, simulator, &set) {
             Ok(mut command) => {
                 command.lane.clone_from(&self.name);
-                self.search.told(ground, &set, Answer::Valid);
-                self.keep(ground, command);
+                self.search.record(context, &set, SetResult::Valid);
+                self.keep(context, command);
             }
             Err(refusal) => {
                 let answer = match refusal {
-                    Refusal::Pod(failure) => Answer::Stuck(ground.cluster.pods[failure.pod as usize].node),
-                    Refusal::Price(_) | Refusal::Unrest | Refusal::NoPoolIsReady => Answer::NotWorthIt,
+                    Refusal::Pod(failure) => SetResult::Stuck(context.cluster.pods[failure.pod as usize].node),
+                    Refusal::Price(_) | Refusal::Unrest | Refusal::NoPoolIsReady => SetResult::NotWorthIt,
                 };
-                self.search.told(ground, &set, answer);
+                self.search.record(context, &set, answer);
                 self.refuse(set, refusal);
             }
         }
-        self.upcoming = self.search.next(ground, self.found.first());
+        self.upcoming = self.search.next(context, self.found.first());
     }
 
-    fn keep(&mut self, ground: &Ground<'_>, command: Command) {
-        if ground.options.search == Search::Prefixes {
+    fn keep(&mut self, context: &PlanContext<'_>, command: Command) {
+        if context.options.search == Search::Prefixes {
             // Karpenter takes the last set that its search confirmed, whatever others save.
             self.found.clear();
         }
-        let place = self.found.partition_point(|other| other.compare(&command, ground).is_lt());
+        let place = self.found.partition_point(|other| other.compare(&command, context).is_lt());
         self.found.insert(place, command);
         self.found.truncate(KEPT);
     }

@@ -26,7 +26,9 @@ mod tests;
 use std::collections::BTreeMap;
 
 pub use diagnosis::TIME_WAS_UP;
-pub use execute::{Invalid, Objection, Replaced, choose_command, disregard_taint, unread_for_commands, validate};
+pub use execute::{
+    Invalid, Replaced, ValidationFailure, choose_command, disregard_taint, unread_for_commands, validate,
+};
 pub use handed_over::{RefusedPool, refused_pools};
 pub use moment::next_moment;
 pub use node_claim::NodeClaimNeeds;
@@ -46,7 +48,7 @@ use lanes::Lane;
 use room::Room;
 
 /// What is known before any set is simulated.
-pub(crate) struct Ground<'a> {
+pub(crate) struct PlanContext<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) options: &'a PlanOptions,
     pub(crate) candidates: &'a [Candidate],
@@ -57,7 +59,7 @@ pub(crate) struct Ground<'a> {
     pub(crate) room: Room,
 }
 
-impl<'a> Ground<'a> {
+impl<'a> PlanContext<'a> {
     fn new(cluster: &'a Cluster, options: &'a PlanOptions, candidates: &'a [Candidate]) -> Self {
         let budgets = Budgets::new(cluster, UNDERUTILIZED, options);
         let limits = budgets.met_by(cluster, candidates);
@@ -78,42 +80,47 @@ impl<'a> Ground<'a> {
     }
 }
 
-/// Plans. `go_on` is asked before each set whether there is time for it.
-pub fn plan(cluster: &Cluster, options: &PlanOptions, go_on: &mut dyn FnMut() -> bool) -> Plan {
+/// Plans. `has_time` is asked before each set whether there is time for it.
+pub fn plan(cluster: &Cluster, options: &PlanOptions, has_time: &mut dyn FnMut() -> bool) -> Plan {
     let Candidates { eligible, excluded } = candidates::find(cluster, options);
-    let ground = Ground::new(cluster, options, &eligible);
-    let mut lanes = lanes::lanes(&ground);
+    let context = PlanContext::new(cluster, options, &eligible);
+    let mut lanes = lanes::lanes(&context);
     // Where time was up the last time, those come first that had none.
     let first = lanes.iter().position(|lane| Some(&lane.name) == options.begin_with.as_ref()).unwrap_or_default();
     lanes.rotate_left(first);
     let mut simulator = Simulator::new(cluster);
     simulator.limit(options);
-    search(&ground, &mut lanes, &mut simulator, go_on);
+    search(&context, &mut lanes, &mut simulator, has_time);
     // Of those that had fewest sets the first in this plan's order, so that plan after plan comes round to all.
     let open = lanes.iter().filter(|lane| !lane.is_over());
     let next_lane = open.min_by_key(|lane| lane.sets).map(|lane| lane.name.clone());
     lanes.sort_by_key(|lane| lane.place);
-    let commands = choose(&ground, &lanes, &mut simulator);
-    describe::describe(&ground, lanes, &commands, &excluded, next_lane, &mut simulator)
+    let commands = choose(&context, &lanes, &mut simulator);
+    describe::describe(&context, lanes, &commands, &excluded, next_lane, &mut simulator)
 }
 
 /// Each lane in turn: first what Karpenter tries, then one more set at a time.
-fn search(ground: &Ground<'_>, lanes: &mut [Lane], simulator: &mut Simulator<'_>, go_on: &mut dyn FnMut() -> bool) {
+fn search(
+    context: &PlanContext<'_>,
+    lanes: &mut [Lane],
+    simulator: &mut Simulator<'_>,
+    has_time: &mut dyn FnMut() -> bool,
+) {
     for lane in lanes.iter_mut() {
         while lane.is_in_first_round() {
-            if !go_on() {
+            if !has_time() {
                 return;
             }
-            lane.step(ground, simulator);
+            lane.step(context, simulator);
         }
     }
     loop {
         let mut is_busy = false;
         for lane in lanes.iter_mut().filter(|lane| !lane.is_over()) {
-            if !go_on() {
+            if !has_time() {
                 return;
             }
-            lane.step(ground, simulator);
+            lane.step(context, simulator);
             is_busy = true;
         }
         if !is_busy {
@@ -123,29 +130,29 @@ fn search(ground: &Ground<'_>, lanes: &mut [Lane], simulator: &mut Simulator<'_>
 }
 
 /// The best command, and those that stay valid after it.
-fn choose(ground: &Ground<'_>, lanes: &[Lane], simulator: &mut Simulator<'_>) -> Vec<Command> {
+fn choose(context: &PlanContext<'_>, lanes: &[Lane], simulator: &mut Simulator<'_>) -> Vec<Command> {
     let mut found: Vec<&Command> = lanes.iter().flat_map(|lane| &lane.found).collect();
-    found.sort_by(|one, other| one.compare(other, ground));
+    found.sort_by(|one, other| one.compare(other, context));
     let mut chosen: Vec<Command> = Vec::new();
-    let (cluster, mut left) = (ground.cluster, ground.budgets.left());
+    let (cluster, mut left) = (context.cluster, context.budgets.left());
     for command in found {
         if chosen.is_empty() {
-            left.take_all(ground, &command.set);
-            simulator.carry_out(&command.nodes(ground), &command.fit);
+            left.take_all(context, &command.set);
+            simulator.carry_out(&command.nodes(context), &command.fit);
             chosen.push(command.clone());
             continue;
         }
         // A node that is gone, or that got pods, stays out of it.
-        let is_touched = |node: u32| chosen.iter().any(|earlier| earlier.touches(ground, node));
-        if command.nodes(ground).into_iter().any(is_touched) || !left.clone().take_all(ground, &command.set) {
+        let is_touched = |node: u32| chosen.iter().any(|earlier| earlier.touches(context, node));
+        if command.nodes(context).into_iter().any(is_touched) || !left.clone().take_all(context, &command.set) {
             continue;
         }
-        if let Ok(mut valid) = Command::find(ground, simulator, &command.set)
+        if let Ok(mut valid) = Command::find(context, simulator, &command.set)
             && !chosen.iter().any(|earlier| earlier.shares_limits(&valid, cluster))
         {
             valid.lane.clone_from(&command.lane);
-            left.take_all(ground, &valid.set);
-            simulator.carry_out(&valid.nodes(ground), &valid.fit);
+            left.take_all(context, &valid.set);
+            simulator.carry_out(&valid.nodes(context), &valid.fit);
             chosen.push(valid);
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use belay_core::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, ZONE};
 
-use super::Ground;
+use super::PlanContext;
 use super::describe::replacement_report;
 use crate::cluster::{Cluster, Resource};
 use crate::fresh::NewNode;
@@ -32,9 +32,9 @@ pub struct NodeClaimNeeds {
     pub labels: BTreeMap<String, String>,
 }
 
-pub(super) fn needs(ground: &Ground<'_>, node: &NewNode, replacement: &Replacement) -> NodeClaimNeeds {
-    let cluster = ground.cluster;
-    let report = replacement_report(ground, replacement);
+pub(super) fn needs(context: &PlanContext<'_>, node: &NewNode, replacement: &Replacement) -> NodeClaimNeeds {
+    let cluster = context.cluster;
+    let report = replacement_report(context, replacement);
     let priced = [(INSTANCE_TYPE, report.instance_types), (ZONE, report.zones), (CAPACITY_TYPE, report.capacity_types)];
     let (mut requirements, mut labels) = (Vec::new(), BTreeMap::new());
     for (key, values) in priced.into_iter().filter(|(_, values)| !values.is_empty()) {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::candidates::{self, Candidates, Kept};
-use super::{CommandReport, Ground, Plan, PlanOptions};
+use super::candidates::{self, Candidates, ExclusionReason};
+use super::{CommandReport, Plan, PlanContext, PlanOptions};
 use crate::Reason;
 use crate::cluster::Cluster;
 use crate::fresh::price::replace;
@@ -72,19 +72,19 @@ pub struct KeptBy {
 /// The pools that have nodes, by name. `plan` is one of this cluster with these options.
 pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMap<String, PoolSummary> {
     let Candidates { eligible, excluded } = candidates::find(cluster, options);
-    let ground = Ground::new(cluster, options, &eligible);
+    let context = PlanContext::new(cluster, options, &eligible);
     let commands: Vec<&CommandReport> = plan.command.iter().chain(&plan.further).collect();
     let going: BTreeSet<&str> = commands.iter().flat_map(|command| &command.nodes).map(String::as_str).collect();
     let obstacles = plan.lanes.iter().flat_map(|lane| &lane.obstacles).filter(|one| one.nodes.len() == 1);
     let obstacles: HashMap<&str, Reason> = obstacles.map(|one| (&*one.nodes[0], one.reason)).collect();
     let goes = |candidate: &usize| going.contains(cluster.node_name(eligible[*candidate].node));
-    let mut left = ground.budgets.left();
-    left.take_all(&ground, &(0..eligible.len()).filter(goes).collect::<Vec<_>>());
+    let mut left = context.budgets.left();
+    left.take_all(&context, &(0..eligible.len()).filter(goes).collect::<Vec<_>>());
     let outcomes = eligible.iter().enumerate().map(|(number, candidate)| {
         let outcome = match obstacles.get(cluster.node_name(candidate.node)) {
             _ if goes(&number) => Outcome::Goes,
             Some(reason) => Outcome::Stays(*reason),
-            None if left.allows(&ground, number) => Outcome::Other,
+            None if left.allows(&context, number) => Outcome::Other,
             None => Outcome::NoBudget,
         };
         (candidate.node, outcome)
@@ -97,7 +97,7 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
         tally.count += 1;
         tally.cost_per_hour += node.price.unwrap_or_default();
     }
-    for (pool, savings) in commands.iter().flat_map(|command| shares(&ground, command)) {
+    for (pool, savings) in commands.iter().flat_map(|command| shares(&context, command)) {
         pools.entry(pool).or_default().savings_per_hour += savings;
     }
     // Where time was up, nobody knows that nothing can go.
@@ -105,8 +105,8 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
         let mut simulator = Simulator::new(cluster);
         simulator.limit(options);
         for (&pool, summary) in pools.iter_mut().filter(|(_, summary)| !summary.nodes.contains_key(&Outcome::Goes)) {
-            let found = closed_budget(&ground, pool).or_else(|| one_keeper(&mut simulator, &excluded, pool));
-            let found = found.or_else(|| one_pod(&ground, plan, pool));
+            let found = closed_budget(&context, pool).or_else(|| single_blocker(&mut simulator, &excluded, pool));
+            let found = found.or_else(|| one_pod(&context, plan, pool));
             let node_pool = cluster.pool_name(pool).to_owned();
             summary.kept_by = found.map(|(by, message)| KeptBy { node_pool, by, message });
         }
@@ -122,9 +122,9 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
 }
 
 /// What a command saves, shared among the pools of its nodes by their prices.
-fn shares(ground: &Ground<'_>, command: &CommandReport) -> Vec<(u32, f64)> {
+fn shares(context: &PlanContext<'_>, command: &CommandReport) -> Vec<(u32, f64)> {
     let is_its = |name: &str| command.nodes.binary_search_by(|node| node.as_str().cmp(name)).is_ok();
-    let its = ground.candidates.iter().filter(|candidate| is_its(ground.cluster.node_name(candidate.node)));
+    let its = context.candidates.iter().filter(|candidate| is_its(context.cluster.node_name(candidate.node)));
     let prices: Vec<(u32, f64)> = its.filter_map(|candidate| Some((candidate.pool, candidate.price?))).collect();
     let all: f64 = prices.iter().map(|(_, price)| price).sum();
     let savings = command.savings_per_hour.as_ref().and_then(|savings| savings.parse::<f64>().ok());
@@ -133,16 +133,20 @@ fn shares(ground: &Ground<'_>, command: &CommandReport) -> Vec<(u32, f64)> {
 }
 
 /// A budget lets none of the pool's candidates go.
-fn closed_budget(ground: &Ground<'_>, pool: u32) -> Option<(String, String)> {
-    let its: Vec<usize> = (0..ground.candidates.len()).filter(|one| ground.candidates[*one].pool == pool).collect();
-    let left = ground.budgets.left();
-    let limit = ground.budgets.of(ground, &its).into_iter().find(|limit| limit.left == 0)?;
-    let by = format!("the budget of {}", ground.cluster.pool_name(pool));
-    its.iter().all(|one| !left.allows(ground, *one)).then(|| (by, limit.because.clone()))
+fn closed_budget(context: &PlanContext<'_>, pool: u32) -> Option<(String, String)> {
+    let its: Vec<usize> = (0..context.candidates.len()).filter(|one| context.candidates[*one].pool == pool).collect();
+    let left = context.budgets.left();
+    let limit = context.budgets.of(context, &its).into_iter().find(|limit| limit.left == 0)?;
+    let by = format!("the budget of {}", context.cluster.pool_name(pool));
+    its.iter().all(|one| !left.allows(context, *one)).then(|| (by, limit.because.clone()))
 }
 
 /// The only annotation or PodDisruptionBudget without which a node of the pool could go.
-fn one_keeper(simulator: &mut Simulator<'_>, excluded: &[(u32, Kept)], pool: u32) -> Option<(String, String)> {
+fn single_blocker(
+    simulator: &mut Simulator<'_>,
+    excluded: &[(u32, ExclusionReason)],
+    pool: u32,
+) -> Option<(String, String)> {
     let cluster = simulator.cluster;
     let mut found: Option<(&String, &String)> = None;
     for (node, kept) in excluded.iter().filter(|(node, _)| cluster.nodes[*node as usize].pool == Some(pool)) {
@@ -158,9 +162,9 @@ fn one_keeper(simulator: &mut Simulator<'_>, excluded: &[(u32, Kept)], pool: u32
 }
 
 /// All sets of the pool's nodes failed for the same pod.
-fn one_pod(ground: &Ground<'_>, plan: &Plan, pool: u32) -> Option<(String, String)> {
-    let its = ground.candidates.iter().filter(|candidate| candidate.pool == pool);
-    let its: BTreeSet<&str> = its.map(|candidate| ground.cluster.node_name(candidate.node)).collect();
+fn one_pod(context: &PlanContext<'_>, plan: &Plan, pool: u32) -> Option<(String, String)> {
+    let its = context.candidates.iter().filter(|candidate| candidate.pool == pool);
+    let its: BTreeSet<&str> = its.map(|candidate| context.cluster.node_name(candidate.node)).collect();
     let obstacles = plan.lanes.iter().flat_map(|lane| &lane.obstacles);
     let mut obstacles = obstacles.filter(|one| one.nodes.iter().all(|node| its.contains(&**node)));
     let first = obstacles.next()?;

@@ -39,8 +39,8 @@ impl Room {
     }
 
     /// What is left when these go.
-    pub(crate) fn beside(&self, set: &[usize]) -> Beside<'_> {
-        let mut beside = Beside { room: self, left: self.left.clone() };
+    pub(crate) fn beside(&self, set: &[usize]) -> RemainingRoom<'_> {
+        let mut beside = RemainingRoom { room: self, left: self.left.clone() };
         for candidate in set {
             beside.lose(*candidate);
         }
@@ -50,12 +50,12 @@ impl Room {
 
 /// Room, less that of some candidates.
 #[derive(Clone, Debug)]
-pub(crate) struct Beside<'a> {
+pub(crate) struct RemainingRoom<'a> {
     room: &'a Room,
     left: Vec<i128>,
 }
 
-impl Beside<'_> {
+impl RemainingRoom<'_> {
     /// One more may go.
     pub(crate) fn allows(&self, candidate: usize) -> bool {
         self.left.iter().zip(&self.room.lost[candidate]).all(|(left, lost)| left >= lost)

@@ -102,7 +102,7 @@ impl Claims {
 
     /// Keeps the nodes from which those claims can be had that are allocated already, and of whose devices it is known who has them.
     pub(super) fn keep_reachable(&self, cluster: &Cluster, open: &mut NodeSet, claims: &PodClaims) {
-        open.take_out(&cluster.devices.unknown);
+        open.subtract(&cluster.devices.unknown);
         for state in claims.shared().map(|(_, number)| &self.states[number]) {
             if state.reservations >= MOST_RESERVATIONS {
                 open.clear();

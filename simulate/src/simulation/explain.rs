@@ -25,7 +25,7 @@ impl Simulator<'_> {
         let Some(level) = (if is_on_new_node { levels.first() } else { levels.last() }) else {
             return Why { reason: Reason::Resources, message: String::new() };
         };
-        let is_wish = is_on_new_node && levels.len() > 1;
+        let is_preference = is_on_new_node && levels.len() > 1;
         let refusals = self.refusals(pod, level);
         if let Some(why) = self.held_back(of, &refusals) {
             return why;
@@ -64,7 +64,7 @@ impl Simulator<'_> {
         {
             return Why { reason, message: format!("{message}, and {pools}") };
         }
-        if is_wish && !self.is_rule(pod, reason, &among) {
+        if is_preference && !self.is_rule(pod, reason, &among) {
             message.push_str(" (a wish, which counts while a new node could fulfil it)");
         }
         Why { reason, message }

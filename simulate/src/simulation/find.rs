@@ -23,7 +23,7 @@ impl Simulator<'_> {
         open.copy_from(&level.open);
         open.keep(if of.is_pending || self.moves_anyway(of) { &self.takes_some } else { &self.takes_all });
         if let Some(avoided) = self.bounds.avoided.as_ref().filter(|_| !of.is_pending && !self.moves_anyway(of)) {
-            open.take_out(avoided);
+            open.subtract(avoided);
         }
         if let Some(own) = self.own_pool(of) {
             open.keep(own);
@@ -41,7 +41,7 @@ impl Simulator<'_> {
         }
         let mut lacking = self.take_lacking(of);
         if let Some(lacking) = &lacking {
-            open.take_out(lacking);
+            open.subtract(lacking);
         }
         let failing = of.devices.map(|claims| self.cluster.devices.failing(claims, &self.cluster.selection));
         let mut free = std::mem::take(&mut self.free);

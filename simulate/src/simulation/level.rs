@@ -24,23 +24,23 @@ pub(crate) struct Level {
     /// The same without wishes: the values among which it has to be spread.
     pub(crate) strict: Requirements,
     /// Taints that are wishes do not count any more.
-    pub(crate) tolerates_wishes: bool,
+    pub(crate) tolerates_prefer_no_schedule: bool,
     /// It asks for no node by its name.
     pub(crate) allows_new_nodes: bool,
 }
 
 /// What is left of a pod's words.
 #[derive(Clone)]
-struct Words<'a> {
+struct Constraints<'a> {
     required: &'a [NodeTerm],
     preferred: &'a [NodeTerm],
     preferred_affinity: &'a [u32],
     preferred_anti_affinity: &'a [u32],
     spread: Vec<(u32, bool)>,
-    tolerates_wishes: bool,
+    tolerates_prefer_no_schedule: bool,
 }
 
-impl Words<'_> {
+impl Constraints<'_> {
     /// Gives one thing up; false where nothing is left to give up.
     fn relax(&mut self, are_taints_wishes: bool) -> bool {
         // Of the terms one has to match, so the last one stays.
@@ -54,8 +54,8 @@ impl Words<'_> {
             self.preferred = rest;
         } else if let Some(wish) = self.spread.iter().position(|(_, is_required)| !is_required) {
             self.spread.swap_remove(wish);
-        } else if are_taints_wishes && !self.tolerates_wishes {
-            self.tolerates_wishes = true;
+        } else if are_taints_wishes && !self.tolerates_prefer_no_schedule {
+            self.tolerates_prefer_no_schedule = true;
         } else {
             return false;
         }
@@ -63,18 +63,18 @@ impl Words<'_> {
     }
 }
 
-impl<'a> Words<'a> {
+impl<'a> Constraints<'a> {
     /// All that a pod says, or all but its wishes.
     fn of(cluster: &'a Cluster, shape: u32, respects: bool) -> Self {
         let (rules, shape) = (&cluster.topology.rules[shape as usize], &*cluster.shapes[shape as usize]);
-        let wishes = |groups: &'a [u32]| if respects { groups } else { &[] };
+        let soft_terms = |groups: &'a [u32]| if respects { groups } else { &[] };
         Self {
             required: shape.required_terms.as_deref().unwrap_or(&[]),
             preferred: if respects { &shape.preferred_terms } else { &[] },
-            preferred_affinity: wishes(&rules.preferred_affinity),
-            preferred_anti_affinity: wishes(&rules.preferred_anti_affinity),
+            preferred_affinity: soft_terms(&rules.preferred_affinity),
+            preferred_anti_affinity: soft_terms(&rules.preferred_anti_affinity),
             spread: rules.spread.iter().copied().filter(|(_, is_required)| *is_required || respects).collect(),
-            tolerates_wishes: false,
+            tolerates_prefer_no_schedule: false,
         }
     }
 }
@@ -82,7 +82,8 @@ impl<'a> Words<'a> {
 /// What kube-scheduler insists on: any of the terms, and no wish.
 pub(super) fn required(cluster: &Cluster, number: u32) -> Level {
     let (shape, rules) = (&*cluster.shapes[number as usize], &cluster.topology.rules[number as usize]);
-    let words = Words { required: &[], tolerates_wishes: true, ..Words::of(cluster, number, false) };
+    let words =
+        Constraints { required: &[], tolerates_prefer_no_schedule: true, ..Constraints::of(cluster, number, false) };
     // It knows no other names of labels, so that the node selector counts as it is written, and only so.
     let allowed = cluster.selection.by_affinity(&cluster.names, shape);
     level(cluster, &Shape { node_selector: Box::default(), ..shape.clone() }, &allowed, &words, rules)
@@ -90,38 +91,43 @@ pub(super) fn required(cluster: &Cluster, number: u32) -> Level {
 
 /// The same for a new node, which is made for one of the terms.
 pub(super) fn by_terms(cluster: &Cluster, shape: u32) -> Vec<Level> {
-    relaxed(cluster, shape, Words { tolerates_wishes: true, ..Words::of(cluster, shape, false) }, false)
+    relaxed(
+        cluster,
+        shape,
+        Constraints { tolerates_prefer_no_schedule: true, ..Constraints::of(cluster, shape, false) },
+        false,
+    )
 }
 
 /// The levels of a shape that hold a wish, the strictest first.
-pub(super) fn wishful(cluster: &Cluster, shape: u32) -> Vec<Level> {
-    let words = Words::of(cluster, shape, cluster.options.preferences == Preferences::Respect);
-    let has_wishes = !(words.preferred.is_empty()
+pub(super) fn with_preferences(cluster: &Cluster, shape: u32) -> Vec<Level> {
+    let words = Constraints::of(cluster, shape, cluster.options.preferences == Preferences::Respect);
+    let has_preferences = !(words.preferred.is_empty()
         && words.preferred_affinity.is_empty()
         && words.preferred_anti_affinity.is_empty())
         || words.spread.iter().any(|(_, is_required)| !is_required)
-        || cluster.offers.has_taints_that_are_wishes
-        || cluster.selection.has_wishes(&cluster.names);
-    if has_wishes { relaxed(cluster, shape, words, false) } else { Vec::new() }
+        || cluster.offers.has_prefer_no_schedule_taints
+        || cluster.selection.has_preferences(&cluster.names);
+    if has_preferences { relaxed(cluster, shape, words, false) } else { Vec::new() }
 }
 
 /// All levels of a shape, the strictest first.
 pub(crate) fn levels(cluster: &Cluster, shape: u32, is_karpenters: bool) -> Vec<Level> {
     // Karpenter takes such taints for rules unless a NodePool has one; kube-scheduler never does.
     let are_taints_wishes = if is_karpenters && !cluster.offers.templates.is_empty() {
-        cluster.offers.has_taints_that_are_wishes
+        cluster.offers.has_prefer_no_schedule_taints
     } else {
-        cluster.selection.has_wishes(&cluster.names)
+        cluster.selection.has_preferences(&cluster.names)
     };
     relaxed(
         cluster,
         shape,
-        Words::of(cluster, shape, cluster.options.preferences == Preferences::Respect),
+        Constraints::of(cluster, shape, cluster.options.preferences == Preferences::Respect),
         are_taints_wishes,
     )
 }
 
-fn relaxed(cluster: &Cluster, shape: u32, mut words: Words<'_>, are_taints_wishes: bool) -> Vec<Level> {
+fn relaxed(cluster: &Cluster, shape: u32, mut words: Constraints<'_>, are_taints_wishes: bool) -> Vec<Level> {
     let (rules, shape) = (&cluster.topology.rules[shape as usize], &*cluster.shapes[shape as usize]);
     let allowed = cluster.selection.by_affinity(&cluster.names, shape);
     let mut levels = vec![level(cluster, shape, &allowed, &words, rules)];
@@ -135,7 +141,7 @@ fn level(
     cluster: &Cluster,
     shape: &Shape,
     allowed: &NodeSet,
-    words: &Words<'_>,
+    words: &Constraints<'_>,
     rules: &crate::cluster::topology::Rules,
 ) -> Level {
     let names = &cluster.names;
@@ -150,9 +156,9 @@ fn level(
         open.keep(&cluster.selection.matching(names, &expression));
     }
     let selected = open.clone();
-    open.take_out(&cluster.overcommitted);
-    open.take_out(&cluster.volumes.overfull);
-    open.keep(&cluster.selection.by_taints(names, &shape.tolerations, !words.tolerates_wishes));
+    open.subtract(&cluster.overcommitted);
+    open.subtract(&cluster.volumes.overfull);
+    open.keep(&cluster.selection.by_taints(names, &shape.tolerations, !words.tolerates_prefer_no_schedule));
     let preferred = words.preferred_affinity.iter().chain(words.preferred_anti_affinity);
     let rules = rules.affinity.iter().chain(&rules.anti_affinity).chain(preferred).copied();
     Level {
@@ -161,7 +167,7 @@ fn level(
         rules: rules.chain(words.spread.iter().map(|(group, _)| *group)).collect(),
         requirements: cluster.offers.requirements(names, &all),
         strict: cluster.offers.requirements(names, &strict),
-        tolerates_wishes: words.tolerates_wishes,
+        tolerates_prefer_no_schedule: words.tolerates_prefer_no_schedule,
         allows_new_nodes: words.required.first().is_none_or(|term| term.allows_fresh_nodes(names)),
     }
 }

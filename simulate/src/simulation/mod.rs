@@ -4,7 +4,6 @@
 //! largest first, each on the first node that takes it, else on a new one. And none goes where kube-scheduler would not have
 //! it. All state is one set of arrays; a simulation changes them and takes its changes back.
 
-mod because;
 mod claims;
 mod explain;
 mod find;
@@ -13,18 +12,19 @@ mod level;
 mod new_nodes;
 mod overlay;
 mod pending;
+mod pending_reasons;
 mod refusals;
 mod rules;
 
 use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
 
-pub(crate) use because::OffPool;
 use claims::Claims;
 pub(crate) use claims::Grant;
 use free::Free;
 use level::Level;
-pub(crate) use pending::{Alike, Scheduler, Seat};
+pub(crate) use pending::{Alike, Placement, Scheduler};
+pub(crate) use pending_reasons::PoolRefusal;
 
 use crate::Reason;
 use crate::cluster::topology::Counts;
@@ -141,7 +141,7 @@ impl<'a> Simulator<'a> {
         let nodes = &cluster.nodes;
         let takes_some = NodeSet::of(nodes.len(), |node| !nodes[node].is_deleting);
         let mut takes_all = takes_some.clone();
-        takes_all.take_out(&NodeSet::of(nodes.len(), |node| nodes[node].is_settling));
+        takes_all.subtract(&NodeSet::of(nodes.len(), |node| nodes[node].is_settling));
         let moves_anyway = |pod: &Pod| {
             pod.is_waiting || (pod.moves_anyway && pod.node.is_some_and(|node| nodes[node as usize].is_deleting))
         };
@@ -261,7 +261,7 @@ impl<'a> Simulator<'a> {
     }
 
     /// Nothing was carried out.
-    pub(crate) fn start_again(&mut self) {
+    pub(crate) fn reset(&mut self) {
         let (bounds, levels) = (std::mem::take(&mut self.bounds), std::mem::take(&mut self.levels));
         *self = Self { levels, bounds, ..Self::new(self.cluster) };
     }
@@ -313,7 +313,7 @@ impl<'a> Simulator<'a> {
             }
             match self.place(pod) {
                 Ok(()) => {}
-                Err(Cause::NoPlace) if self.may_heal(pod) => queue.push_back((pod, queue.len() + 1)),
+                Err(Cause::NoPlace) if self.may_fit_later(pod) => queue.push_back((pod, queue.len() + 1)),
                 Err(Cause::NoPlace) if self.may_wait(pod) => {}
                 Err(cause) => return Err(Failure { pod, cause }),
             }
@@ -328,7 +328,7 @@ impl<'a> Simulator<'a> {
     }
 
     /// Others that are placed later could make a place for it: those that it wants to be with, or that fill up other zones.
-    fn may_heal(&self, pod: u32) -> bool {
+    fn may_fit_later(&self, pod: u32) -> bool {
         let rules = &self.cluster.topology.rules[self.cluster.pods[pod as usize].shape as usize];
         !(rules.affinity.is_empty() && rules.preferred_affinity.is_empty() && rules.spread.is_empty())
     }

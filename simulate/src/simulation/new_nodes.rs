@@ -5,7 +5,7 @@ use belay_core::labels::ZONE;
 use super::{Cause, Level, Place, Simulator};
 use crate::cluster::Node;
 use crate::cluster::claims::Reachable;
-use crate::fresh::{Asked, Claiming, Launched, NewNode, Refusal, Requirement, host_name};
+use crate::fresh::{ClaimingPod, Launched, NewNode, PodRequirements, Refusal, Requirement, host_name};
 use crate::names::Name;
 use crate::plan::Isolation;
 
@@ -74,24 +74,29 @@ impl Simulator<'_> {
             let carried = &self.cluster.offers.templates[node.template as usize].carried;
             node.types.retain(|(_, number)| !carried[*number as usize].has_unknown_claims());
         }
-        if self.kept_off_fresh(&node, pod).is_some() {
+        if self.allocation_conflict_on_fresh(&node, pod).is_some() {
             return Err(Refusal::SharedClaim);
         }
         self.within_reach(node, claiming)?.with_claims(self.cluster, claiming)
     }
 
-    pub(super) fn claiming(&self, pod: u32) -> Option<Claiming<'_>> {
-        Some(Claiming { pod, claims: self.claims_of(pod)?, states: &self.claims.states })
+    pub(super) fn claiming(&self, pod: u32) -> Option<ClaimingPod<'_>> {
+        Some(ClaimingPod { pod, claims: self.claims_of(pod)?, states: &self.claims.states })
     }
 
     /// Why a claim that is allocated keeps a pod off a new node, where it does.
-    pub(super) fn kept_off_fresh(&self, node: &NewNode, pod: u32) -> Option<String> {
+    pub(super) fn allocation_conflict_on_fresh(&self, node: &NewNode, pod: u32) -> Option<String> {
         let reaches = |reach: &Reachable| reach.terms.iter().any(|term| node.matching(self.cluster, term).is_some());
-        self.cluster.devices.kept_off(&self.cluster.names, self.claims_of(pod)?, &self.claims.states, reaches)
+        self.cluster.devices.allocation_conflict(
+            &self.cluster.names,
+            self.claims_of(pod)?,
+            &self.claims.states,
+            reaches,
+        )
     }
 
     /// The node where the devices of the pod's allocated claims can be had.
-    fn within_reach(&self, node: NewNode, claiming: Claiming<'_>) -> Result<NewNode, Refusal> {
+    fn within_reach(&self, node: NewNode, claiming: ClaimingPod<'_>) -> Result<NewNode, Refusal> {
         let held = claiming.claims.shared().filter_map(|(_, number)| claiming.states[number].held.as_ref());
         held.filter_map(|held| held.reach.as_ref()).try_fold(node, |node, reach| {
             reach.terms.iter().find_map(|term| node.matching(self.cluster, term)).ok_or(Refusal::SharedClaim)
@@ -105,10 +110,10 @@ impl Simulator<'_> {
         }
         let of = &self.cluster.pods[pod as usize];
         let volumes = of.volumes.map_or(&[][..], |volumes| &self.cluster.volumes.of_pods[volumes as usize].terms);
-        let asked = Asked {
+        let asked = PodRequirements {
             shape: self.cluster.shape(of),
             requirements: &level.requirements,
-            tolerates_wishes: level.tolerates_wishes,
+            tolerates_prefer_no_schedule: level.tolerates_prefer_no_schedule,
             volumes,
         };
         node.with(self.cluster, &asked, |requirements| self.narrowed(of, level, requirements).ok())
@@ -130,7 +135,7 @@ impl Simulator<'_> {
             let of = node.requirements.of(topology.domains[group.domains as usize].key);
             let values: Vec<Name> = if of.is_listed() { of.values().to_vec() } else { Vec::new() };
             // Nobody can count on a pod whose place is still open, but it may be anywhere that is open.
-            if group.kind.keeps_away() || values.len() == 1 {
+            if group.kind.is_anti_affinity() || values.len() == 1 {
                 for value in values {
                     self.add_count(*number, value, 1);
                 }

@@ -18,7 +18,7 @@ use crate::reason::Why;
 
 /// Where a pending pod goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Seat {
+pub(crate) enum Placement {
     /// To the node of this number.
     Node(u32),
     /// To the fresh node of this number.
@@ -106,14 +106,14 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Others that are placed later could make a place for it.
-    pub(crate) fn may_heal(&self, pod: u32) -> bool {
-        self.simulator.may_heal(pod)
+    pub(crate) fn may_fit_later(&self, pod: u32) -> bool {
+        self.simulator.may_fit_later(pod)
     }
 
     pub(super) fn levels(&mut self, pod: u32) -> Rc<Levels> {
         let (cluster, shape) = (self.simulator.cluster, self.simulator.cluster.pods[pod as usize].shape);
         Rc::clone(self.levels.entry(shape).or_insert_with(|| {
-            let mut fresh = level::wishful(cluster, shape);
+            let mut fresh = level::with_preferences(cluster, shape);
             let without_wishes = fresh.len();
             fresh.extend(level::by_terms(cluster, shape));
             Rc::new(Levels { required: level::required(cluster, shape), fresh, without_wishes })
@@ -121,18 +121,18 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Puts a pod on the first node that exists and takes it, one that fulfils its wishes before the others.
-    pub(crate) fn place_on_node(&mut self, pod: u32) -> Option<Seat> {
+    pub(crate) fn place_on_node(&mut self, pod: u32) -> Option<Placement> {
         let levels = self.levels(pod);
         let any = self.simulator.find(pod, &levels.required)?;
         let wished = levels.fresh[..levels.without_wishes].iter().find_map(|level| self.simulator.find(pod, level));
         let node = wished.unwrap_or(any);
         self.simulator.put(pod, node);
         self.simulator.claim_on(pod, node);
-        Some(Seat::Node(node))
+        Some(Placement::Node(node))
     }
 
     /// Puts a pod on the first fresh node that takes it, else on one more; but none for which kube-scheduler has just given up.
-    pub(crate) fn place_on_fresh(&mut self, pod: u32) -> Option<Seat> {
+    pub(crate) fn place_on_fresh(&mut self, pod: u32) -> Option<Placement> {
         if std::mem::take(&mut self.simulator.is_given_up) {
             return None;
         }
@@ -155,7 +155,7 @@ impl<'a> Scheduler<'a> {
             self.left[number * width..][..width].copy_from_slice(&left);
             self.fresh[number] = node;
         }
-        Some(Seat::Fresh(number))
+        Some(Placement::Fresh(number))
     }
 
     /// While a node is being chosen that could be anywhere, the places count for a spread in which there is none yet.
@@ -180,12 +180,12 @@ impl<'a> Scheduler<'a> {
         let is_of_hosts = |group: &u32| topology.domains[topology.groups[*group as usize].domains as usize].is_host;
         let rules = || level.rules.iter().chain(&topology.rules[of.shape as usize].repelled_by);
         let apart: Vec<&Counts> = rules()
-            .filter(|group| is_of_hosts(group) && kind(group).keeps_away())
+            .filter(|group| is_of_hosts(group) && kind(group).is_anti_affinity())
             .map(|group| &simulator.counts[*group as usize])
             .collect();
         // Nodes only fill up; but where a pod has to be with others, or evenly spread, these may have come meanwhile.
-        let stays_so =
-            rules().all(|group| kind(group).keeps_away() || (is_of_hosts(group) && kind(group) != GroupKind::Affinity));
+        let stays_so = rules()
+            .all(|group| kind(group).is_anti_affinity() || (is_of_hosts(group) && kind(group) != GroupKind::Affinity));
         let own = simulator.claiming(pod).filter(|claiming| claiming.claims.shared().next().is_none());
         let mut lacking = of.devices.zip(own).map(|(claims, own)| (own, self.lacks_devices.entry(claims).or_default()));
         let mut has_devices = |place: usize, node: &NewNode| {

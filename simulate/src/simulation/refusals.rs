@@ -7,7 +7,7 @@ use crate::cluster::topology::GroupKind;
 use crate::cluster::{Resource, Taint, UNSCHEDULABLE};
 use crate::devices::Refusal;
 use crate::node_set::NodeSet;
-use crate::quantity::for_people;
+use crate::quantity::humanize;
 
 /// In the order in which kube-scheduler asks its plugins.
 pub(super) const ORDER: [Reason; 11] = [
@@ -34,7 +34,8 @@ impl Simulator<'_> {
         let all = || NodeSet::all(nodes);
         let is_cordon = |taint: &&Taint| cluster.text(taint.key) == UNSCHEDULABLE;
         let mut cordoned = all();
-        let mut tolerated = cluster.selection.by_taints(&cluster.names, &shape.tolerations, !level.tolerates_wishes);
+        let mut tolerated =
+            cluster.selection.by_taints(&cluster.names, &shape.tolerations, !level.tolerates_prefer_no_schedule);
         for node in cluster.cordoned.iter() {
             let mut cordons = cluster.nodes[node as usize].taints.iter().filter(is_cordon);
             if cordons.all(|taint| taint.is_tolerated(&cluster.names, &shape.tolerations)) {
@@ -48,7 +49,7 @@ impl Simulator<'_> {
             }
         }
         let (mut reach, mut attachable) = (all(), all());
-        attachable.take_out(&cluster.volumes.overfull);
+        attachable.subtract(&cluster.volumes.overfull);
         if let Some(volumes) = of.volumes {
             attachable.keep(&NodeSet::of(nodes, |node| self.can_attach(node as u32, of)));
             reach.keep(&cluster.volumes.of_pods[volumes as usize].reachable_from);
@@ -104,7 +105,7 @@ impl Simulator<'_> {
         self.claims.keep_reachable(cluster, &mut open, claims);
         let known = self.take_lacking(&cluster.pods[pod as usize]);
         if let Some(lacking) = &known {
-            open.take_out(lacking);
+            open.subtract(lacking);
         }
         self.keep_lacking(&cluster.pods[pod as usize], known);
         let mut unallocated = Unallocated::default();
@@ -147,16 +148,18 @@ impl Simulator<'_> {
         if devices.unknown.contains(node) {
             return Some("the ResourceClaims were not read, so nobody knows which devices its pods have".to_owned());
         }
-        devices.kept_off(names, claims, &self.claims.states, |reach| reach.nodes.contains(node)).or_else(|| {
-            let mut unallocated = Unallocated::default();
-            let refusal = self.claims.allocate(self.cluster, claims, node, &mut unallocated).err()?;
-            Some(devices.explain(
-                names,
-                (&devices.inventory, &self.claims.usage, node),
-                (claims, &unallocated),
-                refusal,
-            ))
-        })
+        devices.allocation_conflict(names, claims, &self.claims.states, |reach| reach.nodes.contains(node)).or_else(
+            || {
+                let mut unallocated = Unallocated::default();
+                let refusal = self.claims.allocate(self.cluster, claims, node, &mut unallocated).err()?;
+                Some(devices.explain(
+                    names,
+                    (&devices.inventory, &self.claims.usage, node),
+                    (claims, &unallocated),
+                    refusal,
+                ))
+            },
+        )
     }
 
     pub(super) fn words(&self, pod: u32, reason: Reason, nodes: &[u32]) -> String {
@@ -197,7 +200,7 @@ impl Simulator<'_> {
         let (resource, amount) = shape.requests.iter().copied().find(|(resource, amount)| lacks(*resource, *amount))?;
         let roomiest = nodes.iter().copied().max_by_key(|node| (left(*node, resource), std::cmp::Reverse(*node)))?;
         let name = self.cluster.text(self.cluster.resources[resource.0 as usize]);
-        let (asked, left) = (for_people(name, amount), for_people(name, left(roomiest, resource).max(0)));
+        let (asked, left) = (humanize(name, amount), humanize(name, left(roomiest, resource).max(0)));
         let node = self.cluster.node_name(roomiest);
         if resource == Resource::PODS {
             return Some((roomiest, format!("{node} has as many pods as it can, and the others too")));

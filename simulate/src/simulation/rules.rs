@@ -50,7 +50,7 @@ impl Simulator<'_> {
                 open.keep(&domains.labelled);
                 for (value, count) in counts.iter() {
                     if count + i32::from(counts_itself) - least > max_skew {
-                        domains.take_out(open, value);
+                        domains.subtract(open, value);
                     }
                 }
             }
@@ -65,7 +65,7 @@ impl Simulator<'_> {
                 if self.is_karpenters {
                     open.keep(&domains.labelled);
                 }
-                counts.iter().filter(|(_, count)| *count > 0).for_each(|(value, _)| domains.take_out(open, value));
+                counts.iter().filter(|(_, count)| *count > 0).for_each(|(value, _)| domains.subtract(open, value));
             }
         }
     }
@@ -120,7 +120,7 @@ impl Simulator<'_> {
         for number in level.rules.iter().chain(&rules.repelled_by) {
             let (group, &Domains { key, .. }) = self.group(*number);
             // To kube-scheduler a node that is known to lack the label is near nobody.
-            if group.kind.keeps_away() && *node.of(key) == Requirement::NOTHING {
+            if group.kind.is_anti_affinity() && *node.of(key) == Requirement::NOTHING {
                 continue;
             }
             let values = self.values(pod, level, *number, node);

@@ -6,14 +6,14 @@ use super::words::allocated;
 use super::{AllocatedDevice, NoRoom, NodeTemplate, PodSource, Predicted, TemplateDevice, TemplatePod, TemplateTaint};
 use crate::cluster::claims::{HeldDevices, is_by_class};
 use crate::cluster::daemons::Daemon;
-use crate::cluster::{Cluster, Resource, Rest};
+use crate::cluster::{Cluster, PredictorInput, Resource};
 use crate::devices::Allocation;
 use crate::fresh::carried::Outcome;
 use crate::fresh::model::static_name;
 use crate::objects::{Device, DeviceTaint};
 use crate::quantity::exactly;
 
-pub(super) fn describe(cluster: &Cluster, rest: &Rest, one: &Predicted) -> NodeTemplate {
+pub(super) fn describe(cluster: &Cluster, rest: &PredictorInput, one: &Predicted) -> NodeTemplate {
     let text = |name| cluster.text(name).to_owned();
     let node_pool = one.pool.map(|pool| cluster.pool_name(pool).to_owned());
     let pods: Vec<TemplatePod> =
@@ -89,7 +89,7 @@ fn of_claims(cluster: &Cluster, one: &Predicted, daemon: &Daemon, own: &[(usize,
     own.chain(shared).flatten().collect()
 }
 
-fn devices(cluster: &Cluster, rest: &Rest, one: &Predicted, pods: &[TemplatePod]) -> Vec<TemplateDevice> {
+fn devices(cluster: &Cluster, rest: &PredictorInput, one: &Predicted, pods: &[TemplatePod]) -> Vec<TemplateDevice> {
     let (machine, usage) = (&one.carried.machine, &one.carried.usage);
     let inventory = &machine.inventory;
     let published = machine.slices.iter().flat_map(|slice| {
@@ -132,7 +132,7 @@ fn devices(cluster: &Cluster, rest: &Rest, one: &Predicted, pods: &[TemplatePod]
 /// The taints that rules give such a device in whichever pool it is.
 fn by_rules<'a>(
     cluster: &Cluster,
-    rest: &'a Rest,
+    rest: &'a PredictorInput,
     driver: &'a str,
     device: &'a str,
 ) -> impl Iterator<Item = &'a DeviceTaint> {

@@ -11,7 +11,7 @@ use crate::fresh::machine::id;
 use crate::fresh::model::{is_zonal, static_name};
 use crate::fresh::published::Published;
 use crate::objects::DeviceAttribute;
-use crate::quantity::for_people;
+use crate::quantity::humanize;
 
 /// So many other values a sentence names.
 const NAMED_VALUES: usize = 3;
@@ -84,7 +84,7 @@ fn facts(cluster: &Cluster, published: &Published<'_>, one: &Predicted, number: 
     let allocatable = &cluster.allocatables[number as usize];
     for ((resource, name), amount) in (0..).map(crate::cluster::Resource).zip(&cluster.resources).zip(allocatable) {
         if *amount > 0 && !is_by_class(allocatable, resource) {
-            facts.insert((5, format!("allocatable {}", cluster.text(*name))), for_people(cluster.text(*name), *amount));
+            facts.insert((5, format!("allocatable {}", cluster.text(*name))), humanize(cluster.text(*name), *amount));
         }
     }
     for (key, value) in node.labels.iter().filter(|(_, value)| *value != node.name) {
@@ -113,7 +113,7 @@ fn devices(facts: &mut Facts, published: &Published<'_>, one: &Predicted, node: 
             values
                 .entry(format!("capacity {name} of {driver}"))
                 .or_default()
-                .insert(for_people(name, capacity.value.milli()));
+                .insert(humanize(name, capacity.value.milli()));
         }
         for taint in &device.taints {
             values.entry(format!("device taint {} of {driver}", taint.key)).or_default().insert(device.name.clone());

@@ -17,9 +17,9 @@ pub use report::{
 };
 
 use crate::cluster::expression::{Expression, Labels};
-use crate::cluster::{Cluster, Purpose, Rest, Taint};
+use crate::cluster::{Cluster, PredictorInput, Purpose, Taint};
 use crate::fit::NotFound;
-use crate::fresh::carried::{Carried, Empty, Likeness};
+use crate::fresh::carried::{DaemonOverhead, Empty, FreshNodeSpec};
 use crate::fresh::model::Model;
 use crate::fresh::{Requirements, Template, price};
 use crate::names::{Name, Names};
@@ -42,10 +42,10 @@ struct Predicted {
     /// Absent where it is made of its NodePool and a type.
     model: Option<Model>,
     instance_type: Option<Name>,
-    likeness: Likeness,
+    likeness: FreshNodeSpec,
     /// Absent where no type is known.
     allocatable: Option<Box<[i64]>>,
-    carried: Carried,
+    carried: DaemonOverhead,
 }
 
 /// What fresh nodes of these pools, or like these nodes, will carry; without names, those of all pools.
@@ -93,7 +93,7 @@ fn subject(cluster: &Cluster, name: &str) -> Result<Subject, NotFound> {
     })
 }
 
-fn predict(cluster: &mut Cluster, rest: &Rest, subjects: &[Subject]) -> Vec<Predicted> {
+fn predict(cluster: &mut Cluster, rest: &PredictorInput, subjects: &[Subject]) -> Vec<Predicted> {
     let sources: Vec<Source> = subjects.iter().filter_map(|subject| source(cluster, *subject)).collect();
     let mut predictor = cluster.predictor(rest);
     let predicted = sources.into_iter().map(|source| {
@@ -120,7 +120,7 @@ fn predict(cluster: &mut Cluster, rest: &Rest, subjects: &[Subject]) -> Vec<Pred
         labels.retain(|(key, _)| *key != host);
         labels.push((host, name));
         labels.sort_unstable();
-        let likeness = Likeness { name, labels: labels.into(), taints };
+        let likeness = FreshNodeSpec { name, labels: labels.into(), taints };
         let machine = predictor.machine(model.as_ref(), instance_type);
         let boundless = vec![i64::MAX; predictor.resources.len()];
         let matches = |names: &Names, term: &[Expression]| likeness.matches(names, term);

@@ -5,8 +5,8 @@ use crate::Reason;
 use crate::cluster::Cluster;
 use crate::devices::Allocation;
 use crate::fresh::Machine;
-use crate::fresh::carried::{Carried, Outcome};
-use crate::fresh::unpredictable::{Doubt, incomplete};
+use crate::fresh::carried::{DaemonOverhead, Outcome};
+use crate::fresh::unpredictable::{Uncertainty, incomplete};
 use crate::names::{Name, Names};
 
 /// What the fresh nodes of a pool are called, counted from 1.
@@ -37,20 +37,25 @@ pub(crate) fn allocated(
 }
 
 /// What cannot be told of a pod.
-pub(crate) fn unpredictable(names: &Names, pod: String, pool: Option<&str>, doubt: &Doubt) -> Unpredictable {
+pub(crate) fn unpredictable(
+    names: &Names,
+    pod: String,
+    pool: Option<&str>,
+    uncertainty: &Uncertainty,
+) -> Unpredictable {
     Unpredictable {
         pod: Some(pod),
-        claim: Some(names.text(doubt.claim).to_owned()),
+        claim: Some(names.text(uncertainty.claim).to_owned()),
         node_pool: pool.map(str::to_owned),
-        reason: doubt.why.reason,
-        message: doubt.why.message.clone(),
+        reason: uncertainty.why.reason,
+        message: uncertainty.why.message.clone(),
     }
 }
 
 /// What cannot be told of the pods and the devices that come with a fresh node.
-pub(crate) fn all_unpredictable(names: &Names, pool: Option<&str>, carried: &Carried) -> Vec<Unpredictable> {
+pub(crate) fn all_unpredictable(names: &Names, pool: Option<&str>, carried: &DaemonOverhead) -> Vec<Unpredictable> {
     let of_pods = carried.pods.iter().filter_map(|(daemon, outcome)| match outcome {
-        Outcome::Unpredictable(doubt) => Some(unpredictable(names, daemon.full_name(names), pool, doubt)),
+        Outcome::Unpredictable(uncertainty) => Some(unpredictable(names, daemon.full_name(names), pool, uncertainty)),
         Outcome::Runs(_) | Outcome::NoRoom(_) => None,
     });
     let of_pools = carried.machine.inventory.unusable_pools().map(|unusable| Unpredictable {

@@ -9,7 +9,7 @@ use proptest::test_runner::{Config, RngSeed};
 use serde::de::DeserializeSeed as _;
 use serde_json::{Value, json};
 
-use crate::fit::{FitReport, Question, fit};
+use crate::fit::{FitQuery, FitReport, fit};
 use crate::objects::{Kind, Object};
 use crate::plan::{Plan, PlanOptions, plan};
 use crate::template::{TemplateReport, templates};
@@ -219,10 +219,10 @@ impl Scene {
 
     /// Of all pending pods.
     pub(crate) fn fit(&self) -> FitReport {
-        self.ask(Question::default())
+        self.ask(FitQuery::default())
     }
 
-    pub(crate) fn ask(&self, question: Question) -> FitReport {
+    pub(crate) fn ask(&self, question: FitQuery) -> FitReport {
         fit(self.builder(), now(), self.options.clone(), question).unwrap()
     }
 

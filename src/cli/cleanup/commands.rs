@@ -3,7 +3,7 @@
 use anyhow::bail;
 use belay_core::labels::REPLACEMENT;
 use belay_core::taints::CONSOLIDATING;
-use belay_decide::consolidation::{Action, Input, Next, Seen, Step, next};
+use belay_decide::consolidation::{Action, Input, Next, ObservedState, Step, next};
 use belay_decide::view::ObjectRef;
 use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
@@ -16,12 +16,14 @@ use crate::api::consolidation_plan::{NAME, OBJECT};
 use crate::cluster::apply::commands::{in_order, perform, target};
 use crate::cluster::apply::{ApplyError, bounded};
 use crate::cluster::clock::Clock;
-use crate::cluster::live::commands::{claim_view, look_at_pods, node_claims, node_view, nodes, read, recorded};
+use crate::cluster::live::commands::{
+    check_replacement_pods, claim_view, node_claims, node_view, nodes, read, recorded,
+};
 use crate::rate::TokenBucket;
 
 /// What would be taken away. Absent where there is no Karpenter, or no right to look.
 pub(super) async fn left(client: &Client) -> anyhow::Result<Option<Vec<Cleaned>>> {
-    let Some(mut seen) = look(client).await? else { return Ok(None) };
+    let Some(mut seen) = read_state(client).await? else { return Ok(None) };
     // What is written after the record of the withdrawal.
     seen.execution.iter_mut().filter(|it| it.step != Step::Deleting).for_each(|it| it.step = Step::Withdrawing);
     Ok(Some(actions(&seen).iter().filter_map(cleaned).collect()))
@@ -32,7 +34,7 @@ pub(super) async fn left(client: &Client) -> anyhow::Result<Option<Vec<Cleaned>>
 pub(super) async fn undo(client: &Client, rate: &TokenBucket, done: &mut Vec<Cleaned>) -> anyhow::Result<()> {
     let done = &Mutex::new(done);
     for _ in 0..PASSES {
-        let actions = look(client).await?.as_ref().map(actions).unwrap_or_default();
+        let actions = read_state(client).await?.as_ref().map(actions).unwrap_or_default();
         if actions.is_empty() {
             return Ok(());
         }
@@ -54,20 +56,20 @@ pub(super) async fn undo(client: &Client, rate: &TokenBucket, done: &mut Vec<Cle
     bail!("after {PASSES} passes a consolidation is still under way: is consolidation.mode still Execute?")
 }
 
-fn actions(seen: &Seen) -> Vec<Action> {
+fn actions(seen: &ObservedState) -> Vec<Action> {
     match next(&Input { seen, executes: false, refusal: None, verdict: None, now: Clock::wall() }) {
         Next::Write(actions) => actions,
         Next::Idle | Next::Wait | Next::Validate(_) => Vec::new(),
     }
 }
 
-async fn look(client: &Client) -> anyhow::Result<Option<Seen>> {
+async fn read_state(client: &Client) -> anyhow::Result<Option<ObservedState>> {
     let seen = async {
         let claims = all(&node_claims(client), "NodeClaims", |claim| Ok(claim_view(&read(claim)?))).await?;
         let nodes = all(&nodes(client), "nodes", |node| Ok(node_view(&read(node)?))).await?;
         let plan = bounded(OBJECT.to_owned(), Api::<ConsolidationPlan>::all(client.clone()).get_opt(NAME)).await?;
-        let mut seen = Seen { nodes, claims, ..recorded(plan.as_ref()) };
-        look_at_pods(client, &mut seen).await.map(|()| seen)
+        let mut seen = ObservedState { nodes, claims, ..recorded(plan.as_ref()) };
+        check_replacement_pods(client, &mut seen).await.map(|()| seen)
     };
     match seen.await {
         Ok(seen) => Ok(Some(seen)),

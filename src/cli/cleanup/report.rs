@@ -5,7 +5,7 @@ use std::fmt;
 use belay_decide::view::ObjectRef;
 use serde::Serialize;
 
-use crate::cli::page::{ForPeople, Page};
+use crate::cli::page::{HumanReadable, Page};
 
 /// An object from which something was taken, or would be.
 #[derive(Clone, Debug, Serialize)]
@@ -78,7 +78,7 @@ impl Report {
     }
 }
 
-impl ForPeople for Report {
+impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
         // What is done already, nobody has to look through; but nodes and NodeClaims are few, and in no count.
         for object in self.objects.iter().filter(|object| self.dry_run || object.namespace.is_empty()) {

@@ -13,14 +13,14 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::unreadable;
-use crate::cluster::apply::{ApplyError, as_belay, bounded};
+use crate::cluster::apply::{ApplyError, belay_patch_params, bounded};
 
 /// How long the controller may take to stop, or to roll out: its own termination takes 30 s at most, a rollout pulls an
 /// image.
 const QUIET_WITHIN: Duration = Duration::from_mins(3);
 
 /// Pause between two looks at the controller.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The controller's pods by the chart's labels, where its Deployment is gone.
 const CONTROLLER_PODS: &str = "app.kubernetes.io/part-of=belay,app.kubernetes.io/component=controller";
@@ -76,7 +76,7 @@ impl Release<'_> {
     pub(super) async fn stop(&self) -> anyhow::Result<bool> {
         let deployment = self.deployment().await?;
         if deployment.is_none() {
-            self.ensure_no_other_is_meant().await?;
+            self.ensure_release_matches().await?;
         }
         self.write(true).await.context("nothing was changed, and Belay goes on working")?;
         let is_still_asked = self.write(false).await?;
@@ -88,7 +88,7 @@ impl Release<'_> {
     }
 
     /// A name that is mistyped must not have the webhooks deleted and the controller left running.
-    async fn ensure_no_other_is_meant(&self) -> anyhow::Result<()> {
+    async fn ensure_release_matches(&self) -> anyhow::Result<()> {
         let entries = self.configuration().await?.and_then(|found| found.webhooks).unwrap_or_default();
         let mut namespaces = entries.into_iter().filter_map(|entry| Some(entry.client_config.service?.namespace));
         if let Some(other) = namespaces.find(|namespace| namespace != self.namespace) {
@@ -113,7 +113,7 @@ impl Release<'_> {
         };
         self.delete::<MutatingWebhookConfiguration>(self.mutating, dry_run).await?;
         let (zero, params) =
-            (Patch::Merge(json!({ "spec": { "replicas": 0 } })), PatchParams { dry_run, ..as_belay() });
+            (Patch::Merge(json!({ "spec": { "replicas": 0 } })), PatchParams { dry_run, ..belay_patch_params() });
         unless_gone(bounded(self.object(), self.deployments().patch_scale(self.controller, &params, &zero)).await)?;
         Ok(is_still_asked)
     }
@@ -181,6 +181,6 @@ async fn eventually(what: &str, is_so: impl AsyncFn() -> anyhow::Result<()>) -> 
             }
             Err(error) => tracing::debug!(%error, "waiting for {what}"),
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -4,14 +4,14 @@
 //! the number must be the one of the version that is written to.
 
 use anyhow::Context as _;
-use belay_decide::view::Governor;
+use belay_decide::view::ScalerKind;
 use belay_decide::view::surge::{self, SURGE_ANNOTATION, SURGE_LABEL, SurgeRecord};
 use kube::api::{DynamicObject, ListParams, ObjectMeta};
 use kube::{Api, Client, ResourceExt as _};
 
 use super::report::Cleaned;
 use super::{PAGE, Pass, unreadable};
-use crate::cli::connect::told;
+use crate::cli::connect::with_advice;
 use crate::cluster::apply::{ApplyError, bounded, governor_kind, object_ref, scaled_object, write_surge};
 use crate::cluster::clock::Clock;
 use crate::cluster::project;
@@ -20,20 +20,20 @@ use crate::cluster::watch::discovery::{Resources, Served, look_up};
 use crate::rate::TokenBucket;
 
 /// What a surge may stand on. Autoscalers first: replicas that came down before their minimum would be raised again.
-const GOVERNORS: [Governor; 4] =
-    [Governor::HorizontalPodAutoscaler, Governor::ScaledObject, Governor::Deployment, Governor::Rollout];
+const GOVERNORS: [ScalerKind; 4] =
+    [ScalerKind::HorizontalPodAutoscaler, ScalerKind::ScaledObject, ScalerKind::Deployment, ScalerKind::Rollout];
 
 /// Looks at everything once that a surge may stand on; without a rate it only notes what it finds.
 pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow::Result<Pass> {
     let resources = Resources::default();
     for kind in [scaled_object(), project::rollout::kind()] {
-        let served = look_up(client, &kind).await.map_err(|error| told(&error));
+        let served = look_up(client, &kind).await.map_err(|error| with_advice(&error));
         resources.set(&kind, served.with_context(|| format!("cannot look up {kind}"))?);
     }
     let mut pass = Pass { is_whole: true, ..Pass::default() };
-    for governor in GOVERNORS {
-        if let Some(kind) = governor_kind(governor, &resources) {
-            pass.add(of_kind(client, governor, &kind, rate).await?);
+    for scaler_kind in GOVERNORS {
+        if let Some(kind) = governor_kind(scaler_kind, &resources) {
+            pass.add(of_kind(client, scaler_kind, &kind, rate).await?);
         }
     }
     Ok(pass)
@@ -41,7 +41,7 @@ pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow:
 
 async fn of_kind(
     client: &Client,
-    governor: Governor,
+    scaler_kind: ScalerKind,
     kind: &Served,
     rate: Option<&TokenBucket>,
 ) -> anyhow::Result<Pass> {
@@ -49,20 +49,20 @@ async fn of_kind(
     let mut page = ListParams::default().limit(PAGE);
     let mut pass = Pass::default();
     loop {
-        let listed = match bounded(format!("the list of {}s", governor.kind()), all.list_metadata(&page)).await {
+        let listed = match bounded(format!("the list of {}s", scaler_kind.kind()), all.list_metadata(&page)).await {
             Ok(listed) => listed,
             // The list grew too old: the next pass begins a new one.
             Err(error) if error.is_benign() => return Ok(pass),
             // Roles that were written by hand may have no right to them, and then none was handed over.
-            Err(ApplyError::Forbidden { message, .. }) if governor == Governor::Rollout => {
+            Err(ApplyError::Forbidden { message, .. }) if scaler_kind == ScalerKind::Rollout => {
                 tracing::warn!(%message, "Rollouts are passed over");
                 return Ok(Pass { is_whole: true, ..pass });
             }
             Err(error) => return Err(unreadable(error)),
         };
-        for object in listed.items.iter().filter(|object| has_surge(governor, &object.metadata)) {
+        for object in listed.items.iter().filter(|object| has_surge(scaler_kind, &object.metadata)) {
             let namespace = object.namespace().unwrap_or_default();
-            let cleaned = Cleaned::of(governor.kind(), &object_ref(&object.metadata), [SURGE_ANNOTATION]);
+            let cleaned = Cleaned::of(scaler_kind.kind(), &object_ref(&object.metadata), [SURGE_ANNOTATION]);
             pass.found += 1;
             let Some(rate) = rate else {
                 pass.objects.push(cleaned);
@@ -70,7 +70,7 @@ async fn of_kind(
             };
             rate.take().await;
             let api = kind.api(client, &namespace);
-            match put_back(&api, governor, &object.name_any(), cleaned.to_string()).await {
+            match undo_surge(&api, scaler_kind, &object.name_any(), cleaned.to_string()).await {
                 Ok(()) => pass.objects.push(cleaned),
                 // Met again in the next pass.
                 Err(error) if error.is_benign() || matches!(error, ApplyError::Unreachable { .. }) => {
@@ -87,18 +87,24 @@ async fn of_kind(
     }
 }
 
-fn has_surge(governor: Governor, meta: &ObjectMeta) -> bool {
-    let has_copy = !governor.is_autoscaler() && meta.labels.as_ref().is_some_and(|all| all.contains_key(SURGE_LABEL));
+fn has_surge(scaler_kind: ScalerKind, meta: &ObjectMeta) -> bool {
+    let has_copy =
+        !scaler_kind.is_autoscaler() && meta.labels.as_ref().is_some_and(|all| all.contains_key(SURGE_LABEL));
     has_copy || meta.annotations.as_ref().is_some_and(|all| all.contains_key(SURGE_ANNOTATION))
 }
 
-async fn put_back(api: &Api<DynamicObject>, governor: Governor, name: &str, what: String) -> Result<(), ApplyError> {
+async fn undo_surge(
+    api: &Api<DynamicObject>,
+    scaler_kind: ScalerKind,
+    name: &str,
+    what: String,
+) -> Result<(), ApplyError> {
     let object = bounded(what.clone(), api.get(name)).await?;
-    if !has_surge(governor, &object.metadata) {
+    if !has_surge(scaler_kind, &object.metadata) {
         return Ok(());
     }
-    let number = object.data["spec"][governor.field()].as_i64().and_then(|number| i32::try_from(number).ok());
-    let record = if governor.is_autoscaler() {
+    let number = object.data["spec"][scaler_kind.field()].as_i64().and_then(|number| i32::try_from(number).ok());
+    let record = if scaler_kind.is_autoscaler() {
         // The record of an autoscaler that KEDA makes is a copy of the ScaledObject's, and the number KEDA's.
         surge::parse(object.annotations().get(SURGE_ANNOTATION).map(String::as_str))
             .filter(|_| !is_of_scaled_object(&object.metadata))
@@ -106,13 +112,13 @@ async fn put_back(api: &Api<DynamicObject>, governor: Governor, name: &str, what
         let (own, of_autoscaler) = project::surges(&object.metadata, Clock::wall());
         of_autoscaler.or(own)
     };
-    let number = put_back_to(number, record.as_ref());
-    bounded(what, write_surge(api, governor, &object_ref(&object.metadata), number, None)).await.map(drop)
+    let number = restored_replicas(number, record.as_ref());
+    bounded(what, write_surge(api, scaler_kind, &object_ref(&object.metadata), number, None)).await.map(drop)
 }
 
 /// The number that is to stand there, where this one stands now: that from before the surge, where nobody has changed it
 /// since; else what somebody made of it is theirs.
-fn put_back_to(number: Option<i32>, record: Option<&SurgeRecord>) -> Option<i32> {
+fn restored_replicas(number: Option<i32>, record: Option<&SurgeRecord>) -> Option<i32> {
     match record {
         Some(record) if number == record.number() => record.original,
         _ => number,
@@ -238,7 +244,7 @@ mod tests {
             (Some(4), None, Some(4)),
         ];
         for (number, record, expected) in table {
-            assert_eq!(put_back_to(number, record), expected, "{number:?} {record:?}");
+            assert_eq!(restored_replicas(number, record), expected, "{number:?} {record:?}");
         }
     }
 }

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use crate::cluster::watch::{RuleHealth, Watches};
 use crate::config::{Consolidation, ConsolidationMode};
 use crate::controllers::busy_pods::BusyPods;
-use crate::controllers::plan::{Loop, Planner, Publisher};
+use crate::controllers::plan::{Controller, Planner, Publisher};
 use crate::controllers::{Shared, execute};
 
 /// The tasks, which end at `terminate`.
@@ -30,7 +30,7 @@ pub(super) fn start(
     let mut started = vec![tasks.spawn("the planner's cache", cache)];
 
     let busy_pods = BusyPods { index: shared.index.clone(), health: rule_health.clone() };
-    let plans = Loop {
+    let plans = Controller {
         busy_pods: busy_pods.clone(),
         planner: planner.clone(),
         publisher: Publisher {
@@ -45,7 +45,7 @@ pub(super) fn start(
         winner: parking_lot::Mutex::default(),
     };
     started.push(tasks.spawn("plans", plans.run(terminate.clone())));
-    let execute = execute::Loop::new(shared.clone(), planner.clone(), config, busy_pods);
+    let execute = execute::Controller::new(shared.clone(), planner.clone(), config, busy_pods);
     started.push(tasks.spawn("commands", execute.run(terminate.clone())));
 
     started

@@ -3,7 +3,7 @@
 //! It asks the cluster itself, with the rights of who runs it, and decides with the same functions as the servers; it
 //! changes nothing.
 
-mod gather;
+mod fetch;
 mod node;
 mod pod;
 mod subject;
@@ -77,26 +77,26 @@ pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
     let object = args.subject.named(args.name.as_deref(), args.namespace.as_deref())?;
     let client = args.connect.connect().await?;
     let belay_namespace = &args.belay.found(&client).await;
-    let config = gather::config(&client, args.config.as_deref(), belay_namespace).await?;
+    let config = fetch::config(&client, args.config.as_deref(), belay_namespace).await?;
     let namespace = object.namespace.unwrap_or_else(|| client.default_namespace());
     let name = object.name;
     match args.subject.kind {
         Kind::Pod => {
-            let seen = gather::pod(&client, &config, belay_namespace, namespace, name).await?;
+            let seen = fetch::pod(&client, &config, belay_namespace, namespace, name).await?;
             let mut report = pod::explain(&seen, Clock::wall());
             report.add_fit(&seen, &client, belay_namespace).await;
             args.output.print(&report)
         }
         Kind::Node => {
             let now = Clock::wall();
-            let seen = gather::cluster(&client, &config, belay_namespace, now).await?;
+            let seen = fetch::cluster(&client, &config, belay_namespace, now).await?;
             let report = node::explain(&seen, name, now);
             args.output.print(&report.with_context(|| format!("there is no node {name}"))?)
         }
         Kind::Workload | Kind::Rollout => {
             let kind =
                 if args.subject.kind == Kind::Rollout { WorkloadKind::Rollout } else { WorkloadKind::Deployment };
-            let seen = gather::workload(&client, &config, belay_namespace, namespace).await;
+            let seen = fetch::workload(&client, &config, belay_namespace, namespace).await;
             let report = workload::explain(&seen, namespace, &kind.qualified(name), Clock::wall());
             let report = report.with_context(|| match &seen.hidden_by {
                 Some(problem) => format!("cannot read the {} {namespace}/{name}: {problem}", kind.as_str()),

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use belay_decide::cost::cluster::Cluster;
 use belay_decide::cost::{
-    CostPod, Group, Keep, Options, PodHold, Protection, SetView, Standing, Verdict, Withheld, withheld,
+    CostOwner, CostPod, Group, Keep, Options, PodHold, Protection, SetView, Verdict, Withheld, withheld,
 };
-use belay_decide::doom;
+use belay_decide::node_removal;
 use jiff::Timestamp;
 use serde::Serialize;
 
 use super::pod::write_unread;
-use crate::cli::page::{ForPeople, Page, Row};
+use crate::cli::page::{HumanReadable, Page, Row};
 
 /// How many of the next removals of a workload are told.
 const NEXT: usize = 5;
 
 /// A cluster as it was read.
-pub(super) struct SeenCluster {
+pub(super) struct FetchedCluster {
     /// Everything that ranks are made from, looked at once.
     pub(super) cluster: Cluster,
     /// The settings.
@@ -114,7 +114,7 @@ struct Removal {
 }
 
 /// Explains; absent where there is no such node.
-pub(super) fn explain(seen: &SeenCluster, name: &str, now: Timestamp) -> Option<Report> {
+pub(super) fn explain(seen: &FetchedCluster, name: &str, now: Timestamp) -> Option<Report> {
     let cluster = &seen.cluster;
     let facts = cluster.node(name)?;
     let ranking = cluster.ranking();
@@ -146,10 +146,10 @@ pub(super) fn explain(seen: &SeenCluster, name: &str, now: Timestamp) -> Option<
     })
 }
 
-fn why(seen: &SeenCluster, name: &str, group: Group) -> String {
+fn why(seen: &FetchedCluster, name: &str, group: Group) -> String {
     let facts = seen.cluster.node(name);
     match group {
-        Group::Draining => match facts.and_then(|facts| doom::reason(&facts.node)) {
+        Group::Draining => match facts.and_then(|facts| node_removal::reason(&facts.node)) {
             Some(reason) => format!("it is being removed: {reason}"),
             None => "it is being removed: the Node or its NodeClaim is being deleted".to_owned(),
         },
@@ -252,22 +252,22 @@ fn next(batches: &[Vec<&CostPod>], desired: &BTreeMap<&str, Option<i32>>) -> Vec
 
 fn removal(pod: &CostPod, desired: &BTreeMap<&str, Option<i32>>, interchangeable: bool) -> Removal {
     let desired = desired.get(&*pod.name).copied().flatten();
-    let changes = pod.standing.is_open() && pod.standing.asks_for_a_write(desired);
+    let changes = pod.cost_owner.is_open() && pod.cost_owner.needs_write(desired);
     Removal {
         pod: pod.name.to_string(),
         node: pod.node.as_deref().map(str::to_owned),
-        cost: pod.standing.effective(),
-        owner: match pod.standing {
-            Standing::Ours(_) | Standing::Stripped(_) => "Belay",
-            Standing::Theirs { .. } | Standing::GivenUp | Standing::OtherPart(_) => "Other",
-            Standing::Absent => "Nobody",
+        cost: pod.cost_owner.effective(),
+        owner: match pod.cost_owner {
+            CostOwner::Ours(_) | CostOwner::Stripped(_) => "Belay",
+            CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::OtherPart(_) => "Other",
+            CostOwner::Absent => "Nobody",
         },
         about_to_be: changes.then(|| desired.map_or_else(|| "(removed)".to_owned(), |value| value.to_string())),
         interchangeable,
     }
 }
 
-impl ForPeople for Report {
+impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
         let pool = self.pool.as_ref().map(|pool| format!(" of pool {pool}")).unwrap_or_default();
         page.heading(&format!("Node {}", self.name), &pool);

@@ -6,12 +6,14 @@ use std::fmt;
 use belay_decide::action::Action;
 use belay_decide::answer::Answer;
 use belay_decide::busy::reconcile::{Input, NodeDrain, reconcile};
-use belay_decide::busy::{Because, Found, eviction as busy_eviction, hints, judge};
+use belay_decide::busy::{OwnerLookup, StateReason, evaluate_state, eviction as busy_eviction, hints};
 use belay_decide::drain::Moment;
 use belay_decide::eviction::{self, ByRule};
 use belay_decide::hold;
 use belay_decide::ownership::{Holder, Key, Record, holder};
-use belay_decide::removers::{Budgets, LocalVolume, LocalVolumeKind, Outlook, PodFacts, Verdict, must_stay, outlooks};
+use belay_decide::removers::{
+    Budgets, LocalVolume, LocalVolumeKind, PodFacts, Prediction, Verdict, must_stay, predictions,
+};
 use belay_decide::view::hold::HoldView;
 use belay_simulate::fit::FitReport;
 use jiff::{SignedDuration, Timestamp};
@@ -19,10 +21,10 @@ use kube::{Client, ResourceExt as _};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::gather::SeenPod;
+use super::fetch::FetchedPod;
 use super::node::why_it_stays;
 use crate::cli::fit;
-use crate::cli::page::{ForPeople, Page, Row, Tone};
+use crate::cli::page::{HumanReadable, Page, Row, Tone};
 use crate::cluster::live::busy_rule::facts;
 use crate::cluster::project;
 
@@ -50,7 +52,7 @@ pub(crate) struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     must_stay: Option<&'static str>,
     #[cfg_attr(test, schemars(with = "Vec<()>"))]
-    removers: Vec<Outlook>,
+    removers: Vec<Prediction>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unread: Vec<String>,
 }
@@ -110,7 +112,7 @@ pub(super) struct HoldReport {
 }
 
 /// Explains.
-pub(super) fn explain(pod: &SeenPod, now: Timestamp) -> Report {
+pub(super) fn explain(pod: &FetchedPod, now: Timestamp) -> Report {
     let object = &pod.object;
     let eviction = eviction(pod, now);
     Report {
@@ -131,7 +133,7 @@ pub(super) fn explain(pod: &SeenPod, now: Timestamp) -> Report {
 
 impl Report {
     /// Adds what `belay fit` says of a pod that is pending, or why that cannot be told.
-    pub(super) async fn add_fit(&mut self, pod: &SeenPod, client: &Client, belay_namespace: &str) {
+    pub(super) async fn add_fit(&mut self, pod: &FetchedPod, client: &Client, belay_namespace: &str) {
         let is_pending =
             serde_json::to_value(&pod.object).and_then(serde_json::from_value).is_ok_and(|pod| fit::is_pending(&pod));
         if is_pending {
@@ -143,30 +145,30 @@ impl Report {
     }
 }
 
-fn state(pod: &SeenPod, now: Timestamp) -> Option<StateReport> {
+fn state(pod: &FetchedPod, now: Timestamp) -> Option<StateReport> {
     let (rule, seen) = pod.seen()?;
-    let verdict = judge(rule, &seen, now);
+    let verdict = evaluate_state(rule, &seen, now);
     let text = |index: usize| rule.states.get(index).map(|(_, expression)| expression.text().to_owned());
     let (because, expression) = match &verdict.because {
-        Because::PodFinished => ("the pod has ended".to_owned(), None),
-        Because::Expression(index) => (format!("states[{index}] is true"), text(*index)),
-        Because::Failed(index, error) => {
+        StateReason::PodFinished => ("the pod has ended".to_owned(), None),
+        StateReason::Expression(index) => (format!("states[{index}] is true"), text(*index)),
+        StateReason::Failed(index, error) => {
             (format!("states[{index}] gave no answer ({error}), so onUnknown decides"), text(*index))
         }
-        Because::NoneTrue => ("no state is true".to_owned(), None),
-        Because::StartupGrace => {
+        StateReason::NoneTrue => ("no state is true".to_owned(), None),
+        StateReason::StartupGrace => {
             let until = verdict.changes_at.map(|at| format!(", until {at}")).unwrap_or_default();
             (format!("no state is true, and startupGrace is not over{until}"), None)
         }
-        Because::OwnerNotSeenYet => ("its owner is not seen yet, and the pod is new".to_owned(), None),
-        Because::OwnerMissing => ("its owner is missing, so onUnknown decides".to_owned(), None),
+        StateReason::OwnerNotSeenYet => ("its owner is not seen yet, and the pod is new".to_owned(), None),
+        StateReason::OwnerMissing => ("its owner is missing, so onUnknown decides".to_owned(), None),
     };
     let owner = match (&seen.owner, &rule.spec.owner) {
-        (Found::Owner(owner), Some(asked)) => {
+        (OwnerLookup::Owner(owner), Some(asked)) => {
             let going = if owner.terminating { ", being deleted" } else { "" };
             Some(format!("{} {}{going}", asked.kind, owner.name))
         }
-        (Found::Missing, Some(asked)) => Some(format!("{}: missing", asked.kind)),
+        (OwnerLookup::Missing, Some(asked)) => Some(format!("{}: missing", asked.kind)),
         _ => None,
     };
     Some(StateReport {
@@ -179,7 +181,7 @@ fn state(pod: &SeenPod, now: Timestamp) -> Option<StateReport> {
     })
 }
 
-fn hints_of(pod: &SeenPod, now: Timestamp) -> Vec<Hint> {
+fn hints_of(pod: &FetchedPod, now: Timestamp) -> Vec<Hint> {
     let meta = &pod.object.metadata;
     let record = Record::parse(project::busy::managed(meta).as_deref());
     let marks = project::busy::marks(meta);
@@ -203,7 +205,7 @@ fn hints_of(pod: &SeenPod, now: Timestamp) -> Vec<Hint> {
 }
 
 /// What the controller is about to write, as far as its rule says it now.
-fn coming(pod: &SeenPod, now: Timestamp) -> BTreeMap<Key, Option<String>> {
+fn coming(pod: &FetchedPod, now: Timestamp) -> BTreeMap<Key, Option<String>> {
     let input = Input {
         governed: pod.seen(),
         living: None,
@@ -222,7 +224,7 @@ fn coming(pod: &SeenPod, now: Timestamp) -> BTreeMap<Key, Option<String>> {
 }
 
 /// What the webhook would answer somebody who asks for the eviction now.
-fn eviction(pod: &SeenPod, now: Timestamp) -> EvictionReport {
+fn eviction(pod: &FetchedPod, now: Timestamp) -> EvictionReport {
     let (namespace, name) = (pod.object.namespace().unwrap_or_default(), pod.object.name_any());
     let request = hold::Request { namespace: &namespace, name: &name, uid: None, dry_run: false, evictor: "" };
     let moment = Moment { wall: now, uptime: std::time::Duration::ZERO };
@@ -253,7 +255,7 @@ impl EvictionReport {
     }
 }
 
-fn removers(pod: &SeenPod, held: bool, now: Timestamp) -> Vec<Outlook> {
+fn removers(pod: &FetchedPod, held: bool, now: Timestamp) -> Vec<Prediction> {
     let object = &pod.object;
     let volumes = object.data["spec"]["volumes"].as_array();
     let local: Vec<_> = volumes.into_iter().flatten().filter_map(local_volume).collect();
@@ -272,7 +274,7 @@ fn removers(pod: &SeenPod, held: bool, now: Timestamp) -> Vec<Outlook> {
         held,
         ..project::removers::pod(&pod.subset, now)
     };
-    outlooks(&facts, now)
+    predictions(&facts, now)
 }
 
 fn local_volume(volume: &Value) -> Option<LocalVolume<'_>> {
@@ -320,7 +322,7 @@ impl EvictionReport {
     }
 }
 
-impl ForPeople for Report {
+impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
         let node = self.node.as_deref().unwrap_or("no node yet");
         page.heading(&format!("Pod {}/{}", self.namespace, self.name), &format!(" on {node}"));
@@ -354,10 +356,10 @@ impl ForPeople for Report {
             page.gap();
         }
         page.heading("Removers:", "");
-        let rows = self.removers.iter().map(|outlook| {
-            let row =
-                Row::of([outlook.remover.to_owned(), format!("{:?}", outlook.verdict)]).note(outlook.because.clone());
-            match outlook.verdict {
+        let rows = self.removers.iter().map(|prediction| {
+            let row = Row::of([prediction.remover.to_owned(), format!("{:?}", prediction.verdict)])
+                .note(prediction.because.clone());
+            match prediction.verdict {
                 Verdict::Waits => row.toned(1, Tone::Waiting),
                 Verdict::Goes => row.toned(1, Tone::Good),
                 Verdict::Stays | Verdict::Ignored => row,

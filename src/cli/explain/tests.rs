@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cli::page::{ForPeople, Page};
+use crate::cli::page::{HumanReadable, Page};
 use crate::config::Config;
 use crate::testing::{self, ApiServer, Reply};
 
@@ -92,14 +92,14 @@ async fn cluster(answers: &[(&'static str, Reply)]) -> ApiServer {
 }
 
 /// For programs, and for people without a terminal.
-fn told(report: &(impl ForPeople + Serialize)) -> (Value, String) {
+fn told(report: &(impl HumanReadable + Serialize)) -> (Value, String) {
     let mut page = Page::new(None, false);
     report.write(&mut page);
     (serde_json::to_value(report).unwrap(), page.text().to_owned())
 }
 
 async fn explained(api: &ApiServer, config: &Config) -> (Value, String) {
-    let seen = gather::pod(&api.client, config, "belay-system", "ci", "w").await.unwrap();
+    let seen = fetch::pod(&api.client, config, "belay-system", "ci", "w").await.unwrap();
     let report = pod::explain(&seen, Clock::wall());
     told(&report)
 }
@@ -237,7 +237,7 @@ async fn a_pod_that_no_rule_selects_is_explained_all_the_same() {
 #[tokio::test]
 async fn a_pod_that_is_not_there_is_told_by_name() {
     let api = cluster(&[]).await;
-    let error = gather::pod(&api.client, &ruled(), "belay-system", "ci", "w").await.map(|_| ()).unwrap_err();
+    let error = fetch::pod(&api.client, &ruled(), "belay-system", "ci", "w").await.map(|_| ()).unwrap_err();
     assert_eq!(format!("{error:#}"), "cannot read the pod ci/w: there is no such thing");
 }
 
@@ -256,7 +256,7 @@ async fn the_configuration_is_the_clusters_own_where_none_is_named() {
     ];
     for (name, answer, expected) in table {
         let api = cluster(&[(maps, answer)]).await;
-        match (gather::config(&api.client, None, "belay-system").await, expected) {
+        match (fetch::config(&api.client, None, "belay-system").await, expected) {
             (Ok(_), Ok(())) => {
                 assert_eq!(api.asked()[0].query["labelSelector"], "app.kubernetes.io/part-of=belay", "{name}");
             }

@@ -3,16 +3,16 @@
 use belay_decide::drain::Moment;
 use belay_decide::handover::Workload;
 use belay_decide::hold;
-use belay_decide::policy::{PolicyView, Protection, Source, mistyped};
+use belay_decide::policy::{PolicyView, Protection, Source, annotation_error};
 use belay_decide::policy_status::conditions;
 use belay_decide::view::Strategy;
 use belay_decide::view::hold::HoldView;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::gather::SeenWorkloads;
+use super::fetch::FetchedWorkloads;
 use super::pod::{EvictionReport, HoldReport, write_unread};
-use crate::cli::page::{ForPeople, Page, Row};
+use crate::cli::page::{HumanReadable, Page, Row};
 use crate::cluster::cache::index::{Selected, WorkloadKey};
 
 /// What there is to say about a Deployment.
@@ -79,7 +79,7 @@ struct PodReport {
 }
 
 /// Explains; absent where there is no such Deployment.
-pub(super) fn explain(seen: &SeenWorkloads, namespace: &str, name: &str, now: Timestamp) -> Option<Report> {
+pub(super) fn explain(seen: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> Option<Report> {
     let key = WorkloadKey::new(namespace, name);
     let default = &seen.settings.default_policy;
     let (mut report, places) = seen.index.deployment(&key, default, |selected, workload, holds| {
@@ -93,7 +93,7 @@ pub(super) fn explain(seen: &SeenWorkloads, namespace: &str, name: &str, now: Ti
     Some(report)
 }
 
-fn report(seen: &SeenWorkloads, selected: &Selected<'_>, holds: &[&HoldView], now: Timestamp) -> Report {
+fn report(seen: &FetchedWorkloads, selected: &Selected<'_>, holds: &[&HoldView], now: Timestamp) -> Report {
     let deployment = selected.deployment;
     let excluded = !seen.settings.hold_enabled || seen.settings.rules.excludes(&deployment.namespace);
     let conditions = selected.protection.as_ref().map(|protection| {
@@ -107,7 +107,7 @@ fn report(seen: &SeenWorkloads, selected: &Selected<'_>, holds: &[&HoldView], no
     let record = selected.autoscaler.map_or(deployment.surge.as_ref(), |autoscaler| autoscaler.surge.as_ref());
     Report {
         kind: deployment.kind.as_str(),
-        mistake: mistyped(deployment),
+        mistake: annotation_error(deployment),
         namespace: deployment.namespace.clone(),
         name: deployment.name.clone(),
         replicas: deployment.replicas,
@@ -138,7 +138,7 @@ fn report(seen: &SeenWorkloads, selected: &Selected<'_>, holds: &[&HoldView], no
             let minimum = autoscaler.minimum.map_or_else(|| "its default".to_owned(), |minimum| minimum.to_string());
             format!(
                 "{} {} (minimum {minimum}, maximum {})",
-                autoscaler.governor.kind(),
+                autoscaler.scaler_kind.kind(),
                 autoscaler.object.name,
                 autoscaler.maximum
             )
@@ -174,7 +174,7 @@ struct Place {
 }
 
 fn places(workload: &Workload<'_>) -> Vec<Place> {
-    let doomed = |node: &str| workload.dooms.get(node).map(|doomed| doomed.by.to_string());
+    let doomed = |node: &str| workload.node_removals.get(node).map(|doomed| doomed.by.to_string());
     let mut places: Vec<_> = workload
         .pods
         .iter()
@@ -190,7 +190,7 @@ fn places(workload: &Workload<'_>) -> Vec<Place> {
 
 /// What the webhook would answer somebody who asks for the eviction now; a busy rule may hold the pod besides, which
 /// `belay explain pod` tells.
-fn eviction(seen: &SeenWorkloads, namespace: &str, name: &str, now: Timestamp) -> EvictionReport {
+fn eviction(seen: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> EvictionReport {
     let request = hold::Request { namespace, name, uid: None, dry_run: false, evictor: "" };
     let moment = Moment { wall: now, uptime: std::time::Duration::ZERO };
     let answer = seen.index.victim(namespace, name, &seen.settings.default_policy, true, |facts| {
@@ -199,7 +199,7 @@ fn eviction(seen: &SeenWorkloads, namespace: &str, name: &str, now: Timestamp) -
     EvictionReport::of(&answer)
 }
 
-impl ForPeople for Report {
+impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
         let of = format!(": {} replicas, {}", self.replicas, self.strategy);
         page.heading(&format!("{} {}/{}", self.kind, self.namespace, self.name), &of);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use belay_decide::busy::Found;
+use belay_decide::busy::OwnerLookup;
 use belay_decide::cost::cluster::Cluster;
 use belay_decide::policy::DefaultPolicy;
 use belay_decide::view::GroupKind;
@@ -80,7 +80,7 @@ async fn what_each_rule_reads_is_watched_and_what_one_may_not_see_is_its_own_tro
     let rules = Rules { excluded_namespaces: vec!["kube-system".to_owned(), "shut".to_owned()], ..Rules::default() };
     let health = fill_busy(&watches, &index, &resources, &selects, &rules);
     let known = async {
-        while !health.is_governing_known()
+        while !health.are_governed_pods_synced()
             || health.asked(0).is_err()
             || health.asked[1].iter().any(|one| one.settled().is_err())
         {
@@ -93,8 +93,8 @@ async fn what_each_rule_reads_is_watched_and_what_one_may_not_see_is_its_own_tro
         index.busy(&PodKey::new(namespace, "one"), |BusyFacts { governed, .. }| {
             governed.map(|governed| {
                 let owner = match governed.seen.owner {
-                    Found::Owner(owner) => owner.object.clone(),
-                    Found::Missing | Found::NotAsked => Value::Null,
+                    OwnerLookup::Owner(owner) => owner.object.clone(),
+                    OwnerLookup::Missing | OwnerLookup::NotAsked => Value::Null,
                 };
                 (governed.number, owner, governed.seen.linked.len())
             })
@@ -245,7 +245,7 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
             let purpose = Purpose::of(&config, costs.clone(), left_out);
             let index = Index::new(Vec::new());
             let resources = Resources::default();
-            let Reading { holds, costs: of_costs } = fill(&watches, &index, &resources, &purpose);
+            let WatchHealth { holds, costs: of_costs } = fill(&watches, &index, &resources, &purpose);
             let names = |health: &[Health]| health.iter().map(|one| one.what.to_lowercase()).collect::<Vec<_>>();
             let hands_over = expected.len() == ALL.len();
             let scaled = [SCALED.0, "rollout.argoproj.io"].into_iter().chain(OBSTACLES).filter(|_| hands_over);

@@ -9,7 +9,7 @@ mod text;
 use std::path::{Path, PathBuf};
 
 use belay_core::PodPhase;
-use belay_simulate::fit::{FitReport, Question, fit};
+use belay_simulate::fit::{FitQuery, FitReport, fit};
 use belay_simulate::objects::{Object, Pod};
 use clap::{Args, ValueHint};
 use kube::Client;
@@ -95,7 +95,7 @@ impl FitArgs {
         }
         // A namespace without pending pods is no question about those of all others.
         let has_manifests = !sources.is_empty() || is_about_namespace && named.is_empty();
-        ask(input, Question { named, pods, daemon_sets, has_manifests })
+        ask(input, FitQuery { named, pods, daemon_sets, has_manifests })
     }
 }
 
@@ -109,12 +109,12 @@ pub(super) async fn of_pod(
     let mut cluster = source::live(client, belay_namespace).await?;
     cluster.scrape_karpenter(client).await;
     let named = vec![(namespace.to_owned(), name.to_owned())];
-    ask(Input::of(cluster, &mut |_| {})?, Question { named, ..Question::default() })
+    ask(Input::of(cluster, &mut |_| {})?, FitQuery { named, ..FitQuery::default() })
 }
 
-fn ask(Input { builder, now, options, about }: Input, question: Question) -> anyhow::Result<FitReport> {
+fn ask(Input { builder, now, options, about }: Input, question: FitQuery) -> anyhow::Result<FitReport> {
     let mut report = fit(builder, now, options, question)?;
-    about.tell_why(&[WITHOUT_TYPES], &mut report.unread);
+    about.add_unread_reasons(&[WITHOUT_TYPES], &mut report.unread);
     Ok(report)
 }
 

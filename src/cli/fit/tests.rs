@@ -4,7 +4,7 @@ use belay_simulate::template::AllocatedDevice;
 use clap::Parser;
 
 use super::*;
-use crate::cli::page::{ForPeople as _, Page};
+use crate::cli::page::{HumanReadable as _, Page};
 use crate::testing::Folder;
 
 #[derive(Parser)]

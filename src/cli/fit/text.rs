@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use belay_simulate::fit::{Because, FitReport, FreshNodes, PodFit};
 
-use crate::cli::page::{ForPeople, Page, Row, Tone};
+use crate::cli::page::{HumanReadable, Page, Row, Tone};
 use crate::cli::words::{self, ROWS, counted, few, first_of, grouped, more, without_name};
 
 /// So many groups of pods are told with their reasons, each of which takes some lines.
@@ -14,7 +14,7 @@ const GROUPS: usize = 8;
 /// The pools of fresh nodes, by the names that these have in `on`.
 type Pools<'a> = HashMap<&'a str, &'a str>;
 
-impl ForPeople for FitReport {
+impl HumanReadable for FitReport {
     fn write(&self, page: &mut Page) {
         let pools: Pools<'_> = self
             .fresh_nodes

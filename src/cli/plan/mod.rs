@@ -79,7 +79,7 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
     let deadline = args.search.deadline(&consolidation);
     let begun = Instant::now();
     let mut plan = plan(&cluster, &options, &mut || begun.elapsed() < deadline);
-    about.tell_why(&BESIDES, &mut plan.unread);
+    about.add_unread_reasons(&BESIDES, &mut plan.unread);
     plan.diagnosis.extend(time_was_up(&plan, deadline));
     let output = |is_json| OutputArgs::new(is_json, args.color);
     let ConsolidationPlanStatus { execution, refused, .. } = if args.input.source.is_live() {

@@ -6,13 +6,13 @@ use belay_simulate::Reason;
 use belay_simulate::plan::{CommandReport, Excluded, LaneReport, LaneResult, Plan};
 
 use super::Report;
-use crate::cli::page::{ForPeople, Page, Row, Tone};
+use crate::cli::page::{HumanReadable, Page, Row, Tone};
 use crate::cli::words::{counted, few, unread};
 
 /// So many obstacles of a lane are told; the first are those of the smallest sets.
 const OBSTACLES: usize = 5;
 
-impl ForPeople for Report<'_> {
+impl HumanReadable for Report<'_> {
     fn write(&self, page: &mut Page) {
         let plan = self.status.plan;
         match &plan.command {

@@ -10,7 +10,7 @@ fn reached(replica: &str) -> Found {
 }
 
 fn missed() -> Found {
-    Verdict::NotReached(Miss::Silent).into()
+    Verdict::NotReached(NotReachedReason::Silent).into()
 }
 
 fn refused() -> Found {
@@ -24,7 +24,7 @@ fn report(found: Vec<Found>) -> Report {
 #[test]
 fn the_worst_of_all_attempts_is_told_with_who_answered() {
     let unread = || Found { unread: Some("you may not read it".into()), ..reached("a") };
-    let silent = Miss::Silent.to_string();
+    let silent = NotReachedReason::Silent.to_string();
     let table = [
         ("one attempt", vec![reached("a")], 0, "Webhook: reached\nAnswered by:\n  a, once\n".to_owned()),
         (
@@ -72,7 +72,7 @@ fn programs_are_told_the_same() {
     let expected = serde_json::json!({
         "result": "NotReached",
         "reason": "Silent",
-        "message": Miss::Silent.to_string(),
+        "message": NotReachedReason::Silent.to_string(),
         "attempts": { "NotReached": 1, "Reached": 1 },
         "replicas": { "a": 1 },
     });

@@ -42,6 +42,6 @@ pub(super) struct TemplateArgs {
 pub(super) async fn run(args: TemplateArgs) -> anyhow::Result<()> {
     let Input { builder, now, options, about } = args.input.read(&args.connect, &args.belay, &mut |_| {}).await?;
     let mut report = templates(builder, now, options, &args.names)?;
-    about.tell_why(&[WITHOUT_TYPES], &mut report.unread);
+    about.add_unread_reasons(&[WITHOUT_TYPES], &mut report.unread);
     args.output.print(&report)
 }

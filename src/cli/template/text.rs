@@ -2,10 +2,10 @@
 
 use belay_simulate::template::{NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint};
 
-use crate::cli::page::{ForPeople, Page, Row, Tone};
+use crate::cli::page::{HumanReadable, Page, Row, Tone};
 use crate::cli::words::{self, ROWS, counted, few, grouped, more};
 
-impl ForPeople for TemplateReport {
+impl HumanReadable for TemplateReport {
     fn write(&self, page: &mut Page) {
         if self.templates.is_empty() {
             page.heading("There is no NodePool and no node group", "");

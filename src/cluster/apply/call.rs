@@ -16,17 +16,17 @@ pub const FIELD_MANAGER: &str = "belay";
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How a patch is written under this field manager.
-pub(super) fn written_as(manager: &str) -> PatchParams {
+pub(super) fn patch_params_for(manager: &str) -> PatchParams {
     PatchParams { field_manager: Some(manager.to_owned()), ..PatchParams::default() }
 }
 
 /// How a patch is written under Belay's own name.
-pub fn as_belay() -> PatchParams {
-    written_as(FIELD_MANAGER)
+pub fn belay_patch_params() -> PatchParams {
+    patch_params_for(FIELD_MANAGER)
 }
 
 /// How an object is deleted only where it is as it was.
-pub(super) fn as_it_was(object: &ObjectRef) -> DeleteParams {
+pub(super) fn delete_params_if_unchanged(object: &ObjectRef) -> DeleteParams {
     let (uid, resource_version) = (Some(object.uid.clone()), Some(object.resource_version.clone()));
     DeleteParams { preconditions: Some(Preconditions { uid, resource_version }), ..DeleteParams::default() }
 }

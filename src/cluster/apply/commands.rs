@@ -11,7 +11,7 @@ use kube::api::{DeleteParams, DynamicObject, Patch, PostParams, Preconditions};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::{Applier, ApplyError, FIELD_MANAGER, as_belay, as_it_was};
+use super::{Applier, ApplyError, FIELD_MANAGER, belay_patch_params, delete_params_if_unchanged};
 use crate::api::ConsolidationPlan;
 use crate::api::execution::Execution;
 use crate::cluster::live::commands::{node_claims, nodes};
@@ -68,7 +68,7 @@ pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
                 "status": { "execution": execution.as_ref().map(Execution::from) },
             });
             let plans: Api<ConsolidationPlan> = Api::all(client.clone());
-            plans.patch_status(&plan.name, &as_belay(), &Patch::Merge(patch)).await.map(|_| true)
+            plans.patch_status(&plan.name, &belay_patch_params(), &Patch::Merge(patch)).await.map(|_| true)
         }
         Action::Taint { node, provider_id } => {
             let is_it = |node: &DynamicObject| node.data["spec"]["providerID"] == **provider_id;
@@ -86,7 +86,7 @@ pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
             let preconditions = Some(Preconditions { uid: Some(uid.clone()), resource_version: None });
             delete(client, name, &DeleteParams { preconditions, ..DeleteParams::default() }).await
         }
-        Action::DeleteReplacement(claim) => delete(client, &claim.name, &as_it_was(claim)).await,
+        Action::DeleteReplacement(claim) => delete(client, &claim.name, &delete_params_if_unchanged(claim)).await,
         Action::Event(_) => Ok(false),
     }
 }
@@ -108,7 +108,7 @@ async fn change(
     let Some(object) = api.get_opt(name).await? else { return Ok(false) };
     let Some(mut patch) = patch(&object) else { return Ok(false) };
     patch["metadata"]["resourceVersion"] = json!(object.metadata.resource_version);
-    api.patch(name, &as_belay(), &Patch::Merge(patch)).await.map(|_| true)
+    api.patch(name, &belay_patch_params(), &Patch::Merge(patch)).await.map(|_| true)
 }
 
 /// Absent where the node is as it should be.

@@ -19,7 +19,7 @@ pub(super) const EVENT_QUEUE: usize = 512;
 const EVENTS_PER_SECOND: u32 = 10;
 
 /// An Event that waits to be written.
-pub(super) struct Told {
+pub(super) struct QueuedEvent {
     pub(super) event: Event,
     /// Another of its kind raises no count: what it says is news.
     pub(super) is_news: bool,
@@ -29,12 +29,12 @@ pub(super) struct Told {
 pub(super) async fn publish_all(
     client: Client,
     reporter: Reporter,
-    mut queue: mpsc::Receiver<Told>,
+    mut queue: mpsc::Receiver<QueuedEvent>,
     metrics: Arc<Metrics>,
 ) {
     let rate = TokenBucket::new(EVENTS_PER_SECOND);
     let common = Recorder::new(client.clone(), reporter.clone());
-    while let Some(Told { event, is_news }) = queue.recv().await {
+    while let Some(QueuedEvent { event, is_news }) = queue.recv().await {
         // A recorder takes for the same what differs in its note alone, among what it has written itself.
         let recorder = if is_news { &Recorder::new(client.clone(), reporter.clone()) } else { &common };
         rate.take().await;

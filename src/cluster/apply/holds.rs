@@ -8,7 +8,7 @@ use kube::api::{Patch, PostParams};
 use kube::{Api, Client};
 use serde_json::json;
 
-use super::{as_belay, as_it_was};
+use super::{belay_patch_params, delete_params_if_unchanged};
 use crate::api;
 
 fn api_of(client: &Client, namespace: &str) -> Api<api::EvictionHold> {
@@ -32,7 +32,7 @@ pub async fn create(client: &Client, namespace: &str, spec: &HoldSpec) -> kube::
 /// wrote meanwhile, it was asked for.
 pub async fn note_request(client: &Client, namespace: &str, name: &str, uid: &str, at: Timestamp) -> kube::Result<()> {
     let patch = json!({ "metadata": { "uid": uid }, "status": { "lastRequestedAt": Time(at) } });
-    api_of(client, namespace).patch_status(name, &as_belay(), &Patch::Merge(patch)).await.map(drop)
+    api_of(client, namespace).patch_status(name, &belay_patch_params(), &Patch::Merge(patch)).await.map(drop)
 }
 
 /// Writes the whole status of a hold, as far as it is as it was; its metadata from then on.
@@ -44,12 +44,12 @@ pub(super) async fn update(client: &Client, hold: &ObjectRef, status: &HoldStatu
         "status": hold_status(status),
     });
     let api = api_of(client, &hold.namespace);
-    Ok(api.patch_status(&hold.name, &as_belay(), &Patch::Merge(patch)).await?.metadata)
+    Ok(api.patch_status(&hold.name, &belay_patch_params(), &Patch::Merge(patch)).await?.metadata)
 }
 
 /// Deletes a hold, as far as it is as it was.
 pub async fn delete(client: &Client, hold: &ObjectRef) -> kube::Result<()> {
-    api_of(client, &hold.namespace).delete(&hold.name, &as_it_was(hold)).await.map(drop)
+    api_of(client, &hold.namespace).delete(&hold.name, &delete_params_if_unchanged(hold)).await.map(drop)
 }
 
 /// The status as it stands in the API. Absent fields are written as null, so that a merge patch takes them away.

@@ -12,7 +12,7 @@ use kube::api::Patch;
 use kube::{Api, Client};
 use serde_json::json;
 
-use super::as_belay;
+use super::belay_patch_params;
 
 /// One merge patch: the template's slot and the records on the Deployment, with both preconditions.
 pub(super) fn template_patch(
@@ -56,7 +56,7 @@ pub async fn patch_pod(
     changes: &BTreeMap<Key, Option<String>>,
 ) -> kube::Result<ObjectMeta> {
     let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace);
-    let params = as_belay();
+    let params = belay_patch_params();
     let written = api.patch_metadata(&pod.name, &params, &Patch::Merge(pod_patch(pod, changes))).await?;
     Ok(written.metadata)
 }

@@ -230,7 +230,7 @@ async fn an_owner_that_cannot_be_deleted_is_told_by_name_and_reason() {
 #[tokio::test]
 async fn who_does_not_lead_writes_nothing() {
     let stage = stage([(POD, written("8"))]).await;
-    for stop in [Leadership::lose, Leadership::run_out] {
+    for stop in [Leadership::lose, Leadership::expire] {
         stage.leadership.win();
         stop(&stage.leadership);
         for action in [patch_pod(), update_hold(), delete_owner("Runner", "r")] {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use belay_decide::cost::cluster::{
-    Budget, Claim, Cluster, KnownDeployment, KnownPod, KnownSet, Look, Looking, PodName,
+    Budget, Claim, Cluster, KnownDeployment, KnownPod, KnownSet, PodName, ReconcileOutcome, ReconcileProgress,
 };
 use belay_decide::cost::{NodeFacts, SetKind};
 use jiff::Timestamp;
@@ -50,14 +50,14 @@ impl Costs {
         change(&mut self.cluster.write())
     }
 
-    /// Has it look, as [`Cluster::look`] does, but gives way after each step: a bind is answered from the same cache, and
+    /// Has it look, as [`Cluster::reconcile`] does, but gives way after each step: a bind is answered from the same cache, and
     /// the scheduler waits for it. Also says how long the look took, without the time in which others had their turn.
-    pub fn look(&self, now: Timestamp) -> (Look, Duration) {
-        let (mut looking, mut took) = (Looking::default(), Duration::ZERO);
+    pub fn reconcile(&self, now: Timestamp) -> (ReconcileOutcome, Duration) {
+        let (mut progress, mut took) = (ReconcileProgress::default(), Duration::ZERO);
         let mut cluster = self.cluster.write();
         loop {
             let started = Instant::now();
-            let look = cluster.look_on(&mut looking, now);
+            let look = cluster.reconcile_step(&mut progress, now);
             took += started.elapsed();
             if let Some(look) = look {
                 return (look, took);
@@ -73,8 +73,8 @@ impl Costs {
         }
         loop {
             let now = Clock::wall();
-            self.look(now);
-            let next = self.read(|cluster| cluster.next_look(now));
+            self.reconcile(now);
+            let next = self.read(|cluster| cluster.next_reconcile(now));
             let pause = Duration::try_from(next.duration_since(now)).unwrap_or_default();
             tokio::select! {
                 () = self.changed() => tokio::time::sleep(GATHER).await,
@@ -95,7 +95,7 @@ impl Costs {
 pub struct CostSink(pub Option<Costs>);
 
 /// What a kind of object does to the cache.
-trait Told: Sized {
+trait Cached: Sized {
     /// By what objects of this kind are told apart.
     type Key: Eq + Hash;
 
@@ -114,10 +114,10 @@ impl CostSink {
     }
 }
 
-impl<V: Told + Send> Sink<V> for CostSink {
+impl<V: Cached + Send> Sink<V> for CostSink {
     fn replace(&mut self, objects: Vec<V>) {
         let Some(costs) = &self.0 else { return };
-        let keys = objects.iter().map(Told::key).collect();
+        let keys = objects.iter().map(Cached::key).collect();
         let now = Clock::wall();
         let mut cluster = costs.cluster.write();
         V::retain(&mut cluster, &keys);
@@ -140,7 +140,7 @@ impl<V: Told + Send> Sink<V> for CostSink {
     }
 }
 
-impl Told for KnownPod {
+impl Cached for KnownPod {
     type Key = PodName;
 
     fn key(&self) -> PodName {
@@ -160,7 +160,7 @@ impl Told for KnownPod {
     }
 }
 
-impl Told for KnownSet {
+impl Cached for KnownSet {
     type Key = Arc<str>;
 
     fn key(&self) -> Arc<str> {
@@ -180,7 +180,7 @@ impl Told for KnownSet {
     }
 }
 
-impl Told for ReplicationController {
+impl Cached for ReplicationController {
     type Key = Arc<str>;
 
     fn key(&self) -> Arc<str> {
@@ -200,7 +200,7 @@ impl Told for ReplicationController {
     }
 }
 
-impl Told for KnownDeployment {
+impl Cached for KnownDeployment {
     type Key = Box<str>;
 
     fn key(&self) -> Box<str> {
@@ -220,7 +220,7 @@ impl Told for KnownDeployment {
     }
 }
 
-impl Told for NodeFacts {
+impl Cached for NodeFacts {
     type Key = Arc<str>;
 
     fn key(&self) -> Arc<str> {
@@ -240,7 +240,7 @@ impl Told for NodeFacts {
     }
 }
 
-impl Told for Budget {
+impl Cached for Budget {
     type Key = PodName;
 
     fn key(&self) -> PodName {
@@ -260,7 +260,7 @@ impl Told for Budget {
     }
 }
 
-impl Told for Claim {
+impl Cached for Claim {
     type Key = Arc<str>;
 
     fn key(&self) -> Arc<str> {
@@ -280,7 +280,7 @@ impl Told for Claim {
     }
 }
 
-impl Told for Pool {
+impl Cached for Pool {
     type Key = Box<str>;
 
     fn key(&self) -> Box<str> {
@@ -300,7 +300,7 @@ impl Told for Pool {
     }
 }
 
-impl Told for Option<PlannedNodes> {
+impl Cached for Option<PlannedNodes> {
     /// It is the one plan.
     type Key = bool;
 

@@ -22,7 +22,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use belay_decide::busy::Rule;
-use belay_decide::doom::Doomed;
+use belay_decide::node_removal::NodeRemoval;
 use belay_decide::policy::{DefaultPolicy, PolicyView, Protection, protection};
 use belay_decide::view::hold::HoldView;
 use belay_decide::view::{DeploymentView, PodView, ReplicaSetView};
@@ -87,7 +87,7 @@ struct State {
     /// Nodes that say something by cordon, taints or conditions.
     nodes: nodes::Nodes,
     /// Those that are about to go, or may be.
-    doomed: HashMap<Arc<str>, Doomed>,
+    doomed: HashMap<Arc<str>, NodeRemoval>,
     /// The PersistentVolumeClaims that only one node can mount.
     exclusive_claims: Named<()>,
     /// The StatefulSets that are opted in.

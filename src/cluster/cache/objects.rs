@@ -64,8 +64,8 @@ impl Objects {
     }
 
     /// What takes in the objects of a kind.
-    pub fn sink(&self, kind: Kind) -> OfKind {
-        OfKind { objects: self.clone(), kind }
+    pub fn sink(&self, kind: Kind) -> KindSink {
+        KindSink { objects: self.clone(), kind }
     }
 
     /// All objects of this moment. They are shared, not copied, and no watch waits while they are read.
@@ -89,7 +89,7 @@ impl Objects {
     }
 
     /// Something that a plan hangs on has changed.
-    pub fn touch(&self) {
+    pub fn mark_changed(&self) {
         self.changes.send_modify(|count| *count += 1);
     }
 
@@ -101,30 +101,30 @@ impl Objects {
 
 /// Takes in the objects of one kind.
 #[derive(Clone, Debug)]
-pub struct OfKind {
+pub struct KindSink {
     objects: Objects,
     kind: Kind,
 }
 
-impl OfKind {
+impl KindSink {
     fn change(&self, is_changed_by: impl FnOnce(&mut BTreeSet<Entry>) -> bool) {
         if is_changed_by(self.objects.kinds.lock().entry(self.kind).or_default()) {
-            self.objects.touch();
+            self.objects.mark_changed();
         }
     }
 }
 
-impl Sink<Entry> for OfKind {
+impl Sink<Entry> for KindSink {
     fn replace(&mut self, objects: Vec<Entry>) {
         let new: BTreeSet<Entry> = objects.into_iter().collect();
         self.change(|all| {
             let old = std::mem::replace(all, new);
-            old.len() != all.len() || old.iter().zip(&*all).any(|(old, new)| !old.says_the_same(new))
+            old.len() != all.len() || old.iter().zip(&*all).any(|(old, new)| !old.is_equivalent(new))
         });
     }
 
     fn apply(&mut self, object: Entry) {
-        self.change(|all| all.replace(object.clone()).is_none_or(|old| !old.says_the_same(&object)));
+        self.change(|all| all.replace(object.clone()).is_none_or(|old| !old.is_equivalent(&object)));
     }
 
     fn delete(&mut self, object: Entry) {

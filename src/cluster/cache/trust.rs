@@ -24,13 +24,13 @@ use crate::config::{CertsMode, Config};
 /// What is seen. Cheap to clone.
 #[derive(Clone)]
 pub struct Trust {
-    sight: Sight,
+    sight: WatchState,
     health: Vec<Health>,
 }
 
 /// What the watches write and the rest reads.
 #[derive(Clone)]
-struct Sight {
+struct WatchState {
     seen: Arc<RwLock<Seen>>,
     changed: watch::Sender<()>,
 }
@@ -46,7 +46,7 @@ impl Trust {
     /// Begins to watch.
     pub fn watch(watches: &Watches, namespace: &str, config: &Config) -> Self {
         let (seen, changed) = (Arc::default(), watch::Sender::new(()));
-        let sight = Sight { seen, changed };
+        let sight = WatchState { seen, changed };
         let client = &watches.client;
         let by_name = |name: &str| watcher::Config::default().fields(&format!("metadata.name={name}"));
         let names = &config.webhook_configurations;
@@ -80,20 +80,20 @@ impl Trust {
 
     /// As if these entries trusted what they say, and nothing else were there.
     #[cfg(test)]
-    pub(crate) fn seeing(live: Vec<LiveCaBundle>) -> Self {
+    pub(crate) fn with_bundles(live: Vec<LiveCaBundle>) -> Self {
         let seen = Arc::new(RwLock::new(Seen { validating: live, ..Seen::default() }));
-        Self { sight: Sight { seen, changed: watch::Sender::new(()) }, health: Vec::new() }
+        Self { sight: WatchState { seen, changed: watch::Sender::new(()) }, health: Vec::new() }
     }
 
     /// As if the Secret were this now.
     #[cfg(test)]
-    pub(crate) fn see_secret(&self, secret: Option<Result<CaSecret, String>>) {
+    pub(crate) fn set_secret(&self, secret: Option<Result<CaSecret, String>>) {
         self.sight.change(|seen| seen.secret = secret);
     }
 
     /// As if these entries trusted what they say now.
     #[cfg(test)]
-    pub(crate) fn see_live(&self, live: Vec<LiveCaBundle>) {
+    pub(crate) fn set_bundles(&self, live: Vec<LiveCaBundle>) {
         self.sight.change(|seen| seen.validating = live);
     }
 
@@ -119,7 +119,7 @@ impl Trust {
     }
 }
 
-impl Sight {
+impl WatchState {
     fn change(&self, change: impl FnOnce(&mut Seen)) {
         change(&mut self.seen.write());
         self.changed.send_replace(());
@@ -157,7 +157,7 @@ fn live(kind: ConfigKind, config: &ObjectMeta, webhook: &str, client: &WebhookCl
     }
 }
 
-struct SecretSink(Sight);
+struct SecretSink(WatchState);
 
 impl Sink<Result<CaSecret, String>> for SecretSink {
     fn replace(&mut self, mut objects: Vec<Result<CaSecret, String>>) {
@@ -174,7 +174,7 @@ impl Sink<Result<CaSecret, String>> for SecretSink {
 }
 
 struct BundleSink {
-    sight: Sight,
+    sight: WatchState,
     kind: ConfigKind,
 }
 

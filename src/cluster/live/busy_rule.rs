@@ -1,7 +1,7 @@
 //! Gives the busy rule of a pod its facts: from the cache and, for an idle pod, once more from the API server.
 
 use belay_decide::busy::eviction::{Facts, Read, Step};
-use belay_decide::busy::{Rule, Seen};
+use belay_decide::busy::{Rule, StateInputs};
 use belay_decide::eviction::ByRule;
 use belay_decide::hold;
 use belay_decide::view::hold::{HoldReason, HoldView};
@@ -12,7 +12,7 @@ use crate::cluster::cache::index::{BusyFacts, Governed, Index, PodKey, hold_of};
 use crate::cluster::watch::RuleHealth;
 
 /// What the busy rule of a pod is asked with.
-pub(crate) struct RuleQuery<'a> {
+pub(crate) struct BusyRuleCheck<'a> {
     /// The cache.
     pub(crate) index: &'a Index,
     /// The watches that busy rules need.
@@ -25,13 +25,13 @@ pub(crate) struct RuleQuery<'a> {
     pub(crate) now: Timestamp,
 }
 
-impl RuleQuery<'_> {
+impl BusyRuleCheck<'_> {
     /// Asks the rule that governs the pod. `decide` is asked once more where it says that the facts have to be read live.
     pub(crate) async fn ask(&self, asked: &hold::Request<'_>, decide: impl FnMut(&Facts<'_>) -> Step) -> ByRule {
         if self.rules.excludes(asked.namespace) {
             return ByRule::NoRule;
         }
-        if !self.health.is_governing_known() {
+        if !self.health.are_governed_pods_synced() {
             return ByRule::NotSynced;
         }
         self.step(asked, decide).await.map_or(ByRule::NoRule, ByRule::Says)
@@ -68,7 +68,7 @@ impl RuleQuery<'_> {
 }
 
 /// What is known about a pod, its holds among those of its name.
-pub(crate) fn facts<'a>(rule: &'a Rule, seen: Seen<'a>, holds: &[&'a HoldView], read: Read<'a>) -> Facts<'a> {
+pub(crate) fn facts<'a>(rule: &'a Rule, seen: StateInputs<'a>, holds: &[&'a HoldView], read: Read<'a>) -> Facts<'a> {
     let of = |reason| hold_of(holds, reason, seen.pod);
     Facts { rule, busy: of(HoldReason::Busy), retire: of(HoldReason::Retire), seen, read }
 }

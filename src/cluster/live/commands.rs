@@ -3,7 +3,7 @@
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::REPLACEMENT;
 use belay_core::taints::CONSOLIDATING;
-use belay_decide::consolidation::{NodeClaimView, NodeView, Seen};
+use belay_decide::consolidation::{NodeClaimView, NodeView, ObservedState};
 use belay_decide::view::ObjectRef;
 use belay_simulate::objects::{self, Condition};
 use k8s_openapi::api::core::v1::Pod;
@@ -41,12 +41,12 @@ pub fn read<T: DeserializeOwned>(object: &DynamicObject) -> kube::Result<T> {
 }
 
 /// The record, without nodes and NodeClaims.
-pub fn recorded(plan: Option<&ConsolidationPlan>) -> Seen {
+pub fn recorded(plan: Option<&ConsolidationPlan>) -> ObservedState {
     let execution = plan.and_then(|plan| plan.status.execution.clone()).map(Into::into);
-    Seen { plan: plan.map(|plan| object_ref(&plan.metadata)), execution, ..Seen::default() }
+    ObservedState { plan: plan.map(|plan| object_ref(&plan.metadata)), execution, ..ObservedState::default() }
 }
 
-/// A Node, without its pods: see [`look_at_pods`].
+/// A Node, without its pods: see [`check_replacement_pods`].
 pub fn node_view(node: &objects::Node) -> NodeView {
     NodeView {
         name: node.metadata.name.clone(),
@@ -101,7 +101,7 @@ pub async fn live_pods(client: &Client, node: &str) -> Result<Vec<ObjectMeta>, A
 }
 
 /// Finds out which replacements have pods.
-pub async fn look_at_pods(client: &Client, seen: &mut Seen) -> Result<(), ApplyError> {
+pub async fn check_replacement_pods(client: &Client, seen: &mut ObservedState) -> Result<(), ApplyError> {
     for node in &mut seen.nodes {
         if seen.claims.iter().any(|claim| claim.is_replacement && claim.provider_id == node.provider_id) {
             node.has_pods = !live_pods(client, &node.name).await?.is_empty();

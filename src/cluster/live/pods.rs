@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use belay_decide::busy::{BusyPod, ControllerRef, Found, Owner, Rule, Seen};
+use belay_decide::busy::{BusyPod, ControllerRef, Owner, OwnerLookup, Rule, StateInputs};
 use belay_decide::view::GroupKind;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
@@ -24,7 +24,7 @@ use crate::cluster::watch::subset::PodSubset;
 /// What the answer to one request may wait for in all: longer than any healthy API server needs for two small reads, and
 /// shorter than the time after which the server itself would let the request through unlooked at
 /// ([`request_timeout`](webhook_server::Options::request_timeout)).
-pub(crate) const PATIENCE: Duration = Duration::from_millis(800);
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(800);
 
 const TOO_LATE: &str = "the API server did not answer in time";
 
@@ -52,20 +52,20 @@ pub struct LiveFacts {
 
 impl LiveFacts {
     /// What the pod's state is read from.
-    pub fn seen(&self, rule: &Rule) -> Seen<'_> {
+    pub fn seen(&self, rule: &Rule) -> StateInputs<'_> {
         let owner = match (&rule.spec.owner, &self.owner) {
-            (None, _) => Found::NotAsked,
-            (Some(_), None) => Found::Missing,
-            (Some(_), Some(owner)) => Found::Owner(owner),
+            (None, _) => OwnerLookup::NotAsked,
+            (Some(_), None) => OwnerLookup::Missing,
+            (Some(_), Some(owner)) => OwnerLookup::Owner(owner),
         };
-        Seen { pod: &self.pod, owner, linked: self.linked.iter().collect() }
+        StateInputs { pod: &self.pod, owner, linked: self.linked.iter().collect() }
     }
 }
 
 impl LiveReader {
     /// A reader with this client.
     pub fn new(client: Client, resources: Resources) -> Self {
-        Self { client, resources, timeout: PATIENCE }
+        Self { client, resources, timeout: READ_TIMEOUT }
     }
 
     /// The reader for a request that has waited for so long already.
@@ -90,7 +90,7 @@ impl LiveReader {
     }
 
     /// A pod as it is; absent where it is gone. Else what is in the way.
-    pub async fn pod_itself(&self, namespace: &str, name: &str) -> Result<Option<PodSubset>, String> {
+    pub async fn read_pod(&self, namespace: &str, name: &str) -> Result<Option<PodSubset>, String> {
         let pods: Api<PodSubset> = Api::namespaced(self.client.clone(), namespace);
         match tokio::time::timeout(self.timeout, pods.get_opt(name)).await {
             Ok(result) => result.map_err(|error| describe(&error)),

@@ -9,7 +9,9 @@ mod tests;
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::time::Duration;
 
-use belay_decide::probe::{ANNOTATION, CANARY_ENTRY, EVICTION_ENTRY, Entries, EntryView, Miss, POD, Reply, Verdict};
+use belay_decide::probe::{
+    ANNOTATION, CANARY_ENTRY, EVICTION_ENTRY, Entries, EntryView, NotReachedReason, POD, Reply, Verdict,
+};
 use http::{HeaderMap, HeaderValue, Request, header};
 use http_body_util::BodyExt as _;
 use k8s_openapi::api::admissionregistration::v1::{
@@ -60,7 +62,7 @@ impl Prober {
         let object = format!("ValidatingWebhookConfiguration {}", self.configuration);
         let (entries, unread) = match bounded(object, configurations.get_opt(&self.configuration)).await {
             Ok(Some(configuration)) => (Some(entries(&configuration)), None),
-            Ok(None) => return Verdict::NotReached(Miss::NoConfiguration).into(),
+            Ok(None) => return Verdict::NotReached(NotReachedReason::NoConfiguration).into(),
             Err(ApplyError::Forbidden { message, .. }) => (None, Some(message)),
             Err(ApplyError::Unreachable { message, .. }) => return Verdict::Unreachable { message }.into(),
             Err(error) => return Verdict::Unreachable { message: error.to_string() }.into(),

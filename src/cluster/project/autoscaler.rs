@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use belay_decide::view::{AutoscalerView, Governor, WorkloadKind, surge};
+use belay_decide::view::{AutoscalerView, ScalerKind, WorkloadKind, surge};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
 
@@ -29,8 +29,8 @@ const FALSE: [&str; 6] = ["0", "f", "F", "false", "False", "FALSE"];
 /// An autoscaler of either kind, by its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Autoscaler {
-    /// Its kind; never [`Governor::Deployment`].
-    pub governor: Governor,
+    /// Its kind; never [`ScalerKind::Deployment`].
+    pub scaler_kind: ScalerKind,
     /// Its namespace.
     pub namespace: Box<str>,
     /// Its name.
@@ -40,8 +40,8 @@ pub struct Autoscaler {
 }
 
 impl Autoscaler {
-    fn of(governor: Governor, meta: &ObjectMeta, view: Option<AutoscalerView>) -> Self {
-        Self { governor, namespace: text(meta.namespace.as_ref()), name: text(meta.name.as_ref()), view }
+    fn of(scaler_kind: ScalerKind, meta: &ObjectMeta, view: Option<AutoscalerView>) -> Self {
+        Self { scaler_kind, namespace: text(meta.namespace.as_ref()), name: text(meta.name.as_ref()), view }
     }
 }
 
@@ -55,7 +55,7 @@ pub fn horizontal(autoscaler: &AutoscalerSubset) -> Autoscaler {
     let surge = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
     let target = deployment(&spec.scale_target_ref).or_else(|| nameless(surge.as_ref()));
     let view = target.filter(|_| !is_of_scaled_object(meta)).map(|target| AutoscalerView {
-        governor: Governor::HorizontalPodAutoscaler,
+        scaler_kind: ScalerKind::HorizontalPodAutoscaler,
         object: object_ref(meta),
         target,
         minimum: spec.min_replicas,
@@ -63,7 +63,7 @@ pub fn horizontal(autoscaler: &AutoscalerSubset) -> Autoscaler {
         paused: false,
         surge,
     });
-    Autoscaler::of(Governor::HorizontalPodAutoscaler, meta, view)
+    Autoscaler::of(ScalerKind::HorizontalPodAutoscaler, meta, view)
 }
 
 /// Whether KEDA made the autoscaler.
@@ -107,7 +107,7 @@ pub fn scaled_object(object: &DynamicObject) -> Autoscaler {
         || annotation(meta, KEDA_PAUSED).is_some_and(|value| !FALSE.contains(&value));
     let surge = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
     let view = deployment(&target).or_else(|| nameless(surge.as_ref())).map(|target| AutoscalerView {
-        governor: Governor::ScaledObject,
+        scaler_kind: ScalerKind::ScaledObject,
         object: object_ref(meta),
         target,
         minimum: number("minReplicaCount"),
@@ -115,5 +115,5 @@ pub fn scaled_object(object: &DynamicObject) -> Autoscaler {
         paused,
         surge,
     });
-    Autoscaler::of(Governor::ScaledObject, meta, view)
+    Autoscaler::of(ScalerKind::ScaledObject, meta, view)
 }

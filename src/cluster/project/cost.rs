@@ -12,10 +12,10 @@ use belay_core::node_pool;
 use belay_decide::busy::Rule;
 use belay_decide::cost::cluster::{Budget, Claim, KnownDeployment, KnownPod, KnownSet};
 use belay_decide::cost::{
-    COST_ANNOTATION, Constraint, CostPod, Keep, LeftAlone, NodeFacts, OPT_OUT, Readiness, SetKind, SetView, Standing,
+    COST_ANNOTATION, Constraint, CostOwner, CostPod, Keep, NodeFacts, OPT_OUT, Readiness, SetKind, SetView, SkipReason,
     opts_out,
 };
-use belay_decide::handover::close::ClosePod;
+use belay_decide::handover::live::LivePod;
 use belay_decide::hold::Rules;
 use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
 use belay_decide::removers::must_stay;
@@ -71,12 +71,12 @@ pub fn pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> KnownPod {
     let namespace: Arc<str> = text(meta.namespace.as_ref());
     let present = annotation(meta, COST_ANNOTATION);
     let managed = annotation(meta, MANAGED_ANNOTATION);
-    let standing = Standing::read(present, &managed.map(|record| Record::parse(Some(record))).unwrap_or_default());
+    let cost_owner = CostOwner::read(present, &managed.map(|record| Record::parse(Some(record))).unwrap_or_default());
     // What a busy rule writes is as good as a user's: ranks do not touch it.
-    let standing = match standing {
-        standing if !left_out.writes_cost(&namespace, meta) => standing,
-        Standing::Theirs { value, .. } => Standing::Theirs { value, replaced: false },
-        mine => Standing::OtherPart(mine.effective()),
+    let cost_owner = match cost_owner {
+        cost_owner if !left_out.writes_cost(&namespace, meta) => cost_owner,
+        CostOwner::Theirs { value, .. } => CostOwner::Theirs { value, replaced: false },
+        mine => CostOwner::OtherPart(mine.effective()),
     };
     let ready = condition(&pod.status.conditions, "Ready");
     // Until the kubelet says anything about it, the pod starts from when it got its node.
@@ -104,7 +104,7 @@ pub fn pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> KnownPod {
             sidecar_restarts: sidecar_restarts(pod),
             created,
             priority: pod.spec.priority.unwrap_or(0),
-            standing,
+            cost_owner,
             movable,
             hold,
             blocked_since: None,
@@ -119,9 +119,9 @@ pub fn pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> KnownPod {
 }
 
 /// Projects a Pod that was read from the API just now, for a close look.
-pub fn close_pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> ClosePod {
+pub fn live_pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> LivePod {
     let KnownPod { pod, resource_version, present, managed, .. } = self::pod(pod, left_out, now);
-    ClosePod { pod, value: present, record: Record::parse(managed.as_deref()), resource_version }
+    LivePod { pod, value: present, record: Record::parse(managed.as_deref()), resource_version }
 }
 
 fn sidecar_restarts(pod: &PodSubset) -> i32 {
@@ -198,7 +198,7 @@ fn known_set(kind: SetKind, meta: &ObjectMeta, spec: &ReplicaSetSpec) -> KnownSe
             replicas: spec.replicas.unwrap_or(1),
             constraints: constraints.collect(),
             stood_down: false,
-            left_alone: opts_out(annotation(meta, OPT_OUT)).then_some(LeftAlone::OptedOut),
+            skip_reason: opts_out(annotation(meta, OPT_OUT)).then_some(SkipReason::OptedOut),
         },
         deployment: project::busy::controller(meta).map(|controller| controller.uid),
     }

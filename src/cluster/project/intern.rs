@@ -13,7 +13,7 @@ const FEW: usize = 1024;
 
 /// A pool of values.
 #[derive(Debug)]
-pub struct Pool<T: ?Sized>(Mutex<Inner<T>>);
+pub struct InternSet<T: ?Sized>(Mutex<Inner<T>>);
 
 #[derive(Debug)]
 struct Inner<T: ?Sized> {
@@ -22,13 +22,13 @@ struct Inner<T: ?Sized> {
     purge_at: usize,
 }
 
-impl<T: ?Sized> Default for Pool<T> {
+impl<T: ?Sized> Default for InternSet<T> {
     fn default() -> Self {
         Self(Mutex::new(Inner { all: HashSet::new(), purge_at: FEW }))
     }
 }
 
-impl<T: Eq + Hash + ?Sized> Pool<T> {
+impl<T: Eq + Hash + ?Sized> InternSet<T> {
     /// The one that is like this.
     pub fn share(&self, value: &Arc<T>) -> Arc<T> {
         let mut inner = self.0.lock();
@@ -53,12 +53,12 @@ impl<T: Eq + Hash + ?Sized> Pool<T> {
 /// labels. Each pod is seen by two caches, each node is named by thirty pods. What comes through here is kept once, from
 /// the moment on that it is projected: a list of the whole cluster would need room for all of it otherwise.
 #[derive(Debug, Default)]
-pub struct Alike {
-    texts: Pool<str>,
-    labels: Pool<Labels>,
+pub struct Interner {
+    texts: InternSet<str>,
+    labels: InternSet<Labels>,
 }
 
-impl Alike {
+impl Interner {
     /// A pod as both caches see it, or as one of them does.
     pub fn pod(&self, view: Option<&mut PodView>, known: Option<&mut KnownPod>) {
         let once = |text: &mut Arc<str>| self.texts.keep_once(text);
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn alike_values_are_one_and_those_that_nobody_has_go() {
-        let pool = Pool::default();
+        let pool = InternSet::default();
         let one = pool.share(&Arc::new(1));
         assert!(Arc::ptr_eq(&one, &pool.share(&Arc::new(1))));
         for other in 2..=3 * FEW {
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn two_pods_and_both_caches_have_their_texts_in_common() {
-        let alike = Alike::default();
+        let interner = Interner::default();
         let see = |name: &str| {
             let pod: PodSubset = serde_json::from_value(json!({
                 "metadata": {"namespace": "shop", "name": name, "uid": name, "labels": {"pod-template-hash": "abc"},
@@ -139,7 +139,7 @@ mod tests {
             let mut view = project::pod(&pod, true);
             let mut known = project::cost::pod(&pod, &LeftOut::default(), Clock::wall());
             let before = (view.clone(), known.clone());
-            alike.pod(Some(&mut view), Some(&mut known));
+            interner.pod(Some(&mut view), Some(&mut known));
             assert_eq!((&view, &known), (&before.0, &before.1), "nothing is said otherwise");
             (view, known)
         };
@@ -164,9 +164,9 @@ mod tests {
         // One that only the deletion costs see, and a node.
         let mut alone = of_other.clone();
         alone.pod.node = Some("n1".into());
-        alike.pod(None, Some(&mut alone));
+        interner.pod(None, Some(&mut alone));
         let mut node = NodeView { name: "n1".into(), ..NodeView::default() };
-        alike.node(&mut node);
+        interner.node(&mut node);
         for name in [alone.pod.node.as_ref().unwrap(), &node.name] {
             assert!(Arc::ptr_eq(name, one.node.as_ref().unwrap()));
         }

@@ -29,7 +29,7 @@ fn a_surge_is_read_from_its_copy_where_an_undo_has_taken_or_changed_the_record()
         revision,
         ..testing::surge(Some(3))
     };
-    let copy = Raised::Replicas.label(&at(50, None));
+    let copy = RaisedField::Replicas.label(&at(50, None));
     for (name, record, label, expected) in [
         ("both", Some(at(50, Some(4))), &*copy, Some((50, 1))),
         ("the record is gone", None, &copy, Some((50, 1))),

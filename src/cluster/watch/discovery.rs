@@ -142,22 +142,22 @@ pub fn follow<V: Send + 'static>(
     project: impl Fn(&DynamicObject) -> V + Clone + Send + Sync + 'static,
     sink: impl Sink<V> + Clone + Sync + 'static,
 ) -> Health {
-    let lookout = Lookout::new(watches, resources, kind.into());
-    let health = lookout.health.clone();
-    watches.tasks.spawn("followed kind", lookout.follow(project, sink));
+    let discovery = KindDiscovery::new(watches, resources, kind.into());
+    let health = discovery.health.clone();
+    watches.tasks.spawn("followed kind", discovery.follow(project, sink));
     health
 }
 
 /// Keeps known whether a kind is served, without a look at its objects. Ready when that is known.
-pub fn look_out(watches: &Watches, resources: Resources, kind: impl Into<Followed>) -> Health {
-    let lookout = Lookout::new(watches, resources, kind.into());
-    let health = lookout.health.clone();
-    watches.tasks.spawn("looked-up kind", lookout.look_out());
+pub fn track_served(watches: &Watches, resources: Resources, kind: impl Into<Followed>) -> Health {
+    let discovery = KindDiscovery::new(watches, resources, kind.into());
+    let health = discovery.health.clone();
+    watches.tasks.spawn("looked-up kind", discovery.track_served());
     health
 }
 
 /// Looks a kind up, again and again.
-struct Lookout {
+struct KindDiscovery {
     client: Client,
     resources: Resources,
     kind: GroupKind,
@@ -167,7 +167,7 @@ struct Lookout {
     stop: CancellationToken,
 }
 
-impl Lookout {
+impl KindDiscovery {
     fn new(watches: &Watches, resources: Resources, followed: Followed) -> Self {
         let purpose = followed.purpose.map(|purpose| format!(" for {purpose}")).unwrap_or_default();
         let what: Arc<str> = format!("{}{purpose}", followed.kind).into();
@@ -182,7 +182,7 @@ impl Lookout {
         }
     }
 
-    async fn look_out(self) {
+    async fn track_served(self) {
         let mut pauses = watch::backoff();
         while !self.stop.is_cancelled() {
             let pause = match self.look_up().await {
@@ -266,7 +266,7 @@ impl Lookout {
             tokio::time::sleep(LOOK_FOR).await;
             waited += LOOK_FOR;
             // A watch that fails may have lost its kind.
-            if waited < LOOK_AGAIN && !self.health.is_in_trouble() {
+            if waited < LOOK_AGAIN && !self.health.is_failing() {
                 continue;
             }
             waited = Duration::ZERO;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use belay_decide::ownership::Key;
 
-use super::Loop;
+use super::Controller;
 use crate::cluster::cache::index::PodKey;
 
 /// On so many pods it is a template's doing, and no edit by hand.
@@ -26,7 +26,7 @@ struct Count {
     is_told: bool,
 }
 
-impl Loop {
+impl Controller {
     /// Notes which hints are somebody else's on a pod that this rule governs, or none.
     pub(super) fn count_foreign(&self, pod: &PodKey, rule: Option<usize>, keys: &[Key]) {
         let now: Vec<Hint> = keys.iter().filter_map(|key| Some((rule?, key.clone()))).collect();
@@ -41,7 +41,7 @@ impl Loop {
             self.shared.metrics.foreign_hints(&rule.spec.name, hint.1.name(), count.pods);
             if count.pods >= MANY && !count.is_told {
                 count.is_told = true;
-                self.tell_foreign(&rule.spec.name, hint.1.name(), pod);
+                self.report_foreign_hint(&rule.spec.name, hint.1.name(), pod);
             }
         }
         if !now.is_empty() {
@@ -49,12 +49,12 @@ impl Loop {
         }
     }
 
-    fn tell_foreign(&self, rule: &str, hint: &str, pod: &PodKey) {
+    fn report_foreign_hint(&self, rule: &str, hint: &str, pod: &PodKey) {
         tracing::warn!(rule, hint, %pod, "a hint is somebody else's on many pods");
         let note = format!(
             "Rule {rule}: {hint} is somebody else's on {MANY} pods or more, such as {pod}, and does not follow what they \
              do: take it out of their pod template, or switch this hint off in the rule"
         );
-        self.shared.applier.tell_news(&self.own_pod.event(true, "HintNotManaged", "Yield", note));
+        self.shared.applier.publish_distinct_event(&self.own_pod.event(true, "HintNotManaged", "Yield", note));
     }
 }

@@ -81,7 +81,7 @@ impl Stored {
 struct Stage {
     api: ApiServer,
     stored: Stored,
-    work: Loop,
+    work: Controller,
 }
 
 fn key() -> PodKey {
@@ -142,13 +142,13 @@ async fn stage_with(pod: Value, more: &str, rule_health: RuleHealth) -> Stage {
         health: Vec::new(),
     };
     let selects = Arc::new(selects);
-    let work = Loop {
+    let work = Controller {
         shared,
         selects,
         rule_health,
         own_pod: OwnPod::default(),
         written: Written::default(),
-        remembered: Remembered::default(),
+        remembered: ControllerState::default(),
     };
     Stage { api, stored, work }
 }
@@ -183,9 +183,9 @@ impl Stage {
     }
 
     /// Looks once; what was asked of the API server, and in how many seconds it is to be looked at again.
-    async fn look(&self) -> (Vec<String>, Option<i64>) {
+    async fn reconcile(&self) -> (Vec<String>, Option<i64>) {
         let before = Clock::wall();
-        let wake = self.work.look(&key()).await;
+        let wake = self.work.reconcile(&key()).await;
         let asked = self.api.asked().into_iter().map(|asked| asked.what).collect();
         (asked, wake.map(|at| at.duration_since(before).as_secs_f64().round() as i64))
     }
@@ -209,15 +209,15 @@ fn nothing() -> Vec<String> {
 async fn hints_follow_what_a_pod_does_by_one_patch_each_time_and_none_in_between() {
     let stage = stage(pod("plain", &json!({}))).await;
     stage.see();
-    assert_eq!(stage.look().await, (vec![PATCH.into()], None), "a pod that was there before the rule");
+    assert_eq!(stage.reconcile().await, (vec![PATCH.into()], None), "a pod that was there before the rule");
     assert_eq!(stage.stored.get()["metadata"]["annotations"], idle());
     assert_eq!(stage.counted("plain", "Idle").as_deref(), Some("1"));
     stage.see();
-    assert_eq!(stage.look().await, (nothing(), None));
+    assert_eq!(stage.reconcile().await, (nothing(), None));
 
     stage.stored.write(&json!({"metadata": {"annotations": {"work": ""}}}));
     stage.see();
-    assert_eq!(stage.look().await.0, [PATCH], "at once");
+    assert_eq!(stage.reconcile().await.0, [PATCH], "at once");
     let meta = stage.stored.get()["metadata"].clone();
     assert_eq!((&meta["annotations"][SAFE], &meta["labels"]["belay.dev/busy"]), (&json!("false"), &json!("true")));
     assert_eq!(
@@ -225,7 +225,7 @@ async fn hints_follow_what_a_pod_does_by_one_patch_each_time_and_none_in_between
         (Some("1"), Some("0"))
     );
     stage.see();
-    let (asked, wake) = stage.look().await;
+    let (asked, wake) = stage.reconcile().await;
     let six_hours = 6 * 3600;
     assert!(
         asked.is_empty() && wake.is_some_and(|seconds| (six_hours - 60..=six_hours).contains(&seconds)),
@@ -234,19 +234,19 @@ async fn hints_follow_what_a_pod_does_by_one_patch_each_time_and_none_in_between
 
     stage.stored.write(&json!({"metadata": {"annotations": {"work": null}}}));
     stage.see();
-    assert_eq!(stage.look().await, (nothing(), Some(15)), "idle only after the debounce");
+    assert_eq!(stage.reconcile().await, (nothing(), Some(15)), "idle only after the debounce");
 }
 
 #[tokio::test]
 async fn a_pod_is_left_alone_until_our_own_write_is_seen() {
     let stage = stage(pod("plain", &json!({}))).await;
     stage.see();
-    stage.look().await;
+    stage.reconcile().await;
     for _ in 0..3 {
-        assert_eq!(stage.look().await, (nothing(), Some(2)), "it would only meet a conflict");
+        assert_eq!(stage.reconcile().await, (nothing(), Some(2)), "it would only meet a conflict");
     }
     stage.see();
-    assert_eq!(stage.look().await, (nothing(), None));
+    assert_eq!(stage.reconcile().await, (nothing(), None));
 }
 
 #[tokio::test]
@@ -254,10 +254,10 @@ async fn somebody_elses_write_in_between_is_met_by_a_new_look() {
     let stage = stage(pod("plain", &json!({}))).await;
     stage.see();
     stage.stored.write(&json!({"metadata": {"annotations": {"note": "x"}}}));
-    assert_eq!(stage.look().await, (vec![PATCH.into()], Some(2)));
+    assert_eq!(stage.reconcile().await, (vec![PATCH.into()], Some(2)));
     assert_eq!(stage.stored.get()["metadata"]["annotations"], json!({"note": "x"}), "nothing was written");
     stage.see();
-    assert_eq!(stage.look().await, (vec![PATCH.into()], None));
+    assert_eq!(stage.reconcile().await, (vec![PATCH.into()], None));
     assert_eq!(stage.stored.get()["metadata"]["annotations"][SAFE], "true");
 }
 
@@ -267,14 +267,14 @@ async fn a_hint_that_somebody_changed_is_theirs_and_counted_once_that_is_written
     let stage = stage(pod("plain", &changed)).await;
     stage.see();
     stage.stored.write(&json!({"metadata": {"annotations": {"note": "x"}}}));
-    stage.look().await;
+    stage.reconcile().await;
     assert_eq!(stage.metric("belay_hint_conflicts_total").as_deref(), Some("0"), "it was not written");
     stage.see();
-    stage.look().await;
+    stage.reconcile().await;
     assert_eq!(stage.stored.get()["metadata"]["annotations"], json!({SAFE: "false", "note": "x"}));
     assert_eq!(stage.metric("belay_hint_conflicts_total").as_deref(), Some("1"));
     stage.see();
-    assert_eq!(stage.look().await, (nothing(), None), "it is not fought over");
+    assert_eq!(stage.reconcile().await, (nothing(), None), "it is not fought over");
 }
 
 #[tokio::test]
@@ -283,16 +283,16 @@ async fn what_a_rule_cannot_see_is_not_acted_on_and_other_rules_go_on() {
     let health = RuleHealth { pods: Vec::new(), asked: vec![Vec::new(), vec![blind.clone()]] };
     let stage = stage_with(pod("runner", &idle()), "", health).await;
     stage.see();
-    assert_eq!(stage.look().await, (nothing(), Some(30)), "that its owner is missing is not known");
+    assert_eq!(stage.reconcile().await, (nothing(), Some(30)), "that its owner is missing is not known");
     blind.absent();
     stage.see_owner(true);
-    assert_eq!(stage.look().await.0, [PATCH]);
+    assert_eq!(stage.reconcile().await.0, [PATCH]);
 
     let blind = Health::new("Runner.ci.example", Gauge::default());
     let health = RuleHealth { pods: Vec::new(), asked: vec![Vec::new(), vec![blind]] };
     let plain = stage_with(pod("plain", &json!({})), "", health).await;
     plain.see();
-    assert_eq!(plain.look().await.0, [PATCH]);
+    assert_eq!(plain.reconcile().await.0, [PATCH]);
 }
 
 #[tokio::test]
@@ -305,14 +305,14 @@ async fn what_is_left_on_a_pod_that_no_rule_governs_is_taken_off() {
     left["metadata"]["labels"]["belay.dev/busy"] = json!("true");
     let stage = stage(left).await;
     stage.see();
-    assert_eq!(stage.look().await, (vec![GET.into(), PATCH.into()], None));
+    assert_eq!(stage.reconcile().await, (vec![GET.into(), PATCH.into()], None));
     let meta = stage.stored.get()["metadata"].clone();
     assert_eq!(meta["annotations"], json!({"karpenter.sh/do-not-disrupt": "true"}), "which is somebody else's");
     assert_eq!(meta["labels"], json!({"app": "none"}));
     // The watch has yet to bring that.
-    assert_eq!(stage.look().await, (vec![GET.into()], None));
+    assert_eq!(stage.reconcile().await, (vec![GET.into()], None));
     stage.see();
-    assert_eq!(stage.look().await, (nothing(), None));
+    assert_eq!(stage.reconcile().await, (nothing(), None));
 }
 
 #[tokio::test]
@@ -320,19 +320,19 @@ async fn a_pod_that_a_rule_selects_is_nobodys_leftover_though_its_watch_is_late(
     let stage = stage(pod("none", &idle())).await;
     stage.see();
     stage.stored.write(&json!({"metadata": {"labels": {"app": "plain"}}}));
-    assert_eq!(stage.look().await, (vec![GET.into()], Some(2)));
+    assert_eq!(stage.reconcile().await, (vec![GET.into()], Some(2)));
     assert_eq!(stage.stored.get()["metadata"]["annotations"], idle());
 
     let excluded =
         stage_with(pod("none", &idle()), "evictionHold: {excludedNamespaces: [ci]}", RuleHealth::default()).await;
     excluded.see();
     excluded.stored.write(&json!({"metadata": {"labels": {"app": "plain"}}}));
-    assert_eq!(excluded.look().await, (vec![GET.into(), PATCH.into()], None), "rules are not for its namespace");
+    assert_eq!(excluded.reconcile().await, (vec![GET.into(), PATCH.into()], None), "rules are not for its namespace");
 
     let gone = self::stage(pod("none", &idle())).await;
     gone.see();
     *gone.stored.0.lock() = Value::Null;
-    assert_eq!(gone.look().await, (vec![GET.into()], None));
+    assert_eq!(gone.reconcile().await, (vec![GET.into()], None));
 }
 
 #[tokio::test]
@@ -341,22 +341,22 @@ async fn an_idle_pods_owner_is_deleted_once_for_its_hold() {
     stage.see();
     stage.see_owner(false);
     IndexSink(stage.index()).apply(project::hold(&retire_hold()));
-    let (asked, _) = stage.look().await;
+    let (asked, _) = stage.reconcile().await;
     assert_eq!(asked[0], DELETE_OWNER);
     assert!(asked[1].starts_with("PATCH /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/"), "{asked:?}");
-    assert_eq!(stage.look().await.0, nothing(), "until the hold is seen as it was written");
+    assert_eq!(stage.reconcile().await.0, nothing(), "until the hold is seen as it was written");
     let mut taken_up = retire_hold();
     taken_up.metadata.resource_version = Some("2".into());
     taken_up.status = Some(serde_json::from_value(json!({"phase": "Active", "reason": "OwnerRetiring"})).unwrap());
     IndexSink(stage.index()).apply(project::hold(&taken_up));
-    assert_eq!(stage.look().await.0, nothing());
+    assert_eq!(stage.reconcile().await.0, nothing());
 }
 
 #[tokio::test]
 async fn with_the_lead_goes_what_was_counted_and_remembered() {
     let stage = stage(pod("plain", &json!({"work": ""}))).await;
     stage.see();
-    stage.look().await;
+    stage.reconcile().await;
     assert_eq!(stage.counted("plain", "Busy").as_deref(), Some("1"));
     assert!(!stage.work.remembered.memories.lock().is_empty());
     stage.work.observe(false);
@@ -364,7 +364,7 @@ async fn with_the_lead_goes_what_was_counted_and_remembered() {
     assert!(stage.work.remembered.memories.lock().is_empty());
     stage.work.observe(true);
     stage.see();
-    stage.look().await;
+    stage.reconcile().await;
     assert_eq!(stage.counted("plain", "Busy").as_deref(), Some("1"), "counted anew");
 }
 
@@ -372,14 +372,14 @@ async fn with_the_lead_goes_what_was_counted_and_remembered() {
 async fn of_a_pod_that_goes_nothing_is_kept() {
     let stage = stage(pod("plain", &json!({"work": ""}))).await;
     stage.see();
-    stage.look().await;
+    stage.reconcile().await;
     let pod = stage.stored.get();
     let index = stage.index();
     let busy = project::busy::pod(&serde_json::from_value(pod.clone()).unwrap(), &index.rules()[PLAIN], Clock::wall());
     BusyPodSink { index: index.clone(), rule: PLAIN }.delete(busy);
     IndexSink(index).delete(project::pod(&serde_json::from_value::<PodSubset>(pod).unwrap(), false));
-    assert_eq!(stage.look().await, (nothing(), None));
+    assert_eq!(stage.reconcile().await, (nothing(), None));
     assert_eq!(stage.counted("plain", "Busy").as_deref(), Some("0"));
     assert!(stage.work.remembered.memories.lock().is_empty() && stage.work.remembered.states.lock().is_empty());
-    assert!(!stage.work.written.is_awaited(&key(), [("p".to_owned(), "1".to_owned())].into_iter()));
+    assert!(!stage.work.written.is_cache_stale(&key(), [("p".to_owned(), "1".to_owned())].into_iter()));
 }

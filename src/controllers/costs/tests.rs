@@ -79,7 +79,7 @@ impl Stored {
 struct Stage {
     stored: Arc<Mutex<Stored>>,
     leadership: Arc<Leadership>,
-    work: Loop,
+    work: Controller,
     _api: ApiServer,
 }
 
@@ -141,7 +141,7 @@ async fn stage_with(health: Vec<Health>, writes_per_second: u32) -> Stage {
     };
     let costs = Costs::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
     let own = OwnPod { namespace: "belay-system".into(), name: "belay-controller-0".into(), uid: "own".into() };
-    let work = Loop::new(shared, costs, health, own, writes_per_second);
+    let work = Controller::new(shared, costs, health, own, writes_per_second);
     let stage = Stage { stored, leadership, work, _api: api };
     for name in ["n1", "n2", "n3"] {
         stage.see_node(name, &json!({}));
@@ -182,7 +182,7 @@ impl Stage {
     fn see_set(&self, name: &str, replicas: i32) {
         let set = SetView {
             kind: SetKind::ReplicaSet,
-            left_alone: None,
+            skip_reason: None,
             namespace: "shop".into(),
             name: name.into(),
             uid: name.into(),
@@ -207,23 +207,23 @@ impl Stage {
     }
 
     /// Looks at one pod; how many patches came of it, and in how many seconds it is to be looked at again.
-    async fn look(&self, name: &str) -> (usize, Option<i64>) {
+    async fn reconcile(&self, name: &str) -> (usize, Option<i64>) {
         let before = (Clock::wall(), self.stored.lock().patches.len());
-        let wake = self.work.look(&key(name)).await;
+        let wake = self.work.reconcile(&key(name)).await;
         let patches = self.stored.lock().patches.len() - before.1;
         (patches, wake.map(|at| at.duration_since(before.0).as_secs_f64().round() as i64))
     }
 
     /// Takes what there is and looks at all of it, and the watch brings what came of that; the pods that were patched.
     async fn work_off(&self) -> BTreeSet<PodKey> {
-        let taken = self.work.take_now();
+        let taken = self.work.rank_if_synced();
         self.look_at_all(&taken).await
     }
 
     async fn look_at_all(&self, taken: &BTreeSet<PodKey>) -> BTreeSet<PodKey> {
         let mut patched = BTreeSet::new();
         for key in taken {
-            let (count, wake) = self.look(&key.name).await;
+            let (count, wake) = self.reconcile(&key.name).await;
             assert_eq!(wake, None, "{key}");
             if count > 0 {
                 patched.insert(key.clone());
@@ -256,7 +256,7 @@ impl Stage {
     async fn told(&self) -> Vec<Value> {
         let applier = &self.work.shared.applier;
         let mark = Event { namespace: "end".into(), ..self.work.own_pod.event(false, "Mark", "Mark", String::new()) };
-        applier.tell(&mark);
+        applier.publish_event(&mark);
         let take = || {
             let mut stored = self.stored.lock();
             let at = stored.events.iter().position(|event| event["reason"] == "Mark")?;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
-use belay_decide::consolidation::{NodeView, Question};
+use belay_decide::consolidation::{NodeView, ValidationRequest};
 use belay_simulate::objects::{NodePool, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Client;
@@ -25,7 +25,7 @@ pub(super) struct Basis {
 
 impl Basis {
     /// Notes an object that is simulated, where the question is about it.
-    pub(super) fn note(&mut self, question: &Question, object: &Object) {
+    pub(super) fn note(&mut self, question: &ValidationRequest, object: &Object) {
         match object {
             Object::Node(node) if question.nodes.contains(&node.metadata.name) => self.nodes.push(node_view(node)),
             Object::NodePool(pool) if question.node_pools.contains(&pool.metadata.name) => {
@@ -70,7 +70,8 @@ mod tests {
 
     #[test]
     fn a_pod_was_simulated_only_with_the_same_uid_and_the_same_annotation_on_one_of_the_nodes() {
-        let question = Question { nodes: vec!["n1".into()], node_pools: Vec::new(), launch: None, started: None };
+        let question =
+            ValidationRequest { nodes: vec!["n1".into()], node_pools: Vec::new(), launch: None, started: None };
         let meta = |uid: &str, annotations: Value| json!({"name": "db-0", "uid": uid, "annotations": annotations});
         let mut basis = Basis::default();
         for (uid, node) in [("old", "n1"), ("elsewhere", "n2")] {

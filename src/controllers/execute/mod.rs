@@ -2,13 +2,13 @@
 //! In the mode `Advise` it only undoes what it finds.
 
 mod basis;
-mod look;
+mod observe;
 mod simulate;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use belay_decide::consolidation::{self, Action, Input, Next, Replacement, Seen, Step, Turns};
+use belay_decide::consolidation::{self, Action, Input, Next, ObservedState, Replacement, Step, Turns};
 use belay_simulate::objects::Kind;
 use belay_simulate::plan::PlanOptions;
 use kube::Api;
@@ -22,7 +22,7 @@ use super::plan::Planner;
 use crate::api::ConsolidationPlan;
 use crate::api::consolidation_plan::{NAME, OBJECT, ensure};
 use crate::api::execution::Refused;
-use crate::cluster::apply::{ApplyError, as_belay, commands};
+use crate::cluster::apply::{ApplyError, belay_patch_params, commands};
 use crate::cluster::clock::Clock;
 use crate::config::{Consolidation, ConsolidationMode};
 
@@ -48,7 +48,7 @@ const SHARE: u32 = 10;
 const UNCHANGED: Duration = Duration::from_mins(1);
 
 /// What the loop works with.
-pub struct Loop {
+pub struct Controller {
     shared: Shared,
     planner: Planner,
     busy_pods: BusyPods,
@@ -61,7 +61,7 @@ pub struct Loop {
 }
 
 /// When to look again.
-enum Again {
+enum Requeue {
     After(Duration),
     /// Not before this, and then once something has changed.
     AtAChange(Duration),
@@ -69,7 +69,7 @@ enum Again {
     AtTheNextLead,
 }
 
-impl Loop {
+impl Controller {
     /// A loop that remembers no command.
     pub fn new(shared: Shared, planner: Planner, config: &Consolidation, busy_pods: BusyPods) -> Self {
         let (options, executes) = (config.options(), config.mode == ConsolidationMode::Execute);
@@ -83,15 +83,15 @@ impl Loop {
         let work = async {
             loop {
                 changes.mark_unchanged();
-                let again = self.turn().await;
+                let again = self.reconcile().await;
                 let pause = async {
                     match again {
-                        Again::After(pause) => tokio::time::sleep(pause).await,
-                        Again::AtAChange(pause) => {
+                        Requeue::After(pause) => tokio::time::sleep(pause).await,
+                        Requeue::AtAChange(pause) => {
                             tokio::time::sleep(pause).await;
                             drop(tokio::time::timeout(UNCHANGED, changes.changed()).await);
                         }
-                        Again::AtTheNextLead => std::future::pending().await,
+                        Requeue::AtTheNextLead => std::future::pending().await,
                     }
                 };
                 tokio::select! {
@@ -103,30 +103,30 @@ impl Loop {
         stop.run_until_cancelled(Box::pin(work)).await;
     }
 
-    async fn turn(&mut self) -> Again {
+    async fn reconcile(&mut self) -> Requeue {
         if !self.shared.leadership.is_leader() || !self.planner.is_synced() {
-            return Again::After(LOOK);
+            return Requeue::After(LOOK);
         }
         self.act().await.unwrap_or_else(|error| {
             if error.is_benign() {
                 tracing::debug!(%error, "looking again");
-                return Again::After(ECHO);
+                return Requeue::After(ECHO);
             }
             if !self.executes && matches!(error, ApplyError::Forbidden { .. }) {
                 tracing::warn!(%error, "what is left of a consolidation may not be undone in this mode; run belay cleanup");
-                return Again::After(WITHOUT_RIGHTS);
+                return Requeue::After(WITHOUT_RIGHTS);
             }
             tracing::warn!(%error, "a consolidation cannot go on, trying again");
-            Again::After(RETRY)
+            Requeue::After(RETRY)
         })
     }
 
-    async fn act(&mut self) -> Result<Again, ApplyError> {
+    async fn act(&mut self) -> Result<Requeue, ApplyError> {
         let plan = ensure(&self.shared.client, &self.shared.applier).await?;
-        let seen = look::look(&self.shared.client, &self.planner, &plan).await?;
+        let seen = observe::observe(&self.shared.client, &self.planner, &plan).await?;
         // A cache that was lost meanwhile has shown nothing, which is not the same as that all is gone.
         if !self.planner.is_synced() {
-            return Ok(Again::After(LOOK));
+            return Ok(Requeue::After(LOOK));
         }
         let refusal = self.refusal.as_deref();
         let input = Input { seen: &seen, executes: self.executes, refusal, verdict: None, now: Clock::wall() };
@@ -137,17 +137,17 @@ impl Loop {
         }
         match next {
             Next::Idle => self.begin().await,
-            Next::Wait | Next::Validate(_) => Ok(Again::After(LOOK)),
+            Next::Wait | Next::Validate(_) => Ok(Requeue::After(LOOK)),
             Next::Write(actions) => self.write(&seen, &actions).await,
         }
     }
 
     /// Begins the next command, where there is one.
-    async fn begin(&mut self) -> Result<Again, ApplyError> {
+    async fn begin(&mut self) -> Result<Requeue, ApplyError> {
         let begun = Instant::now();
-        self.look_back();
+        self.back_off_undone_pools();
         let chosen = if self.executes { self.choose().await } else { Some((Vec::new(), None)) };
-        let Some((refused, command)) = chosen else { return Ok(Again::After(RETRY)) };
+        let Some((refused, command)) = chosen else { return Ok(Requeue::After(RETRY)) };
         // Read again: the search has taken its time, in which a plan may have been published.
         let mut plan = ensure(&self.shared.client, &self.shared.applier).await?;
         if plan.status.refused != refused {
@@ -156,12 +156,12 @@ impl Loop {
         let seen = crate::cluster::live::commands::recorded(Some(&plan));
         let Some(command) = command else {
             let pause = IDLE.max(begun.elapsed() * SHARE).min(UNCHANGED);
-            return Ok(if self.executes { Again::AtAChange(pause) } else { Again::AtTheNextLead });
+            return Ok(if self.executes { Requeue::AtAChange(pause) } else { Requeue::AtTheNextLead });
         };
         let (Some(object), None, Some(sources)) =
-            (&seen.plan, &seen.execution, look::sources(&self.planner, &command.nodes).await)
+            (&seen.plan, &seen.execution, observe::sources(&self.planner, &command.nodes).await)
         else {
-            return Ok(Again::After(LOOK));
+            return Ok(Requeue::After(LOOK));
         };
         let replacement = command.replacement.as_ref().map(|replacement| &*replacement.node_pool);
         let actions = consolidation::begin(object, sources, command.node_pools.clone(), replacement, Clock::wall());
@@ -171,7 +171,7 @@ impl Loop {
     }
 
     /// Karpenter consolidates only the pools that are not Belay's.
-    fn look_back(&mut self) {
+    fn back_off_undone_pools(&mut self) {
         let is_undone = |new: &Replacement| {
             let claim = self.planner.object(Kind::NodeClaim, &new.node_claim);
             !self.options.execute_node_pools.contains(&new.node_pool)
@@ -185,7 +185,7 @@ impl Loop {
     async fn publish(&self, refused: &[Refused]) -> Result<ConsolidationPlan, ApplyError> {
         let plans: Api<ConsolidationPlan> = Api::all(self.shared.client.clone());
         let patch = Patch::Merge(json!({ "status": { "refused": (!refused.is_empty()).then_some(refused) } }));
-        let params = as_belay();
+        let params = belay_patch_params();
         let written = plans.patch_status(NAME, &params, &patch);
         let plan = self.shared.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), written).await?;
         for Refused { node_pool, message } in refused {
@@ -194,13 +194,13 @@ impl Loop {
         Ok(plan)
     }
 
-    async fn write(&mut self, seen: &Seen, actions: &[Action]) -> Result<Again, ApplyError> {
+    async fn write(&mut self, seen: &ObservedState, actions: &[Action]) -> Result<Requeue, ApplyError> {
         let (has_changed, shared) = (&AtomicBool::new(false), &self.shared);
         let result = commands::in_order(actions, |action| async move {
             match action {
                 Action::Event(event) if has_changed.load(Ordering::Relaxed) => {
                     tracing::info!(reason = event.reason, note = event.note, "consolidation");
-                    shared.applier.tell_news(event);
+                    shared.applier.publish_distinct_event(event);
                 }
                 Action::Event(_) => {}
                 _ if shared.applier.command(action).await? => {
@@ -223,11 +223,11 @@ impl Loop {
         if let Some(ended) = &seen.execution
             && actions.iter().any(|action| matches!(action, Action::Record { execution: None, .. }))
         {
-            let unplanned = look::unplanned(&self.planner, ended).await;
+            let unplanned = observe::unplanned(&self.planner, ended).await;
             self.turns.ended(ended, &unplanned, Clock::wall());
-            self.planner.plan_at_once();
+            self.planner.request_replan();
         }
-        Ok(Again::After(if has_changed.load(Ordering::Relaxed) { ECHO } else { LOOK }))
+        Ok(Requeue::After(if has_changed.load(Ordering::Relaxed) { ECHO } else { LOOK }))
     }
 }
 

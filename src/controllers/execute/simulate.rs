@@ -3,25 +3,27 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use belay_decide::consolidation::{Needs, Question, Reason, Replacement, Verdict, Withdrawal, node_claim};
+use belay_decide::consolidation::{
+    NodeClaimRequirements, Reason, Replacement, ValidationRequest, Verdict, Withdrawal, node_claim,
+};
 use belay_simulate::Cluster;
 use belay_simulate::objects::{Kind, Object};
 use belay_simulate::plan::{
-    CommandReport, Invalid, NodeClaimNeeds, Objection, PlanOptions, RefusedPool, Replaced, choose_command,
+    CommandReport, Invalid, NodeClaimNeeds, PlanOptions, RefusedPool, Replaced, ValidationFailure, choose_command,
     disregard_taint, refused_pools, unread_for_commands, validate,
 };
 use parking_lot::Mutex;
 use serde_json::json;
 
-use super::Loop;
+use super::Controller;
 use super::basis::Basis;
-use super::look::node_of;
+use super::observe::node_of;
 use crate::api::execution::Refused;
 use crate::cluster::apply::{ApplyError, bounded};
 use crate::cluster::clock::Clock;
 use crate::cluster::live::commands::node_pools;
 
-impl Loop {
+impl Controller {
     /// The options with the pods that are busy when it is called, which is on the planner's thread. Absent while it is not
     /// known which pods the busy rules govern.
     fn options(&self) -> Option<impl FnOnce() -> PlanOptions + Send + 'static> {
@@ -56,7 +58,7 @@ impl Loop {
     }
 
     /// Absent where it cannot be told now: the cache is behind the cluster.
-    pub(super) async fn validate(&self, question: &Question) -> Result<Option<Verdict>, ApplyError> {
+    pub(super) async fn validate(&self, question: &ValidationRequest) -> Result<Option<Verdict>, ApplyError> {
         let Some(options) =
             self.options().filter(|_| question.started.as_ref().is_none_or(|name| self.has_started(name)))
         else {
@@ -103,7 +105,7 @@ impl Loop {
             return Ok(Err(Reason::ReplacementChanged.because(format!("the NodePool {name} is gone"))));
         };
         let NodeClaimNeeds { requirements, requests, labels } = needs;
-        let needs = Needs { requirements: json!(requirements), requests, labels };
+        let needs = NodeClaimRequirements { requirements: json!(requirements), requests, labels };
         Ok(node_claim(&json!(pool), &new.node_claim, &needs).map(Some))
     }
 }
@@ -118,12 +120,12 @@ fn refused(cluster: &Cluster, pools: &[String]) -> Vec<Refused> {
 
 fn withdrawal(Invalid { reason, message }: Invalid) -> Withdrawal {
     let reason = match reason {
-        Objection::NotHandedOver => Reason::NotHandedOver,
-        Objection::NoCandidate => Reason::NoCandidate,
-        Objection::NoBudget => Reason::NoBudget,
-        Objection::NoPlace => Reason::NoPlace,
-        Objection::ReplacementChanged => Reason::ReplacementChanged,
-        Objection::PoolLimits => Reason::PoolLimits,
+        ValidationFailure::NotHandedOver => Reason::NotHandedOver,
+        ValidationFailure::NoCandidate => Reason::NoCandidate,
+        ValidationFailure::NoBudget => Reason::NoBudget,
+        ValidationFailure::NoPlace => Reason::NoPlace,
+        ValidationFailure::ReplacementChanged => Reason::ReplacementChanged,
+        ValidationFailure::PoolLimits => Reason::PoolLimits,
     };
     reason.because(message)
 }

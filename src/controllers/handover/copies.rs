@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use belay_decide::action::Action;
-use belay_decide::view::surge::Raised;
+use belay_decide::view::surge::RaisedField;
 use parking_lot::Mutex;
 
 use crate::cluster::cache::index::WorkloadKey;
@@ -43,7 +43,7 @@ impl Copies {
 #[allow(clippy::option_option, reason = "writing no label is not writing that there is none")]
 fn label_of(sequence: &[Action]) -> Option<Option<String>> {
     let [Action::CopySurge { record, .. }] = sequence else { return None };
-    Some(record.as_ref().map(|record| Raised::Minimum.label(record)))
+    Some(record.as_ref().map(|record| RaisedField::Minimum.label(record)))
 }
 
 #[cfg(test)]
@@ -58,7 +58,8 @@ mod tests {
         let (copies, key) = (Copies::default(), WorkloadKey::new("shop", "web"));
         let is_written = |label| {
             let (kind, workload) = (WorkloadKind::Deployment, object_ref(&kube::api::ObjectMeta::default()));
-            let sequence = [Action::CopySurge { kind, workload, record: Raised::Minimum.read(Some(label), "", None) }];
+            let sequence =
+                [Action::CopySurge { kind, workload, record: RaisedField::Minimum.read(Some(label), "", None) }];
             let is_due = !copies.is_given_up(&key, &sequence);
             if is_due {
                 copies.succeeded(&key, &sequence);

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use belay_decide::action::Action;
-use belay_decide::view::Governor;
+use belay_decide::view::ScalerKind;
 use parking_lot::Mutex;
 
 use crate::cluster::apply::{ApplyError, governor_name};
@@ -55,8 +55,8 @@ impl Refusals {
 /// Whose number or template an action changes, as errors name it.
 fn changed_by(action: &Action) -> Option<String> {
     match action {
-        Action::Surge { governor, object, .. } => Some(governor_name(*governor, object)),
-        Action::PatchTemplate { deployment, .. } => Some(governor_name(Governor::Deployment, deployment)),
+        Action::Surge { scaler_kind, object, .. } => Some(governor_name(*scaler_kind, object)),
+        Action::PatchTemplate { deployment, .. } => Some(governor_name(ScalerKind::Deployment, deployment)),
         _ => None,
     }
 }

@@ -4,7 +4,7 @@ mod surge;
 
 use arc_swap::ArcSwap;
 use belay_decide::view::surge::{SURGE_ANNOTATION, render};
-use belay_decide::view::{Governor, ObjectRef};
+use belay_decide::view::{ObjectRef, ScalerKind};
 use serde_json::{Value, json};
 
 use super::*;
@@ -36,7 +36,7 @@ fn pod(name: &str, set: &str) -> Value {
 
 struct Stage {
     api: ApiServer,
-    work: Loop,
+    work: Controller,
 }
 
 /// A Deployment with one ReplicaSet, as the watches brought it.
@@ -65,7 +65,7 @@ async fn stage(answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Stag
     let mut sink = IndexSink(index);
     sink.apply(project::deployment(&serde_json::from_value::<DeploymentSubset>(deployment).unwrap()));
     sink.apply(project::replica_set(&serde_json::from_value::<ReplicaSetSubset>(set).unwrap()));
-    Stage { api, work: Loop::new(shared, LeftOut::default()) }
+    Stage { api, work: Controller::new(shared, LeftOut::default()) }
 }
 
 impl Stage {
@@ -83,10 +83,10 @@ async fn a_close_look_reads_the_workloads_own_pods_as_they_stand() {
         _ => Reply::Status(404, "there is no such thing"),
     })
     .await;
-    let close = stage.work.look_closer(&key(), &stage.pods_of(), Timestamp::UNIX_EPOCH).await.unwrap();
-    let names: Vec<_> = close.iter().map(|pod| &*pod.pod.name).collect();
+    let live = stage.work.read_live_pods(&key(), &stage.pods_of(), Timestamp::UNIX_EPOCH).await.unwrap();
+    let names: Vec<_> = live.iter().map(|pod| &*pod.pod.name).collect();
     assert_eq!(names, ["web-1-a", "web-1-b"], "labels alone do not make a pod the workload's");
-    let first = &close[0];
+    let first = &live[0];
     assert_eq!((first.value.as_deref(), &*first.resource_version), (Some("-9"), "7"));
     assert_eq!(first.record.render().as_deref(), Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-9"}"#));
     let asked = stage.api.asked();
@@ -97,7 +97,7 @@ async fn a_close_look_reads_the_workloads_own_pods_as_they_stand() {
 #[tokio::test]
 async fn pods_that_cannot_be_read_are_said_whose_they_are() {
     let stage = stage(|_| Reply::Status(403, "pods is forbidden")).await;
-    let error = stage.work.look_closer(&key(), &stage.pods_of(), Timestamp::UNIX_EPOCH).await.unwrap_err();
+    let error = stage.work.read_live_pods(&key(), &stage.pods_of(), Timestamp::UNIX_EPOCH).await.unwrap_err();
     assert!(error.to_string().contains("the pods of Deployment shop/web"), "{error}");
 }
 
@@ -112,7 +112,7 @@ async fn what_was_put_back_is_awaited_before_the_workload_is_looked_at_again() {
     let object =
         ObjectRef { namespace: "shop".into(), name: "web".into(), uid: "d".into(), resource_version: "1".into() };
     let back = Action::Surge {
-        governor: Governor::Deployment,
+        scaler_kind: ScalerKind::Deployment,
         object,
         number: Some(3),
         record: None,
@@ -128,7 +128,7 @@ async fn what_was_put_back_is_awaited_before_the_workload_is_looked_at_again() {
             "labels": {"belay.dev/surge": null}}});
     assert_eq!(asked[0].body, expected);
     assert_eq!(asked[0].query["fieldManager"], "flux");
-    let wake = stage.work.look(&key()).await.expect("it is looked at again");
+    let wake = stage.work.reconcile(&key()).await.expect("it is looked at again");
     assert!(wake > now, "what is cached is still as it was before the write");
     assert!(stage.api.asked().is_empty(), "so nothing is decided on it");
 }
@@ -150,15 +150,15 @@ async fn a_minimum_is_put_back_whose_deployment_was_deleted_while_it_was_raised(
             "minReplicas": 4, "maxReplicas": 9},
     });
     let raised = project::autoscaler::horizontal(&serde_json::from_value(raised).unwrap());
-    AutoscalerSink { index: index.clone(), governor: Governor::HorizontalPodAutoscaler }.apply(raised);
+    AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::HorizontalPodAutoscaler }.apply(raised);
     let web = json!({"metadata": {"namespace": "shop", "name": "web", "uid": "d"}});
     IndexSink(index).delete(project::deployment(&serde_json::from_value::<DeploymentSubset>(web).unwrap()));
-    stage.work.look(&key()).await;
+    stage.work.reconcile(&key()).await;
     let asked = stage.api.asked().into_iter().filter(|asked| !asked.what.contains("events")).collect::<Vec<_>>();
     assert_eq!(asked.iter().map(|asked| asked.what.as_str()).collect::<Vec<_>>(), [AUTOSCALER]);
     let expected = json!({"spec": {"minReplicas": 3},
         "metadata": {"uid": "h", "resourceVersion": "7", "annotations": {SURGE_ANNOTATION: null}}});
     assert_eq!(asked[0].body, expected);
-    assert!(stage.work.look(&key()).await.is_some(), "what was written is awaited");
+    assert!(stage.work.reconcile(&key()).await.is_some(), "what was written is awaited");
     assert!(stage.api.asked().iter().all(|asked| asked.what.contains("events")), "and not written again");
 }

@@ -50,7 +50,7 @@ pub(super) struct Cache {
 }
 
 /// What is known of the cluster besides its objects.
-pub(super) struct Besides {
+pub(super) struct ClusterInfo {
     pub(super) about: Read,
     pub(super) types: Vec<InstanceType>,
 }
@@ -101,7 +101,7 @@ impl Cache {
     }
 
     /// What is known besides the objects. `Err` with one line while no plan may be made.
-    pub(super) async fn besides(&self) -> Result<Besides, String> {
+    pub(super) async fn cluster_info(&self) -> Result<ClusterInfo, String> {
         self.refusals()?;
         let Asked { server_version, karpenter } = self.ask().await?;
         let mut header = Header::new(None);
@@ -113,7 +113,7 @@ impl Cache {
         let types = types.and_then(|types| types.map_err(|why| unread(INSTANCE_TYPES, why)).ok());
         let metrics = karpenter.and_then(|metrics| metrics.map_err(|why| unread(karpenter_metrics::KIND, why)).ok());
         header.karpenter_metrics = metrics.flatten();
-        Ok(Besides { about: Read { header: Some(header), ..Read::default() }, types: types.unwrap_or_default() })
+        Ok(ClusterInfo { about: Read { header: Some(header), ..Read::default() }, types: types.unwrap_or_default() })
     }
 
     /// Asks for what no watch tells, unless that was done lately.
@@ -138,7 +138,7 @@ impl Cache {
         };
         let asked = Asked { server_version: version.git_version, karpenter };
         if before.is_some_and(|before| before != asked) {
-            self.objects.touch();
+            self.objects.mark_changed();
         }
         *last = Some((Instant::now(), asked.clone()));
         Ok(asked)
@@ -189,7 +189,7 @@ impl TypesSink {
         let mut found = self.found.lock();
         if *found != types {
             *found = types;
-            self.objects.touch();
+            self.objects.mark_changed();
         }
     }
 }

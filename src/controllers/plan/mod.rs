@@ -48,7 +48,7 @@ const BESIDES: [(&str, &str); 2] = [
 ];
 
 /// The loop.
-pub struct Loop {
+pub struct Controller {
     /// What plans.
     pub planner: Planner,
     /// The pods that keep their nodes.
@@ -66,7 +66,7 @@ pub struct Loop {
 }
 
 /// What comes of planning once.
-struct Made {
+struct PlanOutcome {
     plan: Plan,
     pools: BTreeMap<String, PoolSummary>,
     next_moment: Option<Timestamp>,
@@ -77,14 +77,14 @@ struct Made {
     took: Duration,
 }
 
-impl Made {
+impl PlanOutcome {
     fn is_of_the_same_cluster(&self, later: &Self) -> bool {
         (self.changes, &self.busy_pods) == (later.changes, &later.busy_pods)
             && self.next_moment.is_none_or(|moment| later.plan.planned_for < moment)
     }
 }
 
-impl Loop {
+impl Controller {
     /// Runs until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         let mut leads = self.leadership.changes();
@@ -95,7 +95,7 @@ impl Loop {
             let config = watcher::Config::default().fields(&format!("metadata.name={NAME}"));
             tokio::select! {
                 _ = leads.wait_for(|leads| !*leads) => {}
-                () = watches::run(api, config, |_| Some(()), Gone(Arc::clone(&gone)), health.clone(), stop.clone()) => {}
+                () = watches::run(api, config, |_| Some(()), DeletionSink(Arc::clone(&gone)), health.clone(), stop.clone()) => {}
                 () = self.lead(&gone) => {}
             }
             health.absent();
@@ -106,7 +106,7 @@ impl Loop {
 
     async fn lead(&self, gone: &Notify) {
         let (mut changes, mut options) = (self.planner.changes(), self.config.options());
-        let mut standing: Option<Made> = None;
+        let mut standing: Option<PlanOutcome> = None;
         loop {
             let new = self.make_when_possible(&options, &mut changes).await;
             let (pause, is_cut) = (sleep(self.config.interval), new.plan.next_lane.is_some());
@@ -134,7 +134,7 @@ impl Loop {
             loop {
                 tokio::select! {
                     () = &mut due => break,
-                    () = self.planner.asked_at_once() => break,
+                    () = self.planner.replan_requested() => break,
                     () = gone.notified() => {}
                     () = sleep(RETRY), if !is_published => {}
                 }
@@ -155,7 +155,7 @@ impl Loop {
     }
 
     /// Plans as soon as the cache is current.
-    async fn make_when_possible(&self, options: &PlanOptions, changes: &mut watch::Receiver<u64>) -> Made {
+    async fn make_when_possible(&self, options: &PlanOptions, changes: &mut watch::Receiver<u64>) -> PlanOutcome {
         let (since, mut told) = (Instant::now(), None);
         loop {
             changes.mark_unchanged();
@@ -176,7 +176,7 @@ impl Loop {
         }
     }
 
-    async fn make(&self, options: PlanOptions) -> Result<Made, String> {
+    async fn make(&self, options: PlanOptions) -> Result<PlanOutcome, String> {
         let (busy_pods, changes) = (self.busy_pods.clone(), *self.planner.changes().borrow());
         let job = self.planner.run(
             |_| true,
@@ -184,10 +184,10 @@ impl Loop {
                 let begun = Instant::now();
                 let options = PlanOptions { busy_pods: busy_pods.now(), ..options };
                 let mut plan = plan(cluster, &options, go_on);
-                about.tell_why(&BESIDES, &mut plan.unread);
+                about.add_unread_reasons(&BESIDES, &mut plan.unread);
                 let pools = by_pool(cluster, &options, &plan);
                 let (next_moment, busy_pods) = (next_moment(cluster), options.busy_pods);
-                Made { plan, pools, next_moment, busy_pods, changes, took: begun.elapsed() }
+                PlanOutcome { plan, pools, next_moment, busy_pods, changes, took: begun.elapsed() }
             },
         );
         let Done { result: mut made, is_current } = job.await?;
@@ -197,7 +197,7 @@ impl Loop {
     }
 
     /// False where it has to be tried again.
-    async fn publish(&self, made: &Made, published: &Published) -> bool {
+    async fn publish(&self, made: &PlanOutcome, published: &Published) -> bool {
         let is_written = match self.publisher.publish(published).await {
             Ok(is_written) => is_written,
             Err(error) => {
@@ -227,9 +227,9 @@ async fn until(moment: Option<Timestamp>) {
 }
 
 /// Tells when the object is missing.
-struct Gone(Arc<Notify>);
+struct DeletionSink(Arc<Notify>);
 
-impl Sink<()> for Gone {
+impl Sink<()> for DeletionSink {
     fn replace(&mut self, objects: Vec<()>) {
         if objects.is_empty() {
             self.0.notify_one();

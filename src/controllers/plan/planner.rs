@@ -11,7 +11,7 @@ use belay_simulate::{Builder, Cluster};
 use tokio::sync::{Mutex, Notify, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::cache::{Besides, Cache};
+use super::cache::{Cache, ClusterInfo};
 use crate::cluster::cache::objects::Entry;
 use crate::cluster::clock::Clock;
 use crate::cluster::lease::Leadership;
@@ -74,18 +74,18 @@ impl Planner {
         let turn = Arc::clone(&self.0.turn).lock_owned().await;
         let kept = self.0.cache.load_full().ok_or("another replica leads")?;
         let (cache, cancelled) = (&kept.0, kept.1.child_token());
-        let Besides { about, types } = cache.besides().await?;
+        let ClusterInfo { about, types } = cache.cluster_info().await?;
         let changes = *self.0.changes.borrow();
         let (entries, config) = (cache.objects.all(), self.0.config.clone());
         let (done, result) = oneshot::channel();
         let _cancel_when_dropped = cancelled.clone().drop_guard();
         let work = move || {
             let _turn = turn;
-            give_way();
+            lower_thread_priority();
             let mut builder = Builder::default();
             builder.instance_types(types);
             let result = fill(&mut builder, entries, &about, edit).and_then(|()| {
-                let (options, deadline) = (config.rules(about.inform(&mut builder)), config.deadline);
+                let (options, deadline) = (config.rules(about.configure_builder(&mut builder)), config.deadline);
                 let (cluster, begun) = (builder.finish(Clock::wall(), options), Instant::now());
                 let result = job(&cluster, &about, &mut || !cancelled.is_cancelled() && begun.elapsed() < deadline);
                 if cancelled.is_cancelled() { Err("it was cancelled".to_owned()) } else { Ok(result) }
@@ -127,12 +127,12 @@ impl Planner {
     }
 
     /// Has the next plan made without the usual pause.
-    pub fn plan_at_once(&self) {
+    pub fn request_replan(&self) {
         self.0.at_once.notify_one();
     }
 
-    /// Waits for [`Planner::plan_at_once`].
-    pub(super) async fn asked_at_once(&self) {
+    /// Waits for [`Planner::request_replan`].
+    pub(super) async fn replan_requested(&self) {
         self.0.at_once.notified().await;
     }
 
@@ -149,7 +149,7 @@ impl Planner {
             let failed = tokio::select! {
                 () = stop.cancelled() => None,
                 _ = leads.wait_for(|leads| !*leads) => None,
-                () = look_after(&kept.0) => None,
+                () = poll_unwatched_changes(&kept.0) => None,
                 task = watches.tasks.failed() => Some(task),
             };
             ended.cancel();
@@ -164,7 +164,7 @@ impl Planner {
 }
 
 /// Wakes the loops for what no watch tells of: that the cache is current again, or a kind refused, and new prices.
-async fn look_after(cache: &Cache) {
+async fn poll_unwatched_changes(cache: &Cache) {
     let (mut before, mut asked) = (None, Instant::now());
     loop {
         let now = cache.refusals().ok();
@@ -175,7 +175,7 @@ async fn look_after(cache: &Cache) {
         if asked.elapsed() > super::cache::ASK_AGAIN {
             asked = Instant::now();
             // What is wrong is told by who plans.
-            drop(cache.besides().await);
+            drop(cache.cluster_info().await);
         }
         tokio::time::sleep(LOOK).await;
     }
@@ -183,7 +183,7 @@ async fn look_after(cache: &Cache) {
 
 /// Lets the process' other threads go first where they want the core that this one has. On Linux each thread has a niceness of
 /// its own (`setpriority(2)`).
-fn give_way() {
+fn lower_thread_priority() {
     /// About a tenth of the weight of the others: a plan still ends on a core that is never idle.
     #[cfg(target_os = "linux")]
     const NICENESS: i32 = 10;

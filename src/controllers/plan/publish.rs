@@ -17,7 +17,7 @@ use serde_json::json;
 use super::status;
 use crate::api::ConsolidationPlan;
 use crate::api::consolidation_plan::{NAME, OBJECT, Published, ensure};
-use crate::cluster::apply::{Applier, ApplyError, as_belay, bounded};
+use crate::cluster::apply::{Applier, ApplyError, belay_patch_params, bounded};
 
 /// Letters of an Event's note, of which the API server takes 1,024 bytes.
 const NOTE: usize = 1000;
@@ -44,7 +44,7 @@ impl Publisher {
         let api: Api<ConsolidationPlan> = Api::all(self.client.clone());
         let owner = self.owner().await?;
         let standing = ensure(&self.client, &self.applier).await?;
-        let (uid, params) = (standing.metadata.uid.unwrap_or_default(), as_belay());
+        let (uid, params) = (standing.metadata.uid.unwrap_or_default(), belay_patch_params());
         if let Some(owner) = owner.filter(|it| !standing.metadata.owner_references.iter().flatten().any(|o| o == it)) {
             let patch = Patch::Merge(json!({"metadata": {"uid": uid, "ownerReferences": [owner]}}));
             self.applier.write("ConsolidationPlan", OBJECT.to_owned(), api.patch(NAME, &params, &patch)).await?;
@@ -58,7 +58,7 @@ impl Publisher {
         told.retain(|_, at| at.elapsed() < EVENT_TTL);
         for kept in status::news(&standing.status.plan, plan) {
             told.entry((kept.node_pool.clone(), kept.by.clone())).or_insert_with(|| {
-                self.applier.tell_news(&event(&uid, kept));
+                self.applier.publish_distinct_event(&event(&uid, kept));
                 Instant::now()
             });
         }

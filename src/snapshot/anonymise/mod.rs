@@ -13,7 +13,7 @@ use std::collections::{BTreeSet, HashMap};
 use serde_json::Value;
 
 use self::claims::Claims;
-use super::error::Trouble;
+use super::error::LineError;
 use super::store::{Entry, Store};
 use super::{Cause, Cluster, Header, ReadError};
 
@@ -65,7 +65,7 @@ impl Cluster {
         Ok(self)
     }
 
-    fn rename(&mut self) -> Result<(), Trouble> {
+    fn rename(&mut self) -> Result<(), LineError> {
         let (mut names, mut claims) = (Collected::default(), Claims::default());
         for (kind, json) in self.objects.lines() {
             let mut object = parsed(json)?;
@@ -73,12 +73,12 @@ impl Cluster {
             fields::rename(kind, &mut object, &mut names);
         }
         for configuration in &self.about.configurations {
-            configuration::renamed(configuration, &mut names).map_err(Cause::Wrong)?;
+            configuration::renamed(configuration, &mut names).map_err(Cause::Malformed)?;
         }
 
         let mut names = Numbered::from(names);
         for configuration in &mut self.about.configurations {
-            *configuration = configuration::renamed(configuration, &mut names).map_err(Cause::Wrong)?;
+            *configuration = configuration::renamed(configuration, &mut names).map_err(Cause::Malformed)?;
         }
         let mut renamed = Store::default();
         for (kind, json) in std::mem::take(&mut self.objects).into_lines() {
@@ -102,5 +102,5 @@ impl Cluster {
 }
 
 fn parsed(json: &str) -> Result<Value, Cause> {
-    serde_json::from_str(json).map_err(|error| Cause::Wrong(error.to_string()))
+    serde_json::from_str(json).map_err(|error| Cause::Malformed(error.to_string()))
 }

@@ -20,7 +20,7 @@ const PORT: &str = "http-metrics";
 const USUAL_NAMESPACES: [&str; 2] = ["kube-system", "karpenter"];
 
 /// A firewall between API server and pods drops packets without a word, and a plan does not wait for that.
-const PATIENCE: Duration = Duration::from_secs(10);
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bytes of one answer. There are some lines of half a kilobyte for each pod of the cluster.
 const LONGEST_ANSWER: u64 = 512 << 20;
@@ -49,8 +49,9 @@ pub(crate) async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, 
     let mut samples = Samples::default();
     for (pod, port) in replicas {
         let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
-        let answer = tokio::time::timeout(PATIENCE, read(client, &path, &mut samples)).await;
-        let answer = answer.unwrap_or_else(|_| Err(format!("no whole answer from port {port} within {PATIENCE:?}")));
+        let answer = tokio::time::timeout(SCRAPE_TIMEOUT, read(client, &path, &mut samples)).await;
+        let answer =
+            answer.unwrap_or_else(|_| Err(format!("no whole answer from port {port} within {SCRAPE_TIMEOUT:?}")));
         answer.map_err(|problem| format!("pod {namespace}/{pod}: {problem}"))?;
     }
     samples.0.map(Some).ok_or_else(|| format!("what pods in {namespace} answered: {NONE}"))

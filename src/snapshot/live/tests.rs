@@ -54,7 +54,7 @@ async fn a_cluster_is_read_page_by_page_and_what_may_not_be_read_is_told() {
         ("GET /api/v1/events", _) => Reply::Status(403, "events is forbidden"),
         ("GET /api/v1/namespaces/belay-system/configmaps", _) => Reply::Json(json!({
             "kind": "ConfigMapList", "apiVersion": "v1", "metadata": {}, "items": [{"data": {"config.yaml": "a: b"},
-                "metadata": {"name": "belay", "namespace": "belay-system", "labels": {OURS.0: OURS.1}}}]})),
+                "metadata": {"name": "belay", "namespace": "belay-system", "labels": {PART_OF_LABEL.0: PART_OF_LABEL.1}}}]})),
         _ => empty(),
     })
     .await;

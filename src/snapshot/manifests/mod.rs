@@ -13,10 +13,10 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use belay_simulate::objects::{DaemonSet, Kind, Object, Pod};
 use thiserror::Error;
 
-use self::replicas::Maker;
+use self::replicas::ReplicaBuilder;
 pub(super) use self::workload::{Workload, WorkloadKind};
-use super::error::Trouble;
-use super::gather::Gathering;
+use super::collector::Collector;
+use super::error::LineError;
 use super::{ReadError, Source, limits, read_text, source};
 
 /// The label by which the API server tells a namespace's name to selectors.
@@ -76,7 +76,7 @@ struct NewObject {
 
 /// Manifests make more than is simulated.
 #[derive(Debug, Error)]
-pub enum TooMuch {
+pub enum LimitExceeded {
     /// Too many pods.
     #[error(
         "with {workload} the manifests make {pods} pods, and at most {} are simulated; ask about fewer replicas",
@@ -102,13 +102,13 @@ impl Manifests {
     /// # Errors
     /// Where a source is no text with objects.
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
-        Source::once_stdin(sources)?;
-        let mut gathering = Gathering::of_manifests();
+        Source::ensure_stdin_once(sources)?;
+        let mut gathering = Collector::of_manifests();
         let mut without_pods = Vec::new();
         for source in sources {
             let before = gathering.manifests.len();
             for file in source.files()? {
-                let text = file.open().map_err(Trouble::from);
+                let text = file.open().map_err(LineError::from);
                 let read = text.and_then(|text| read_text(text, file.is_of_folder, &mut gathering));
                 read.map_err(|trouble| trouble.of(&file.name()))?;
             }
@@ -124,8 +124,8 @@ impl Manifests {
     /// # Errors
     /// Where it holds no objects.
     pub fn of_text(name: &str, text: impl std::io::Read) -> Result<Self, ReadError> {
-        let mut gathering = Gathering::of_manifests();
-        let read = source::unpacked(text).map_err(Trouble::from);
+        let mut gathering = Collector::of_manifests();
+        let read = source::unpacked(text).map_err(LineError::from);
         read.and_then(|text| read_text(text, false, &mut gathering)).map_err(|trouble| trouble.of(name))?;
         Ok(Self { all: gathering.manifests, without_pods: Vec::new() })
     }
@@ -134,7 +134,7 @@ impl Manifests {
     ///
     /// # Errors
     /// Where that is too much.
-    pub fn apply(self, namespace: &str) -> Result<Applied, TooMuch> {
+    pub fn apply(self, namespace: &str) -> Result<Applied, LimitExceeded> {
         let mut applied = Applied::default();
         let mut workloads: Vec<Workload> = Vec::new();
         let mut places = HashMap::new();
@@ -219,7 +219,7 @@ impl Applied {
         &mut self,
         workloads: &[Workload],
         places: &HashMap<(WorkloadKind, String, String), usize>,
-    ) -> Result<(), TooMuch> {
+    ) -> Result<(), LimitExceeded> {
         let has_own_name = |workload: &Workload| workload.kind == WorkloadKind::Pod && !workload.is_generated;
         let of_pods = workloads.iter().filter(|one| has_own_name(one));
         let taken: HashSet<(&str, &str)> = of_pods.map(|pod| (&*pod.namespace, &*pod.name)).collect();
@@ -238,13 +238,13 @@ impl Applied {
                 self.remarks.push(format!("{called} makes no pod: {}", why_none(workload)));
                 continue;
             };
-            let maker = Maker::new(workload, template, place);
+            let maker = ReplicaBuilder::new(workload, template, place);
             (pods, bytes) = (pods + replicas, bytes + replicas * maker.size);
             if pods > limits::REPLICAS {
-                return Err(TooMuch::Pods { workload: called, pods });
+                return Err(LimitExceeded::Pods { workload: called, pods });
             }
             if bytes > limits::OF_REPLICAS {
-                return Err(TooMuch::Bytes(called));
+                return Err(LimitExceeded::Bytes(called));
             }
             let count = counts.entry((namespace, name)).or_default();
             let mut next_name = || loop {

@@ -8,7 +8,7 @@ use belay_simulate::objects::{Claimed, Meta, PersistentVolumeClaim, Pod, Volume}
 use super::workload::{Template, Workload, WorkloadKind};
 
 /// A workload that has a template.
-pub(super) struct Maker<'a> {
+pub(super) struct ReplicaBuilder<'a> {
     workload: &'a Workload,
     template: &'a Template,
     /// Stands for what controllers tell a revision or a Job by. No pod that runs has it: spread constraints with
@@ -18,7 +18,7 @@ pub(super) struct Maker<'a> {
     pub(super) size: u64,
 }
 
-impl<'a> Maker<'a> {
+impl<'a> ReplicaBuilder<'a> {
     /// Of the workload that has this place among the manifests.
     pub(super) fn new(workload: &'a Workload, template: &'a Template, place: usize) -> Self {
         let all = (&template.labels, &template.spec, &template.ephemeral, &workload.volume_claim_templates);

@@ -7,7 +7,7 @@ use belay_simulate::objects::{Annotations, PersistentVolumeClaim, PersistentVolu
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::snapshot::decode::{Syntax, Wrong, read};
+use crate::snapshot::decode::{Malformed, Syntax, read};
 
 /// A kind of objects that are pods, or make some number of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -136,7 +136,7 @@ struct Ephemeral {
 /// The `spec` that says how many pods there are, if the kind has one, and the pods' template.
 type Parts<P> = (Option<Spec<P>>, Option<Written<P>>);
 
-fn parts<P: DeserializeOwned>(kind: WorkloadKind, text: &str, syntax: Syntax) -> Result<Parts<P>, Wrong> {
+fn parts<P: DeserializeOwned>(kind: WorkloadKind, text: &str, syntax: Syntax) -> Result<Parts<P>, Malformed> {
     if kind == WorkloadKind::Pod {
         return Ok((None, Some(read(text, syntax, PhantomData)?)));
     }
@@ -150,13 +150,13 @@ fn parts<P: DeserializeOwned>(kind: WorkloadKind, text: &str, syntax: Syntax) ->
 
 impl Workload {
     /// Reads an object of this kind.
-    pub(in crate::snapshot) fn read(kind: WorkloadKind, text: &str, syntax: Syntax) -> Result<Self, Wrong> {
+    pub(in crate::snapshot) fn read(kind: WorkloadKind, text: &str, syntax: Syntax) -> Result<Self, Malformed> {
         let meta = read(text, syntax, PhantomData::<Written<serde::de::IgnoredAny>>)?.metadata.unwrap_or_default();
         let name = meta.name.filter(|name| !name.is_empty());
         let is_generated = name.is_none();
         let name = name.or_else(|| Some(meta.generate_name?.trim_end_matches('-').to_owned()));
         let Some(name) = name.filter(|name| !name.is_empty()) else {
-            return Err(Wrong { line: 1, message: format!("this {kind:?} has neither name nor generateName") });
+            return Err(Malformed { line: 1, message: format!("this {kind:?} has neither name nor generateName") });
         };
         let (spec, template) = parts::<PodSpec>(kind, text, syntax)?;
         let volumes = parts::<Volumes>(kind, text, syntax)?.1.and_then(|template| template.spec?.volumes);

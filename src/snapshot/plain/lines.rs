@@ -2,7 +2,7 @@
 
 use memchr::memchr;
 
-use super::Unusual;
+use super::NeedsFullParser;
 
 /// A line without its indentation and what is blank at its end.
 #[derive(Clone, Copy, Debug)]
@@ -25,14 +25,14 @@ impl<'de> Lines<'de> {
     }
 
     /// Takes the next line that says something.
-    pub(super) fn next(&mut self) -> Result<(), Unusual> {
+    pub(super) fn next(&mut self) -> Result<(), NeedsFullParser> {
         self.line = None;
         while !self.rest.is_empty() {
             let (line, indent) = self.raw();
             let text = line.get(indent..).unwrap_or_default().trim_ascii_end();
             match text.as_bytes().first() {
                 None | Some(b'#') => {}
-                Some(_) if memchr(b'\t', text.as_bytes()).is_some() => return Err(Unusual),
+                Some(_) if memchr(b'\t', text.as_bytes()).is_some() => return Err(NeedsFullParser),
                 Some(_) => {
                     self.line = Some(Line { indent, text });
                     break;

@@ -2,7 +2,7 @@
 //!
 //! What `kubectl get -o yaml` prints has one entry a line, indented by spaces, with plain, quoted and literal values. That
 //! is most of what is read, and a parser of all YAML takes many times as long for it. So this one reads that much, and
-//! refuses all else as [`Unusual`]: never is a text read here that means something else to a whole parser (see the tests).
+//! refuses all else as [`NeedsFullParser`]: never is a text read here that means something else to a whole parser (see the tests).
 //! What is passed over is looked at only as far as is needed to find its end.
 
 mod lines;
@@ -23,30 +23,30 @@ use self::scalar::{Scalar, entry, is_item};
 
 /// The text is not as programs write it, or not what is asked for: a whole parser says which.
 #[derive(Debug)]
-pub(super) struct Unusual;
+pub(super) struct NeedsFullParser;
 
-impl fmt::Display for Unusual {
+impl fmt::Display for NeedsFullParser {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("this is not written as programs write YAML")
     }
 }
 
-impl std::error::Error for Unusual {}
+impl std::error::Error for NeedsFullParser {}
 
-impl de::Error for Unusual {
+impl de::Error for NeedsFullParser {
     fn custom<T: fmt::Display>(_: T) -> Self {
         Self
     }
 }
 
 /// Reads a text that is one map or list.
-pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Unusual> {
+pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, NeedsFullParser> {
     if has_lone_return(text.as_bytes()) {
-        return Err(Unusual);
+        return Err(NeedsFullParser);
     }
     let mut lines = Lines::new(text);
     let value = seed.deserialize(Node { lines: &mut lines, floor: 0, place: Place::Below { is_value: false } })?;
-    if lines.line.is_some() { Err(Unusual) } else { Ok(value) }
+    if lines.line.is_some() { Err(NeedsFullParser) } else { Ok(value) }
 }
 
 /// To YAML a carriage return ends a line by itself, too.
@@ -82,7 +82,7 @@ enum Shape<'de> {
 
 impl<'de> Node<'_, 'de> {
     /// What it is. Its first line is at hand then, or the one behind a value of one line.
-    fn shape(&mut self) -> Result<Shape<'de>, Unusual> {
+    fn shape(&mut self) -> Result<Shape<'de>, NeedsFullParser> {
         if let Place::Behind(text) = self.place {
             let scalar = match text {
                 "|" | "|-" | "|+" => Scalar::literal(text, self.lines.literal(self.floor)),
@@ -90,7 +90,7 @@ impl<'de> Node<'_, 'de> {
             };
             self.lines.next()?;
             // Else the value goes on there.
-            return if self.at_hand().is_some() { Err(Unusual) } else { Ok(Shape::Scalar(scalar)) };
+            return if self.at_hand().is_some() { Err(NeedsFullParser) } else { Ok(Shape::Scalar(scalar)) };
         }
         if let Place::Below { is_value } = self.place {
             self.lines.next()?;
@@ -102,7 +102,7 @@ impl<'de> Node<'_, 'de> {
                 _ => {}
             }
         }
-        let Line { indent, text } = self.at_hand().ok_or(Unusual)?;
+        let Line { indent, text } = self.at_hand().ok_or(NeedsFullParser)?;
         Ok(if is_item(text) { Shape::List { indent } } else { Shape::Map { indent } })
     }
 
@@ -111,28 +111,32 @@ impl<'de> Node<'_, 'de> {
         self.lines.line.filter(|line| line.indent >= self.floor)
     }
 
-    fn scalar(mut self) -> Result<Scalar<'de>, Unusual> {
+    fn scalar(mut self) -> Result<Scalar<'de>, NeedsFullParser> {
         match self.shape()? {
             Shape::Scalar(scalar) => Ok(scalar),
-            _ => Err(Unusual),
+            _ => Err(NeedsFullParser),
         }
     }
 
     /// Passes over it.
-    fn skip(self) -> Result<(), Unusual> {
+    fn skip(self) -> Result<(), NeedsFullParser> {
         let is_list = matches!(self.place, Place::Below { is_value: true });
         if matches!(self.place, Place::Here) && self.at_hand().is_none_or(|line| is_item(line.text)) {
-            return Err(Unusual);
+            return Err(NeedsFullParser);
         }
         if let Place::Behind(text) = self.place {
             match text.as_bytes() {
                 [quote @ (b'"' | b'\''), ..] if Scalar::of(text).is_err() => {
                     // It goes on below, up to another quote.
                     let last = self.lines.skip(self.floor, false);
-                    return if last.as_bytes().last() == Some(quote) { self.lines.next() } else { Err(Unusual) };
+                    return if last.as_bytes().last() == Some(quote) {
+                        self.lines.next()
+                    } else {
+                        Err(NeedsFullParser)
+                    };
                 }
                 b"{}" | b"[]" => {}
-                [b'{' | b'[' | b'&' | b'*' | b'!' | b'#', ..] => return Err(Unusual),
+                [b'{' | b'[' | b'&' | b'*' | b'!' | b'#', ..] => return Err(NeedsFullParser),
                 _ => {}
             }
         }
@@ -143,16 +147,16 @@ impl<'de> Node<'_, 'de> {
 
 macro_rules! numbers {
     ($($method:ident)*) => {
-        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unusual> {
+        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NeedsFullParser> {
             visitor.visit_i64(self.scalar()?.integer()?)
         })*
     };
 }
 
 impl<'de> Deserializer<'de> for Node<'_, 'de> {
-    type Error = Unusual;
+    type Error = NeedsFullParser;
 
-    fn deserialize_any<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Unusual> {
+    fn deserialize_any<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, NeedsFullParser> {
         match self.shape()? {
             Shape::Scalar(scalar) => scalar.visit(visitor),
             Shape::Map { indent } => visitor.visit_map(Entries { lines: self.lines, indent, value: "" }),
@@ -160,7 +164,7 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
         }
     }
 
-    fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Unusual> {
+    fn deserialize_option<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, NeedsFullParser> {
         match self.place {
             Place::Behind("null" | "~") => {
                 self.scalar()?;
@@ -177,29 +181,33 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
         }
     }
 
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unusual> {
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NeedsFullParser> {
         self.scalar()?.visit_text(visitor)
     }
 
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unusual> {
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NeedsFullParser> {
         self.scalar()?.visit_text(visitor)
     }
 
-    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unusual> {
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NeedsFullParser> {
         match self.scalar()? {
             Scalar::Plain("true") => visitor.visit_bool(true),
             Scalar::Plain("false") => visitor.visit_bool(false),
-            _ => Err(Unusual),
+            _ => Err(NeedsFullParser),
         }
     }
 
     numbers! { deserialize_i32 deserialize_i64 deserialize_u32 deserialize_u64 }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Unusual> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, NeedsFullParser> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unusual> {
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NeedsFullParser> {
         self.skip()?;
         visitor.visit_unit()
     }
@@ -218,19 +226,19 @@ struct Entries<'a, 'de> {
 }
 
 impl<'de> MapAccess<'de> for Entries<'_, 'de> {
-    type Error = Unusual;
+    type Error = NeedsFullParser;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Unusual> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, NeedsFullParser> {
         let Some(line) = self.lines.line.filter(|line| line.indent >= self.indent) else { return Ok(None) };
         if line.indent > self.indent {
-            return Err(Unusual);
+            return Err(NeedsFullParser);
         }
-        let (key, value) = entry(line.text)?.ok_or(Unusual)?;
+        let (key, value) = entry(line.text)?.ok_or(NeedsFullParser)?;
         self.value = value;
         seed.deserialize(BorrowedStrDeserializer::new(key)).map(Some)
     }
 
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Unusual> {
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, NeedsFullParser> {
         let place = if self.value.is_empty() { Place::Below { is_value: true } } else { Place::Behind(self.value) };
         seed.deserialize(Node { lines: self.lines, floor: self.indent + 1, place })
     }
@@ -243,15 +251,15 @@ struct Items<'a, 'de> {
 }
 
 impl<'de> SeqAccess<'de> for Items<'_, 'de> {
-    type Error = Unusual;
+    type Error = NeedsFullParser;
 
-    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Unusual> {
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, NeedsFullParser> {
         let line = self.lines.line.filter(|line| line.indent >= self.indent);
         let Some(Line { indent, text }) = line.filter(|line| line.indent > self.indent || is_item(line.text)) else {
             return Ok(None);
         };
         if indent > self.indent {
-            return Err(Unusual);
+            return Err(NeedsFullParser);
         }
         let behind = text.get(1..).unwrap_or_default().trim_start_matches(' ');
         let place = if behind.is_empty() {

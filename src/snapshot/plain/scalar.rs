@@ -6,7 +6,7 @@ use memchr::memchr;
 use serde::de::Visitor;
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 
-use super::Unusual;
+use super::NeedsFullParser;
 
 /// A value without lines of its own.
 #[derive(Debug)]
@@ -29,19 +29,19 @@ pub(super) fn is_item(text: &str) -> bool {
 }
 
 /// The key and what stands behind it; nothing where the text is no entry of a map.
-pub(super) fn entry(text: &str) -> Result<Option<(&str, &str)>, Unusual> {
+pub(super) fn entry(text: &str) -> Result<Option<(&str, &str)>, NeedsFullParser> {
     let (key, behind) = match text.as_bytes() {
         [quote @ (b'"' | b'\''), ..] => {
-            let (key, behind) = quoted(text, *quote).ok_or(Unusual)?;
+            let (key, behind) = quoted(text, *quote).ok_or(NeedsFullParser)?;
             let Some(behind) = behind.strip_prefix(':') else { return Ok(None) };
             match key {
                 Cow::Borrowed(key) => (key, behind),
-                Cow::Owned(_) => return Err(Unusual),
+                Cow::Owned(_) => return Err(NeedsFullParser),
             }
         }
         [b'{' | b'[', ..] => return Ok(None),
         [b'?' | b'&' | b'*' | b'!' | b'|' | b'>' | b'%' | b'@' | b'`' | b'}' | b']' | b',' | b'#' | b'<', ..] => {
-            return Err(Unusual);
+            return Err(NeedsFullParser);
         }
         bytes => {
             let mut colon = 0;
@@ -55,14 +55,14 @@ pub(super) fn entry(text: &str) -> Result<Option<(&str, &str)>, Unusual> {
             }
             let (key, behind) = text.split_at(colon);
             if key.ends_with(' ') || has_comment(key) || is_null(key) {
-                return Err(Unusual);
+                return Err(NeedsFullParser);
             }
             (key, behind.get(1..).unwrap_or_default())
         }
     };
     let value = behind.trim_start_matches(' ');
     if key.is_empty() || (value.len() == behind.len() && !value.is_empty()) {
-        return Err(Unusual);
+        return Err(NeedsFullParser);
     }
     Ok(Some((key, value)))
 }
@@ -117,21 +117,21 @@ fn quoted(text: &str, quote: u8) -> Option<(Cow<'_, str>, &str)> {
 
 impl<'de> Scalar<'de> {
     /// What stands behind a key or a dash.
-    pub(super) fn of(text: &'de str) -> Result<Self, Unusual> {
+    pub(super) fn of(text: &'de str) -> Result<Self, NeedsFullParser> {
         match text.as_bytes() {
             b"{}" => Ok(Self::NoEntry),
             b"[]" => Ok(Self::NoItem),
             [quote @ (b'"' | b'\''), ..] => match quoted(text, *quote) {
                 Some((text, "")) => Ok(Self::Text(text)),
-                _ => Err(Unusual),
+                _ => Err(NeedsFullParser),
             },
             [
                 b'?' | b'&' | b'*' | b'!' | b'|' | b'>' | b'%' | b'@' | b'`' | b'{' | b'}' | b'[' | b']' | b',' | b'#'
                 | b':',
                 ..,
-            ] => Err(Unusual),
+            ] => Err(NeedsFullParser),
             _ if is_null(text) => Ok(Self::Null),
-            _ if super::is_item(text) || entry(text)?.is_some() || has_comment(text) => Err(Unusual),
+            _ if super::is_item(text) || entry(text)?.is_some() || has_comment(text) => Err(NeedsFullParser),
             _ => Ok(Self::Plain(text)),
         }
     }
@@ -148,28 +148,30 @@ impl<'de> Scalar<'de> {
     }
 
     /// A whole number.
-    pub(super) fn integer(&self) -> Result<i64, Unusual> {
-        let Self::Plain(text) = self else { return Err(Unusual) };
+    pub(super) fn integer(&self) -> Result<i64, NeedsFullParser> {
+        let Self::Plain(text) = self else { return Err(NeedsFullParser) };
         let digits = text.strip_prefix('-').unwrap_or(text);
         let is_simple = digits.bytes().all(|byte| byte.is_ascii_digit()) && (digits == "0" || !digits.starts_with('0'));
-        if is_simple { text.parse().map_err(|_| Unusual) } else { Err(Unusual) }
+        if is_simple { text.parse().map_err(|_| NeedsFullParser) } else { Err(NeedsFullParser) }
     }
 
     /// Gives it as text, which a number is where text is asked for.
-    pub(super) fn visit_text<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unusual> {
+    pub(super) fn visit_text<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NeedsFullParser> {
         match self {
             Self::Plain(text) | Self::Text(Cow::Borrowed(text)) => visitor.visit_borrowed_str(text),
             Self::Text(Cow::Owned(text)) => visitor.visit_string(text),
-            Self::Null | Self::NoEntry | Self::NoItem => Err(Unusual),
+            Self::Null | Self::NoEntry | Self::NoItem => Err(NeedsFullParser),
         }
     }
 
     /// Gives it as what it looks like.
-    pub(super) fn visit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Unusual> {
+    pub(super) fn visit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NeedsFullParser> {
         match &self {
             Self::Null => visitor.visit_unit(),
-            Self::NoEntry => visitor.visit_map(MapDeserializer::<_, Unusual>::new(std::iter::empty::<(&str, &str)>())),
-            Self::NoItem => visitor.visit_seq(SeqDeserializer::<_, Unusual>::new(std::iter::empty::<&str>())),
+            Self::NoEntry => {
+                visitor.visit_map(MapDeserializer::<_, NeedsFullParser>::new(std::iter::empty::<(&str, &str)>()))
+            }
+            Self::NoItem => visitor.visit_seq(SeqDeserializer::<_, NeedsFullParser>::new(std::iter::empty::<&str>())),
             Self::Text(_) => self.visit_text(visitor),
             Self::Plain(text) if is_surely_text(text) => self.visit_text(visitor),
             Self::Plain(_) => visitor.visit_i64(self.integer()?),

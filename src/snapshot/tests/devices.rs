@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use belay_simulate::fit::{Question, fit};
+use belay_simulate::fit::{FitQuery, fit};
 use belay_simulate::plan::{PlanOptions, plan};
 use belay_simulate::template::templates;
 use belay_simulate::{Builder, Options};
@@ -23,7 +23,7 @@ fn answers(snapshot: &str) -> Value {
     };
     let (now, options) = (Timestamp::from_second(1_800_000_000).unwrap(), Options::default);
     json!({
-        "fit": fit(builder(), now, options(), Question::default()).unwrap(),
+        "fit": fit(builder(), now, options(), FitQuery::default()).unwrap(),
         "template": templates(builder(), now, options(), &[]).unwrap(),
         "plan": plan(&builder().finish(now, options()), &PlanOptions::default(), &mut || true),
     })

@@ -165,7 +165,7 @@ fn what_was_appended_to_a_file_without_a_mark_is_read_too() {
 #[test]
 fn an_object_that_ends_in_the_middle_of_a_line_is_doubted() {
     let (_, about) = read_bytes("x", b"apiVersion: v1\nkind: Node\nmetadata:\n  name: ip-10").unwrap();
-    assert!(about.doubts().any(|doubt| doubt.contains("may have been cut off")), "{about:?}");
+    assert!(about.warnings().any(|doubt| doubt.contains("may have been cut off")), "{about:?}");
 }
 
 #[test]

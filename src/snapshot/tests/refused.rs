@@ -164,8 +164,8 @@ fn an_empty_file_of_a_folder_is_told_and_standard_input_is_read_once() {
     let file = folder.write("a.yaml", "");
     folder.write("b.yaml", "apiVersion: v1\nkind: Node\nmetadata: {name: a}\n");
     let read = Cluster::read(&[Source::Path(file.parent().unwrap().to_owned())]).unwrap();
-    let doubts: Vec<String> = read.about.doubts().collect();
-    assert!(doubts.len() == 1 && doubts[0].contains("a.yaml is empty"), "{doubts:?}");
+    let warnings: Vec<String> = read.about.warnings().collect();
+    assert!(warnings.len() == 1 && warnings[0].contains("a.yaml is empty"), "{warnings:?}");
     let twice = Cluster::read(&[Source::Stdin, Source::Stdin]).unwrap_err().to_string();
     assert!(twice.contains("standard input") && twice.contains("give `-` once"), "{twice}");
 }

@@ -52,18 +52,18 @@ fn queue() -> (Recorder, mpsc::Receiver<Entry>) {
 
 #[test]
 fn a_request_is_noted_where_the_last_that_is_known_is_a_minute_old() {
-    use HoldTrigger::{Doom, Eviction};
+    use HoldTrigger::{Eviction, NodeRemoval};
     let table = [
         ("the record itself tells of the first", Eviction, None, 59, false),
         ("a minute later it does not", Eviction, None, 60, true),
         ("another replica noted it meanwhile", Eviction, Some(50), 60, false),
         ("and has not since", Eviction, Some(50), 110, true),
-        ("nobody asked before", Doom, None, 1, true),
-        ("somebody did", Doom, Some(1), 60, false),
+        ("nobody asked before", NodeRemoval, None, 1, true),
+        ("somebody did", NodeRemoval, Some(1), 60, false),
     ];
     for (name, trigger, last, at, noted) in table {
         let (recorder, mut entries) = queue();
-        recorder.asked_again(&hold(trigger, last), after(at));
+        recorder.record_retry(&hold(trigger, last), after(at));
         let expected = What::Asked { name: "web-1-u".into(), uid: "e".into(), at: after(at).wall };
         let expected = noted.then(|| Entry { namespace: "shop".into(), what: expected });
         assert_eq!(entries.try_recv().ok(), expected, "{name}");
@@ -74,17 +74,17 @@ fn a_request_is_noted_where_the_last_that_is_known_is_a_minute_old() {
 fn a_replica_notes_a_hold_once_a_minute_however_late_it_sees_what_was_written() {
     let (recorder, mut entries) = queue();
     let (one, other) =
-        (hold(HoldTrigger::Eviction, None), HoldView { uid: "f".into(), ..hold(HoldTrigger::Doom, None) });
+        (hold(HoldTrigger::Eviction, None), HoldView { uid: "f".into(), ..hold(HoldTrigger::NodeRemoval, None) });
     let mut noted = Vec::new();
     for second in 0..200 {
-        recorder.asked_again(&one, after(second));
+        recorder.record_retry(&one, after(second));
         while let Ok(entry) = entries.try_recv() {
             recorder.waiting.lock().remove(&entry.key());
             noted.push(second);
         }
     }
     assert_eq!(noted, [60, 120, 180]);
-    recorder.asked_again(&other, after(200));
+    recorder.record_retry(&other, after(200));
     assert!(entries.try_recv().is_ok(), "another hold is another's matter");
 }
 

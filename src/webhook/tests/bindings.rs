@@ -96,7 +96,7 @@ fn cluster(options: belay_decide::cost::Options) -> Cluster {
                 "spec": {"topologySpreadConstraints": constraints}}}});
         cluster.put_set(project::cost::set(&serde_json::from_value(raw).unwrap()));
     }
-    cluster.look(now);
+    cluster.reconcile(now);
     cluster
 }
 

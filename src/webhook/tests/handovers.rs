@@ -88,7 +88,7 @@ async fn the_last_request_of_a_drain_is_noted_when_its_turn_has_come() {
     for (seconds, noted) in [(5, false), (60, true)] {
         let uptime = std::time::Duration::from_secs(seconds);
         let later = belay_decide::drain::Moment { wall: now.wall + uptime, uptime };
-        webhook.handlers.recorder.catch_up(&webhook.handlers.index, later);
+        webhook.handlers.recorder.flush_retries(&webhook.handlers.index, later);
         assert_eq!(is_noted(&mut webhook), noted, "after {seconds} s");
     }
 }

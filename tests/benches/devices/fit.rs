@@ -1,6 +1,6 @@
 //! How long `fit` takes for 10,000 pending pods on 5,000 nodes with 40,000 GPUs.
 
-use belay_simulate::fit::{Question, fit};
+use belay_simulate::fit::{FitQuery, fit};
 use belay_simulate::objects::Kind;
 use belay_simulate::{Builder, Options};
 use serde::de::DeserializeSeed as _;
@@ -95,7 +95,7 @@ pub(crate) fn measure(table: &mut Table) {
     for workloads in [200, PENDING] {
         let (builder, began) = (cluster(workloads), processor_time());
         let report =
-            fit(builder, jiff::Timestamp::UNIX_EPOCH, Options::default(), Question::default()).expect("an answer");
+            fit(builder, jiff::Timestamp::UNIX_EPOCH, Options::default(), FitQuery::default()).expect("an answer");
         let took = processor_time() - began;
         let fresh: usize = report.fresh_nodes.iter().map(|nodes| nodes.count).sum();
         let unfit = report.pods.iter().filter(|pod| !pod.fits).count();

@@ -180,6 +180,7 @@ async fn without_a_fallback_trouble_is_answered_plainly() {
     for (path, status) in [("/panic", StatusCode::INTERNAL_SERVER_ERROR), ("/hang", StatusCode::SERVICE_UNAVAILABLE)] {
         assert_eq!(client.post(path, "").await.unwrap().status, status);
     }
-    let names = [Trouble::Overloaded, Trouble::Panicked, Trouble::TimedOut].map(Trouble::name);
+    let names =
+        [UnservedReason::Overloaded, UnservedReason::Panicked, UnservedReason::TimedOut].map(UnservedReason::name);
     assert_eq!(names, ["Overloaded", "Panicked", "TimedOut"]);
 }

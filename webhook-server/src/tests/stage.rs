@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use webhook_certs::resolver::provider;
 use webhook_certs::{CaSecret, CertResolver, Jitter, Leaf, LeafRequest, Step};
 
-use webhook_server::{Drained, Options, Server, Telemetry, Trouble, Unserved};
+use webhook_server::{Drained, Options, Server, Telemetry, UnservedReason, Unserved};
 
 const NAME: &str = "webhook.example.svc";
 
@@ -233,7 +233,7 @@ fn sizes() -> Router {
 fn stand_in(unserved: Unserved<'_>) -> axum::response::Response {
     let body = String::from_utf8_lossy(unserved.body);
     let kind = unserved.content_type.map(|kind| kind.to_str().unwrap()).unwrap_or_default();
-    format!("{} {} {kind} {body}", unserved.trouble.name(), unserved.uri.path()).into_response()
+    format!("{} {} {kind} {body}", unserved.reason.name(), unserved.uri.path()).into_response()
 }
 
 /// Waits until `check` holds.

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::World;
 use super::controller::Fate;
-use crate::busy::hints::{self, BUSY_SINCE, Told, desired};
+use crate::busy::hints::{self, BUSY_SINCE, HintState, desired};
 use crate::busy::{BusyPod, State};
 use crate::ownership::{Holder, Key, MANAGED_ANNOTATION, Record, holder};
 use crate::testing::after;
@@ -170,18 +170,18 @@ impl World {
         let noted: Option<Timestamp> =
             recorded.written(&key).filter(|_| of(&key) == Holder::Belay).and_then(|since| since.parse().ok());
         let limit = jiff::SignedDuration::from_secs(self.config.max_busy);
-        let possible: Vec<Told> = match (self.truth(), noted) {
-            (State::Busy, Some(since)) if now >= since + limit => vec![Told::Overdue(since)],
-            (State::Busy, Some(since)) => vec![Told::Busy(since)],
+        let possible: Vec<HintState> = match (self.truth(), noted) {
+            (State::Busy, Some(since)) if now >= since + limit => vec![HintState::Overdue(since)],
+            (State::Busy, Some(since)) => vec![HintState::Busy(since)],
             // Since when is known to the process alone; a minute ago for the second step, or long ago.
             (State::Busy, None) => {
                 assert_eq!(of(&key), Holder::Other, "a busy pod says since when");
                 let minute = now - jiff::SignedDuration::from_secs(60);
-                vec![Told::Busy(now), Told::Busy(minute), Told::Overdue(now)]
+                vec![HintState::Busy(now), HintState::Busy(minute), HintState::Overdue(now)]
             }
-            _ => vec![Told::Free],
+            _ => vec![HintState::Free],
         };
-        let is_true = |told: &Told| {
+        let is_true = |told: &HintState| {
             let (values, _) = desired(&self.rules[self.rule].spec.hints, *told, now);
             let ours = values.iter().filter(|(key, _)| of(key) != Holder::Other);
             ours.clone().all(|(key, value)| present(pod, key) == value.as_deref())
@@ -192,7 +192,7 @@ impl World {
         }
 
         // For any process, as long as nothing comes by itself.
-        let moments = if matches!(possible[..], [Told::Busy(_)]) { [0, 1] } else { [0, 100] };
+        let moments = if matches!(possible[..], [HintState::Busy(_)]) { [0, 1] } else { [0, 100] };
         for (index, moment) in moments.into_iter().enumerate() {
             self.time += moment;
             if index == 1 && noted.is_some() {

@@ -25,7 +25,7 @@ use self::laws::Laws;
 use self::replicas::Replica;
 use super::create::first_hints;
 use super::testing::{all_hints, bump, worker, worker_rule};
-use super::{AutoscalerHint, BusyPod, Found, HintSwitches, Owner, Rule, RuleSpec, Seen};
+use super::{AutoscalerHint, BusyPod, HintSwitches, Owner, OwnerLookup, Rule, RuleSpec, StateInputs};
 use crate::ownership::Key;
 use crate::testing::after;
 use crate::view::PodPhase;
@@ -72,10 +72,10 @@ impl Cache {
 }
 
 impl Moment {
-    fn seen(&self) -> Seen<'_> {
-        Seen {
+    fn seen(&self) -> StateInputs<'_> {
+        StateInputs {
             pod: &self.pod,
-            owner: self.owner.as_deref().map_or(Found::Missing, Found::Owner),
+            owner: self.owner.as_deref().map_or(OwnerLookup::Missing, OwnerLookup::Owner),
             linked: self.linked.iter().collect(),
         }
     }
@@ -179,8 +179,8 @@ impl World {
             managed: None,
             ..worker()
         };
-        let found = owner.as_deref().map_or(Found::Missing, Found::Owner);
-        let seen = Seen { pod: &pod, owner: found, linked: Vec::new() };
+        let found = owner.as_deref().map_or(OwnerLookup::Missing, OwnerLookup::Owner);
+        let seen = StateInputs { pod: &pod, owner: found, linked: Vec::new() };
         let adds = first_hints(&self.rules[self.rule], &seen, after(self.time));
         super::testing::patch_new(&mut pod, adds);
         pod.uid = format!("pod-{}", self.counter).into();

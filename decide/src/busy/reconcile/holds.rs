@@ -8,9 +8,9 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{FORGOTTEN_AFTER, Input, Memory, NodeDrain, Plan, event};
 use crate::action::Action;
-use crate::busy::patience::impatience;
+use crate::busy::evictor_timeout::evictor_timeout_warning;
 use crate::busy::rule::{OnBusy, OnIdle, Rule, State};
-use crate::busy::state::{Found, Seen, Verdict, later};
+use crate::busy::state::{OwnerLookup, StateInputs, Verdict, later};
 use crate::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
 use crate::view::{GroupKind, ObjectRef};
 
@@ -19,19 +19,19 @@ use crate::view::{GroupKind, ObjectRef};
 const UNGOVERNED_FOR: SignedDuration = SignedDuration::from_mins(5);
 
 /// What the controller sees of the pod and remembers.
-type Look<'a> = (&'a Rule, &'a Seen<'a>, &'a Verdict, &'a Memory);
+type Observed<'a> = (&'a Rule, &'a StateInputs<'a>, &'a Verdict, &'a Memory);
 
-pub(super) fn look(input: &Input<'_>, look: Option<Look<'_>>, plan: &mut Plan) {
+pub(super) fn reconcile(input: &Input<'_>, observed: Option<Observed<'_>>, plan: &mut Plan) {
     let mut holds = input.holds.clone();
     holds.sort_by(|a, b| (a.spec.requested_at, &a.name).cmp(&(b.spec.requested_at, &b.name)));
     for hold in holds {
-        let look = look.filter(|(_, seen, ..)| *seen.pod.uid == *hold.spec.victim_uid);
-        let sequence = match (hold.status.phase, look) {
+        let observed = observed.filter(|(_, seen, ..)| *seen.pod.uid == *hold.spec.victim_uid);
+        let sequence = match (hold.status.phase, observed) {
             (Phase::Completed, None) => completed(input, hold, plan),
-            (_, None) => went(input, hold, plan),
+            (_, None) => victim_gone(input, hold, plan),
             // Completed, it is of a pod that no rule governed for a while.
-            (Phase::Released | Phase::Completed, Some(look)) => forgotten(input, hold, look, plan),
-            (Phase::Pending | Phase::Active, Some(look)) => open(input, hold, look, plan),
+            (Phase::Released | Phase::Completed, Some(observed)) => forgotten(input, hold, observed, plan),
+            (Phase::Pending | Phase::Active, Some(observed)) => open(input, hold, observed, plan),
         };
         if !sequence.is_empty() {
             plan.sequences.push(sequence);
@@ -40,7 +40,7 @@ pub(super) fn look(input: &Input<'_>, look: Option<Look<'_>>, plan: &mut Plan) {
 }
 
 /// The victim is gone, or no rule governs it any more.
-fn went(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
+fn victim_gone(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
     let is_there = input.living == Some(hold.spec.victim_uid.as_str());
     let until = later(hold.spec.requested_at, UNGOVERNED_FOR);
     if is_there && input.now < until {
@@ -81,8 +81,8 @@ fn completed(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action>
 }
 
 /// An idle pod whose eviction nobody asks for any more needs no hold.
-fn forgotten(input: &Input<'_>, hold: &HoldView, look: Look<'_>, plan: &mut Plan) -> Vec<Action> {
-    let (_, seen, verdict, memory) = look;
+fn forgotten(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut Plan) -> Vec<Action> {
+    let (_, seen, verdict, memory) = observed;
     let Some(since) = memory.idle_since.filter(|_| verdict.state == State::Idle && !seen.pod.terminating) else {
         return Vec::new();
     };
@@ -98,8 +98,8 @@ fn forgotten(input: &Input<'_>, hold: &HoldView, look: Look<'_>, plan: &mut Plan
     vec![Action::DeleteHold { hold: hold.object() }]
 }
 
-fn open(input: &Input<'_>, hold: &HoldView, look: Look<'_>, plan: &mut Plan) -> Vec<Action> {
-    let (rule, seen, verdict, _) = look;
+fn open(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut Plan) -> Vec<Action> {
+    let (rule, seen, verdict, _) = observed;
     let now = input.now;
     if hold.spec.reason == HoldReason::Busy && rule.spec.on_busy == OnBusy::Allow {
         let message = format!("rule {} does not hold busy pods any more", rule.spec.name);
@@ -120,7 +120,7 @@ fn open(input: &Input<'_>, hold: &HoldView, look: Look<'_>, plan: &mut Plan) -> 
     match hold.spec.reason {
         HoldReason::Retire => retire(input, rule, hold, seen),
         _ => {
-            let forgotten = forgotten(input, hold, look, plan);
+            let forgotten = forgotten(input, hold, observed, plan);
             if forgotten.is_empty() { wait(rule, hold, seen, verdict) } else { forgotten }
         }
     }
@@ -129,12 +129,12 @@ fn open(input: &Input<'_>, hold: &HoldView, look: Look<'_>, plan: &mut Plan) -> 
 /// The owner is deleted once; a hold that is taken up has seen it done.
 ///
 /// It is the pod's own owner as the rule finds it, in a namespace, and of no other pod: a hold is no leave to delete
-/// whatever it names. A hold that stays pending keeps nobody (`busy::eviction`, `NO_TAKER`).
-fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, seen: &Seen<'_>) -> Vec<Action> {
+/// whatever it names. A hold that stays pending keeps nobody (`busy::eviction`, `RETIRE_PICKUP_TIMEOUT`).
+fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, seen: &StateInputs<'_>) -> Vec<Action> {
     let named = &hold.spec.workload;
     let kind = GroupKind::new(&named.group, &named.kind);
     let is_owner = rule.spec.owner.as_ref().is_some_and(|owner| owner.kind == kind)
-        && matches!(seen.owner, Found::Owner(owner) if *owner.uid == *named.uid && !owner.namespace.is_empty());
+        && matches!(seen.owner, OwnerLookup::Owner(owner) if *owner.uid == *named.uid && !owner.namespace.is_empty());
     if hold.status.phase == Phase::Active || !is_owner || input.siblings > 0 {
         return Vec::new();
     }
@@ -146,7 +146,7 @@ fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, seen: &Seen<'_>) -> V
         message: format!("{what} was deleted and retires it"),
         ..hold.status.clone()
     };
-    if matches!(seen.owner, Found::Owner(owner) if owner.terminating) {
+    if matches!(seen.owner, OwnerLookup::Owner(owner) if owner.terminating) {
         // Somebody else deleted it.
         return vec![Action::UpdateHold { hold: hold.object(), status }];
     }
@@ -169,7 +169,7 @@ fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, seen: &Seen<'_>) -> V
     ]
 }
 
-fn wait(rule: &Rule, hold: &HoldView, seen: &Seen<'_>, verdict: &Verdict) -> Vec<Action> {
+fn wait(rule: &Rule, hold: &HoldView, seen: &StateInputs<'_>, verdict: &Verdict) -> Vec<Action> {
     // What a pod does while it is being killed says nothing of its job.
     if seen.pod.terminating && !seen.pod.is_finished() && hold.status.phase == Phase::Active {
         return Vec::new();
@@ -186,12 +186,12 @@ fn wait(rule: &Rule, hold: &HoldView, seen: &Seen<'_>, verdict: &Verdict) -> Vec
     let mut sequence = vec![Action::UpdateHold { hold: hold.object(), status }];
     if hold.status.phase == Phase::Pending {
         let evictor = somebody(&hold.spec.evictor);
-        let until = crate::answer::moment(hold.spec.deadline, hold.spec.requested_at);
+        let until = crate::answer::format_time(hold.spec.deadline, hold.spec.requested_at);
         let note =
             format!("Eviction asked for by {evictor} is held while the pod is {reason}, until {until} at the latest");
         sequence.push(event(seen, false, "EvictionHeld", "Hold", note, None));
         if let Some(impatient) =
-            impatience(&hold.spec.evictor, hold.spec.deadline.duration_since(hold.spec.requested_at))
+            evictor_timeout_warning(&hold.spec.evictor, hold.spec.deadline.duration_since(hold.spec.requested_at))
         {
             let note = format!("The job may need longer than this drain allows: {impatient}");
             sequence.push(event(seen, true, "DrainMayNotWait", "Hold", note, None));
@@ -204,7 +204,7 @@ fn somebody(evictor: &str) -> &str {
     if evictor.is_empty() { "somebody" } else { evictor }
 }
 
-fn release(hold: &HoldView, seen: &Seen<'_>, outcome: Outcome, message: String, now: Timestamp) -> Vec<Action> {
+fn release(hold: &HoldView, seen: &StateInputs<'_>, outcome: Outcome, message: String, now: Timestamp) -> Vec<Action> {
     let note = format!("Eviction is released: {message}");
     let status = hold.status.released(outcome, message, now);
     let (reason, warning) = if outcome.is_failure() { ("HoldExpired", true) } else { ("EvictionReleased", false) };

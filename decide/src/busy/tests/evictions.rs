@@ -8,7 +8,7 @@ use jiff::SignedDuration;
 use serde_json::json;
 
 use crate::answer::{Allowed, Answer, Held};
-use crate::busy::eviction::{Decision, Facts, Memory, Passed, Read, Step, decide};
+use crate::busy::eviction::{Decision, Facts, Memory, PassReason, Read, Step, decide};
 use crate::busy::hints::BUSY_SINCE;
 use crate::busy::testing::{Scene, hold, moment, rule_of};
 use crate::busy::{OnBusy, OnIdle, OnUnknown, State};
@@ -112,9 +112,9 @@ impl Case {
 
 fn in_words(step: &Step) -> String {
     match step {
-        Step::Pass(Passed::Idle) => "pass".into(),
-        Step::Pass(Passed::NotBegun) => "pass not begun".into(),
-        Step::Pass(Passed::NotHeld) => "pass unheld".into(),
+        Step::Pass(PassReason::Idle) => "pass".into(),
+        Step::Pass(PassReason::NotBegun) => "pass not begun".into(),
+        Step::Pass(PassReason::NotHeld) => "pass unheld".into(),
         Step::ReadLive => "read".into(),
         Step::Decided(decision) => match &decision.answer {
             Answer::Allow(allowed) => format!("allow {}", allowed.reason()),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use crate::busy::hints::{self, DELETION_COST, Told, desired};
+use crate::busy::hints::{self, DELETION_COST, HintState, desired};
 use crate::busy::testing::all_hints;
 use crate::busy::{AutoscalerHint, HintSwitches};
 use crate::ownership::Key;
@@ -22,7 +22,7 @@ const OCEAN: &str = "label:spotinst.io/restrict-scale-down=true";
 const COST: &str = "controller.kubernetes.io/pod-deletion-cost=1048576";
 
 /// What stands on the pod, in words, and when that changes by itself, in seconds after the start.
-fn told(switches: HintSwitches, told: Told, now: Timestamp) -> (Vec<String>, Option<i64>) {
+fn told(switches: HintSwitches, told: HintState, now: Timestamp) -> (Vec<String>, Option<i64>) {
     let (values, changes_at) = desired(&switches, told, now);
     let all: Vec<_> = hints::keys().into_iter().collect();
     let named: BTreeSet<_> = all.iter().collect();
@@ -85,12 +85,16 @@ fn each_reader_is_told_in_its_own_words() {
     ] {
         // Whatever the time: these do not age.
         for now in [0, 59, 86_400] {
-            assert_eq!(told(switches, Told::Free, after(now)), (sorted(free.clone()), None), "{name}, free");
+            assert_eq!(told(switches, HintState::Free, after(now)), (sorted(free.clone()), None), "{name}, free");
             // That it was busy since then stays noted.
             let overdue = free.iter().copied().chain([SINCE]).collect();
-            assert_eq!(told(switches, Told::Overdue(after(0)), after(now)), (sorted(overdue), None), "{name}, overdue");
+            assert_eq!(
+                told(switches, HintState::Overdue(after(0)), after(now)),
+                (sorted(overdue), None),
+                "{name}, overdue"
+            );
         }
-        let (told, _) = told(switches, Told::Busy(after(0)), after(0));
+        let (told, _) = told(switches, HintState::Busy(after(0)), after(0));
         assert_eq!(told, sorted(busy), "{name}, busy");
     }
 }
@@ -107,17 +111,17 @@ fn on_completion_is_a_second_step() {
         // A clock that was set back.
         (-60, (busy(UNSAFE), Some(60))),
     ] {
-        assert_eq!(told(switches, Told::Busy(after(0)), after(now)), expected, "after {now} s");
+        assert_eq!(told(switches, HintState::Busy(after(0)), after(now)), expected, "after {now} s");
     }
     for other in [AutoscalerHint::SafeToEvict, AutoscalerHint::None] {
         let switches = HintSwitches { cluster_autoscaler: other, ..HintSwitches::default() };
-        assert_eq!(told(switches, Told::Busy(after(0)), after(0)).1, None, "nothing changes by itself");
+        assert_eq!(told(switches, HintState::Busy(after(0)), after(0)).1, None, "nothing changes by itself");
     }
 }
 
 #[test]
 fn no_value_is_one_that_a_reader_takes_for_something_else() {
-    for told in [Told::Free, Told::Busy(after(0)), Told::Overdue(after(0))] {
+    for told in [HintState::Free, HintState::Busy(after(0)), HintState::Overdue(after(0))] {
         for cluster_autoscaler in [AutoscalerHint::SafeToEvict, AutoscalerHint::OnCompletion] {
             for now in [0, 3600] {
                 let switches = HintSwitches { cluster_autoscaler, ..all_hints() };
@@ -150,7 +154,7 @@ fn a_record_is_of_hints_where_it_has_one_of_their_keys() {
         ("{}", false),
         ("junk", false),
     ] {
-        assert_eq!(hints::are_in(record, false), expected, "{record}");
+        assert_eq!(hints::has_busy_hints(record, false), expected, "{record}");
     }
 }
 
@@ -161,9 +165,9 @@ fn a_cost_is_left_to_the_ranks_unless_the_rule_asks_for_one() {
         [(false, false, true), (false, true, true), (true, true, true), (true, false, false)]
     {
         let switches = HintSwitches { deletion_cost, costs_are_ranked, ..HintSwitches::default() };
-        let (values, _) = desired(&switches, Told::Free, after(0));
+        let (values, _) = desired(&switches, HintState::Free, after(0));
         assert_eq!(values.contains_key(&cost), expected, "{switches:?}");
     }
     let record = r#"{"controller.kubernetes.io/pod-deletion-cost":"-7"}"#;
-    assert!(hints::are_in(record, false) && !hints::are_in(record, true));
+    assert!(hints::has_busy_hints(record, false) && !hints::has_busy_hints(record, true));
 }

@@ -4,7 +4,7 @@ use jiff::SignedDuration;
 use serde_json::{Value as Json, json};
 
 use crate::busy::testing::{Scene, preset_rule, rule_of};
-use crate::busy::{Because, OnUnknown, RuleSpec, State, Verdict};
+use crate::busy::{OnUnknown, RuleSpec, State, StateReason, Verdict};
 use crate::testing::after;
 use crate::view::PodPhase;
 
@@ -13,27 +13,27 @@ fn span(seconds: i64) -> SignedDuration {
 }
 
 /// State and reason, and in how many seconds that changes by itself.
-fn told(scene: &Scene) -> (State, Because, Option<i64>) {
-    let Verdict { state, because, changes_at } = scene.judge();
+fn told(scene: &Scene) -> (State, StateReason, Option<i64>) {
+    let Verdict { state, because, changes_at } = scene.evaluate_state();
     (state, because, changes_at.map(|at| at.duration_since(scene.now).as_secs()))
 }
 
 #[test]
 fn the_first_true_expression_counts_and_none_is_idle() {
     for (phase, expected) in [
-        ("Done", (State::Done, Because::Expression(0), None)),
-        ("Busy", (State::Busy, Because::Expression(1), None)),
-        ("Starting", (State::Starting, Because::Expression(2), None)),
-        ("Idle", (State::Idle, Because::NoneTrue, None)),
-        ("anything", (State::Idle, Because::NoneTrue, None)),
+        ("Done", (State::Done, StateReason::Expression(0), None)),
+        ("Busy", (State::Busy, StateReason::Expression(1), None)),
+        ("Starting", (State::Starting, StateReason::Expression(2), None)),
+        ("Idle", (State::Idle, StateReason::NoneTrue, None)),
+        ("anything", (State::Idle, StateReason::NoneTrue, None)),
     ] {
         assert_eq!(told(&Scene::of(phase)), expected, "{phase}");
     }
     let both = [(State::Busy, "true"), (State::Done, "true")];
-    assert_eq!(told(&alone(&both)), (State::Busy, Because::Expression(0), None));
+    assert_eq!(told(&alone(&both)), (State::Busy, StateReason::Expression(0), None));
     assert_eq!(
         told(&alone(&[(State::Idle, "true"), (State::Busy, "true")])),
-        (State::Idle, Because::Expression(0), None)
+        (State::Idle, StateReason::Expression(0), None)
     );
     // What stands behind the first true one is not asked.
     assert_eq!(told(&alone(&[(State::Busy, "true"), (State::Done, "pod.absent")])).0, State::Busy);
@@ -56,7 +56,7 @@ fn a_pod_that_has_ended_is_done_whatever_its_owner_says() {
     for phase in [PodPhase::Succeeded, PodPhase::Failed] {
         for owner in ["Busy", "Idle"] {
             let scene = Scene::of(owner).with(|scene| scene.pod.phase = phase);
-            assert_eq!(told(&scene), (State::Done, Because::PodFinished, None), "{owner} {phase:?}");
+            assert_eq!(told(&scene), (State::Done, StateReason::PodFinished, None), "{owner} {phase:?}");
         }
         let missing = Scene::of("Busy").with(|scene| (scene.pod.phase, scene.owner) = (phase, None));
         assert_eq!(told(&missing).0, State::Done);
@@ -71,11 +71,11 @@ fn what_cannot_be_known_is_as_the_rule_says() {
     for (on_unknown, state) in [(OnUnknown::Busy, State::Busy), (OnUnknown::Idle, State::Idle)] {
         for (scene, because) in [(&no_status, "states[0]: there is no status"), (&missing, "missing")] {
             let scene = scene.clone().with(|scene| scene.rule.on_unknown = on_unknown);
-            let verdict = scene.judge();
+            let verdict = scene.evaluate_state();
             assert_eq!((verdict.state, verdict.because.is_unknown()), (state, true), "{on_unknown:?} {because}");
             let told = match verdict.because {
-                Because::OwnerMissing => "missing".to_owned(),
-                Because::Failed(index, error) => format!("states[{index}]: {error}"),
+                StateReason::OwnerMissing => "missing".to_owned(),
+                StateReason::Failed(index, error) => format!("states[{index}]: {error}"),
                 other => panic!("{other:?}"),
             };
             assert_eq!(told, because);
@@ -85,18 +85,18 @@ fn what_cannot_be_known_is_as_the_rule_says() {
     let idle = no_status.with(|scene| {
         (scene.rule.on_unknown, scene.rule.startup_grace) = (OnUnknown::Idle, span(7200));
     });
-    assert_eq!(idle.judge().state, State::Idle);
+    assert_eq!(idle.evaluate_state().state, State::Idle);
 }
 
 #[test]
 fn an_owner_that_is_not_seen_yet_is_waited_for_and_then_it_is_missing() {
     for (age, expected) in [
-        (0, (State::Starting, Because::OwnerNotSeenYet, Some(30))),
-        (29, (State::Starting, Because::OwnerNotSeenYet, Some(1))),
-        (30, (State::Busy, Because::OwnerMissing, None)),
-        (3600, (State::Busy, Because::OwnerMissing, None)),
+        (0, (State::Starting, StateReason::OwnerNotSeenYet, Some(30))),
+        (29, (State::Starting, StateReason::OwnerNotSeenYet, Some(1))),
+        (30, (State::Busy, StateReason::OwnerMissing, None)),
+        (3600, (State::Busy, StateReason::OwnerMissing, None)),
         // A clock that is behind that of the API server.
-        (-5, (State::Starting, Because::OwnerNotSeenYet, Some(35))),
+        (-5, (State::Starting, StateReason::OwnerNotSeenYet, Some(35))),
     ] {
         let scene = Scene::of("Busy").with(|scene| {
             scene.owner = None;
@@ -115,34 +115,34 @@ fn an_idle_pod_counts_as_starting_until_it_has_been_ready_for_the_grace() {
             scene.pod.ready_since = ready.map(|ready| after(-ready));
         })
     };
-    let starting = |seconds| (State::Starting, Because::StartupGrace, Some(seconds));
+    let starting = |seconds| (State::Starting, StateReason::StartupGrace, Some(seconds));
     for (created, ready, expected) in [
-        (3600, Some(90), (State::Idle, Because::NoneTrue, None)),
+        (3600, Some(90), (State::Idle, StateReason::NoneTrue, None)),
         (3600, Some(89), starting(1)),
         (3600, Some(0), starting(90)),
         // One that never gets ready would be starting for ever.
         (89, None, starting(1)),
-        (90, None, (State::Idle, Because::NoneTrue, None)),
-        (3600, None, (State::Idle, Because::NoneTrue, None)),
+        (90, None, (State::Idle, StateReason::NoneTrue, None)),
+        (3600, None, (State::Idle, StateReason::NoneTrue, None)),
     ] {
         assert_eq!(told(&scene(created, ready)), expected, "created {created} s ago, ready for {ready:?} s");
     }
     // It is for idle pods alone.
     for (phase, state) in [("Busy", State::Busy), ("Done", State::Done), ("Starting", State::Starting)] {
         let scene = scene(10, Some(0)).with(|scene| scene.say(phase));
-        assert_eq!(scene.judge().state, state);
-        assert_ne!(scene.judge().because, Because::StartupGrace);
+        assert_eq!(scene.evaluate_state().state, state);
+        assert_ne!(scene.evaluate_state().because, StateReason::StartupGrace);
     }
     // Also where the rule has an expression for it.
     let named = alone(&[(State::Idle, "true")]).with(|scene| {
         scene.rule.startup_grace = span(7200);
     });
-    assert_eq!(told(&named), (State::Starting, Because::StartupGrace, Some(3600)));
+    assert_eq!(told(&named), (State::Starting, StateReason::StartupGrace, Some(3600)));
 }
 
 #[test]
 fn a_rule_that_reads_the_time_is_read_again() {
-    let timed = |states: &[(State, &str)]| alone(states).judge().changes_at;
+    let timed = |states: &[(State, &str)]| alone(states).evaluate_state().changes_at;
     assert_eq!(timed(&[(State::Busy, "now < timestamp('2026-11-30T15:00:00Z')")]), Some(after(30)));
     assert_eq!(
         timed(&[(State::Busy, "pod.absent"), (State::Done, "now == now")]),
@@ -153,9 +153,9 @@ fn a_rule_that_reads_the_time_is_read_again() {
     assert_eq!(timed(&[(State::Busy, "false")]), None);
     // Whatever comes first.
     let grace = alone(&[(State::Busy, "now != now")]).with(|scene| scene.rule.startup_grace = span(3610));
-    assert_eq!(told(&grace), (State::Starting, Because::StartupGrace, Some(10)));
+    assert_eq!(told(&grace), (State::Starting, StateReason::StartupGrace, Some(10)));
     let grace = grace.with(|scene| scene.rule.startup_grace = span(7200));
-    assert_eq!(told(&grace), (State::Starting, Because::StartupGrace, Some(30)));
+    assert_eq!(told(&grace), (State::Starting, StateReason::StartupGrace, Some(30)));
 }
 
 /// A runner whose pod was made again: the status still speaks of the job of the pod that went.
@@ -184,7 +184,7 @@ fn a_job_that_was_written_before_the_pod_was_created_is_that_of_another_pod() {
         ("in the create, the same second", 900, Some(0), State::Busy),
         ("in the create, the second before", 900, Some(-1), State::Idle),
     ] {
-        assert_eq!(scene(created, written).judge().state, state, "{name}");
+        assert_eq!(scene(created, written).evaluate_state().state, state, "{name}");
     }
 }
 
@@ -201,7 +201,7 @@ fn a_stale_job_takes_away_only_the_fields_that_speak_of_it() {
             owner.object = object.clone();
             owner.written = stale.iter().map(|field| ((*field).into(), after(-7200))).collect();
         });
-        scene.judge().state
+        scene.evaluate_state().state
     };
     let whole = "owner == {'status': {'a': 1, 'deep': {'b': 2, 'kept': 3}, 'kept': 4}, 'c': 5, 'kept': 6}";
     let rest = "owner == {'status': {'deep': {'kept': 3}, 'kept': 4}, 'kept': 6}";
@@ -224,7 +224,7 @@ fn a_runner_that_was_made_for_a_job_is_spared_until_the_job_shows() {
             scene.pod.ready_since = Some(after(-ready));
             scene.owner.as_mut().unwrap().object = object;
         });
-        scene.judge().state
+        scene.evaluate_state().state
     };
     let fresh = || json!({"metadata": {"name": "r"}});
     for (name, object, ready, state) in [

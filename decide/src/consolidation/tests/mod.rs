@@ -111,7 +111,7 @@ fn who_undoes_a_command_beside_its_leader_never_takes_the_replacement_of_nodes_t
         let mut execution = Execution { step, ..ended("a", None) };
         execution.sources[0].uid.clone_from(&old.object.uid);
         let (nodes, claims) = (vec![node("n1"), node("new")], vec![old.clone(), new.clone()]);
-        let seen = Seen { plan: Some(world::object("cluster")), execution: Some(execution), nodes, claims };
+        let seen = ObservedState { plan: Some(world::object("cluster")), execution: Some(execution), nodes, claims };
         let input = Input { seen: &seen, executes: false, refusal: None, verdict: None, now: Timestamp::UNIX_EPOCH };
         let Next::Write(actions) = next(&input) else { panic!("nothing is undone") };
         actions
@@ -201,8 +201,11 @@ fn a_replacement_is_made_of_its_pools_template_and_kept_from_karpenter() {
             "taints": [{"key": "t"}], "expireAfter": "1h", "terminationGracePeriod": "2h",
         }}},
     });
-    let needs =
-        Needs { requirements: json!(["few"]), requests: [("cpu".into(), "1".into())].into(), ..Needs::default() };
+    let needs = NodeClaimRequirements {
+        requirements: json!(["few"]),
+        requests: [("cpu".into(), "1".into())].into(),
+        ..NodeClaimRequirements::default()
+    };
     let claim = node_claim(&pool, "a-1", &needs).unwrap();
     let meta = json!({
         "name": "a-1",

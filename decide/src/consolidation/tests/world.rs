@@ -28,7 +28,7 @@ pub(super) enum Fault {
 }
 
 pub(super) struct World {
-    pub(super) api: Seen,
+    pub(super) api: ObservedState,
     pub(super) events: Vec<&'static str>,
     pub(super) withdrawn: Vec<Reason>,
     pub(super) writes: usize,
@@ -69,7 +69,7 @@ impl World {
         };
         let (nodes, claims) = (SOURCES.map(node).into(), SOURCES.map(|name| claim(name, name)).into());
         let mut world = Self {
-            api: Seen { plan: Some(object("cluster")), execution: None, nodes, claims },
+            api: ObservedState { plan: Some(object("cluster")), execution: None, nodes, claims },
             events: Vec::new(),
             withdrawn: Vec::new(),
             writes: 0,
@@ -105,7 +105,7 @@ impl World {
         self.has_struck && self.fault == fault
     }
 
-    fn verdict(&self, question: &Question) -> Verdict {
+    fn verdict(&self, question: &ValidationRequest) -> Verdict {
         if self.has(Fault::PodLandsOnSource) {
             return Err(Reason::NoPlace.because("a pod has no place"));
         }
@@ -216,7 +216,7 @@ impl World {
     /// Launches, initializes and drains, and removes an empty node that no annotation keeps.
     fn karpenter(&mut self) {
         let (fault, gets_pod) = (self.fault, self.has(Fault::PodLandsOnReplacementAndBudgetCloses));
-        let Seen { nodes, claims, .. } = &mut self.api;
+        let ObservedState { nodes, claims, .. } = &mut self.api;
         let pods_move = claims.iter().any(|claim| claim.is_deleting && !claim.is_replacement);
         claims.retain(|claim| !(claim.is_deleting || (claim.is_replacement && fault == Fault::NoCapacity)));
         for claim in claims.iter_mut().filter(|claim| fault != Fault::NeverLaunched && !claim.is_initialized) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
-use belay_core::pod_disruption_budget::{Allowance, Blocked, blocks};
+use belay_core::pod_disruption_budget::{Blocked, BudgetStatus, blocks};
 use jiff::Timestamp;
 
 use super::PodName;
@@ -92,7 +92,7 @@ impl Budgets {
         }
         let named = self.0.get(&pod.namespace)?;
         let covering: Vec<&Budget> = named.values().filter(|budget| (budget.selects)(&known.labels)).collect();
-        let allowance = |budget: &&Budget| Allowance {
+        let allowance = |budget: &&Budget| BudgetStatus {
             is_exhausted: budget.exhausted_since.is_some(),
             lets_unready_go: budget.lets_unready_go,
         };

@@ -8,16 +8,16 @@
 //!
 //! It is plain state: it knows no clock and asks nobody. Each process keeps one and comes to the same numbers.
 
-mod asked;
 mod budgets;
-mod look;
+mod other_writers;
 mod planned;
 mod pods;
-mod rivals;
+mod queries;
+mod reconcile;
 mod steering;
 #[cfg(test)]
 mod tests;
-mod told;
+mod updates;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -26,17 +26,17 @@ use belay_core::node_pool;
 use jiff::{SignedDuration, Timestamp};
 
 pub use budgets::{Budget, Selects};
-pub use look::{Look, Looking, Ranked};
+pub use other_writers::{Scope, StandDown};
 pub use pods::{KnownPod, Labels};
-pub use rivals::{Scope, Stance};
+pub use reconcile::{Ranked, ReconcileOutcome, ReconcileProgress};
 pub use steering::{KnownDeployment, Steered};
 
 use super::nodes::Nodes;
 use super::ranking::{Freed, Occupancies, Ranking};
-use super::values::Ground;
+use super::values::ValueContext;
 use super::view::{CostPod, Keep, NodeFacts, Options, SetView};
-use pods::{Kept, Pods};
-use rivals::Rivals;
+use other_writers::OtherWriters;
+use pods::{PodEntry, Pods};
 
 /// How long a bind that was answered is believed before the pod is seen bound: the watch brings it within milliseconds,
 /// and one that failed is tried again by the scheduler.
@@ -76,7 +76,7 @@ struct Assumed {
 }
 
 impl Assumed {
-    fn is_believed(&self, now: Timestamp) -> bool {
+    fn is_unexpired(&self, now: Timestamp) -> bool {
         // Another thread's time may be a moment ahead. One that is far ahead is of a clock that was set back.
         now.duration_since(self.at).abs() < BIND_SEEN_WITHIN
     }
@@ -93,7 +93,7 @@ pub struct Cluster {
     /// UIDs of ReplicaSets by that of their Deployment.
     sets_of: HashMap<Box<str>, BTreeSet<Arc<str>>>,
     /// As they are told, without what is known of them from elsewhere.
-    told: HashMap<Arc<str>, NodeFacts>,
+    observed: HashMap<Arc<str>, NodeFacts>,
     /// With all that.
     nodes: Nodes,
     claims: HashMap<Arc<str>, Claim>,
@@ -106,15 +106,15 @@ pub struct Cluster {
     planned: planned::Planned,
     steering: steering::Steering,
     budgets: budgets::Budgets,
-    rivals: Rivals,
-    stances: Vec<Stance>,
+    other_writers: OtherWriters,
+    stand_downs: Vec<StandDown>,
     assumed: HashMap<Arc<str>, Assumed>,
     occupancies: Occupancies,
     ranking: Ranking,
     freed: Freed,
     dirty: Dirty,
     /// In which `settle` the last look was.
-    looked_in: Option<i64>,
+    last_reconcile_period: Option<i64>,
     /// Only ranks are asked for.
     only_ranks: bool,
 }
@@ -140,7 +140,7 @@ impl Cluster {
             pods: Pods::default(),
             sets: HashMap::new(),
             sets_of: HashMap::new(),
-            told: HashMap::new(),
+            observed: HashMap::new(),
             nodes: Nodes::new(),
             claims: HashMap::new(),
             claims_of: HashMap::new(),
@@ -149,14 +149,14 @@ impl Cluster {
             planned: planned::Planned::new(),
             steering: steering::Steering::default(),
             budgets: budgets::Budgets::default(),
-            rivals: Rivals::default(),
-            stances: Vec::new(),
+            other_writers: OtherWriters::default(),
+            stand_downs: Vec::new(),
             assumed: HashMap::new(),
             occupancies: Occupancies::new(),
             ranking: Ranking::default(),
             freed: Freed::new(),
             dirty: Dirty::default(),
-            looked_in: None,
+            last_reconcile_period: None,
             only_ranks: false,
         }
     }
@@ -168,24 +168,27 @@ impl Cluster {
     }
 
     /// Puts together what is known of a node.
-    fn compose(&mut self, name: &str) {
-        let facts = self.told.get(name).map(|told| {
+    fn rebuild_node(&mut self, name: &str) {
+        let facts = self.observed.get(name).map(|observed| {
             let names = self.claims_of.get(name).into_iter().flatten();
             let claims: Vec<&Claim> = names.filter_map(|claim| self.claims.get(claim)).collect();
             // Who names such a pool, and not by a pattern, has something else that removes its nodes.
             let is_named = |pool: &str| self.options.pools.iter().flatten().any(|entry| **entry == *pool);
             let is_still =
-                told.pool.as_ref().is_some_and(|pool| self.pools.get(pool) == Some(&true) && !is_named(pool));
+                observed.pool.as_ref().is_some_and(|pool| self.pools.get(pool) == Some(&true) && !is_named(pool));
             // A new node has the label before its NodeClaim names it.
-            let is_karpenters = !claims.is_empty() || told.topology.contains_key(node_pool::KARPENTER);
+            let is_karpenters = !claims.is_empty() || observed.topology.contains_key(node_pool::KARPENTER);
             let is_fixed = self.has_karpenter && !is_karpenters && self.options.pools.is_none();
             NodeFacts {
-                leaving: told.leaving || claims.iter().any(|claim| claim.leaving),
-                drifted: told.drifted || claims.iter().any(|claim| claim.drifted),
-                planned: told.planned || self.planned.get(name).is_some_and(|mention| mention.counts),
-                keep: told.keep.or(is_still.then_some(Keep::ConsolidationOff)).or(is_fixed.then_some(Keep::FixedGroup)),
-                stood_down: self.rivals.has(&Scope::Node(name.into())),
-                ..told.clone()
+                leaving: observed.leaving || claims.iter().any(|claim| claim.leaving),
+                drifted: observed.drifted || claims.iter().any(|claim| claim.drifted),
+                planned: observed.planned || self.planned.get(name).is_some_and(|mention| mention.counts),
+                keep: observed
+                    .keep
+                    .or(is_still.then_some(Keep::ConsolidationOff))
+                    .or(is_fixed.then_some(Keep::FixedGroup)),
+                stood_down: self.other_writers.has(&Scope::Node(name.into())),
+                ..observed.clone()
             }
         });
         if self.nodes.get(name) == facts.as_ref() {
@@ -200,39 +203,39 @@ impl Cluster {
     }
 
     /// Whether Karpenter is there says something of all other nodes.
-    fn look_for_karpenter(&mut self) {
+    fn detect_karpenter(&mut self) {
         let has_karpenter = !self.pools.is_empty() || !self.claims.is_empty();
         if std::mem::replace(&mut self.has_karpenter, has_karpenter) != has_karpenter {
-            for node in self.told.keys().cloned().collect::<Vec<_>>() {
-                self.compose(&node);
+            for node in self.observed.keys().cloned().collect::<Vec<_>>() {
+                self.rebuild_node(&node);
             }
         }
     }
 
     /// When to look again though nothing changes.
-    pub fn next_look(&self, now: Timestamp) -> Timestamp {
+    pub fn next_reconcile(&self, now: Timestamp) -> Timestamp {
         let settle = self.settle_seconds();
         let next = now.as_second() - now.as_second().rem_euclid(settle) + settle;
         let next = Timestamp::from_second(next).unwrap_or(Timestamp::MAX);
-        self.rivals.next().map_or(next, |rivals| rivals.min(next))
+        self.other_writers.next().map_or(next, |other_writers| other_writers.min(next))
     }
 
     fn settle_seconds(&self) -> i64 {
         self.options.settle.as_secs().max(1)
     }
 
-    fn ground(&self, now: Timestamp) -> Ground<'_> {
-        Ground { nodes: &self.nodes, ranking: &self.ranking, options: &self.options, now }
+    fn context(&self, now: Timestamp) -> ValueContext<'_> {
+        ValueContext { nodes: &self.nodes, ranking: &self.ranking, options: &self.options, now }
     }
 }
 
-fn name_of(kept: &Kept) -> PodName {
+fn name_of(kept: &PodEntry) -> PodName {
     let pod = &kept.known.pod;
     (pod.namespace.clone(), pod.name.clone())
 }
 
 impl Dirty {
-    fn touch(&mut self, pod: &CostPod) {
+    fn mark(&mut self, pod: &CostPod) {
         self.occupied.extend(pod.node.clone());
         self.sets.extend(pod.set.clone());
     }

@@ -11,11 +11,11 @@ use jiff::Timestamp;
 use super::Cluster;
 
 /// By the nodes' names.
-pub(super) type Planned = BTreeMap<Arc<str>, Mention>;
+pub(super) type Planned = BTreeMap<Arc<str>, PlannedNode>;
 
 /// What plans have said of a node.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Mention {
+pub(super) struct PlannedNode {
     /// The last one names it.
     is_named: bool,
     /// Since when that is so, or not so.
@@ -27,24 +27,24 @@ impl Cluster {
     /// The plan's command names these nodes now.
     pub fn put_plan(&mut self, nodes: &[Arc<str>], now: Timestamp) {
         // A process that begins cannot know since when; the one before it has ranked them so, most likely.
-        let counts = self.looked_in.is_none();
+        let counts = self.last_reconcile_period.is_none();
         for (name, mention) in &mut self.planned {
             let is_named = nodes.contains(name);
             if mention.is_named != is_named {
-                *mention = Mention { is_named, since: now, ..*mention };
+                *mention = PlannedNode { is_named, since: now, ..*mention };
             }
         }
         self.planned.retain(|_, mention| mention.is_named || mention.counts);
         for name in nodes {
-            self.planned.entry(Arc::clone(name)).or_insert(Mention { is_named: true, since: now, counts });
-            self.compose(name);
+            self.planned.entry(Arc::clone(name)).or_insert(PlannedNode { is_named: true, since: now, counts });
+            self.rebuild_node(name);
         }
     }
 
     /// Lets count what has been so for long enough.
     pub(super) fn settle_plan(&mut self, now: Timestamp) {
         let is_due =
-            |mention: &Mention| mention.counts != mention.is_named && !self.options.is_recent(mention.since, now);
+            |mention: &PlannedNode| mention.counts != mention.is_named && !self.options.is_recent(mention.since, now);
         let due: Vec<_> = self
             .planned
             .iter()
@@ -53,11 +53,11 @@ impl Cluster {
             .collect();
         for (name, mention) in due {
             if mention.is_named {
-                self.planned.insert(Arc::clone(&name), Mention { counts: true, ..mention });
+                self.planned.insert(Arc::clone(&name), PlannedNode { counts: true, ..mention });
             } else {
                 self.planned.remove(&name);
             }
-            self.compose(&name);
+            self.rebuild_node(&name);
         }
     }
 }

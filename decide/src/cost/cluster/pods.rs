@@ -32,22 +32,22 @@ pub struct KnownPod {
 
 /// A pod, and what it ought to carry.
 #[derive(Clone, Debug)]
-pub(super) struct Kept {
+pub(super) struct PodEntry {
     pub(super) known: KnownPod,
     pub(super) desired: Option<i32>,
 }
 
-impl Kept {
+impl PodEntry {
     /// There is something to write. A pod that is about to end is left alone.
-    pub(super) fn asks(&self) -> bool {
+    pub(super) fn has_pending_write(&self) -> bool {
         let pod = &self.known.pod;
-        pod.is_active() && pod.standing.asks_for_a_write(self.desired)
+        pod.is_active() && pod.cost_owner.needs_write(self.desired)
     }
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pods {
-    all: Slab<Kept>,
+    all: Slab<PodEntry>,
     named: HashMap<Arc<str>, HashMap<Arc<str>, usize>>,
     on_node: HashMap<Arc<str>, Vec<usize>>,
     of_set: HashMap<Arc<str>, Vec<usize>>,
@@ -60,15 +60,15 @@ impl Pods {
         self.named.get(namespace)?.get(name).copied()
     }
 
-    pub(super) fn get(&self, id: usize) -> Option<&Kept> {
+    pub(super) fn get(&self, id: usize) -> Option<&PodEntry> {
         self.all.get(id)
     }
 
-    pub(super) fn get_mut(&mut self, id: usize) -> Option<&mut Kept> {
+    pub(super) fn get_mut(&mut self, id: usize) -> Option<&mut PodEntry> {
         self.all.get_mut(id)
     }
 
-    pub(super) fn all(&self) -> impl Iterator<Item = &Kept> {
+    pub(super) fn all(&self) -> impl Iterator<Item = &PodEntry> {
         self.all.iter().map(|(_, kept)| kept)
     }
 
@@ -108,11 +108,11 @@ impl Pods {
         self.of_set.get(set).map_or(&[], Vec::as_slice)
     }
 
-    pub(super) fn on(&self, node: &str) -> impl Iterator<Item = &Kept> {
+    pub(super) fn on(&self, node: &str) -> impl Iterator<Item = &PodEntry> {
         self.ids_on(node).iter().filter_map(|id| self.all.get(*id))
     }
 
-    pub(super) fn of(&self, set: &str) -> impl Iterator<Item = &Kept> {
+    pub(super) fn of(&self, set: &str) -> impl Iterator<Item = &PodEntry> {
         self.ids_of(set).iter().filter_map(|id| self.all.get(*id))
     }
 
@@ -121,14 +121,14 @@ impl Pods {
     pub(super) fn insert(&mut self, known: KnownPod) -> (usize, Option<KnownPod>) {
         let before = self.remove(&known.pod.namespace, &known.pod.name);
         let desired = before.as_ref().filter(|before| before.known.pod.uid == known.pod.uid);
-        let desired = desired.map_or_else(|| known.pod.standing.written(), |before| before.desired);
+        let desired = desired.map_or_else(|| known.pod.cost_owner.written(), |before| before.desired);
         // What belongs to no ReplicaSet carries nothing.
         let desired = desired.filter(|_| known.pod.set.is_some());
         let pod = &known.pod;
         let (namespace, name) = (pod.namespace.clone(), pod.name.clone());
         let (node, set) = (pod.node.clone(), pod.set.clone());
         let is_timed = known.hold_until.is_some();
-        let id = self.all.insert(Kept { known, desired });
+        let id = self.all.insert(PodEntry { known, desired });
         if is_timed {
             self.timed.insert(id);
         }
@@ -141,7 +141,7 @@ impl Pods {
         (id, before.map(|before| before.known))
     }
 
-    pub(super) fn remove(&mut self, namespace: &str, name: &str) -> Option<Kept> {
+    pub(super) fn remove(&mut self, namespace: &str, name: &str) -> Option<PodEntry> {
         let named = self.named.get_mut(namespace)?;
         let id = named.remove(name)?;
         if named.is_empty() {

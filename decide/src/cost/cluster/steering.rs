@@ -7,8 +7,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::Cluster;
-use crate::cost::view::LeftAlone;
-use crate::view::cost::Standing;
+use crate::cost::view::SkipReason;
+use crate::view::cost::CostOwner;
 
 /// A Deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ enum Author {
     Workload,
     /// It was there at the start, or another controller was at work on whole nodes since. Who takes such a value off hands
     /// the workload back.
-    PerhapsRival,
+    PerhapsOtherWriter,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -50,8 +50,8 @@ pub(super) struct Steering {
 
 impl Steering {
     /// Another controller was at work on a node.
-    pub(super) fn note_rival(&mut self) {
-        self.steered.values_mut().for_each(|author| *author = Author::PerhapsRival);
+    pub(super) fn note_other_writer(&mut self) {
+        self.steered.values_mut().for_each(|author| *author = Author::PerhapsOtherWriter);
     }
 
     pub(super) fn remove_set(&mut self, uid: &str) {
@@ -61,8 +61,8 @@ impl Steering {
 }
 
 /// The value below 0 that somebody else wrote.
-fn steers(standing: Standing) -> Option<i32> {
-    matches!(standing, Standing::Theirs { value: ..0, .. }).then(|| standing.effective())
+fn steers(cost_owner: CostOwner) -> Option<i32> {
+    matches!(cost_owner, CostOwner::Theirs { value: ..0, .. }).then(|| cost_owner.effective())
 }
 
 impl Cluster {
@@ -70,7 +70,7 @@ impl Cluster {
     pub fn put_deployment(&mut self, KnownDeployment { uid, opts_out }: KnownDeployment) {
         if self.steering.deployments.insert(uid.clone(), opts_out) != Some(opts_out) {
             for set in self.sets_of.get(&uid).cloned().unwrap_or_default() {
-                self.leave_alone_anew(&set);
+                self.update_skip_reason(&set);
             }
         }
     }
@@ -97,13 +97,13 @@ impl Cluster {
     }
 
     /// Notes that the value of a pod has changed.
-    pub(super) fn note_value(&mut self, pod: Steered, before: Standing, now: Standing) {
+    pub(super) fn note_value(&mut self, pod: Steered, before: CostOwner, now: CostOwner) {
         let author = self.steering.steered.get(&pod.set).copied();
         if steers(now).is_some() && steers(now) != steers(before) {
-            let is_seen_written = self.looked_in.is_some();
-            self.steer(&pod.set, Some(if is_seen_written { Author::Workload } else { Author::PerhapsRival }));
+            let is_seen_written = self.last_reconcile_period.is_some();
+            self.steer(&pod.set, Some(if is_seen_written { Author::Workload } else { Author::PerhapsOtherWriter }));
             self.steering.news.extend(author.is_none().then_some(pod));
-        } else if steers(before).is_some() && steers(now).is_none() && author == Some(Author::PerhapsRival) {
+        } else if steers(before).is_some() && steers(now).is_none() && author == Some(Author::PerhapsOtherWriter) {
             self.steer(&pod.set, None);
         }
     }
@@ -119,7 +119,7 @@ impl Cluster {
                 Some(author) => self.steering.steered.insert(Arc::clone(&set), author),
                 None => self.steering.steered.remove(&set),
             };
-            self.leave_alone_anew(&set);
+            self.update_skip_reason(&set);
         }
     }
 
@@ -129,19 +129,19 @@ impl Cluster {
         all.map_or_else(|| vec![Arc::clone(set)], |all| all.iter().cloned().collect())
     }
 
-    fn leave_alone_anew(&mut self, set: &Arc<str>) {
+    fn update_skip_reason(&mut self, set: &Arc<str>) {
         let Some(known) = self.sets.get_mut(set) else { return };
         let Steering { deployments, annotated, steered, .. } = &self.steering;
         // A Deployment copies its annotations to its newest ReplicaSet, and takes none off again
         // (`pkg/controller/deployment/util`, `copyDeploymentAnnotationsToReplicaSet`): where it is known, its own word counts.
         let of_deployment = known.deployment.as_ref().and_then(|uid| deployments.get(uid)).copied();
-        let left_alone = if of_deployment.unwrap_or_else(|| annotated.contains(set)) {
-            Some(LeftAlone::OptedOut)
+        let skip_reason = if of_deployment.unwrap_or_else(|| annotated.contains(set)) {
+            Some(SkipReason::OptedOut)
         } else {
-            steered.contains_key(set).then_some(LeftAlone::Steered)
+            steered.contains_key(set).then_some(SkipReason::Steered)
         };
-        if known.set.left_alone != left_alone {
-            known.set.left_alone = left_alone;
+        if known.set.skip_reason != skip_reason {
+            known.set.skip_reason = skip_reason;
             self.dirty.sets.insert(Arc::clone(set));
         }
     }

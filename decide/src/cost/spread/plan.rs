@@ -25,7 +25,7 @@ pub(super) fn anew(problem: &Problem) -> Vec<Option<u32>> {
 
 /// The pods that get a value, in the order in which they are taken, with the heights of their first domain.
 fn take_all(problem: &Problem) -> Vec<(usize, u32)> {
-    let mut piles: Vec<Piles> = problem.constraints.iter().map(|(_, count)| Piles::new(*count)).collect();
+    let mut piles: Vec<DomainCounts> = problem.constraints.iter().map(|(_, count)| DomainCounts::new(*count)).collect();
     let mut cells: Vec<VecDeque<usize>> = vec![VecDeque::new(); problem.cell_count];
     for (at, domains) in problem.domains.iter().enumerate() {
         for (piles, domain) in piles.iter_mut().zip(domains) {
@@ -40,7 +40,7 @@ fn take_all(problem: &Problem) -> Vec<(usize, u32)> {
     }
     let mut taken = Vec::with_capacity(problem.places.len());
     loop {
-        let fullest: Vec<_> = piles.iter().map(Piles::fullest).collect();
+        let fullest: Vec<_> = piles.iter().map(DomainCounts::fullest).collect();
         let first = cells.iter().filter_map(|cell| cell.front().copied()).filter(|&at| {
             let domains = problem.domains[at].iter().zip(&piles).zip(&fullest);
             domains.zip(&problem.constraints).all(|(((domain, piles), fullest), (max_skew, count))| {
@@ -61,7 +61,7 @@ fn take_all(problem: &Problem) -> Vec<(usize, u32)> {
 }
 
 /// How many pods each domain of a constraint has; the last number is for pods without the label.
-struct Piles {
+struct DomainCounts {
     counts: Vec<usize>,
 }
 
@@ -72,7 +72,7 @@ struct Fullest {
     second: usize,
 }
 
-impl Piles {
+impl DomainCounts {
     fn new(domains: usize) -> Self {
         Self { counts: vec![0; domains + 1] }
     }

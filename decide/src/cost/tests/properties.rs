@@ -18,17 +18,17 @@ const ZONES: [&str; 3] = ["a", "b", "c"];
 type AnyNode = (usize, i64, u8);
 
 /// A pod: its ReplicaSet, its node, its standing value, its state, its priority.
-type AnyPod = (usize, usize, Standing, u8, i32);
+type AnyPod = (usize, usize, CostOwner, u8, i32);
 
-fn standing() -> impl Strategy<Value = Standing> {
+fn cost_owner() -> impl Strategy<Value = CostOwner> {
     let any_value = prop_oneof![-BOUND..=0, any::<i32>()];
     prop_oneof![
-        4 => Just(Standing::Absent),
-        3 => any_value.clone().prop_map(Standing::Ours),
-        1 => any_value.clone().prop_map(Standing::Stripped),
-        1 => (0..100, any::<bool>()).prop_map(|(value, replaced)| Standing::Theirs { value, replaced }),
-        1 => Just(Standing::GivenUp),
-        1 => (-100..100).prop_map(Standing::OtherPart),
+        4 => Just(CostOwner::Absent),
+        3 => any_value.clone().prop_map(CostOwner::Ours),
+        1 => any_value.clone().prop_map(CostOwner::Stripped),
+        1 => (0..100, any::<bool>()).prop_map(|(value, replaced)| CostOwner::Theirs { value, replaced }),
+        1 => Just(CostOwner::GivenUp),
+        1 => (-100..100).prop_map(CostOwner::OtherPart),
     ]
 }
 
@@ -52,7 +52,7 @@ prop_compose! {
     fn world()(
         nodes in vec((0..3_usize, 0..30_i64, 0..16_u8), 1..14),
         sets in vec(set_kind(), 1..5),
-        pods in vec((0..5_usize, 0..16_usize, standing(), 0..8_u8, priority()), 0..60),
+        pods in vec((0..5_usize, 0..16_usize, cost_owner(), 0..8_u8, priority()), 0..60),
         max_nodes in 1..16_usize,
         span_zones: bool,
     ) -> World {
@@ -86,11 +86,11 @@ fn build(
     for (at, (replicas, constraints)) in sets.into_iter().enumerate() {
         world.sets.push(SetView { constraints, ..set(&format!("s{at}"), replicas) });
     }
-    for (set, on, standing, state, priority) in pods {
+    for (set, on, cost_owner, state, priority) in pods {
         // Beyond the nodes that there are: not bound.
         let at = world.run(&format!("s{set}"), &format!("n{on:02}"));
         let pod = &mut world.pods[at];
-        pod.standing = *standing;
+        pod.cost_owner = *cost_owner;
         pod.priority = *priority;
         if *on >= nodes.len() {
             pod.node = None;
@@ -163,8 +163,8 @@ proptest! {
             }
         }
         // What is not ours stands either way.
-        let is_open = |at: usize| world.pods[at].standing.is_open();
-        let without = |at: usize| if is_open(at) { 0 } else { world.pods[at].standing.effective() };
+        let is_open = |at: usize| world.pods[at].cost_owner.is_open();
+        let without = |at: usize| if is_open(at) { 0 } else { world.pods[at].cost_owner.effective() };
         let with = |at: usize| looked.desired[at].filter(|_| is_open(at)).unwrap_or(without(at));
         prop_assert_eq!(empty_to_karpenter(&world, with), empty_to_karpenter(&world, without));
     }
@@ -204,7 +204,7 @@ proptest! {
         prop_assume!(!ranked.is_empty());
         let node = &ranked[which % ranked.len()];
         let valued = |pod: &CostPod| {
-            pod.node.as_deref() == Some(node) && matches!(pod.standing, Standing::Ours(_)) && pod.is_active()
+            pod.node.as_deref() == Some(node) && matches!(pod.cost_owner, CostOwner::Ours(_)) && pod.is_active()
         };
         let own: BTreeSet<_> = world.pods.iter().filter(|pod| valued(pod)).map(|pod| pod.name.to_string()).collect();
         world.node(node).keep = Some(Keep::DoNotDisrupt);
@@ -256,14 +256,14 @@ proptest! {
         let node = &ranked[which % ranked.len()];
         for _ in 0..more {
             let at = world.run("s0", node);
-            world.pods[at].standing = before.rank_of(node).map_or(Standing::Absent, Standing::Ours);
+            world.pods[at].cost_owner = before.rank_of(node).map_or(CostOwner::Absent, CostOwner::Ours);
         }
         world.pass();
         let after = world.last.as_ref().unwrap();
         // On a node without a value of ours nothing depends on its rank.
         let valued = |node: &&str| {
             let on_node = world.pods.iter().filter(|pod| pod.node.as_deref() == Some(*node) && pod.is_active());
-            on_node.map(|pod| pod.standing.written()).any(|written| written.is_some())
+            on_node.map(|pod| pod.cost_owner.written()).any(|written| written.is_some())
         };
         let changed: Vec<_> = after.changed_since(&before).into_iter().filter(valued).collect();
         prop_assert!(after.renumbered > 0 || changed.len() <= 1, "{changed:?}");
@@ -281,8 +281,8 @@ proptest! {
         let mut world = world;
         for pod in &mut world.pods {
             pod.priority = 0;
-            pod.standing = match pod.standing {
-                Standing::Theirs { .. } | Standing::GivenUp | Standing::OtherPart(_) => Standing::Absent,
+            pod.cost_owner = match pod.cost_owner {
+                CostOwner::Theirs { .. } | CostOwner::GivenUp | CostOwner::OtherPart(_) => CostOwner::Absent,
                 other => other,
             };
         }
@@ -317,7 +317,7 @@ proptest! {
             let mut last: BTreeMap<&str, (i32, &str)> = BTreeMap::new();
             for at in world.removal(&set.name) {
                 let pod = &world.pods[at];
-                let (Standing::Ours(_), true, Some(node)) = (pod.standing, pod.serves(), pod.node.as_deref()) else {
+                let (CostOwner::Ours(_), true, Some(node)) = (pod.cost_owner, pod.serves(), pod.node.as_deref()) else {
                     continue;
                 };
                 let Some(domain) = world.nodes.get(node).and_then(|facts| facts.topology.get(&constraint.key)) else {
@@ -366,7 +366,7 @@ fn check_spread(world: &World, set: &str, constraint: &Constraint) -> Result<(),
             world.pods[at].set = None;
         }
     }
-    let by_value = |at: &usize| matches!(world.pods[*at].standing, Standing::Ours(_)) || !world.pods[*at].serves();
+    let by_value = |at: &usize| matches!(world.pods[*at].cost_owner, CostOwner::Ours(_)) || !world.pods[*at].serves();
     let valued = order.iter().take_while(|at| by_value(at)).count();
     let skews = world.skews(set, &constraint.key, &order[..valued]);
     let limit = skews[0].max(constraint.max_skew as usize) + starting;

@@ -264,7 +264,7 @@ fn values_that_are_half_written_are_finished_and_not_begun_anew() {
     for (done, at) in looked.writes.iter().enumerate() {
         let again = world.look();
         assert_eq!((again.writes.len(), again.ranking.rank_of("a1")), (17 - done, rank), "{done}");
-        world.pods[*at].standing = Standing::Ours(looked.desired[*at].unwrap());
+        world.pods[*at].cost_owner = CostOwner::Ours(looked.desired[*at].unwrap());
     }
     assert_eq!(world.pass().len(), 0);
 }
@@ -274,7 +274,7 @@ fn two_nodes_of_one_rank_are_told_apart_where_fewer_values_say_so() {
     let mut world = cluster(&[3, 2, 4]).settled();
     let rank = world.last.as_ref().unwrap().rank_of("a1").unwrap();
     for at in 3..5 {
-        world.pods[at].standing = Standing::Ours(rank);
+        world.pods[at].cost_owner = CostOwner::Ours(rank);
     }
     assert_eq!(world.pass(), ["web-004".to_owned(), "web-005".to_owned()].into());
     assert_eq!(world.pass().len(), 0);

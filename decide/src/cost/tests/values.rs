@@ -44,12 +44,12 @@ fn a_set_whose_pods_are_not_to_be_steered_gets_no_values() {
         ("stood down", |world| world.sets[0].stood_down = true, Some(Withheld::StoodDown)),
         (
             "somebody sends a pod first",
-            |world| world.pods[1].standing = Standing::Theirs { value: -1, replaced: false },
+            |world| world.pods[1].cost_owner = CostOwner::Theirs { value: -1, replaced: false },
             Some(Withheld::Steered { pod: "web-002".into() }),
         ),
         (
             "somebody keeps a pod longer",
-            |world| world.pods[1].standing = Standing::Theirs { value: 5, replaced: false },
+            |world| world.pods[1].cost_owner = CostOwner::Theirs { value: 5, replaced: false },
             None,
         ),
     ];
@@ -93,7 +93,7 @@ fn no_value_is_taken_off_while_a_set_shrinks_and_all_that_ought_to_go_are_once_i
             world.remove("web", 1);
         }
         assert_eq!(world.pass().len(), written, "{replicas}");
-        assert!(world.pods.iter().all(|pod| pod.standing == Standing::Absent));
+        assert!(world.pods.iter().all(|pod| pod.cost_owner == CostOwner::Absent));
     }
 }
 
@@ -101,15 +101,15 @@ fn no_value_is_taken_off_while_a_set_shrinks_and_all_that_ought_to_go_are_once_i
 fn while_a_set_shrinks_another_value_is_written_and_a_new_one_and_none_stays_that_does_harm() {
     let mut world = World::of(&[("a", 2)]).with(set("web", 8), &[("a1", 5), ("a2", 3)]).settled();
     world.sets[0].replicas = 2;
-    world.pods[0].standing = Standing::Ours(-7);
-    world.pods[1].standing = Standing::Absent;
+    world.pods[0].cost_owner = CostOwner::Ours(-7);
+    world.pods[1].cost_owner = CostOwner::Absent;
     world.pods[2].priority = view::LOWEST_PRIORITY - 1;
-    world.pods[5].standing = Standing::Ours(BOUND);
+    world.pods[5].cost_owner = CostOwner::Ours(BOUND);
     world.node("a2").keep = Some(Keep::DoNotDisrupt);
     let names = ["web-001", "web-002", "web-003", "web-006"].map(str::to_owned);
     assert_eq!(world.pass(), names.into());
     let rank = world.last.as_ref().and_then(|last| last.rank_of("a1"));
-    assert_eq!([0, 1, 2, 5].map(|at| world.pods[at].standing.written()), [rank, rank, None, None]);
+    assert_eq!([0, 1, 2, 5].map(|at| world.pods[at].cost_owner.written()), [rank, rank, None, None]);
 }
 
 #[test]
@@ -137,17 +137,17 @@ fn a_pod_gets_no_value_that_is_not_to_have_one() {
 #[test]
 fn values_that_are_not_ours_stay_and_are_told_once() {
     let mut world = World::of(&[("a", 2)]).with(set("web", 4), &[("a1", 2), ("a2", 2)]).settled();
-    world.pods[0].standing = Standing::Theirs { value: 7, replaced: true };
-    world.pods[1].standing = Standing::GivenUp;
+    world.pods[0].cost_owner = CostOwner::Theirs { value: 7, replaced: true };
+    world.pods[1].cost_owner = CostOwner::GivenUp;
     assert_eq!(world.look().writes, [0], "the record is given up, once");
     world.pass();
-    assert_eq!(world.pods[0].standing, Standing::Theirs { value: 7, replaced: false });
+    assert_eq!(world.pods[0].cost_owner, CostOwner::Theirs { value: 7, replaced: false });
     assert_eq!(world.pass().len(), 0);
     world.sets[0].stood_down = true;
     world.pass();
-    let standing: Vec<_> = world.pods.iter().map(|pod| pod.standing).collect();
-    let theirs = Standing::Theirs { value: 7, replaced: false };
-    assert_eq!(standing, [theirs, Standing::GivenUp, Standing::Absent, Standing::Absent]);
+    let cost_owner: Vec<_> = world.pods.iter().map(|pod| pod.cost_owner).collect();
+    let theirs = CostOwner::Theirs { value: 7, replaced: false };
+    assert_eq!(cost_owner, [theirs, CostOwner::GivenUp, CostOwner::Absent, CostOwner::Absent]);
 }
 
 #[test]
@@ -246,9 +246,9 @@ fn among_pods_of_one_node_the_youngest_goes_first() {
 fn a_pod_that_is_on_its_way_out_is_not_written_to() {
     let mut world = World::of(&[("a", 2)]).with(set("web", 4), &[("a1", 2), ("a2", 2)]).settled();
     world.pods[0].terminating = true;
-    world.pods[0].standing = Standing::Stripped(-9);
+    world.pods[0].cost_owner = CostOwner::Stripped(-9);
     world.pods[1].phase = PodPhase::Failed;
-    world.pods[1].standing = Standing::Theirs { value: -9, replaced: true };
+    world.pods[1].cost_owner = CostOwner::Theirs { value: -9, replaced: true };
     world.sets[0].stood_down = true;
     assert_eq!(world.look().writes, [2, 3]);
 }
@@ -258,7 +258,7 @@ fn ours_end_where_taking_more_would_leave_a_zone_behind() {
     let mut world =
         World::of(&[("a", 1), ("b", 1), ("c", 1)]).with(spread("web", 9), &[("a1", 3), ("b1", 3), ("c1", 3)]);
     for at in 0..3 {
-        world.pods[at].standing = Standing::Theirs { value: 10, replaced: false };
+        world.pods[at].cost_owner = CostOwner::Theirs { value: 10, replaced: false };
     }
     let world = world.settled();
     assert_eq!([world.values("web", "b1").len(), world.values("web", "c1").len()], [1, 1]);
@@ -293,7 +293,7 @@ fn a_pod_that_is_bound_gets_its_value_then_and_is_not_written_again() {
         for _ in 0..5 {
             for node in ["a1", "b1", "c1"] {
                 let at = world.bind("web", node);
-                assert!(world.pods[at].standing.written().is_some());
+                assert!(world.pods[at].cost_owner.written().is_some());
                 assert_eq!(world.pass().len(), 0);
             }
         }
@@ -305,14 +305,18 @@ fn a_pod_that_is_bound_gets_its_value_then_and_is_not_written_again() {
 #[test]
 fn nothing_is_stamped_over_what_somebody_else_set() {
     let world = World::of(&[("a", 1)]).with(set("web", 3), &[("a1", 2)]).settled();
-    let ground =
-        Ground { nodes: &world.nodes, ranking: world.last.as_ref().unwrap(), options: &world.options, now: world.now };
+    let context = ValueContext {
+        nodes: &world.nodes,
+        ranking: world.last.as_ref().unwrap(),
+        options: &world.options,
+        now: world.now,
+    };
     let pods: Vec<&CostPod> = world.pods.iter().collect();
-    let coming = |standing| CostPod { node: None, standing, ..pod("web-new", "web", "a1") };
-    let at_bind = |standing| at_bind(&world.sets[0], &pods, &coming(standing), "a1", &ground);
-    assert_eq!(at_bind(Standing::Absent), world.pods[0].standing.written());
-    assert_eq!(at_bind(Standing::Theirs { value: 3, replaced: false }), None);
-    assert_eq!(at_bind(Standing::GivenUp), None);
+    let coming = |cost_owner| CostPod { node: None, cost_owner, ..pod("web-new", "web", "a1") };
+    let at_bind = |cost_owner| at_bind(&world.sets[0], &pods, &coming(cost_owner), "a1", &context);
+    assert_eq!(at_bind(CostOwner::Absent), world.pods[0].cost_owner.written());
+    assert_eq!(at_bind(CostOwner::Theirs { value: 3, replaced: false }), None);
+    assert_eq!(at_bind(CostOwner::GivenUp), None);
 }
 
 #[test]

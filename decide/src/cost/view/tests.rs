@@ -36,62 +36,62 @@ fn a_standing_value_is_ours_only_where_the_record_says_so() {
     let given_up = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));
     let victim = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#));
     let none = Record::default();
-    let theirs = |value, replaced| Standing::Theirs { value, replaced };
+    let theirs = |value, replaced| CostOwner::Theirs { value, replaced };
     let table = [
-        (None, &none, Standing::Absent),
+        (None, &none, CostOwner::Absent),
         (Some("-7"), &none, theirs(-7, false)),
         (Some("seven"), &none, theirs(0, false)),
-        (Some("-7"), &ours, Standing::Ours(-7)),
+        (Some("-7"), &ours, CostOwner::Ours(-7)),
         (Some("-8"), &ours, theirs(-8, true)),
-        (None, &ours, Standing::Stripped(-7)),
-        (None, &given_up, Standing::GivenUp),
+        (None, &ours, CostOwner::Stripped(-7)),
+        (None, &given_up, CostOwner::GivenUp),
         (Some("3"), &given_up, theirs(3, false)),
-        (Some("-1048576"), &victim, Standing::OtherPart(VICTIM)),
-        (None, &victim, Standing::OtherPart(0)),
+        (Some("-1048576"), &victim, CostOwner::OtherPart(VICTIM)),
+        (None, &victim, CostOwner::OtherPart(0)),
         (Some("-7"), &victim, theirs(-7, true)),
         (Some("-1048576"), &none, theirs(VICTIM, false)),
     ];
     for (present, record, expected) in table {
-        assert_eq!(Standing::read(present, record), expected, "{present:?} with {record:?}");
+        assert_eq!(CostOwner::read(present, record), expected, "{present:?} with {record:?}");
     }
 }
 
 #[test]
 fn a_write_is_asked_for_where_ownership_has_something_to_say() {
-    let theirs = |replaced| Standing::Theirs { value: 7, replaced };
+    let theirs = |replaced| CostOwner::Theirs { value: 7, replaced };
     let table = [
-        (Standing::Absent, None, false),
-        (Standing::Absent, Some(-7), true),
-        (Standing::Ours(-7), Some(-7), false),
-        (Standing::Ours(-7), Some(-8), true),
-        (Standing::Ours(-7), None, true),
-        (Standing::Stripped(-7), Some(-7), true),
-        (Standing::Stripped(-7), None, true),
+        (CostOwner::Absent, None, false),
+        (CostOwner::Absent, Some(-7), true),
+        (CostOwner::Ours(-7), Some(-7), false),
+        (CostOwner::Ours(-7), Some(-8), true),
+        (CostOwner::Ours(-7), None, true),
+        (CostOwner::Stripped(-7), Some(-7), true),
+        (CostOwner::Stripped(-7), None, true),
         (theirs(true), Some(-7), true),
         (theirs(false), Some(-7), false),
-        (Standing::GivenUp, Some(-7), false),
+        (CostOwner::GivenUp, Some(-7), false),
     ];
     let key = Key::annotation(COST_ANNOTATION);
-    for (standing, desired, expected) in table {
-        assert_eq!(standing.asks_for_a_write(desired), expected, "{standing:?} and {desired:?}");
+    for (cost_owner, desired, expected) in table {
+        assert_eq!(cost_owner.needs_write(desired), expected, "{cost_owner:?} and {desired:?}");
         let mut record = Record::default();
-        let written = match standing {
-            Standing::Ours(value) | Standing::Stripped(value) => Some(value),
-            Standing::Theirs { replaced: true, .. } => Some(-7),
+        let written = match cost_owner {
+            CostOwner::Ours(value) | CostOwner::Stripped(value) => Some(value),
+            CostOwner::Theirs { replaced: true, .. } => Some(-7),
             _ => None,
         };
         if let Some(value) = written {
             record.insert(key.clone(), value.to_string());
         }
-        if standing == Standing::GivenUp {
+        if cost_owner == CostOwner::GivenUp {
             record = Record::parse(Some(r#"{"controller.kubernetes.io/pod-deletion-cost":null}"#));
         }
-        let present = matches!(standing, Standing::Ours(_) | Standing::Theirs { .. });
-        let present = present.then(|| (key.clone(), standing.effective().to_string())).into_iter().collect();
+        let present = matches!(cost_owner, CostOwner::Ours(_) | CostOwner::Theirs { .. });
+        let present = present.then(|| (key.clone(), cost_owner.effective().to_string())).into_iter().collect();
         let desired = BTreeMap::from([(key.clone(), desired.map(|value| value.to_string()))]);
         let mut removals = ownership::Removals::default();
         let outcome = ownership::reconcile(&record, &present, &desired, &mut removals, Timestamp::UNIX_EPOCH);
-        assert_eq!(!outcome.changes.is_empty() || outcome.record != record, expected, "{standing:?}");
+        assert_eq!(!outcome.changes.is_empty() || outcome.record != record, expected, "{cost_owner:?}");
     }
 }
 

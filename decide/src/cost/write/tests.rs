@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::cost::testing::pod;
-use crate::cost::{CostPod, Standing};
+use crate::cost::{CostOwner, CostPod};
 use crate::testing::{START, after};
 
 /// Label, value and record as they stand, the value that is due, and what is written.
@@ -14,9 +14,9 @@ const COST: &str = COST_ANNOTATION;
 
 /// A pod with these annotations.
 fn known(present: Option<&str>, managed: Option<&str>) -> KnownPod {
-    let standing = Standing::read(present, &Record::parse(managed));
+    let cost_owner = CostOwner::read(present, &Record::parse(managed));
     KnownPod {
-        pod: CostPod { standing, ..pod("web-1", "web", "a1") },
+        pod: CostPod { cost_owner, ..pod("web-1", "web", "a1") },
         resource_version: "7".into(),
         present: present.map(Into::into),
         managed: managed.map(Into::into),
@@ -83,7 +83,7 @@ fn every_standing_against_every_wish() {
         let known = known(present, managed);
         let wanted = write(&known, desired, &mut Removals::default(), START);
         assert_eq!(in_words(wanted), expected, "{label}");
-        assert_eq!(known.pod.standing.asks_for_a_write(desired), !expected.is_empty(), "{label}: it asks");
+        assert_eq!(known.pod.cost_owner.needs_write(desired), !expected.is_empty(), "{label}: it asks");
     }
 }
 
@@ -151,6 +151,6 @@ fn a_pod_that_is_bound_with_a_value_stands_as_ours() {
     assert_eq!(of(COST), Some("-123"));
     assert_eq!(of(MANAGED_ANNOTATION), Some(r#"{"controller.kubernetes.io/pod-deletion-cost":"-123"}"#));
     let bound = known(of(COST), of(MANAGED_ANNOTATION));
-    assert_eq!(bound.pod.standing, Standing::Ours(-123));
+    assert_eq!(bound.pod.cost_owner, CostOwner::Ours(-123));
     assert_eq!(write(&bound, Some(-123), &mut Removals::default(), START), None);
 }

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::lever::Lever;
+use super::scale_target::ScaleTarget;
 use crate::cost::Readiness;
 use crate::handover::situation::{self, Replacement};
-use crate::handover::{ClosePod, Workload};
+use crate::handover::{LivePod, Workload};
 use crate::view::PodView;
 use crate::view::surge::SurgeRecord;
 
@@ -29,8 +29,8 @@ impl<'a> Serving<'a> {
         is_active.then_some(Self { uid: &pod.uid, node: pod.node.as_deref(), ready_since: pod.ready_since })
     }
 
-    fn read(close: &'a ClosePod) -> Option<Self> {
-        let pod = &close.pod;
+    fn read(live: &'a LivePod) -> Option<Self> {
+        let pod = &live.pod;
         let ready_since = match pod.readiness {
             // A condition without its time is as old as can be, as in the cache.
             Readiness::Ready(since) => Some(since.unwrap_or(Timestamp::UNIX_EPOCH)),
@@ -57,8 +57,8 @@ impl<'a> Capacity<'a> {
     }
 
     /// By a close look.
-    pub(super) fn read(&self, close: &'a [ClosePod]) -> Self {
-        Self { pods: close.iter().filter_map(Serving::read).collect(), ..self.clone() }
+    pub(super) fn read(&self, live: &'a [LivePod]) -> Self {
+        Self { pods: live.iter().filter_map(Serving::read).collect(), ..self.clone() }
     }
 
     fn is_available(&self, pod: &Serving<'_>) -> bool {
@@ -78,13 +78,13 @@ impl<'a> Capacity<'a> {
     }
 
     /// How many pods serve beside this one, for a surge that began then.
-    fn beside(&self, victim: &str, since: Timestamp) -> usize {
+    fn serving_beside(&self, victim: &str, since: Timestamp) -> usize {
         self.pods.iter().filter(|pod| pod.uid != victim && self.counts(pod, since)).count()
     }
 
     /// The victim may go.
     pub(super) fn suffices_without(&self, victim: &str, record: &SurgeRecord) -> bool {
-        i32::try_from(self.beside(victim, record.since)).unwrap_or(i32::MAX) >= record.floor
+        i32::try_from(self.serving_beside(victim, record.since)).unwrap_or(i32::MAX) >= record.floor
     }
 
     /// How many have to be available for a victim to go, in a surge of so many replicas that begins now.
@@ -95,7 +95,7 @@ impl<'a> Capacity<'a> {
 }
 
 pub(super) fn stays(workload: &Workload<'_>, node: Option<&str>) -> bool {
-    node.is_some_and(|node| !workload.doomed_nodes.contains(node))
+    node.is_some_and(|node| !workload.leaving_nodes.contains(node))
 }
 
 /// What a victim waits for.
@@ -126,8 +126,8 @@ pub enum Awaited<'a> {
 /// replica is not let go to its evictor while the replicas have yet to follow an autoscaler's minimum: the ReplicaSet
 /// would make another pod for it, which nobody takes back.
 pub fn is_let_go(workload: &Workload<'_>, victim_uid: &str) -> bool {
-    let lever = Lever::of(workload);
-    lever.record.is_some_and(|record| is_named(record, victim_uid)) && lever.lag(workload.deployment) == 0
+    let scale_target = ScaleTarget::of(workload);
+    scale_target.record.is_some_and(|record| is_named(record, victim_uid)) && scale_target.lag(workload.deployment) == 0
 }
 
 fn is_named(record: &SurgeRecord, victim_uid: &str) -> bool {
@@ -136,7 +136,7 @@ fn is_named(record: &SurgeRecord, victim_uid: &str) -> bool {
 
 /// What this victim waits for, as far as the cache shows.
 pub fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) -> Awaited<'a> {
-    let record = Lever::of(workload).record;
+    let record = ScaleTarget::of(workload).record;
     if record.is_some_and(|record| is_named(record, &victim.uid)) {
         return Awaited::Turn;
     }
@@ -153,10 +153,10 @@ pub fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) ->
         serving.is_some_and(|pod| !capacity.let_go.contains(pod.uid) && !capacity.counts(&pod, record.since))
     });
     let min_ready = workload.deployment.min_ready_seconds;
-    let lacking = coming.map(|pod| situation::lacks(pod, stays(workload, pod.node.as_deref()), min_ready));
+    let lacking = coming.map(|pod| situation::replacement_state(pod, stays(workload, pod.node.as_deref()), min_ready));
     Awaited::StandIn {
         replacement: situation::nearest(workload, lacking),
-        serving: capacity.beside(&victim.uid, record.since),
+        serving: capacity.serving_beside(&victim.uid, record.since),
         floor: record.floor,
     }
 }
@@ -175,7 +175,8 @@ pub(super) fn at_rest<'a>(workload: &Workload<'a>, victim: &PodView, now: Timest
         if coming.is_empty() && !serving.is_empty() {
             return Err(Awaited::Rollout);
         }
-        let lacking = coming.iter().map(|pod| situation::lacks(pod, stays(workload, pod.node.as_deref()), min_ready));
+        let lacking =
+            coming.iter().map(|pod| situation::replacement_state(pod, stays(workload, pod.node.as_deref()), min_ready));
         return Err(Awaited::Rolling(situation::nearest(workload, lacking)));
     }
     // The victim would be counted, were its ReplicaSet the newest: that one is not made yet.

@@ -1,30 +1,30 @@
 //! How a surge ends: the number goes back once, and the record with it.
 
-use super::lever::Lever;
 use super::marks;
+use super::scale_target::ScaleTarget;
 use crate::action::{Action, Event, Reference};
 use crate::handover::Workload;
 use crate::handover::plan::{Input, Plan};
 use crate::policy::Mode;
 use crate::view::PodView;
 use crate::view::hold::{HoldStatus, HoldView};
-use crate::view::surge::{Raised, SurgeRecord};
+use crate::view::surge::{RaisedField, SurgeRecord};
 
 /// The writes that put back what was raised.
-pub(super) fn put_back(workload: &Workload<'_>, lever: &Lever<'_>, why: &str) -> Vec<Action> {
-    let Some(record) = lever.record else { return Vec::new() };
-    let mut steps = vec![lever.put_back()];
-    let was_changed = lever.was_changed();
+pub(super) fn put_back(workload: &Workload<'_>, scale_target: &ScaleTarget<'_>, why: &str) -> Vec<Action> {
+    let Some(record) = scale_target.record else { return Vec::new() };
+    let mut steps = vec![scale_target.put_back()];
+    let was_changed = scale_target.was_changed();
     if was_changed || record.is_raised() {
-        let number = if was_changed { lever.number } else { record.original };
+        let number = if was_changed { scale_target.number } else { record.original };
         let number = number.map_or_else(|| "its default".to_owned(), |number| number.to_string());
         let left = if was_changed { "stays, since somebody else set it," } else { "is back" };
-        let note = format!("{} of {} {left} at {number}: {why}", lever.field(), lever.name());
+        let note = format!("{} of {} {left} at {number}: {why}", scale_target.field(), scale_target.name());
         steps.push(event(workload, false, "SurgeEnded", "ScaleBack", note));
     }
     // An autoscaler takes minutes to come down by itself.
     let deployment = workload.deployment;
-    let is_ours = lever.governor.is_autoscaler() && !was_changed && record.workload == deployment.uid;
+    let is_ours = scale_target.scaler_kind.is_autoscaler() && !was_changed && record.workload == deployment.uid;
     if is_ours && record.is_raised() && deployment.replicas == record.raised() {
         steps.push(Action::Scale {
             kind: deployment.kind,
@@ -57,7 +57,7 @@ pub(super) fn event(
 }
 
 /// The write by which an open hold forgets the surge that it knows of, where it goes on without that.
-pub(super) fn forgetting(workload: &Workload<'_>, hold: &HoldView) -> Option<Action> {
+pub(super) fn forget_surge(workload: &Workload<'_>, hold: &HoldView) -> Option<Action> {
     let restarted = workload.deployment.record_for(hold).is_some();
     let knows = !hold.status.phase.is_released() && hold.status.restarted_at.is_some() && !restarted;
     let status = HoldStatus { restarted_at: None, ..hold.status.clone() };
@@ -72,18 +72,18 @@ pub(in crate::handover) fn withdraw(
     plan: &mut Plan,
 ) -> bool {
     let Some(workload) = input.workload else { return false };
-    let levers = Lever::with_records(workload);
+    let levers = ScaleTarget::with_records(workload);
     if levers.is_empty() {
-        marks::keep(workload, input.close, &marks::Wanted::default(), plan, input.now);
+        marks::keep(workload, input.live, &marks::DesiredMarks::default(), plan, input.now);
         return false;
     }
     // The surge is no restart: a hold that went on knowing of one would wait for it in vain.
     let by_restart = input.protection.is_some_and(|protection| protection.settings.mode == Mode::Restart);
     let holds = holds.iter().map(|(hold, _)| *hold).filter(|_| by_restart);
-    let mut steps: Vec<Action> = holds.filter_map(|hold| forgetting(workload, hold)).collect();
+    let mut steps: Vec<Action> = holds.filter_map(|hold| forget_surge(workload, hold)).collect();
     let first = !steps.is_empty();
-    for lever in &levers {
-        steps.extend(put_back(workload, lever, "the workload is no longer handed over by Scale"));
+    for scale_target in &levers {
+        steps.extend(put_back(workload, scale_target, "the workload is no longer handed over by Scale"));
     }
     plan.add(steps);
     first
@@ -92,18 +92,22 @@ pub(in crate::handover) fn withdraw(
 /// Keeps the copy true that a workload carries of its autoscaler's surge. It follows the record and never goes before it,
 /// so a number that the API server refuses costs no write here.
 pub(in crate::handover) fn keep_copy(workload: &Workload<'_>, plan: &mut Plan) {
-    let (deployment, lever) = (workload.deployment, Lever::of(workload));
+    let (deployment, scale_target) = (workload.deployment, ScaleTarget::of(workload));
     let is_written = plan
         .sequences
         .iter()
         .flatten()
         .any(|action| matches!(action, Action::Surge { .. } | Action::Scale { .. } | Action::PatchTemplate { .. }));
     // While the replicas lag behind a minimum that came down, they are still what the copy says.
-    if !lever.governor.is_autoscaler() || deployment.surge.is_some() || is_written || lever.lag(deployment) > 0 {
+    if !scale_target.scaler_kind.is_autoscaler()
+        || deployment.surge.is_some()
+        || is_written
+        || scale_target.lag(deployment) > 0
+    {
         return;
     }
-    let record = lever.record.filter(|record| record.is_raised());
-    let label = |record: &SurgeRecord| Raised::Minimum.label(record);
+    let record = scale_target.record.filter(|record| record.is_raised());
+    let label = |record: &SurgeRecord| RaisedField::Minimum.label(record);
     if record.map(label) != deployment.autoscaler_surge.as_ref().map(label) {
         let workload = super::object_of(deployment);
         plan.add(vec![Action::CopySurge { kind: deployment.kind, workload, record: record.cloned() }]);

@@ -5,13 +5,15 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 
 use super::capacity::{Capacity, awaited, stays};
-use super::lever::Lever;
+use super::scale_target::ScaleTarget;
 use crate::action::Action;
 use crate::answer::Held;
 use crate::drain;
-use crate::handover::hold_status::{abandon, complete, completed, is_abandoned, note_awaited, outlived, release};
+use crate::handover::hold_status::{
+    abandon, complete, complete_if_victim_stayed, completed, is_abandoned, note_awaited, release,
+};
 use crate::handover::plan::{Input, Plan};
-use crate::handover::{ClosePod, Workload};
+use crate::handover::{LivePod, Workload};
 use crate::policy::{Trigger, Unsupported};
 use crate::view::PodView;
 use crate::view::hold::{HoldStatus, HoldTrigger, HoldView, Outcome, Phase, REFUSED};
@@ -37,7 +39,7 @@ pub(super) struct Victims<'a> {
     /// UIDs of those that the surge was raised for and whose holds are not seen: they are not seen yet, or were deleted.
     pub(super) unseen: BTreeSet<&'a str>,
     /// Only a close look tells whether one of the latter still stands.
-    pub(super) doubtful: bool,
+    pub(super) needs_live_pods: bool,
     /// When the eviction of any of them was last asked for; absent where there is none, or one that nobody need ask for.
     last_asked: Option<Timestamp>,
     /// One of them is to go whether anybody asks or not: its node is about to.
@@ -53,7 +55,7 @@ impl Victims<'_> {
 }
 
 /// When the eviction of a victim was last asked for, or might have been: who is let go is given as much time as who asks.
-fn asked_at(hold: &HoldView) -> Timestamp {
+fn last_requested_at(hold: &HoldView) -> Timestamp {
     hold.status.released_at.into_iter().fold(drain::last_request(hold), Timestamp::max)
 }
 
@@ -67,22 +69,22 @@ pub(super) fn sort<'a>(
 ) -> Victims<'a> {
     let now = input.now;
     let deployment = workload.deployment;
-    let lever = Lever::of(workload);
-    let record = lever.record;
+    let scale_target = ScaleTarget::of(workload);
+    let record = scale_target.record;
     let mut victims = Victims::default();
     let recorded = record.iter().flat_map(|record| &record.released);
-    victims.let_go.extend(recorded.map(String::as_str).filter(|uid| stands(workload, uid)));
+    victims.let_go.extend(recorded.map(String::as_str).filter(|uid| is_running(workload, uid)));
     let is_seen = |uid: &&str| holds.iter().any(|(hold, _)| hold.spec.victim_uid == **uid);
     let awaited = record.iter().flat_map(|record| &record.awaited);
     let unseen: Vec<&str> = awaited.map(String::as_str).filter(|uid| !is_seen(uid)).collect();
     // Pods that are not in the cache may not be there yet.
-    victims.doubtful = input.close.is_none() && unseen.iter().any(|uid| !stands(workload, uid));
+    victims.needs_live_pods = input.live.is_none() && unseen.iter().any(|uid| !is_running(workload, uid));
     let is_gone = |uid: &&str| {
-        let is_read = |close: &ClosePod| close.pod.is_active() && &*close.pod.uid == *uid;
-        !stands(workload, uid) && input.close.is_some_and(|close| !close.iter().any(is_read))
+        let is_read = |live: &LivePod| live.pod.is_active() && &*live.pod.uid == *uid;
+        !is_running(workload, uid) && input.live.is_some_and(|live| !live.iter().any(is_read))
     };
     victims.unseen.extend(unseen.into_iter().filter(|uid| !is_gone(uid)));
-    victims.urgent = victims.unseen.iter().any(|uid| begins_anew(input, workload, uid));
+    victims.urgent = victims.unseen.iter().any(|uid| will_be_recreated(input, workload, uid));
     // Where the hold of one was deleted, nothing else tells when it was asked for.
     let is_kept = !victims.let_go.is_empty() || !victims.unseen.is_empty();
     victims.last_asked = record.filter(|_| is_kept).map(|record| record.since);
@@ -95,8 +97,8 @@ pub(super) fn sort<'a>(
             (Phase::Completed, _) => completed(input, hold, victim, plan),
             (Phase::Released, _) => released(input, workload, hold, victim, plan),
             _ if !of_this => release(hold, Outcome::VictimGone, "its Deployment is gone".to_owned(), now),
-            (_, None) => went(workload, hold, record, now),
-            (_, Some(victim)) if is_let_go && lever.lag(deployment) > 0 && now < hold.spec.deadline => {
+            (_, None) => victim_gone(workload, hold, record, now),
+            (_, Some(victim)) if is_let_go && scale_target.lag(deployment) > 0 && now < hold.spec.deadline => {
                 victims.due.push(Open { hold, victim });
                 plan.wake(hold.spec.deadline);
                 Vec::new()
@@ -108,9 +110,9 @@ pub(super) fn sort<'a>(
             }
             (_, Some(_)) if now >= hold.spec.deadline => {
                 let why = format!("no stand-in was available by {}", hold.spec.deadline.strftime("%H:%M:%SZ"));
-                release(hold, Outcome::Expired, hold.status.in_vain(&why), now)
+                release(hold, Outcome::Expired, hold.status.ending_message(&why), now)
             }
-            (_, Some(_)) if record.is_none() && unsupported.is_some() && spare(input, workload, hold) > spent => {
+            (_, Some(_)) if record.is_none() && unsupported.is_some() && spare_pods(input, workload, hold) > spent => {
                 spent += 1;
                 handed_over(hold, now)
             }
@@ -128,7 +130,7 @@ pub(super) fn sort<'a>(
             }
             if is_open || victims.let_go.contains(&*victim.uid) {
                 // What is released in this very step was just asked for, as it were.
-                let asked = if is_open || hold.status.phase.is_released() { asked_at(hold) } else { now };
+                let asked = if is_open || hold.status.phase.is_released() { last_requested_at(hold) } else { now };
                 victims.last_asked = victims.last_asked.max(Some(asked));
                 victims.urgent |= is_open && is_urgent(workload, hold);
             }
@@ -140,8 +142,8 @@ pub(super) fn sort<'a>(
 
 /// Where somebody else has added what no surge could: how many pods came during this hold, on nodes that stay, that no
 /// other victim was let go for. None until all replicas are available.
-fn spare(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> usize {
-    if workload.deployment.replicas == 1 || !is_whole(workload, input.now) {
+fn spare_pods(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> usize {
+    if workload.deployment.replicas == 1 || !is_fully_available(workload, input.now) {
         return 0;
     }
     let since = Some(hold.spec.requested_at);
@@ -150,20 +152,20 @@ fn spare(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> usize {
 }
 
 /// The pod is there, and not going.
-fn stands(workload: &Workload<'_>, uid: &str) -> bool {
+fn is_running(workload: &Workload<'_>, uid: &str) -> bool {
     workload.pods.iter().any(|pod| &*pod.uid == uid && !pod.terminating && !pod.is_finished())
 }
 
 /// Nobody need ask for it: its node is about to go. (Who responds to an EvictionRequest asks for as long as that stands.)
 fn is_urgent(workload: &Workload<'_>, hold: &HoldView) -> bool {
-    hold.spec.trigger == HoldTrigger::Doom && workload.dooms.contains_key(hold.spec.victim_node.as_str())
+    hold.spec.trigger == HoldTrigger::NodeRemoval && workload.node_removals.contains_key(hold.spec.victim_node.as_str())
 }
 
 /// Its hold is made again by itself, since its node is still about to go: the surge goes on meanwhile.
-fn begins_anew(input: &Input<'_>, workload: &Workload<'_>, uid: &str) -> bool {
-    let acts = input.protection.is_some_and(|protection| protection.settings.trigger == Trigger::OnDoom);
+fn will_be_recreated(input: &Input<'_>, workload: &Workload<'_>, uid: &str) -> bool {
+    let acts = input.protection.is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
     let node = workload.pods.iter().find(|pod| &*pod.uid == uid).and_then(|pod| pod.node.as_deref());
-    acts && node.is_some_and(|node| workload.dooms.contains_key(node))
+    acts && node.is_some_and(|node| workload.node_removals.contains_key(node))
 }
 
 /// The victim is let go, since enough others serve.
@@ -172,7 +174,7 @@ pub(super) fn handed_over(hold: &HoldView, now: Timestamp) -> Vec<Action> {
 }
 
 /// The victim is going or gone before its hold was released.
-fn went(workload: &Workload<'_>, hold: &HoldView, record: Option<&SurgeRecord>, now: Timestamp) -> Vec<Action> {
+fn victim_gone(workload: &Workload<'_>, hold: &HoldView, record: Option<&SurgeRecord>, now: Timestamp) -> Vec<Action> {
     let uid = hold.spec.victim_uid.as_str();
     let newest = workload.newest().and_then(|newest| newest.template_hash.as_deref());
     let rolled = !hold.spec.victim_hash.is_empty() && newest.is_some_and(|newest| newest != hold.spec.victim_hash);
@@ -182,7 +184,7 @@ fn went(workload: &Workload<'_>, hold: &HoldView, record: Option<&SurgeRecord>, 
             record.released.iter().any(|released| released == uid)
                 || Capacity::seen(workload, let_go, now).suffices_without(uid, record)
         }
-        None => hold.status.restarted_at.is_some() && is_whole(workload, now),
+        None => hold.status.restarted_at.is_some() && is_fully_available(workload, now),
     };
     let (outcome, message) = if enough {
         (Outcome::HandedOver, "enough others are available without it")
@@ -197,7 +199,7 @@ fn went(workload: &Workload<'_>, hold: &HoldView, record: Option<&SurgeRecord>, 
 }
 
 /// As many pods are available as the Deployment asks for.
-fn is_whole(workload: &Workload<'_>, now: Timestamp) -> bool {
+fn is_fully_available(workload: &Workload<'_>, now: Timestamp) -> bool {
     let available = Capacity::seen(workload, BTreeSet::new(), now).available();
     i32::try_from(available).unwrap_or(i32::MAX) >= workload.deployment.replicas
 }
@@ -211,10 +213,10 @@ fn released(
     plan: &mut Plan,
 ) -> Vec<Action> {
     if let Some(victim) = victim {
-        return outlived(input, hold, victim, plan);
+        return complete_if_victim_stayed(input, hold, victim, plan);
     }
     let now = input.now;
-    let steps = complete(hold, is_whole(workload, now), plan, now);
+    let steps = complete(hold, is_fully_available(workload, now), plan, now);
     if steps.is_empty() {
         wake_when_available(workload, plan, now);
     }
@@ -239,9 +241,9 @@ pub(super) fn waiting(
 ) -> HoldStatus {
     let Open { hold, victim } = open;
     let awaited = awaited(workload, victim, input.now);
-    let told = Held::beside(workload, victim, &awaited, hold.spec.deadline, input.now);
+    let told = Held::awaiting_stand_in(workload, victim, &awaited, hold.spec.deadline, input.now);
     let refusal = input.refused.map(|why| format!("no replica can be added to stand in for it{REFUSED}{why}"));
-    let told = told.hindered(victim, unsupported, refusal.as_deref(), input.now);
+    let told = told.with_blocker(victim, unsupported, refusal.as_deref(), input.now);
     HoldStatus { phase: Phase::Active, reason: told.reason.to_owned(), message: told.awaited, ..hold.status.clone() }
 }
 
@@ -257,7 +259,7 @@ pub(super) fn wait(
     let Open { hold, .. } = open;
     // A hold that knows of a surge which is not there any more counts as interrupted. So it is told only of one that
     // knows of it: that one does not end before it by mistake.
-    let surge = Lever::of(workload).record.filter(|record| record.awaited.contains(&hold.spec.victim_uid));
+    let surge = ScaleTarget::of(workload).record.filter(|record| record.awaited.contains(&hold.spec.victim_uid));
     let restarted_at = hold.status.restarted_at.or(surge.map(|record| record.since));
     let status = HoldStatus { restarted_at, ..waiting(input, workload, open, unsupported) };
     plan.add(note_awaited(workload.deployment, hold, status));

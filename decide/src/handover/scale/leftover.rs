@@ -1,26 +1,27 @@
 //! A surge that has outlived its Deployment: on an autoscaler whose Deployment was deleted in the middle of it, or that
 //! was pointed at something else by then. Nothing else would ever put the minimum back.
 
-use super::lever::Lever;
+use super::scale_target::ScaleTarget;
 use crate::action::{Action, Event, Reference};
 use crate::view::AutoscalerView;
 
 /// The writes that put back what was raised on an autoscaler that governs no Deployment.
 pub fn leftover(autoscaler: &AutoscalerView) -> Vec<Action> {
-    let lever = Lever::of_autoscaler(autoscaler);
-    let Some(record) = lever.record else { return Vec::new() };
-    let mut steps = vec![lever.put_back()];
-    if record.is_raised() && !lever.was_changed() {
+    let scale_target = ScaleTarget::of_autoscaler(autoscaler);
+    let Some(record) = scale_target.record else { return Vec::new() };
+    let mut steps = vec![scale_target.put_back()];
+    if record.is_raised() && !scale_target.was_changed() {
         let number = record.original.map_or_else(|| "its default".to_owned(), |number| number.to_string());
-        let note = format!("{} is back at {number}: the Deployment that it was raised for is gone", lever.field());
-        steps.push(told(autoscaler, note));
+        let note =
+            format!("{} is back at {number}: the Deployment that it was raised for is gone", scale_target.field());
+        steps.push(surge_ended_event(autoscaler, note));
     }
     steps
 }
 
-fn told(autoscaler: &AutoscalerView, note: String) -> Action {
-    let api_version = autoscaler.governor.api_version();
-    let (kind, object) = (autoscaler.governor.kind(), &autoscaler.object);
+fn surge_ended_event(autoscaler: &AutoscalerView, note: String) -> Action {
+    let api_version = autoscaler.scaler_kind.api_version();
+    let (kind, object) = (autoscaler.scaler_kind.kind(), &autoscaler.object);
     Action::Event(Event {
         namespace: object.namespace.clone(),
         regarding: Reference { api_version, kind, name: object.name.clone(), uid: object.uid.clone(), field: None },
@@ -36,13 +37,13 @@ fn told(autoscaler: &AutoscalerView, note: String) -> Action {
 mod tests {
     use super::*;
     use crate::testing::START;
-    use crate::view::Governor;
     use crate::view::ObjectRef;
+    use crate::view::ScalerKind;
     use crate::view::surge::SurgeRecord;
 
     fn raised(minimum: Option<i32>, surge: Option<i32>) -> AutoscalerView {
         AutoscalerView {
-            governor: Governor::HorizontalPodAutoscaler,
+            scaler_kind: ScalerKind::HorizontalPodAutoscaler,
             object: ObjectRef {
                 namespace: "shop".into(),
                 name: "web".into(),

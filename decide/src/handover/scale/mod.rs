@@ -1,6 +1,6 @@
 //! The Scale handover: a stand-in beside the victim, by more replicas for a while.
 //!
-//! A *surge* raises the number that the workload's replicas follow ([`lever`]). It is over when its victims are gone, and
+//! A *surge* raises the number that the workload's replicas follow ([`scale_target`]). It is over when its victims are gone, and
 //! everything in between derives from three kinds of objects, so that any leader goes on in any phase: the record that
 //! stands on the raised object ([`super::surge`]), the victims' holds, and the pods.
 //!
@@ -18,10 +18,10 @@ mod capacity;
 mod ending;
 mod holds;
 mod leftover;
-mod lever;
 mod marks;
 #[cfg(test)]
 mod model;
+mod scale_target;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -29,5 +29,5 @@ mod tests;
 pub use capacity::{Awaited, awaited, is_let_go};
 pub(super) use ending::{keep_copy, withdraw};
 pub use leftover::leftover;
-pub(super) use lever::object_of;
+pub(super) use scale_target::object_of;
 pub(super) use step::reconcile;

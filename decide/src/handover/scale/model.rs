@@ -16,12 +16,12 @@ use jiff::Timestamp;
 
 use self::belay::{Leader, Replica};
 use self::laws::Laws;
-use crate::cost::{CostPod, Readiness, Standing, VICTIM, removal};
-use crate::handover::ClosePod;
+use crate::cost::{CostOwner, CostPod, Readiness, VICTIM, removal};
+use crate::handover::LivePod;
 use crate::ownership::{Key, Record};
 use crate::testing::{after, deployment, pod, replica_set};
 use crate::view::hold::HoldView;
-use crate::view::{AutoscalerView, DeploymentView, Governor, Mark, ObjectRef, PodPhase, PodView};
+use crate::view::{AutoscalerView, DeploymentView, ObjectRef, PodPhase, PodView, ScaleDownMark, ScalerKind};
 
 const SET: &str = "7d9f";
 const NODES: [&str; 5] = ["node-0", "node-1", "node-2", "node-3", "node-4"];
@@ -39,7 +39,7 @@ struct Config {
     /// The most replicas that the autoscaler allows; absent where there is none.
     maximum: Option<i32>,
     /// Handovers begin by themselves on cordoned nodes (`trigger: OnDoom`).
-    on_doom: bool,
+    starts_on_node_removal: bool,
 }
 
 /// A pod as the API server has it, and what the kubelet makes of it.
@@ -96,7 +96,7 @@ impl Cluster {
             resource_version: "1".into(),
         };
         let autoscaler = config.maximum.map(|maximum| AutoscalerView {
-            governor: Governor::HorizontalPodAutoscaler,
+            scaler_kind: ScalerKind::HorizontalPodAutoscaler,
             object,
             target: "web".into(),
             minimum: Some(REPLICAS),
@@ -180,13 +180,13 @@ impl Cluster {
         let version = self.next();
         let pod = &mut self.pods[at];
         pod.version = version;
-        pod.view.mark = Mark::read(pod.value.as_deref(), &pod.record);
+        pod.view.scale_down_mark = ScaleDownMark::read(pod.value.as_deref(), &pod.record);
     }
 }
 
 impl Pod {
-    fn close(&self) -> ClosePod {
-        ClosePod {
+    fn live(&self) -> LivePod {
+        LivePod {
             pod: CostPod {
                 namespace: self.view.namespace.clone(),
                 name: self.view.name.clone(),
@@ -200,7 +200,7 @@ impl Pod {
                 sidecar_restarts: 0,
                 created: self.created,
                 priority: 0,
-                standing: Standing::read(self.value.as_deref(), &self.record),
+                cost_owner: CostOwner::read(self.value.as_deref(), &self.record),
                 movable: true,
                 hold: None,
                 blocked_since: None,
@@ -312,9 +312,9 @@ impl World {
         }
         let surplus = active.len().saturating_sub(self.cluster.desired as usize);
         if surplus > 0 {
-            let close: Vec<CostPod> = active.iter().map(|&at| self.cluster.pods[at].close().pod).collect();
-            let pods: Vec<&CostPod> = close.iter().collect();
-            let order = removal::order(&pods, &[], |at| pods[at].standing.effective(), now).concat();
+            let live: Vec<CostPod> = active.iter().map(|&at| self.cluster.pods[at].live().pod).collect();
+            let pods: Vec<&CostPod> = live.iter().collect();
+            let order = removal::order(&pods, &[], |at| pods[at].cost_owner.effective(), now).concat();
             let gone: Vec<usize> = order.into_iter().take(surplus).map(|place| active[place]).collect();
             self.watch_removal(&gone);
             for at in gone {

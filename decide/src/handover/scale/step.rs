@@ -5,25 +5,25 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 
 use super::capacity::{Capacity, at_rest};
-use super::ending::{event, forgetting, put_back};
+use super::ending::{event, forget_surge, put_back};
 use super::holds::{self, Open, Victims};
-use super::lever::Lever;
+use super::scale_target::ScaleTarget;
 use super::{marks, object_of};
 use crate::action::Action;
-use crate::drain::nobody_asked;
+use crate::drain::is_unrequested;
 use crate::handover::hold_status::{abandon, held_event, release};
 use crate::handover::plan::{Input, Plan};
-use crate::handover::{ClosePod, Workload, doomed};
+use crate::handover::{LivePod, Workload, leaving};
 use crate::policy::{self, Settings, Unsupported};
 use crate::view::hold::{HoldStatus, HoldView, Outcome};
 use crate::view::surge::{Stage, SurgeRecord};
-use crate::view::{Mark, PodView};
+use crate::view::{PodView, ScaleDownMark};
 
 /// What a step is decided on.
 struct Step<'a> {
     input: &'a Input<'a>,
     workload: &'a Workload<'a>,
-    lever: Lever<'a>,
+    scale_target: ScaleTarget<'a>,
     victims: Victims<'a>,
     /// By the cache.
     capacity: Capacity<'a>,
@@ -46,19 +46,27 @@ pub(in crate::handover) fn reconcile<'a>(
     let unsupported = policy::supported(workload.deployment, settings, workload.autoscaler).err();
     let victims = holds::sort(input, workload, unsupported, holds, plan);
     let capacity = Capacity::seen(workload, victims.let_go.clone(), now);
-    let lever = Lever::of(workload);
-    let step =
-        Step { input, workload, lever, victims, capacity, most: settings.surge_replicas.max(1), unsupported, now };
-    let surge = match step.lever.record {
-        _ if !Lever::astray(workload).is_empty() => step.gather(),
+    let scale_target = ScaleTarget::of(workload);
+    let step = Step {
+        input,
+        workload,
+        scale_target,
+        victims,
+        capacity,
+        most: settings.surge_replicas.max(1),
+        unsupported,
+        now,
+    };
+    let surge = match step.scale_target.record {
+        _ if !ScaleTarget::stray_surges(workload).is_empty() => step.undo_stray_surges(),
         None => step.without_surge(plan),
         Some(_) if unsupported.is_some_and(|why| why.ends_holds() || why == Unsupported::Recreate) => {
-            let forgetting = step.victims.open.iter().filter_map(|open| forgetting(workload, open.hold));
-            plan.add(forgetting.chain(step.end("the workload cannot be handed over by Scale now")).collect());
+            let forget_surge = step.victims.open.iter().filter_map(|open| forget_surge(workload, open.hold));
+            plan.add(forget_surge.chain(step.end("the workload cannot be handed over by Scale now")).collect());
             return;
         }
-        Some(record) if step.lever.was_changed() => step.answer_change(record),
-        Some(record) => step.go_on(record, plan),
+        Some(record) if step.scale_target.was_changed() => step.handle_external_change(record),
+        Some(record) => step.continue_surge(record, plan),
     };
     let written: BTreeSet<&str> = surge
         .iter()
@@ -80,16 +88,18 @@ pub(in crate::handover) fn reconcile<'a>(
 impl Step<'_> {
     /// What raised another number than the one that counts is taken back before anything else is done. The holds forget
     /// it first: they go on with a surge of what governs the replicas now.
-    fn gather(&self) -> Vec<Action> {
-        let forgetting = self.victims.open.iter().filter_map(|open| forgetting(self.workload, open.hold));
-        let astray = Lever::astray(self.workload);
+    fn undo_stray_surges(&self) -> Vec<Action> {
+        let forget_surge = self.victims.open.iter().filter_map(|open| forget_surge(self.workload, open.hold));
+        let stray_surges = ScaleTarget::stray_surges(self.workload);
         let why = "it does not govern the replicas any more";
-        forgetting.chain(astray.iter().flat_map(|lever| put_back(self.workload, lever, why))).collect()
+        forget_surge
+            .chain(stray_surges.iter().flat_map(|scale_target| put_back(self.workload, scale_target, why)))
+            .collect()
     }
 
     /// Nothing is raised.
     fn without_surge(&self, plan: &mut Plan) -> Vec<Action> {
-        marks::keep(self.workload, self.input.close, &marks::Wanted::default(), plan, self.now);
+        marks::keep(self.workload, self.input.live, &marks::DesiredMarks::default(), plan, self.now);
         let restarted = |hold: &HoldView| self.workload.deployment.record_for(hold).is_some();
         let interrupted = |open: &&Open<'_>| open.hold.status.restarted_at.is_some() && !restarted(open.hold);
         let interrupted: Vec<&Open<'_>> = self.victims.open.iter().filter(interrupted).collect();
@@ -97,7 +107,7 @@ impl Step<'_> {
             return self.begin();
         }
         // The write changes nothing, and fails where this is only an old view of the object.
-        let guard = self.lever.write(self.lever.number, None);
+        let guard = self.scale_target.write(self.scale_target.number, None);
         let answer = |Open { hold, .. }: &Open<'_>| {
             if hold.status.reverted_at.is_some() {
                 let why = "somebody took the surge away twice; not fighting over it";
@@ -113,12 +123,12 @@ impl Step<'_> {
     fn begin(&self) -> Vec<Action> {
         let rested = self.victims.open.iter().filter(|open| at_rest(self.workload, open.victim, self.now).is_ok());
         let rested: Vec<&Open<'_>> = rested.collect();
-        let base = self.lever.base(self.workload.deployment.replicas);
+        let base = self.scale_target.base(self.workload.deployment.replicas);
         let surge = self.wanted(rested.len(), base);
         let (Some(first), true) = (rested.first(), surge > 0 && self.unsupported.is_none()) else { return Vec::new() };
         let record = SurgeRecord {
             workload: self.workload.deployment.uid.clone(),
-            original: self.lever.number,
+            original: self.scale_target.number,
             base,
             floor: self.capacity.floor(base),
             surge,
@@ -130,40 +140,40 @@ impl Step<'_> {
         };
         // Written even where it says so already: the precondition on the hold's version keeps a controller that sees an
         // old hold from a surge for a victim that is gone.
-        let mut steps = vec![self.told(first)];
+        let mut steps = vec![self.waiting_status_update(first)];
         steps.extend(held_event(self.workload.deployment, first.hold));
         let note = format!(
             "Raising {} of {} to {} for a stand-in of {} on node {} before it is evicted",
-            self.lever.field(),
-            self.lever.name(),
+            self.scale_target.field(),
+            self.scale_target.name(),
             record.raised(),
             first.victim.name,
             first.hold.spec.victim_node
         );
-        steps.push(self.lever.write(Some(record.raised()), Some(record)));
+        steps.push(self.scale_target.write(Some(record.raised()), Some(record)));
         steps.push(event(self.workload, false, "HandoverStarted", "Surge", note));
         steps
     }
 
     /// The hold as it is to be told, which is written first to see whether it is still so.
-    fn told(&self, open: &Open<'_>) -> Action {
+    fn waiting_status_update(&self, open: &Open<'_>) -> Action {
         Action::UpdateHold { hold: open.hold.object(), status: holds::waiting(self.input, self.workload, open, None) }
     }
 
     /// How many replicas are to be added for so many victims.
     fn wanted(&self, victims: usize, base: i32) -> i32 {
         let victims = i32::try_from(victims).unwrap_or(i32::MAX);
-        victims.min(self.most).min(self.lever.maximum.saturating_sub(base))
+        victims.min(self.most).min(self.scale_target.maximum.saturating_sub(base))
     }
 
     /// The surge stands as it was written.
-    fn go_on(&self, record: &SurgeRecord, plan: &mut Plan) -> Vec<Action> {
+    fn continue_surge(&self, record: &SurgeRecord, plan: &mut Plan) -> Vec<Action> {
         let open = &self.victims.open;
         if let Some(at) = self.victims.abandoned_at(self.input) {
             if self.now >= at {
                 let mut steps = self.end("nobody asks for its victims' evictions any more");
                 steps.extend(open.iter().flat_map(|open| match open.hold {
-                    hold if nobody_asked(hold) => doomed::stays(self.workload, hold),
+                    hold if is_unrequested(hold) => leaving::stays(self.workload, hold),
                     hold => abandon(hold, self.now),
                 }));
                 return steps;
@@ -181,7 +191,7 @@ impl Step<'_> {
             let goes_on = open.iter().any(|open| is_listed(open) && open.hold.status.restarted_at.is_some());
             return if goes_on { Vec::new() } else { self.end("its victims are gone") };
         }
-        let marked = marks::keep(self.workload, self.input.close, &self.marks(record), plan, self.now);
+        let marked = marks::keep(self.workload, self.input.live, &self.marks(record), plan, self.now);
         let wanted = self.wanted(open.len(), record.base);
         if record.is_raised() && wanted > record.surge && !self.is_coming_down() {
             return self.grow(record, wanted);
@@ -196,27 +206,27 @@ impl Step<'_> {
         let lingering =
             open.is_empty() && self.victims.unseen.is_empty() && !self.victims.let_go.is_empty() && record.is_raised();
         let lagging = self.lags();
-        let Some(close) = self.input.close else {
-            plan.look_closer |= candidate || lingering || lagging || self.victims.doubtful;
+        let Some(live) = self.input.live else {
+            plan.needs_live_pods |= candidate || lingering || lagging || self.victims.needs_live_pods;
             return Vec::new();
         };
         if !marked {
             return Vec::new();
         }
         // Decided on the pods as they are now: each may have been counted on by another controller, for another victim.
-        let capacity = self.capacity.read(close);
+        let capacity = self.capacity.read(live);
         let mut ready = open.iter().filter(|open| is_ready(&capacity, open));
-        if let Some((next, less)) = ready.find_map(|open| Some((open, self.less_with(record, open, close)?))) {
+        if let Some((next, less)) = ready.find_map(|open| Some((open, self.replicas_to_remove(record, open, live)?))) {
             return self.let_go(record, next, less);
         }
-        let removable = |most| marks::removable(self.workload, close, &self.victims.let_go, most, self.now);
+        let removable = |most| marks::removable(self.workload, live, &self.victims.let_go, most, self.now);
         if lingering {
             let less = if self.follows(record) { removable(record.surge) } else { 0 };
             return if less > 0 { vec![self.lowered(record, less, None)] } else { Vec::new() };
         }
         if lagging {
             let deployment = self.workload.deployment;
-            let less = removable(self.lever.lag(deployment));
+            let less = removable(self.scale_target.lag(deployment));
             let replicas = deployment.replicas - less;
             let scale = Action::Scale {
                 kind: deployment.kind,
@@ -234,27 +244,28 @@ impl Step<'_> {
 
     /// Victims go first, let go or not. But while one stands that was let go, another must not be marked: a scale-down
     /// that is under way would take either.
-    fn marks(&self, record: &SurgeRecord) -> marks::Wanted<'_> {
+    fn marks(&self, record: &SurgeRecord) -> marks::DesiredMarks<'_> {
         // Of those that nobody evicts one goes at a time: a scale-down would take any of several.
-        let unasked = |open: &&Open<'_>| nobody_asked(open.hold);
-        let next = self.victims.open.iter().filter(unasked).find(|open| open.victim.mark != Mark::Taken);
+        let unasked = |open: &&Open<'_>| is_unrequested(open.hold);
+        let next =
+            self.victims.open.iter().filter(unasked).find(|open| open.victim.scale_down_mark != ScaleDownMark::Taken);
         let next = next.map(|open| &*open.victim.uid);
         let open = self.victims.open.iter().filter(|open| !unasked(open) || next == Some(&*open.victim.uid));
         let open: BTreeSet<&str> = open.map(|open| &*open.victim.uid).collect();
         let kept = open.iter().chain(&self.victims.let_go).chain(&self.victims.unseen).copied().collect();
         let marked = if self.victims.let_go.is_empty() { open } else { BTreeSet::new() };
-        let guard = self.lever.write(self.lever.number, Some(record.clone()));
-        marks::Wanted { marked, kept, guard: Some(guard) }
+        let guard = self.scale_target.write(self.scale_target.number, Some(record.clone()));
+        marks::DesiredMarks { marked, kept, guard: Some(guard) }
     }
 
     /// The autoscaler's minimum came down, and a victim stands that was to go with it: an autoscaler takes minutes.
     fn lags(&self) -> bool {
-        !self.victims.let_go.is_empty() && self.lever.lag(self.workload.deployment) > 0
+        !self.victims.let_go.is_empty() && self.scale_target.lag(self.workload.deployment) > 0
     }
 
     /// The replicas are what was raised: with an autoscaler the load may ask for more, and they do not come down then.
     fn follows(&self, record: &SurgeRecord) -> bool {
-        !self.lever.governor.is_autoscaler() || self.workload.deployment.replicas == record.raised()
+        !self.scale_target.scaler_kind.is_autoscaler() || self.workload.deployment.replicas == record.raised()
     }
 
     /// A scale-down is under way: who raised the number now would take it back.
@@ -275,22 +286,22 @@ impl Step<'_> {
     /// More victims wait than there are stand-ins, or than the record names.
     fn grow(&self, record: &SurgeRecord, surge: i32) -> Vec<Action> {
         let grown = record.grown(surge, self.awaited(None));
-        vec![self.lever.write(Some(grown.raised()), Some(grown))]
+        vec![self.scale_target.write(Some(grown.raised()), Some(grown))]
     }
 
     /// How many replicas less there are to be when this victim is let go: its own where its stand-in is of no more use
     /// then, else none, and its evictor takes it. Where there is no evictor it goes by a replica less or not at all, and
     /// the next victim's stand-in is added when it is gone; absent where it cannot go now.
-    fn less_with(&self, record: &SurgeRecord, next: &Open<'_>, close: &[ClosePod]) -> Option<i32> {
+    fn replicas_to_remove(&self, record: &SurgeRecord, next: &Open<'_>, live: &[LivePod]) -> Option<i32> {
         let waiting = self.victims.open.len() + self.victims.unseen.len();
         let others = i32::try_from(waiting).unwrap_or(i32::MAX) - 1;
         let spare = record.surge - others;
         let mut going = self.victims.let_go.clone();
         going.insert(&next.victim.uid);
         let removable = |most| {
-            if self.follows(record) { marks::removable(self.workload, close, &going, most, self.now) } else { 0 }
+            if self.follows(record) { marks::removable(self.workload, live, &going, most, self.now) } else { 0 }
         };
-        if nobody_asked(next.hold) {
+        if is_unrequested(next.hold) {
             return Some(removable(1)).filter(|less| *less > 0 && self.victims.let_go.is_empty());
         }
         Some(removable(spare))
@@ -300,7 +311,7 @@ impl Step<'_> {
     fn let_go(&self, record: &SurgeRecord, next: &Open<'_>, less: i32) -> Vec<Action> {
         let mut steps = vec![self.lowered(record, less, Some(&next.victim.uid))];
         // With an autoscaler the replicas have yet to follow, and the hold stays open until they do.
-        if less == 0 || !self.lever.governor.is_autoscaler() {
+        if less == 0 || !self.scale_target.scaler_kind.is_autoscaler() {
             steps.extend(holds::handed_over(next.hold, self.now));
         }
         steps
@@ -312,11 +323,11 @@ impl Step<'_> {
         let released: BTreeSet<&str> = self.victims.let_go.iter().copied().chain(next).collect();
         let released = released.into_iter().map(str::to_owned).collect();
         let lowered = record.lowered(less, self.awaited(next), released);
-        self.lever.write(lowered.number(), Some(lowered))
+        self.scale_target.write(lowered.number(), Some(lowered))
     }
 
     /// Somebody else set the number: it is raised once more from there, if anybody needs it.
-    fn answer_change(&self, record: &SurgeRecord) -> Vec<Action> {
+    fn handle_external_change(&self, record: &SurgeRecord) -> Vec<Action> {
         let open = &self.victims.open;
         if open.is_empty() || !record.is_raised() {
             let next = if self.victims.let_go.is_empty() { self.begin() } else { Vec::new() };
@@ -324,40 +335,40 @@ impl Step<'_> {
         }
         let replicas = self.workload.deployment.replicas;
         // The replicas of an autoscaler that was set back still have the stand-ins among them.
-        let is_raised = self.lever.governor.is_autoscaler() && replicas == record.raised();
-        let base = self.lever.base(if is_raised { record.base } else { replicas });
+        let is_raised = self.scale_target.scaler_kind.is_autoscaler() && replicas == record.raised();
+        let base = self.scale_target.base(if is_raised { record.base } else { replicas });
         let surge = self.wanted(open.len(), base);
-        if surge <= 0 && record.stage() == Stage::Raised {
+        if surge <= 0 && record.stage() == Stage::RaisedField {
             // No room is left above it. The holds go on, and wait for the pods that it asks for.
-            let forgetting = open.iter().filter_map(|open| forgetting(self.workload, open.hold));
-            return forgetting.chain(self.end("somebody else set it")).collect();
+            let forget_surge = open.iter().filter_map(|open| forget_surge(self.workload, open.hold));
+            return forget_surge.chain(self.end("somebody else set it")).collect();
         }
         if record.stage() == Stage::Renewed {
             let why = "somebody else set the number of replicas again and again; not fighting over it";
             return self.give_up(
-                self.lever.write(self.lever.number, None),
+                self.scale_target.write(self.scale_target.number, None),
                 open.iter().collect(),
                 Outcome::Reverted,
                 why,
             );
         }
         let floor = self.capacity.floor(base).max(record.floor.min(base));
-        let renewed = record.renewed(self.lever.number, base, floor).grown(surge, self.awaited(None));
+        let renewed = record.renewed(self.scale_target.number, base, floor).grown(surge, self.awaited(None));
         let note = format!(
             "Somebody set {} of {} while a stand-in was coming; raising it from there to {}, once",
-            self.lever.field(),
-            self.lever.name(),
+            self.scale_target.field(),
+            self.scale_target.name(),
             renewed.raised()
         );
         vec![
-            self.lever.write(Some(renewed.raised()), Some(renewed)),
+            self.scale_target.write(Some(renewed.raised()), Some(renewed)),
             event(self.workload, true, "SurgeRenewed", "Surge", note),
         ]
     }
 
     /// Ends the surge.
     fn end(&self, why: &str) -> Vec<Action> {
-        put_back(self.workload, &self.lever, why)
+        put_back(self.workload, &self.scale_target, why)
     }
 
     /// Leaves the number to somebody else, and releases what waited for it.

@@ -10,23 +10,23 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use crate::cost::{COST_ANNOTATION, CostPod, Readiness, VICTIM};
-use crate::doom::Doomed;
 use crate::handover::plan::{HandoverRules, Input, Plan};
 use crate::handover::reconcile::reconcile;
-use crate::handover::{ClosePod, Workload};
+use crate::handover::{LivePod, Workload};
+use crate::node_removal::NodeRemoval;
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::policy::{Mode, Protection};
 use crate::testing::{START, after, deployment, hold, in_words, pod, protection, replica_set, workload};
 use crate::view::hold::{HoldStatus, HoldView, Phase};
 use crate::view::surge::SurgeRecord;
-use crate::view::{AutoscalerView, DeploymentView, Mark, PodPhase, PodView, ReplicaSetView};
+use crate::view::{AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, ScaleDownMark};
 
 use jiff::Timestamp;
 
 const SET: &str = "7d9f";
 
 /// What is known of a node that was cordoned an hour ago.
-static CORDONED: LazyLock<Doomed> = LazyLock::new(crate::testing::cordoned_long_ago);
+static CORDONED: LazyLock<NodeRemoval> = LazyLock::new(crate::testing::cordoned_long_ago);
 
 /// One moment of a drain of `web`, of which pods `a`, `b` and `c` of three replicas run on nodes of their names.
 #[derive(Clone)]
@@ -35,7 +35,7 @@ pub(super) struct Stage {
     pub(super) sets: Vec<ReplicaSetView>,
     pub(super) pods: Vec<PodView>,
     pub(super) values: BTreeMap<&'static str, i32>,
-    pub(super) doomed: Vec<&'static str>,
+    pub(super) leaving: Vec<&'static str>,
     /// Which of these nodes are cordoned.
     pub(super) cordoned: Vec<&'static str>,
     pub(super) holds: Vec<HoldView>,
@@ -55,7 +55,7 @@ impl Stage {
             sets: vec![replica_set(SET, 1, None)],
             pods: ["a", "b", "c"].map(|name| pod(name, SET, &format!("node-{name}"))).into(),
             values: BTreeMap::new(),
-            doomed: Vec::new(),
+            leaving: Vec::new(),
             cordoned: Vec::new(),
             holds: Vec::new(),
             protection: Some(protection),
@@ -88,7 +88,7 @@ impl Stage {
         held.spec.victim_node = format!("node-{victim}");
         held.spec.requested_at = after(second);
         held.spec.deadline = after(second + 600);
-        self.doomed.push(Box::leak(held.spec.victim_node.clone().into_boxed_str()));
+        self.leaving.push(Box::leak(held.spec.victim_node.clone().into_boxed_str()));
         self.holds.push(held);
     }
 
@@ -108,7 +108,7 @@ impl Stage {
         }
         stage.now = after(3);
         for victim in victims {
-            stage.mark(victim);
+            stage.mark_for_scale_down(victim);
         }
         stage
     }
@@ -134,10 +134,10 @@ impl Stage {
     }
 
     /// The pod carries the victims' value, by our hand.
-    pub(super) fn mark(&mut self, name: &'static str) {
+    pub(super) fn mark_for_scale_down(&mut self, name: &'static str) {
         self.values.insert(name, VICTIM);
         if let Some(pod) = self.find(name) {
-            pod.mark = Mark::Lowest;
+            pod.scale_down_mark = ScaleDownMark::Lowest;
         }
     }
 
@@ -154,16 +154,16 @@ impl Stage {
         self
     }
 
-    fn close(&self) -> Vec<ClosePod> {
+    fn live(&self) -> Vec<LivePod> {
         let of = |pod: &PodView| {
             let value = self.values.get(&*pod.name);
             let mut record = Record::default();
-            let ours = value.filter(|_| pod.mark == Mark::Lowest);
+            let ours = value.filter(|_| pod.scale_down_mark == ScaleDownMark::Lowest);
             if let Some(value) = ours {
                 record.insert(Key::annotation(COST_ANNOTATION), value.to_string());
             }
             let value: Option<Box<str>> = value.map(|value| value.to_string().into());
-            ClosePod {
+            LivePod {
                 pod: CostPod {
                     namespace: pod.namespace.clone(),
                     name: pod.name.clone(),
@@ -177,7 +177,7 @@ impl Stage {
                     sidecar_restarts: 0,
                     created: START,
                     priority: 0,
-                    standing: crate::cost::Standing::read(value.as_deref(), &record),
+                    cost_owner: crate::cost::CostOwner::read(value.as_deref(), &record),
                     movable: true,
                     hold: None,
                     blocked_since: None,
@@ -191,19 +191,19 @@ impl Stage {
     }
 
     pub(super) fn workload(&self) -> Workload<'_> {
-        let workload = workload(&self.deployment, &self.sets, &self.pods, &self.doomed);
-        let dooms = self.cordoned.iter().map(|node| (*node, &*CORDONED)).collect();
-        Workload { autoscaler: self.autoscaler.as_ref(), dooms, ..workload }
+        let workload = workload(&self.deployment, &self.sets, &self.pods, &self.leaving);
+        let node_removals = self.cordoned.iter().map(|node| (*node, &*CORDONED)).collect();
+        Workload { autoscaler: self.autoscaler.as_ref(), node_removals, ..workload }
     }
 
-    fn decide(&self, close: Option<&[ClosePod]>) -> Plan {
+    fn decide(&self, live: Option<&[LivePod]>) -> Plan {
         let workload = self.workload();
         let of = |hold: &HoldView| self.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
         reconcile(&Input {
             workload: Some(&workload),
             protection: self.protection.as_ref(),
             holds: self.holds.iter().map(|hold| (hold, of(hold))).collect(),
-            close,
+            live,
             refused: self.refused,
             rules: &HandoverRules::default(),
             now: self.now,
@@ -217,11 +217,11 @@ impl Stage {
     /// As the loop does: with a close look where the first plan asks for one.
     pub(super) fn plan_closely(&self) -> Plan {
         let plan = self.plan();
-        if !plan.look_closer {
+        if !plan.needs_live_pods {
             return plan;
         }
-        let plan = self.decide(Some(&self.close()));
-        assert!(!plan.look_closer, "a close look is enough");
+        let plan = self.decide(Some(&self.live()));
+        assert!(!plan.needs_live_pods, "a close look is enough");
         plan
     }
 

@@ -126,7 +126,7 @@ fn a_hold_ends_when_its_deployment_is_gone() {
         workload: None,
         protection: None,
         holds: vec![(&scene.holds[0], None)],
-        close: None,
+        live: None,
         refused: None,
         rules: &HandoverRules::default(),
         now: scene.now,

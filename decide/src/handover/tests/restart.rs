@@ -219,7 +219,7 @@ fn one_restart_serves_two_victims() {
 fn a_lingering_victim_and_its_drained_successor_each_get_their_restart() {
     // The first victim terminates slowly; its replacement's node is drained as well.
     let scene = Scene::handed_over().with(|scene| {
-        scene.doomed.push("node-2");
+        scene.leaving.push("node-2");
         scene.deployment.status.updated = 1;
         let mut lingering = pod(VICTIM, OLD, "node-1");
         lingering.terminating = true;

@@ -26,7 +26,7 @@ fn a_workload_at_rest_is_steady() {
     let bent = |bend: fn(&mut Scene)| Scene::quiet().with(bend);
     check(vec![
         ("one available pod of the newest revision", Scene::quiet(), "Steady"),
-        ("its node may stay: an eviction speaks of the pod", bent(|scene| scene.doomed.clear()), "Steady"),
+        ("its node may stay: an eviction speaks of the pod", bent(|scene| scene.leaving.clear()), "Steady"),
         ("the victim is not available yet", bent(|scene| scene.deployment.status.available = 0), "Settling"),
         ("a pod of an old revision still runs", bent(|scene| scene.deployment.status.replicas = 2), "Settling"),
         (
@@ -79,11 +79,11 @@ fn a_victim_is_served_only_by_an_available_pod_of_the_newest_revision_on_a_node_
         ("ready, and no minReadySeconds to wait for", Scene::ready_for(0), "Served by web-58c6-y"),
         ("ready for minReadySeconds", waiting(10), "Served by web-58c6-y"),
         ("a second before", waiting(9), "Rolling: ReplacementNotAvailable"),
-        ("its node is doomed", bent(|scene| scene.doomed.push("node-2")), "Rolling: ReplacementOnDoomedNode"),
+        ("its node is doomed", bent(|scene| scene.leaving.push("node-2")), "Rolling: ReplacementOnDoomedNode"),
         (
             "its node is the victim's own",
             bent(|scene| {
-                scene.doomed.clear();
+                scene.leaving.clear();
                 scene.replacement().node = Some("node-1".into());
             }),
             "Rolling: ReplacementOnDoomedNode",

@@ -214,14 +214,14 @@ pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
         ),
         (
             "the new pod is available on a node that is doomed too",
-            Case::of(Scene::ready_for(10).with(|scene| scene.doomed.push("node-2"))),
+            Case::of(Scene::ready_for(10).with(|scene| scene.leaving.push("node-2"))),
             "ReplacementOnDoomedNode",
             "replacement web-58c6-y is on node node-2, which is about to go too",
         ),
         (
             "the new pod is available on the victim's own node, which was not cordoned",
             Case::of(Scene::ready_for(10).with(|scene| {
-                scene.doomed.clear();
+                scene.leaving.clear();
                 scene.replacement().node = Some("node-1".into());
             })),
             "ReplacementOnDoomedNode",

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use self::picks::{Fit, Picks};
 use self::prune::Pruning;
-use super::allocate::{Cause, Question};
+use super::allocate::{AllocationQuery, Cause};
 use super::claim::{Alternative, Constraint, MAX_RESULTS};
 use super::selectors::Verdict;
 use super::usage::Obstacle;
@@ -44,11 +44,11 @@ struct Choice<'a> {
 #[derive(Clone, Copy)]
 struct Candidate {
     device: DeviceId,
-    standing: Standing,
+    availability: Availability,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum Availability {
     Available,
     /// One of `All` that cannot be had.
     Unavailable,
@@ -78,7 +78,7 @@ struct Position {
 }
 
 pub(super) struct Search<'a> {
-    question: Question<'a>,
+    question: AllocationQuery<'a>,
     demands: Vec<Demand>,
     choices: Vec<Choice<'a>>,
     candidates: Vec<Candidate>,
@@ -92,7 +92,7 @@ pub(super) struct Search<'a> {
 
 impl<'a> Search<'a> {
     /// `waived` are the constraints of a claim that do not count, to tell whether they are what stands in the way.
-    pub(super) fn new(question: Question<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
+    pub(super) fn new(question: AllocationQuery<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
         let (mut demands, mut choices, mut candidates) = (Vec::new(), Vec::new(), Vec::with_capacity(16));
         for (claim, spec) in question.claims.iter().enumerate() {
             let of_claim = question.catalog.get(*spec);
@@ -146,7 +146,7 @@ impl<'a> Search<'a> {
     }
 
     fn may_meet_error(&self) -> bool {
-        self.candidates.iter().any(|candidate| candidate.standing == Standing::Fails)
+        self.candidates.iter().any(|candidate| candidate.availability == Availability::Fails)
             || self.choices.iter().any(|choice| choice.asked.is_for_all_under_constraint())
     }
 
@@ -211,17 +211,17 @@ impl<'a> Search<'a> {
             if self.steps > MAX_STEPS {
                 return self.refuse(self.furthest, Cause::TooManySteps);
             }
-            let Candidate { device, standing } = self.candidates[place];
+            let Candidate { device, availability } = self.candidates[place];
             let choice = &self.choices[at.choice];
-            match (standing, self.picks.fit(choice, device)) {
-                (Standing::Unavailable, _) | (_, Fit::InUse) => continue,
-                (Standing::Fails, _) => {
+            match (availability, self.picks.fit(choice, device)) {
+                (Availability::Unavailable, _) | (_, Fit::InUse) => continue,
+                (Availability::Fails, _) => {
                     return self.refuse(at.demand, Cause::SelectorFails { filter: asked.filter, device });
                 }
                 (_, Fit::BreaksConstraint) if is_for_all => {
                     return self.refuse(at.demand, Cause::AllBreakConstraint(device));
                 }
-                (Standing::Full, _) | (_, Fit::BreaksConstraint | Fit::TooLittleLeft) => continue,
+                (Availability::Full, _) | (_, Fit::BreaksConstraint | Fit::TooLittleLeft) => continue,
                 (_, Fit::Fits) => {}
             }
             let likeness = self.likeness(device);
@@ -245,20 +245,20 @@ impl<'a> Search<'a> {
 }
 
 /// Adds the candidates of a choice.
-fn list(question: &Question<'_>, asked: &Alternative, candidates: &mut Vec<Candidate>) {
+fn list(question: &AllocationQuery<'_>, asked: &Alternative, candidates: &mut Vec<Candidate>) {
     if asked.count.is_some() {
         question.candidates(asked, |device, verdict| {
-            let standing = if verdict == Verdict::Fails { Standing::Fails } else { Standing::Available };
-            candidates.push(Candidate { device, standing });
+            let availability = if verdict == Verdict::Fails { Availability::Fails } else { Availability::Available };
+            candidates.push(Candidate { device, availability });
         });
     } else {
         candidates.extend(question.all(asked).map(|device| {
-            let standing = match question.usage.obstacle(question.inventory, question.catalog, asked, device) {
-                None => Standing::Available,
-                Some(Obstacle::Capacity(_)) => Standing::Full,
-                Some(_) => Standing::Unavailable,
+            let availability = match question.usage.obstacle(question.inventory, question.catalog, asked, device) {
+                None => Availability::Available,
+                Some(Obstacle::Capacity(_)) => Availability::Full,
+                Some(_) => Availability::Unavailable,
             };
-            Candidate { device, standing }
+            Candidate { device, availability }
         }));
     }
 }

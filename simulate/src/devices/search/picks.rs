@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::Choice;
 use crate::Quantity;
-use crate::devices::allocate::Question;
+use crate::devices::allocate::AllocationQuery;
 use crate::devices::allocation::Hold;
 use crate::devices::claim::{Alternative, Constraint};
 use crate::devices::kinds::{Field, Member, Table};
@@ -32,13 +32,13 @@ pub(super) struct Pick<'a> {
     /// What it takes of each capacity of a shared device.
     share: Option<Box<[Quantity]>>,
     /// It has taken the device's counters.
-    has_paid: bool,
+    has_consumed_counters: bool,
     /// The device's attribute for each of the request's constraints.
     attributes: Vec<(usize, &'a Field)>,
 }
 
 pub(super) struct Picks<'a> {
-    question: Question<'a>,
+    question: AllocationQuery<'a>,
     pub(super) all: Vec<Pick<'a>>,
     /// What they take of counters.
     counters: BTreeMap<u32, i128>,
@@ -51,7 +51,7 @@ pub(super) struct Picks<'a> {
 const REMAINDERS: usize = 128;
 
 impl<'a> Picks<'a> {
-    pub(super) fn new(question: Question<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
+    pub(super) fn new(question: AllocationQuery<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
         Self { question, all: Vec::new(), counters: BTreeMap::new(), by_remainder: [0; REMAINDERS], waived }
     }
 
@@ -77,7 +77,7 @@ impl<'a> Picks<'a> {
             return Fit::InUse;
         }
         let is_short = |(counter, amount): &(u32, Quantity)| wide(*amount) > self.counter_left(*counter);
-        if self.must_pay(asked, id) && device.counters.iter().any(is_short) {
+        if self.must_consume_counters(asked, id) && device.counters.iter().any(is_short) {
             return Fit::TooLittleLeft;
         }
         if !self.constraints(choice).all(|place| self.keeps(choice, place, id)) {
@@ -102,12 +102,12 @@ impl<'a> Picks<'a> {
     }
 
     /// Picking it takes counters.
-    fn must_pay(&self, asked: &Alternative, id: DeviceId) -> bool {
+    fn must_consume_counters(&self, asked: &Alternative, id: DeviceId) -> bool {
         let device = self.question.inventory.get(id);
         !device.counters.is_empty()
             && !asked.admin_access
-            && !self.question.usage.has_paid(device, id)
-            && !self.of_device(id).any(|pick| pick.has_paid)
+            && !self.question.usage.has_consumed_counters(device, id)
+            && !self.of_device(id).any(|pick| pick.has_consumed_counters)
     }
 
     /// The places of the constraints that hold for a choice.
@@ -148,18 +148,26 @@ impl<'a> Picks<'a> {
             .then(|| amounts(self.question.catalog, asked, device).map(Option::unwrap_or_default).collect());
         let attributes =
             self.constraints(choice).filter_map(|place| Some((place, self.attribute(&choice.constraints[place], id)?)));
-        let (attributes, has_paid) = (attributes.collect(), self.must_pay(asked, id));
-        if has_paid {
+        let (attributes, has_consumed_counters) = (attributes.collect(), self.must_consume_counters(asked, id));
+        if has_consumed_counters {
             self.pay(id, 1);
         }
         self.by_remainder[id.0 as usize % REMAINDERS] += 1;
-        self.all.push(Pick { device: id, claim: choice.claim, choice: number, asked, share, has_paid, attributes });
+        self.all.push(Pick {
+            device: id,
+            claim: choice.claim,
+            choice: number,
+            asked,
+            share,
+            has_consumed_counters,
+            attributes,
+        });
     }
 
     pub(super) fn pop(&mut self) {
         let Some(pick) = self.all.pop() else { return };
         self.by_remainder[pick.device.0 as usize % REMAINDERS] -= 1;
-        if pick.has_paid {
+        if pick.has_consumed_counters {
             self.pay(pick.device, -1);
         }
     }

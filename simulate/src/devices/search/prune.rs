@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::picks::Fit;
-use super::{Choice, Position, Search, Standing};
+use super::{Availability, Choice, Position, Search};
 use crate::devices::DeviceId;
 use crate::devices::usage::{amounts, wide};
 
@@ -40,7 +40,8 @@ impl Pruning {
                 let (id, device) = (candidate.device, question.inventory.get(candidate.device));
                 let traits = traits.entry(id).or_insert_with(|| {
                     let shared = if device.is_shared { device.capacity.len() } else { 0 };
-                    let mut traits = vec![device.is_shared.into(), question.usage.has_paid(device, id).into()];
+                    let mut traits =
+                        vec![device.is_shared.into(), question.usage.has_consumed_counters(device, id).into()];
                     traits.extend([shared as i128, device.counters.len() as i128]);
                     traits.extend((0..shared).map(|place| question.usage.capacity_left(device, place)));
                     traits.extend(
@@ -48,7 +49,7 @@ impl Pruning {
                     );
                     traits
                 });
-                traits.extend([number as i128, (candidate.standing == Standing::Available).into()]);
+                traits.extend([number as i128, (candidate.availability == Availability::Available).into()]);
                 let attributes = search
                     .picks
                     .constraints(choice)
@@ -124,7 +125,7 @@ impl<'a> Search<'a> {
                 self.steps += choice.candidates.end - from;
                 let candidates = self.candidates[from..choice.candidates.end].iter();
                 let fitting = candidates.filter(|one| {
-                    one.standing == Standing::Available && self.picks.fit(choice, one.device) == Fit::Fits
+                    one.availability == Availability::Available && self.picks.fit(choice, one.device) == Fit::Fits
                 });
                 let fitting: Vec<_> = fitting.map(|one| (one.device, number)).collect();
                 if count == 0 || !self.may_serve(choice, count, &fitting) {

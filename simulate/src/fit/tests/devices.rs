@@ -99,12 +99,12 @@ fn what_cannot_be_told_of_a_selector_stays_with_its_pod() {
         ("device.attributes['gpu.example.com'].unknown == 1", None, "-"),
         ("device.attributes[", Some(Reason::InvalidSelector), "-"),
     ];
-    for (expression, doubt, place) in table {
+    for (expression, uncertainty, place) in table {
         let scene =
             used_up(2).claim_template("odd", &[selecting(expression)]).pending("odd", 1, "1", &spec(own("odd")));
         let report = scene.pending("train", 1, "1", &spec(own("one"))).fit();
         assert_eq!(places(&report), [place, "gpu (new 1)"], "{expression}");
-        assert_eq!(doubts(&report), Vec::from_iter(doubt.map(|reason| ("shop/odd-1", reason))), "{expression}");
+        assert_eq!(doubts(&report), Vec::from_iter(uncertainty.map(|reason| ("shop/odd-1", reason))), "{expression}");
     }
 }
 

@@ -38,8 +38,8 @@ fn manifest(name: &str, spec: &Value) -> Pod {
     serde_json::from_value(json!({"metadata": {"name": name, "namespace": "shop"}, "spec": spec})).unwrap()
 }
 
-fn asking(pods: Vec<Pod>) -> Question {
-    Question { pods, has_manifests: true, ..Question::default() }
+fn asking(pods: Vec<Pod>) -> FitQuery {
+    FitQuery { pods, has_manifests: true, ..FitQuery::default() }
 }
 
 fn away_from(app: &str, kind: &str, key: &str) -> Value {
@@ -95,7 +95,7 @@ fn a_pod_that_can_be_nowhere_yet_says_for_what_it_waits_and_takes_no_room() {
 #[test]
 fn a_named_pod_is_asked_alone_and_one_that_is_bound_is_where_it_is() {
     let scene = fixed(&["a"]).pod("db-0", "a", "1", &json!({})).pending("web", 2, "3", &json!({}));
-    let named = |name: &str| Question { named: vec![("shop".into(), name.into())], ..Question::default() };
+    let named = |name: &str| FitQuery { named: vec![("shop".into(), name.into())], ..FitQuery::default() };
     assert_eq!(places(&scene.fit()), ["a", "-"]);
     assert_eq!(places(&scene.ask(named("web-2"))), ["a"]);
     let bound = scene.ask(named("db-0"));
@@ -172,7 +172,7 @@ fn a_daemon_set_of_a_manifest_has_a_pod_for_each_node_that_it_wants_in_place_of_
         .pod("web-1", "b", "2", &json!({}));
     let larger = Scene::default().daemon_set("agent", "3", &json!({})).objects.remove(0);
     let daemon_sets = vec![serde_json::from_value(larger).unwrap()];
-    let report = scene.ask(Question { daemon_sets, ..asking(Vec::new()) });
+    let report = scene.ask(FitQuery { daemon_sets, ..asking(Vec::new()) });
     assert_eq!(places(&report), ["a", "-"]);
     assert_eq!(because(&report), ["Taints 1", "NodeAffinity 1", "Resources 1"]);
 }

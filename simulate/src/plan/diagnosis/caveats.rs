@@ -8,14 +8,14 @@ use super::{counted, few};
 use crate::KubernetesVersion;
 use crate::cluster::{Cluster, Node, provider_labels};
 use crate::objects::Kind;
-use crate::plan::{Command, Ground, ZoneBudget};
+use crate::plan::{Command, PlanContext, ZoneBudget};
 
 /// Pods that no plan moves: nobody makes them anew.
-pub(super) fn lost(ground: &Ground<'_>, commands: &[Command]) -> Option<String> {
+pub(super) fn lost(context: &PlanContext<'_>, commands: &[Command]) -> Option<String> {
     let pods = commands.iter().flat_map(|command| &command.fit.moves).map(|(pod, _)| *pod);
     let mut names: Vec<String> = pods
-        .filter(|pod| ground.cluster.pods[*pod as usize].is_lost())
-        .map(|pod| ground.cluster.pod_name(pod))
+        .filter(|pod| context.cluster.pods[*pod as usize].is_unmanaged_and_movable())
+        .map(|pod| context.cluster.pod_name(pod))
         .collect();
     names.sort_unstable();
     let first = names.first()?;
@@ -28,15 +28,15 @@ pub(super) fn lost(ground: &Ground<'_>, commands: &[Command]) -> Option<String> 
 }
 
 /// Pools, zones and labels that somebody named, and that are not there.
-pub(super) fn misnamed(ground: &Ground<'_>) -> Vec<String> {
-    let cluster = ground.cluster;
+pub(super) fn misnamed(context: &PlanContext<'_>) -> Vec<String> {
+    let cluster = context.cluster;
     let has_nodes = |budget: &&ZoneBudget| {
         let zone = |node: &Node| node.zone.map(|zone| cluster.text(zone));
         let pool = |node: &Node| node.pool.map(|pool| cluster.text(cluster.pools[pool as usize].name));
         let is_its = |node: &Node| pool(node) == Some(&budget.node_pool);
         cluster.nodes.iter().any(|node| is_its(node) && (budget.zone.is_none() || zone(node) == budget.zone.as_deref()))
     };
-    let idle = ground.options.zone_budgets.iter().filter(|budget| !has_nodes(budget)).map(|budget| {
+    let idle = context.options.zone_budgets.iter().filter(|budget| !has_nodes(budget)).map(|budget| {
         let zone = budget.zone.as_ref().map_or(String::new(), |zone| format!(" in the zone {zone}"));
         format!("A zone budget limits nothing: the pool {} has no node{zone}.", budget.node_pool)
     });
@@ -77,20 +77,20 @@ pub(super) fn pending(cluster: &Cluster) -> Option<String> {
     (waiting > 0).then(|| format!("Every plan makes room for {pods} too, which is then not there for others."))
 }
 
-pub(super) fn unknown_prices(ground: &Ground<'_>) -> Option<String> {
-    let unknown: Vec<usize> = (0..ground.candidates.len()).filter(|one| ground.price(&[*one]).is_none()).collect();
-    let first = &ground.cluster.nodes[ground.candidates[*unknown.first()?].node as usize];
+pub(super) fn unknown_prices(context: &PlanContext<'_>) -> Option<String> {
+    let unknown: Vec<usize> = (0..context.candidates.len()).filter(|one| context.price(&[*one]).is_none()).collect();
+    let first = &context.cluster.nodes[context.candidates[*unknown.first()?].node as usize];
     let remedy =
-        match [first.instance_type, first.zone, first.capacity_type].map(|name| Some(ground.cluster.text(name?))) {
+        match [first.instance_type, first.zone, first.capacity_type].map(|name| Some(context.cluster.text(name?))) {
             [Some(of_type), Some(zone), Some(paid)] => {
                 format!("--instance-types with an offering like {of_type}, {paid}, in {zone}")
             }
             _ => format!("the labels {INSTANCE_TYPE} and {ZONE}, and --instance-types"),
         };
-    let is_balanced = unknown.iter().any(|one| ground.totals.contains_key(&ground.candidates[*one].pool));
+    let is_balanced = unknown.iter().any(|one| context.totals.contains_key(&context.candidates[*one].pool));
     Some(format!(
         "The price of {} is not known: such nodes are removed, never replaced{}. It takes {remedy}.",
-        few(&ground.names(&unknown)),
+        few(&context.names(&unknown)),
         if is_balanced { ", and consolidationPolicy: Balanced is not asked" } else { "" },
     ))
 }
@@ -108,7 +108,8 @@ pub(super) fn replacements(cluster: &Cluster, commands: &[Command]) -> BTreeSet<
             ));
         }
         let untold = replacement.requirements.iter().filter(|(key, _)| cheapest.requirements.get(*key).is_none());
-        let untold = untold.map(|(key, _)| cluster.text(key)).filter(|key| provider_labels::is_of_types(key));
+        let untold =
+            untold.map(|(key, _)| cluster.text(key)).filter(|key| provider_labels::is_instance_type_label(key));
         sentences.extend(untold.map(|key| {
             format!(
                 "Whether {name} has the label {key} as asked is not known: add it to its offerings in --instance-types."

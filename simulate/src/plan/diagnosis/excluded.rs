@@ -3,23 +3,23 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{TOLD, an_hour, counted, few};
+use super::{MAX_SHOWN, an_hour, counted, few};
 use crate::Reason;
 use crate::cluster::{Cluster, Node, PoolKind};
 use crate::fresh::price::replace;
 use crate::plan::budget::{Budgets, EMPTY};
-use crate::plan::candidates::{self, Kept};
-use crate::plan::{Command, Ground};
+use crate::plan::candidates::{self, ExclusionReason};
+use crate::plan::{Command, PlanContext};
 use crate::simulation::{Fit, Place, Simulator};
 
 /// Where there is no candidate or a single one, the rule that keeps most of the others.
-pub(super) fn few_candidates(ground: &Ground<'_>, excluded: &[(u32, Kept)]) -> Option<String> {
-    let who = match ground.candidates {
+pub(super) fn few_candidates(context: &PlanContext<'_>, excluded: &[(u32, ExclusionReason)]) -> Option<String> {
+    let who = match context.candidates {
         [] => "No node".to_owned(),
-        [one] => format!("Only {}", ground.cluster.node_name(one.node)),
+        [one] => format!("Only {}", context.cluster.node_name(one.node)),
         _ => return None,
     };
-    let mut reasons: BTreeMap<Reason, Vec<&Kept>> = BTreeMap::new();
+    let mut reasons: BTreeMap<Reason, Vec<&ExclusionReason>> = BTreeMap::new();
     for (_, kept) in excluded.iter().filter(|(_, kept)| kept.reason != Reason::Empty) {
         reasons.entry(kept.reason).or_default().push(kept);
     }
@@ -29,22 +29,22 @@ pub(super) fn few_candidates(ground: &Ground<'_>, excluded: &[(u32, Kept)]) -> O
 }
 
 /// What somebody could change, so that a node could go; what keeps most money first.
-pub(super) fn keepers(simulator: &mut Simulator<'_>, excluded: &[(u32, Kept)]) -> Vec<String> {
+pub(super) fn blockers(simulator: &mut Simulator<'_>, excluded: &[(u32, ExclusionReason)]) -> Vec<String> {
     let cluster = simulator.cluster;
-    let mut keepers: BTreeMap<(Reason, &str), Vec<&Node>> = BTreeMap::new();
+    let mut blockers: BTreeMap<(Reason, &str), Vec<&Node>> = BTreeMap::new();
     // Those without which at least one of their nodes could go.
     let mut worth_it = BTreeSet::new();
     for (node, kept) in excluded {
         let Some(key) = kept.by.as_deref().map(|by| (kept.reason, by)) else { continue };
-        keepers.entry(key).or_default().push(&cluster.nodes[*node as usize]);
+        blockers.entry(key).or_default().push(&cluster.nodes[*node as usize]);
         let saves = |fit: Fit| fit.new_node.is_none_or(|new| replace(cluster, &[*node], &new, false).is_ok());
         if !worth_it.contains(&key) && simulator.remove(&[*node]).is_ok_and(saves) {
             worth_it.insert(key);
         }
     }
-    keepers.retain(|key, _| worth_it.contains(key));
-    let mut keepers: Vec<_> = keepers.into_iter().collect();
-    keepers.sort_by(|(_, one), (_, other)| {
+    blockers.retain(|key, _| worth_it.contains(key));
+    let mut blockers: Vec<_> = blockers.into_iter().collect();
+    blockers.sort_by(|(_, one), (_, other)| {
         let by_price = price(other).unwrap_or_default().total_cmp(&price(one).unwrap_or_default());
         by_price.then_with(|| other.len().cmp(&one.len()))
     });
@@ -61,7 +61,7 @@ pub(super) fn keepers(simulator: &mut Simulator<'_>, excluded: &[(u32, Kept)]) -
         by.get_mut(..1).unwrap_or_default().make_ascii_uppercase();
         format!("{by} alone keeps {}{cost}: {advice}.", which(cluster, &nodes))
     };
-    keepers.into_iter().take(TOLD).map(sentence).collect()
+    blockers.into_iter().take(MAX_SHOWN).map(sentence).collect()
 }
 
 fn price(nodes: &[&Node]) -> Option<f64> {
@@ -81,7 +81,7 @@ fn which(cluster: &Cluster, nodes: &[&Node]) -> String {
 }
 
 /// What empty nodes cost, and whether anything removes them.
-pub(super) fn empty_nodes(cluster: &Cluster, commands: &[Command], excluded: &[(u32, Kept)]) -> Vec<String> {
+pub(super) fn empty_nodes(cluster: &Cluster, commands: &[Command], excluded: &[(u32, ExclusionReason)]) -> Vec<String> {
     // Those that a plan moves pods to are empty no more.
     let filled: BTreeSet<Place> = commands.iter().flat_map(|one| &one.fit.moves).map(|(_, to)| *to).collect();
     let budgets = Budgets::new(cluster, EMPTY, &crate::plan::PlanOptions::default());

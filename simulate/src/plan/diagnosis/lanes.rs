@@ -3,14 +3,15 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::{TIME_WAS_UP, TOLD, an_hour, counted, few};
+use super::{MAX_SHOWN, TIME_WAS_UP, an_hour, counted, few};
 use crate::plan::budget::Limit;
-use crate::plan::{Command, Ground, LaneReport, LaneResult, Obstacle};
+use crate::plan::{Command, LaneReport, LaneResult, Obstacle, PlanContext};
 
 /// Budgets below two, with which no nodes can be merged; those first that hold most candidates.
-pub(super) fn small_budgets(ground: &Ground<'_>) -> Vec<String> {
-    let mut held: Vec<(&Limit, Vec<usize>)> = ground.budgets.limits().iter().map(|limit| (limit, Vec::new())).collect();
-    for (candidate, limits) in ground.limits.iter().enumerate() {
+pub(super) fn small_budgets(context: &PlanContext<'_>) -> Vec<String> {
+    let mut held: Vec<(&Limit, Vec<usize>)> =
+        context.budgets.limits().iter().map(|limit| (limit, Vec::new())).collect();
+    for (candidate, limits) in context.limits.iter().enumerate() {
         limits.iter().for_each(|limit| held[*limit].1.push(candidate));
     }
     held.retain(|(limit, candidates)| limit.left < 2 && candidates.len() > limit.left as usize);
@@ -18,20 +19,20 @@ pub(super) fn small_budgets(ground: &Ground<'_>) -> Vec<String> {
     let sentence = |(limit, candidates): (&Limit, Vec<usize>)| {
         format!(
             "The budgets of {} let {} ({}), of {}{}: to merge nodes takes a budget of two or more.",
-            ground.cluster.pool_name(limit.pool),
+            context.cluster.pool_name(limit.pool),
             if limit.left == 0 { "no node go now" } else { "only one node go at a time" },
             limit.because,
             counted(candidates.len(), "candidate"),
-            an_hour(ground.price(&candidates)),
+            an_hour(context.price(&candidates)),
         )
     };
-    held.into_iter().take(TOLD).map(sentence).collect()
+    held.into_iter().take(MAX_SHOWN).map(sentence).collect()
 }
 
 /// Of each lane the commonest obstacle to single nodes that stay; lanes in which nothing can go first.
-pub(super) fn obstacles(ground: &Ground<'_>, lanes: &[LaneReport], commands: &[Command]) -> Vec<String> {
+pub(super) fn obstacles(context: &PlanContext<'_>, lanes: &[LaneReport], commands: &[Command]) -> Vec<String> {
     // Nodes that go, and those of which another lane has told.
-    let mut settled: BTreeSet<&str> = commands.iter().flat_map(|command| ground.names(&command.set)).collect();
+    let mut settled: BTreeSet<&str> = commands.iter().flat_map(|command| context.names(&command.set)).collect();
     let of = |result| lanes.iter().filter(move |lane| lane.result == result);
     let sentences = of(LaneResult::NothingFound).chain(of(LaneResult::Found)).filter_map(|lane| {
         let stays = |one: &&Obstacle| matches!(&one.nodes[..], [node] if !settled.contains(&**node));
@@ -44,7 +45,7 @@ pub(super) fn obstacles(ground: &Ground<'_>, lanes: &[LaneReport], commands: &[C
         let result = if lane.result == LaneResult::Found { "not all" } else { "nothing" };
         Some(format!("{}: {result} can go. First of all {what}: {}.", lane.name, obstacle.message))
     });
-    sentences.take(TOLD).collect()
+    sentences.take(MAX_SHOWN).collect()
 }
 
 pub(super) fn time_was_up(lanes: &[LaneReport]) -> Option<String> {

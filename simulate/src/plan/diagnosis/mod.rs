@@ -4,26 +4,26 @@ mod caveats;
 mod excluded;
 mod lanes;
 
-use super::candidates::Kept;
-use super::{Command, Ground, LaneReport};
+use super::candidates::ExclusionReason;
+use super::{Command, LaneReport, PlanContext};
 use crate::KarpenterFailures;
 use crate::objects::Kind;
 use crate::simulation::Simulator;
 
 /// Of one kind of sentence so many are told, and of a list so many names: the plan's own lists have all.
-const TOLD: usize = 3;
+const MAX_SHOWN: usize = 3;
 
 /// How the sentence begins that says how far a search came.
 pub const TIME_WAS_UP: &str = "Time was up";
 
 pub(super) fn diagnosis(
-    ground: &Ground<'_>,
+    context: &PlanContext<'_>,
     lanes: &[LaneReport],
     commands: &[Command],
-    excluded: &[(u32, Kept)],
+    excluded: &[(u32, ExclusionReason)],
     simulator: &mut Simulator<'_>,
 ) -> Vec<String> {
-    let cluster = ground.cluster;
+    let cluster = context.cluster;
     if cluster.nodes.is_empty() {
         let is_known = cluster.seen.contains(&Kind::Node) || cluster.seen.is_empty();
         return vec![if is_known { "There is no node." } else { "No nodes were read." }.to_owned()];
@@ -32,17 +32,17 @@ pub(super) fn diagnosis(
         return vec!["No pods were read, so that nothing can be said of any node.".to_owned()];
     }
     let mut sentences = caveats::partial_input(cluster, commands);
-    sentences.extend(caveats::lost(ground, commands));
-    sentences.extend(caveats::misnamed(ground));
-    sentences.extend(excluded::few_candidates(ground, excluded));
-    sentences.extend(excluded::keepers(simulator, excluded));
-    sentences.extend(lanes::small_budgets(ground));
-    sentences.extend(lanes::obstacles(ground, lanes, commands));
+    sentences.extend(caveats::lost(context, commands));
+    sentences.extend(caveats::misnamed(context));
+    sentences.extend(excluded::few_candidates(context, excluded));
+    sentences.extend(excluded::blockers(simulator, excluded));
+    sentences.extend(lanes::small_budgets(context));
+    sentences.extend(lanes::obstacles(context, lanes, commands));
     sentences.extend(lanes::time_was_up(lanes));
     sentences.extend(excluded::empty_nodes(cluster, commands, excluded));
     sentences.extend(of_karpenter(cluster.karpenter_failures));
     sentences.extend(caveats::pending(cluster).filter(|_| commands.is_empty()));
-    sentences.extend(caveats::unknown_prices(ground));
+    sentences.extend(caveats::unknown_prices(context));
     sentences.extend(caveats::replacements(cluster, commands));
     sentences.extend(caveats::newer_version(cluster));
     sentences
@@ -77,7 +77,7 @@ fn counted(count: usize, noun: &str) -> String {
 
 /// `a, b, c and 2 more`.
 fn few(names: &[&str]) -> String {
-    let (first, more) = names.split_at(names.len().min(TOLD));
+    let (first, more) = names.split_at(names.len().min(MAX_SHOWN));
     if more.is_empty() { first.join(", ") } else { format!("{} and {} more", first.join(", "), more.len()) }
 }
 

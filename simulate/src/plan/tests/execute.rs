@@ -99,10 +99,10 @@ fn a_command_holds_until_something_changes_that_it_counted_on() {
     let scene = || handed_over(three_nodes()).change("n1", &tainted());
     assert_eq!(check(&scene(), &Replaced::ByNothingNew), Ok(None));
     let table = [
-        (scene().change("a", &budgets(&json!([{"nodes": "100%"}]))), Objection::NotHandedOver),
-        (scene().change("a", &budgets(&json!([handing_over(), {"nodes": "0"}]))), Objection::NoBudget),
-        (scene().pod("job-1", "n1", "1", &do_not_disrupt()), Objection::NoCandidate),
-        (scene().pod("big-2", "n2", "3", &json!({})).pod("big-3", "n3", "3", &json!({})), Objection::NoPlace),
+        (scene().change("a", &budgets(&json!([{"nodes": "100%"}]))), ValidationFailure::NotHandedOver),
+        (scene().change("a", &budgets(&json!([handing_over(), {"nodes": "0"}]))), ValidationFailure::NoBudget),
+        (scene().pod("job-1", "n1", "1", &do_not_disrupt()), ValidationFailure::NoCandidate),
+        (scene().pod("big-2", "n2", "3", &json!({})).pod("big-3", "n3", "3", &json!({})), ValidationFailure::NoPlace),
     ];
     for (scene, reason) in table {
         assert_eq!(check(&scene, &Replaced::ByNothingNew).unwrap_err().reason, reason);
@@ -131,10 +131,13 @@ fn a_replacement_asks_for_the_cheaper_types_and_what_its_pods_need() {
 #[test]
 fn a_replacement_is_not_launched_where_it_is_too_small_needless_or_above_the_limits() {
     let table = [
-        (too_large().pod("web-2", "n1", "1", &json!({})), Objection::ReplacementChanged),
-        (too_large().node("n2", "a", &json!({})).pod("web-2", "n2", "1", &json!({})), Objection::ReplacementChanged),
-        (too_large().change("a", &json!({"spec": {"limits": {"cpu": "1"}}})), Objection::PoolLimits),
-        (too_large().change("a", &json!({"spec": {"limits": {"cpu": "3"}}})), Objection::PoolLimits),
+        (too_large().pod("web-2", "n1", "1", &json!({})), ValidationFailure::ReplacementChanged),
+        (
+            too_large().node("n2", "a", &json!({})).pod("web-2", "n2", "1", &json!({})),
+            ValidationFailure::ReplacementChanged,
+        ),
+        (too_large().change("a", &json!({"spec": {"limits": {"cpu": "1"}}})), ValidationFailure::PoolLimits),
+        (too_large().change("a", &json!({"spec": {"limits": {"cpu": "3"}}})), ValidationFailure::PoolLimits),
     ];
     for (scene, reason) in table {
         assert_eq!(check(&scene, &Replaced::ByNodeOf("a".into())).unwrap_err().reason, reason);
@@ -147,7 +150,7 @@ fn a_replacement_takes_pods_as_soon_as_it_has_started() {
         .change("a", &json!({"spec": {"disruption": {"consolidateAfter": "1h"}}}))
         .node("new", "a", &json!({}))
         .change("claim-new", &json!({"status": {"lastPodEventTime": crate::testing::NOW}}));
-    assert_eq!(check(&scene, &Replaced::ByNothingNew).unwrap_err().reason, Objection::NoPlace);
+    assert_eq!(check(&scene, &Replaced::ByNothingNew).unwrap_err().reason, ValidationFailure::NoPlace);
     let scene = scene.change("new", &labelled(&json!({belay_core::labels::REPLACEMENT: "true"})));
     assert!(check(&scene, &Replaced::ByNothingNew).is_ok());
 }
@@ -188,7 +191,7 @@ fn no_command_counts_on_an_empty_node_that_karpenter_may_remove() {
         let scene = handed_over(Scene::default().pool("a", &json!({})));
         scene.node("n1", "a", &tainted()).pod("web-1", "n1", "1", &json!({})).node("n2", "a", empty)
     };
-    assert_eq!(check(&scene(&json!({})), &Replaced::ByNothingNew).unwrap_err().reason, Objection::NoPlace);
+    assert_eq!(check(&scene(&json!({})), &Replaced::ByNothingNew).unwrap_err().reason, ValidationFailure::NoPlace);
     assert_eq!(check(&scene(&do_not_disrupt()), &Replaced::ByNothingNew), Ok(None));
 }
 

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::{Coverage, Destinations, Plan, PlanOptions, Search, nodes};
-use crate::plan::{Ground, candidates, command::Command};
+use crate::plan::{PlanContext, candidates, command::Command};
 use crate::simulation::Simulator;
 use crate::testing::{Scene, runner};
 
@@ -71,14 +71,14 @@ fn best_of_all(scene: &Scene) -> Vec<String> {
     let cluster = scene.cluster();
     let options = PlanOptions::default();
     let found = candidates::find(&cluster, &options);
-    let ground = Ground::new(&cluster, &options, &found.eligible);
+    let context = PlanContext::new(&cluster, &options, &found.eligible);
     let mut simulator = Simulator::new(&cluster);
     let sets = (1_u32..1 << found.eligible.len())
         .map(|bits| (0..found.eligible.len()).filter(move |one| bits & (1 << one) != 0));
-    let sets = sets.map(Iterator::collect::<Vec<_>>).filter(|set| ground.budgets.left().take_all(&ground, set));
-    let commands = sets.filter_map(|set| Command::find(&ground, &mut simulator, &set).ok());
-    let best = commands.min_by(|one, other| one.compare(other, &ground));
-    best.iter().flat_map(|best| ground.names(&best.set)).map(str::to_owned).collect()
+    let sets = sets.map(Iterator::collect::<Vec<_>>).filter(|set| context.budgets.left().take_all(&context, set));
+    let commands = sets.filter_map(|set| Command::find(&context, &mut simulator, &set).ok());
+    let best = commands.min_by(|one, other| one.compare(other, &context));
+    best.iter().flat_map(|best| context.names(&best.set)).map(str::to_owned).collect()
 }
 
 proptest! {

@@ -137,8 +137,8 @@ fn what_cannot_be_told_stays_with_its_pod_which_keeps_its_cpu() {
 fn an_incomplete_pool_is_named_and_other_pools_keep_their_devices() {
     let scene = Scene::with_classes().gpu_node("a", 1).group_node("b", "other", &json!({})).gpus("b", 1);
     let report = scene.change("a-gpus", &spec(json!({"pool": {"resourceSliceCount": 2}}))).templates();
-    let [doubt] = &*report.unpredictable else { panic!("{report:?}") };
-    assert_eq!((doubt.reason, doubt.node_pool.as_deref()), (Reason::IncompletePool, Some("gpu")));
+    let [uncertainty] = &*report.unpredictable else { panic!("{report:?}") };
+    assert_eq!((uncertainty.reason, uncertainty.node_pool.as_deref()), (Reason::IncompletePool, Some("gpu")));
     assert_eq!(report.templates.iter().map(|one| one.devices[0].free).collect::<Vec<_>>(), [false, true]);
 }
 

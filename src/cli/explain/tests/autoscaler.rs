@@ -72,7 +72,7 @@ async fn every_recorded_answer_of_cluster_autoscaler_is_ours_with_its_reason_and
     for case in cases {
         current.lock().clone_from(case);
         let namespace = case["pod"]["metadata"]["namespace"].as_str().unwrap();
-        let seen = gather::pod(&api.client, &config, "belay-system", namespace, "pod").await.unwrap();
+        let seen = fetch::pod(&api.client, &config, "belay-system", namespace, "pod").await.unwrap();
         let (report, _) = told(&pod::explain(&seen, now));
         let (ours, stays) = (&report["removers"][0], report["mustStay"].is_string());
         let (verdicts, words) = expected(case);

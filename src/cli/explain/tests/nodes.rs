@@ -138,7 +138,7 @@ impl Scene {
     async fn explain_by(&self, settings: &str, node: &str) -> (Value, String) {
         let api = self.api().await;
         let now = Clock::wall();
-        let seen = gather::cluster(&api.client, &testing::config(settings), "belay-system", now).await.unwrap();
+        let seen = fetch::cluster(&api.client, &testing::config(settings), "belay-system", now).await.unwrap();
         assert!(api.asked().iter().all(|asked| asked.what.starts_with("GET ")), "nothing is changed");
         let report = node::explain(&seen, node, now).expect("there is such a node");
         told(&report)
@@ -174,7 +174,7 @@ async fn the_cluster_is_read_in_pages_and_begun_anew_where_one_is_too_old() {
     })
     .await;
     let config = testing::config("deletionCost: {enabled: true}");
-    let seen = gather::cluster(&api.client, &config, "belay-system", Clock::wall()).await.unwrap();
+    let seen = fetch::cluster(&api.client, &config, "belay-system", Clock::wall()).await.unwrap();
     assert_eq!((seen.cluster.pods_of("uid-of-web").len(), seen.cluster.pods_of("uid-of-api").len()), (4, 3));
     let asked = api.asked();
     assert!(asked.iter().all(|asked| asked.query["limit"] == "500"), "{asked:?}");
@@ -394,7 +394,7 @@ async fn that_another_controller_is_at_work_there_is_told() {
         let scene = Scene::new();
         let (api, now) = (scene.api().await, Clock::wall());
         let config = testing::config("deletionCost: {enabled: true}");
-        let mut seen = gather::cluster(&api.client, &config, "belay-system", now).await.unwrap();
+        let mut seen = fetch::cluster(&api.client, &config, "belay-system", now).await.unwrap();
         for (seconds, name) in [0, 60, 120].into_iter().zip(names) {
             let pod = scene.objects[ALL_PODS].iter().find(|pod| pod["metadata"]["name"] == name).unwrap();
             let pod = serde_json::from_value(merged(pod.clone(), &theirs)).unwrap();
@@ -402,7 +402,7 @@ async fn that_another_controller_is_at_work_there_is_told() {
             seen.cluster.put_pod(project::cost::pod(&pod, &LeftOut::default(), now), now);
         }
         let now = now + SignedDuration::from_secs(121);
-        seen.cluster.look(now);
+        seen.cluster.reconcile(now);
         let report = node::explain(&seen, "n2", now).unwrap();
         let (json, text) = told(&report);
         assert_eq!((json["group"] == "Protected", json["because"] == words), (is_of_node, is_of_node), "{json}");
@@ -505,7 +505,7 @@ async fn what_of_a_cluster_could_not_be_read_is_said() {
     for (what, named) in [(NODES, "nodes"), (ALL_SETS, "ReplicaSets"), (ALL_PODS, "pods")] {
         let api = Scene::new().refusing(what, denied()).api().await;
         let config = testing::config("");
-        let error = gather::cluster(&api.client, &config, "belay-system", Clock::wall()).await.map(|_| ()).unwrap_err();
+        let error = fetch::cluster(&api.client, &config, "belay-system", Clock::wall()).await.map(|_| ()).unwrap_err();
         let words = format!("cannot read {named}: User \"dev\" cannot; ask for that right");
         assert!(format!("{error:#}").starts_with(&words), "{error:#}");
     }
@@ -515,7 +515,7 @@ async fn what_of_a_cluster_could_not_be_read_is_said() {
 async fn of_a_node_that_is_not_there_nothing_is_said() {
     let api = Scene::new().api().await;
     let now = Clock::wall();
-    let seen = gather::cluster(&api.client, &testing::config(""), "belay-system", now).await.unwrap();
+    let seen = fetch::cluster(&api.client, &testing::config(""), "belay-system", now).await.unwrap();
     assert!(seen.unread.is_empty(), "where Karpenter is not installed nothing is missing: {:?}", seen.unread);
     assert!(node::explain(&seen, "n4", now).is_none());
 }

@@ -37,7 +37,7 @@ fn policy(handover: &str) -> (&'static str, Reply) {
 
 async fn explained(answers: &[(&'static str, Reply)]) -> Option<(Value, String)> {
     let api = cluster(answers).await;
-    let seen = gather::workload(&api.client, &ruled(), "belay-system", "ci").await;
+    let seen = fetch::workload(&api.client, &ruled(), "belay-system", "ci").await;
     let report = workload::explain(&seen, "ci", "web", Clock::wall())?;
     Some(told(&report))
 }

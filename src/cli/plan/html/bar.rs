@@ -36,7 +36,7 @@ pub(super) struct Moved<'a> {
 
 /// A pod that is on its node before and after, or as long as that is there.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Standing<'a> {
+pub(super) struct StayingPod<'a> {
     /// `NAMESPACE/NAME`.
     pub(super) name: &'a str,
     pub(super) takes: Amounts,
@@ -75,14 +75,14 @@ impl<'a> Bar<'a> {
     }
 
     /// With pods that stand there. Those that take less than this share of the node are drawn as one.
-    pub(super) fn with(mut self, pods: &[Standing<'a>], smallest: f64) -> Self {
-        let is_small = |pod: &Standing<'_>| {
+    pub(super) fn with(mut self, pods: &[StayingPod<'a>], smallest: f64) -> Self {
+        let is_small = |pod: &StayingPod<'_>| {
             let has = self.has.unwrap_or_default();
             let share = |of: fn(Amounts) -> Quantity| of(pod.takes).milli() as f64 / of(has).milli().max(1) as f64;
             share(|amounts| amounts.cpu).max(share(|amounts| amounts.memory)) < smallest
         };
-        let (of_node, own): (Vec<Standing<'a>>, Vec<Standing<'a>>) = pods.iter().partition(|pod| pod.is_of_node);
-        let (small, large): (Vec<Standing<'a>>, Vec<Standing<'a>>) = own.into_iter().partition(is_small);
+        let (of_node, own): (Vec<StayingPod<'a>>, Vec<StayingPod<'a>>) = pods.iter().partition(|pod| pod.is_of_node);
+        let (small, large): (Vec<StayingPod<'a>>, Vec<StayingPod<'a>>) = own.into_iter().partition(is_small);
         self.pieces.extend(large.into_iter().map(|pod| Piece { kind: Kind::Pod(pod.name), takes: pod.takes }));
         for (kind, pods) in [(Kind::Small(small.len()), small), (Kind::OfNode(of_node.len()), of_node)] {
             if !pods.is_empty() {

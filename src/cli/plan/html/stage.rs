@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use belay_simulate::plan::CommandReport;
 use belay_simulate::{Amounts, NodePicture};
 
-use super::bar::{Moved, Standing};
+use super::bar::{Moved, StayingPod};
 
 /// The nodes, and what came to them so far.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ pub(super) struct Move<'a> {
 pub(super) struct Changed<'a> {
     pub(super) node: &'a NodePicture,
     /// Pods that do not move.
-    pub(super) standing: Vec<Standing<'a>>,
+    pub(super) standing: Vec<StayingPod<'a>>,
     /// Pods that leave it, or come.
     pub(super) moved: Vec<Moved<'a>>,
 }
@@ -116,8 +116,8 @@ impl<'a> Stage<'a> {
         place.is_changed = true;
         let is_moved: std::collections::HashSet<&str> = moved.iter().map(|pod| pod.name).collect();
         let own =
-            place.node.pods.iter().map(|pod| Standing { name: &pod.name, takes: pod.takes, is_of_node: pod.stays });
-        let came = place.came.iter().map(|pod| Standing { name: pod.name, takes: pod.takes, is_of_node: false });
+            place.node.pods.iter().map(|pod| StayingPod { name: &pod.name, takes: pod.takes, is_of_node: pod.stays });
+        let came = place.came.iter().map(|pod| StayingPod { name: pod.name, takes: pod.takes, is_of_node: false });
         let standing = own.chain(came).filter(|pod| !is_moved.contains(pod.name)).collect();
         Some(Changed { node: place.node, standing, moved })
     }

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-use crate::cli::page::is_unseen;
+use crate::cli::page::is_invisible;
 
 use belay_simulate::{Amounts, Quantity};
 
@@ -48,7 +48,7 @@ impl fmt::Display for Text<'_> {
                 '>' => f.write_str("&gt;")?,
                 '"' => f.write_str("&quot;")?,
                 '\'' => f.write_str("&#39;")?,
-                _ if is_unseen(letter) => write!(f, "{}", letter.escape_unicode())?,
+                _ if is_invisible(letter) => write!(f, "{}", letter.escape_unicode())?,
                 _ => f.write_char(letter)?,
             }
         }

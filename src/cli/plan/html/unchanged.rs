@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use belay_simulate::plan::Excluded;
 use belay_simulate::{NodePicture, Reason};
 
-use super::bar::{Bar, Standing};
+use super::bar::{Bar, StayingPod};
 use super::stage::Stage;
 use super::text::{Html, Text, counted};
 
@@ -40,8 +40,8 @@ pub(super) fn unchanged(html: &mut Html, stage: &Stage<'_>, excluded: &[Excluded
 }
 
 fn row(html: &mut Html, node: &NodePicture, reason: Option<Reason>) {
-    let standing: Vec<Standing<'_>> =
-        node.pods.iter().map(|pod| Standing { name: &pod.name, takes: pod.takes, is_of_node: pod.stays }).collect();
+    let standing: Vec<StayingPod<'_>> =
+        node.pods.iter().map(|pod| StayingPod { name: &pod.name, takes: pod.takes, is_of_node: pod.stays }).collect();
     let bar = Bar::new(Some(node.has)).with(&standing, SMALLEST);
     let zone = node.zone.as_deref().unwrap_or_default();
     let instance_type = node.instance_type.as_deref().unwrap_or_default();

@@ -8,7 +8,7 @@ use belay_simulate::plan::{Excluded, LaneReport, LaneResult, Obstacle, Unread};
 use super::text::{Html, Text, counted, number, some_of};
 
 /// So many obstacles of a lane are told, those of the smallest sets; of the others the reasons are counted.
-const TOLD: usize = 20;
+const MAX_SHOWN: usize = 20;
 
 /// So many nodes of a set are named.
 const NAMED: usize = 5;
@@ -77,7 +77,7 @@ fn obstacles(html: &mut Html, obstacles: &[Obstacle]) {
         return;
     }
     html.table(&["If these go", "This pod is in the way", "Why"], &[]);
-    let (told, others) = obstacles.split_at(obstacles.len().min(TOLD));
+    let (told, others) = obstacles.split_at(obstacles.len().min(MAX_SHOWN));
     for obstacle in told {
         html.add(format_args!(
             "<tr><th scope=\"row\">{}<td>{}<td><strong>{}</strong> {}\n",

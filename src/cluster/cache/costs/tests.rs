@@ -1,5 +1,5 @@
 use belay_decide::cost::cluster::{Labels, Selects};
-use belay_decide::cost::{CostPod, Keep, Options, Protection, Readiness, SetView, Standing, Verdict};
+use belay_decide::cost::{CostOwner, CostPod, Keep, Options, Protection, Readiness, SetView, Verdict};
 use belay_decide::view::{NodeView, PodPhase};
 use futures::FutureExt as _;
 use jiff::SignedDuration;
@@ -42,7 +42,7 @@ fn pod(at: usize) -> KnownPod {
             sidecar_restarts: 0,
             created: long_ago(),
             priority: 0,
-            standing: Standing::Absent,
+            cost_owner: CostOwner::Absent,
             movable: true,
             hold: None,
             blocked_since: None,
@@ -58,7 +58,7 @@ fn pod(at: usize) -> KnownPod {
 fn set(at: usize) -> KnownSet {
     let set = SetView {
         kind: SetKind::ReplicaSet,
-        left_alone: None,
+        skip_reason: None,
         namespace: "shop".into(),
         name: format!("web-{at}").into(),
         uid: format!("set{at}").into(),
@@ -116,7 +116,7 @@ where
 {
     let mut sink = CostSink(Some(costs.clone()));
     let expect = |step: &str, expected: &[usize]| {
-        costs.write(|cluster| cluster.look(Clock::wall()));
+        costs.write(|cluster| cluster.reconcile(Clock::wall()));
         let seen: Vec<_> = costs.read(|cluster| (1..=3).filter(|at| is_seen(cluster, *at)).collect());
         assert_eq!(seen, expected, "{what}: {step}");
         assert!(costs.changed().now_or_never().is_some(), "{what}: {step} is told");

@@ -7,9 +7,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use belay_decide::view::{AutoscalerView, Governor, ObjectRef};
+use belay_decide::view::{AutoscalerView, ObjectRef, ScalerKind};
 
-use super::sinks::Touched;
+use super::sinks::Affected;
 use super::{Index, State, WorkloadKey, get};
 use crate::cluster::project::autoscaler::Autoscaler;
 use crate::cluster::watch::Sink;
@@ -20,34 +20,34 @@ pub(super) struct Autoscalers {
     /// By what they scale; rarely more than one.
     of: HashMap<WorkloadKey, Vec<AutoscalerView>>,
     /// What each scales, by kind, namespace and name.
-    targets: BTreeMap<(Governor, Box<str>, Box<str>), Box<str>>,
+    targets: BTreeMap<(ScalerKind, Box<str>, Box<str>), Box<str>>,
 }
 
 impl Autoscalers {
     /// The one that governs this Deployment.
     pub(super) fn governing(&self, key: &WorkloadKey) -> Option<&AutoscalerView> {
         let all = self.of.get(key)?.iter();
-        all.min_by_key(|one| (one.surge.is_none(), Reverse(one.governor), one.object.name.as_str()))
+        all.min_by_key(|one| (one.surge.is_none(), Reverse(one.scaler_kind), one.object.name.as_str()))
     }
 
     /// Takes in what an autoscaler is now; what it was before.
     fn put(&mut self, autoscaler: Autoscaler) -> Option<AutoscalerView> {
-        let before = self.take(autoscaler.governor, &autoscaler.namespace, &autoscaler.name);
+        let before = self.take(autoscaler.scaler_kind, &autoscaler.namespace, &autoscaler.name);
         if let Some(view) = autoscaler.view {
             let target: Box<str> = view.target.as_str().into();
             let key = WorkloadKey { namespace: autoscaler.namespace.clone(), name: target.clone() };
             self.of.entry(key).or_default().push(view);
-            self.targets.insert((autoscaler.governor, autoscaler.namespace, autoscaler.name), target);
+            self.targets.insert((autoscaler.scaler_kind, autoscaler.namespace, autoscaler.name), target);
         }
         before
     }
 
     /// Takes out what is known under this name.
-    fn take(&mut self, governor: Governor, namespace: &str, name: &str) -> Option<AutoscalerView> {
-        let target = self.targets.remove(&(governor, namespace.into(), name.into()))?;
+    fn take(&mut self, scaler_kind: ScalerKind, namespace: &str, name: &str) -> Option<AutoscalerView> {
+        let target = self.targets.remove(&(scaler_kind, namespace.into(), name.into()))?;
         let key = WorkloadKey { namespace: namespace.into(), name: target };
         let all = self.of.get_mut(&key)?;
-        let at = all.iter().position(|one| one.governor == governor && one.object.name == name)?;
+        let at = all.iter().position(|one| one.scaler_kind == scaler_kind && one.object.name == name)?;
         let view = all.swap_remove(at);
         if all.is_empty() {
             self.of.remove(&key);
@@ -84,7 +84,7 @@ impl State {
         }
     }
 
-    fn put_autoscaler(&mut self, autoscaler: Autoscaler, touched: &mut Touched) {
+    fn put_autoscaler(&mut self, autoscaler: Autoscaler, touched: &mut Affected) {
         let now = autoscaler.view.clone();
         let before = self.autoscalers.put(autoscaler);
         // An autoscaler reports to its status all the time, which gives it a new version and concerns nobody but those
@@ -93,8 +93,8 @@ impl State {
         self.autoscaler_changed(before.iter().chain(&now), is_news, touched);
     }
 
-    fn take_autoscaler(&mut self, autoscaler: &Autoscaler, touched: &mut Touched) {
-        let before = self.autoscalers.take(autoscaler.governor, &autoscaler.namespace, &autoscaler.name);
+    fn take_autoscaler(&mut self, autoscaler: &Autoscaler, touched: &mut Affected) {
+        let before = self.autoscalers.take(autoscaler.scaler_kind, &autoscaler.namespace, &autoscaler.name);
         self.autoscaler_changed(before.iter(), true, touched);
     }
 
@@ -102,7 +102,7 @@ impl State {
         &mut self,
         views: impl Iterator<Item = &'a AutoscalerView>,
         is_news: bool,
-        touched: &mut Touched,
+        touched: &mut Affected,
     ) {
         for view in views {
             let key = WorkloadKey::new(&view.object.namespace, &view.target);
@@ -128,18 +128,18 @@ pub struct AutoscalerSink {
     /// The cache.
     pub index: Index,
     /// The kind.
-    pub governor: Governor,
+    pub scaler_kind: ScalerKind,
 }
 
 impl Sink<Autoscaler> for AutoscalerSink {
     fn replace(&mut self, objects: Vec<Autoscaler>) {
         self.index.change(|state, touched| {
             let listed: HashSet<_> = objects.iter().map(|object| (&object.namespace, &object.name)).collect();
-            let known = state.autoscalers.targets.keys().filter(|(governor, ..)| *governor == self.governor);
+            let known = state.autoscalers.targets.keys().filter(|(scaler_kind, ..)| *scaler_kind == self.scaler_kind);
             let gone: Vec<_> =
                 known.filter(|(_, namespace, name)| !listed.contains(&(namespace, name))).cloned().collect();
-            for (governor, namespace, name) in gone {
-                state.take_autoscaler(&Autoscaler { governor, namespace, name, view: None }, touched);
+            for (scaler_kind, namespace, name) in gone {
+                state.take_autoscaler(&Autoscaler { scaler_kind, namespace, name, view: None }, touched);
             }
             for object in objects {
                 state.put_autoscaler(object, touched);

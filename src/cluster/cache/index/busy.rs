@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use belay_decide::busy::reconcile::NodeDrain;
-use belay_decide::busy::{BusyPod, ControllerRef, Found, OnIdle, Owner, Rule, Seen};
+use belay_decide::busy::{BusyPod, ControllerRef, OnIdle, Owner, OwnerLookup, Rule, StateInputs};
 use belay_decide::view::hold::{HoldReason, HoldView, hold_name};
 use belay_decide::view::{GroupKind, PodView};
 use jiff::Timestamp;
 
 pub use self::sinks::{BusyPodSink, LinkedSink, OwnerSink};
-use super::sinks::Touched;
+use super::sinks::Affected;
 use super::{Index, Named, PodKey, State, forget, get, insert, remove};
 
 /// A pod that is linked to another by a label.
@@ -61,11 +61,11 @@ pub(super) struct Busy {
     /// Names of holds for another reason than a handover, by their victim.
     pub(super) holds_of: HashMap<PodKey, BTreeSet<Box<str>>>,
     /// Pods that carry hints of ours, governed or not.
-    pub(super) marked: BTreeSet<PodKey>,
+    pub(super) with_hints: BTreeSet<PodKey>,
 }
 
 impl Busy {
-    fn put_pod(&mut self, rule: usize, pod: BusyPod, touched: &mut Touched) {
+    fn put_pod(&mut self, rule: usize, pod: BusyPod, touched: &mut Affected) {
         self.take_pod(rule, &pod, touched);
         if let Some(controller) = &pod.controller {
             let pods = self.pods_of.entry(controller.uid.clone()).or_default();
@@ -78,7 +78,7 @@ impl Busy {
         }
     }
 
-    fn take_pod(&mut self, rule: usize, pod: &BusyPod, touched: &mut Touched) {
+    fn take_pod(&mut self, rule: usize, pod: &BusyPod, touched: &mut Affected) {
         let key = PodKey::new(&pod.namespace, &pod.name);
         self.forget_pod(rule, &key);
         touched.pods.push(key);
@@ -101,14 +101,14 @@ impl Busy {
     }
 
     /// Pods that ask this object, directly or through another.
-    fn touch_owner(&self, uid: &str, touched: &mut Touched) {
+    fn enqueue_pods_of_owner(&self, uid: &str, touched: &mut Affected) {
         let through = self.owned.get(uid).into_iter().flatten();
         for uid in through.map(|uid| &**uid).chain([uid]) {
             touched.pods.extend(self.pods_of.get(uid).into_iter().flatten().cloned());
         }
     }
 
-    fn put_owner(&mut self, kind: &GroupKind, owner: Owner, touched: &mut Touched) {
+    fn put_owner(&mut self, kind: &GroupKind, owner: Owner, touched: &mut Affected) {
         let owners = self.owners.entry(kind.clone()).or_default();
         // Most writes to an owner change nothing that a rule reads.
         if get(owners, &owner.namespace, &owner.name) == Some(&owner) {
@@ -118,22 +118,22 @@ impl Busy {
         if let Some(controller) = &owner.controller {
             self.owned.entry(controller.uid.clone()).or_default().insert(owner.uid.clone());
         }
-        self.touch_owner(&owner.uid, touched);
+        self.enqueue_pods_of_owner(&owner.uid, touched);
         let (namespace, name) = (owner.namespace.clone(), owner.name.clone());
         insert(self.owners.entry(kind.clone()).or_default(), &namespace, &name, owner);
     }
 
     /// What is known under its name goes, whatever the object says at its end.
-    fn take_owner(&mut self, kind: &GroupKind, owner: &Owner, touched: &mut Touched) {
+    fn take_owner(&mut self, kind: &GroupKind, owner: &Owner, touched: &mut Affected) {
         let Some(owners) = self.owners.get_mut(kind) else { return };
         let Some(gone) = remove(owners, &owner.namespace, &owner.name) else { return };
-        self.touch_owner(&gone.uid, touched);
+        self.enqueue_pods_of_owner(&gone.uid, touched);
         if let Some(controller) = gone.controller {
             forget(&mut self.owned, &controller.uid, &gone.uid);
         }
     }
 
-    fn put_linked(&mut self, label: &str, pod: Linked, touched: &mut Touched) {
+    fn put_linked(&mut self, label: &str, pod: Linked, touched: &mut Affected) {
         if self.linked.get(label).and_then(|named| get(named, &pod.namespace, &pod.name)) == Some(&pod) {
             return;
         }
@@ -145,7 +145,7 @@ impl Busy {
         insert(self.linked.entry(label.into()).or_default(), &namespace, &name, pod);
     }
 
-    fn take_linked(&mut self, label: &str, pod: &Linked, touched: &mut Touched) {
+    fn take_linked(&mut self, label: &str, pod: &Linked, touched: &mut Affected) {
         let Some(named) = self.linked.get_mut(label) else { return };
         // The label may have been changed: the one that was known counts.
         if let Some(gone) = remove(named, &pod.namespace, &pod.name) {
@@ -163,15 +163,15 @@ impl Busy {
         (owner.uid == controller.uid).then_some(owner)
     }
 
-    fn found<'a>(&'a self, rule: &Rule, pod: &BusyPod) -> Found<'a> {
-        let Some(asked) = &rule.spec.owner else { return Found::NotAsked };
+    fn found<'a>(&'a self, rule: &Rule, pod: &BusyPod) -> OwnerLookup<'a> {
+        let Some(asked) = &rule.spec.owner else { return OwnerLookup::NotAsked };
         let controller = match &asked.through {
             None => pod.controller.as_ref(),
             Some(through) => self
                 .owner_of(through, &pod.namespace, pod.controller.as_ref())
                 .and_then(|through| through.controller.as_ref()),
         };
-        self.owner_of(&asked.kind, &pod.namespace, controller).map_or(Found::Missing, Found::Owner)
+        self.owner_of(&asked.kind, &pod.namespace, controller).map_or(OwnerLookup::Missing, OwnerLookup::Owner)
     }
 
     fn linked<'a>(&'a self, rule: &Rule, pod: &BusyPod) -> Vec<&'a serde_json::Value> {
@@ -222,7 +222,7 @@ pub struct Governed<'a> {
     /// The rule.
     pub rule: &'a Rule,
     /// What the pod's state is read from.
-    pub seen: Seen<'a>,
+    pub seen: StateInputs<'a>,
     /// How many other governed pods that have not ended have the same controller, where the rule may have that one
     /// deleted.
     pub siblings: usize,
@@ -243,7 +243,7 @@ impl Index {
             state.busy.governed(&key.namespace, &key.name).filter(|_| !state.ignored.contains(&*key.namespace));
         let governed = selected.and_then(|(number, pod)| {
             let rule = self.rules.get(number)?;
-            let seen = Seen { pod, owner: state.busy.found(rule, pod), linked: state.busy.linked(rule, pod) };
+            let seen = StateInputs { pod, owner: state.busy.found(rule, pod), linked: state.busy.linked(rule, pod) };
             let node = state.nodes.drain(pod.node.as_deref());
             Some(Governed { number, rule, seen, siblings: state.busy.siblings(rule, pod), node })
         });
@@ -254,7 +254,7 @@ impl Index {
     }
 
     /// Asks about the owner of a pod that is being made, as far as it is known already.
-    pub fn owner_of_new<R>(&self, rule: &Rule, pod: &BusyPod, ask: impl FnOnce(Found<'_>) -> R) -> R {
+    pub fn owner_of_new<R>(&self, rule: &Rule, pod: &BusyPod, ask: impl FnOnce(OwnerLookup<'_>) -> R) -> R {
         ask(self.state.read().busy.found(rule, pod))
     }
 
@@ -264,12 +264,12 @@ impl Index {
     }
 
     /// The pod carries hints of ours, governed or not.
-    pub fn is_marked(&self, key: &PodKey) -> bool {
-        self.state.read().busy.marked.contains(key)
+    pub fn has_busy_hints(&self, key: &PodKey) -> bool {
+        self.state.read().busy.with_hints.contains(key)
     }
 
     /// Has every pod looked at that busy rules, hints of ours or holds concern.
-    pub fn touch_busy_pods(&self) {
+    pub fn enqueue_busy_pods(&self) {
         let Some(dirty) = &self.dirty else { return };
         for key in self.busy_pods() {
             dirty.pod(key);
@@ -277,10 +277,10 @@ impl Index {
     }
 
     /// The pods that are busy or starting, and those of rules of which `is_known` says that it cannot be told.
-    pub fn pods_at_work(&self, is_known: impl Fn(usize) -> bool, now: Timestamp) -> Vec<(String, String)> {
+    pub fn busy_or_starting_pods(&self, is_known: impl Fn(usize) -> bool, now: Timestamp) -> Vec<(String, String)> {
         use belay_decide::busy::State::{Busy, Starting};
         let works = |Governed { number, rule, seen, .. }: Governed<'_>| {
-            !is_known(number) || matches!(belay_decide::busy::judge(rule, &seen, now).state, Busy | Starting)
+            !is_known(number) || matches!(belay_decide::busy::evaluate_state(rule, &seen, now).state, Busy | Starting)
         };
         let keys = self.busy_pods().into_iter().filter(|key| self.busy(key, |facts| facts.governed.is_some_and(works)));
         keys.map(|key| (key.namespace.into(), key.name.into())).collect()
@@ -290,7 +290,7 @@ impl Index {
         let state = self.state.read();
         let governed =
             state.busy.pods.iter().flat_map(|(namespace, pods)| pods.keys().map(|name| PodKey::new(namespace, name)));
-        governed.chain(state.busy.holds_of.keys().cloned()).chain(state.busy.marked.iter().cloned()).collect()
+        governed.chain(state.busy.holds_of.keys().cloned()).chain(state.busy.with_hints.iter().cloned()).collect()
     }
 }
 
@@ -307,18 +307,18 @@ pub fn hold_of<'a>(holds: &[&'a HoldView], reason: HoldReason, pod: &BusyPod) ->
 
 impl State {
     /// Whether a pod lives matters to its holds.
-    pub(super) fn touch_held(&self, key: &PodKey, touched: &mut Touched) {
+    pub(super) fn enqueue_if_held(&self, key: &PodKey, touched: &mut Affected) {
         if self.busy.holds_of.contains_key(key) {
             touched.pods.push(key.clone());
         }
     }
 
     /// Notes whether a pod carries hints of ours.
-    pub(super) fn mark(&mut self, key: PodKey, marked: bool, touched: &mut Touched) {
-        if marked {
+    pub(super) fn mark(&mut self, key: PodKey, with_hints: bool, touched: &mut Affected) {
+        if with_hints {
             touched.pods.push(key.clone());
-            self.busy.marked.insert(key);
-        } else if self.busy.marked.remove(&key) {
+            self.busy.with_hints.insert(key);
+        } else if self.busy.with_hints.remove(&key) {
             touched.pods.push(key);
         }
     }
@@ -329,7 +329,7 @@ impl Busy {
     /// Nothing is known, nor that something was.
     pub(super) fn is_empty(&self) -> bool {
         // Named one by one, so that none is left out.
-        let Self { pods, pods_of, owners, owned, linked, linked_to, holds_of, marked } = self;
+        let Self { pods, pods_of, owners, owned, linked, linked_to, holds_of, with_hints } = self;
         pods.is_empty()
             && pods_of.is_empty()
             && owners.values().all(HashMap::is_empty)
@@ -337,6 +337,6 @@ impl Busy {
             && linked.values().all(HashMap::is_empty)
             && linked_to.is_empty()
             && holds_of.is_empty()
-            && marked.is_empty()
+            && with_hints.is_empty()
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::sinks::{Kind, Touched};
+use super::sinks::{Affected, Kind};
 use super::{Index, PodKey, State};
 
 /// The label, with its value, as a selector. The chart's webhook configurations have the same.
@@ -25,10 +25,10 @@ impl Index {
     }
 }
 
-fn touch(state: &State, namespace: &str, touched: &mut Touched) {
+fn enqueue(state: &State, namespace: &str, touched: &mut Affected) {
     touched.policies.push(namespace.into());
     touched.all_with_holds(state, Some(namespace));
-    state.touch_doomed(touched);
+    state.enqueue_on_leaving_nodes(touched);
     touched.pods.extend(state.busy.selected_in(namespace).map(|name| PodKey::new(namespace, name)));
 }
 
@@ -37,19 +37,19 @@ impl Kind for IgnoredNamespace {
         state.ignored.clear();
     }
 
-    fn put(self, state: &mut State, touched: &mut Touched) {
-        touch(state, &self.0, touched);
+    fn put(self, state: &mut State, touched: &mut Affected) {
+        enqueue(state, &self.0, touched);
         state.ignored.insert(self.0);
     }
 
-    fn take(self, state: &mut State, touched: &mut Touched) {
+    fn take(self, state: &mut State, touched: &mut Affected) {
         state.ignored.remove(&self.0);
-        touch(state, &self.0, touched);
+        enqueue(state, &self.0, touched);
     }
 
-    fn known(state: &State, touched: &mut Touched) {
+    fn known(state: &State, touched: &mut Affected) {
         for namespace in &state.ignored {
-            touch(state, namespace, touched);
+            enqueue(state, namespace, touched);
         }
     }
 }

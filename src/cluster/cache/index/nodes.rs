@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use belay_core::taints::REMOVING;
 use belay_decide::busy::reconcile::NodeDrain;
-use belay_decide::doom::{Doomed, Signals, judge};
+use belay_decide::node_removal::{NodeRemoval, Signals, evaluate_signals};
 use belay_decide::view::{NodeView, PodView};
 use jiff::Timestamp;
 
-use super::sinks::{Kind, Touched};
+use super::sinks::{Affected, Kind};
 use super::{Index, State};
 
 /// A node, and when it was seen so.
@@ -44,7 +44,9 @@ impl Nodes {
     pub(super) fn drain(&self, name: Option<&str>) -> NodeDrain {
         match name.and_then(|name| self.telling.get(name)) {
             Some(node) if node.taints.iter().any(|taint| REMOVING.contains(&&**taint)) => NodeDrain::Removing,
-            Some(node) if judge(node, &self.signals).is_some_and(|judged| !judged.soft) => NodeDrain::Cordoned,
+            Some(node) if evaluate_signals(node, &self.signals).is_some_and(|judged| !judged.soft) => {
+                NodeDrain::Cordoned
+            }
             _ if self.is_listed => NodeDrain::None,
             _ => NodeDrain::Unknown,
         }
@@ -58,7 +60,7 @@ impl Nodes {
 
 impl State {
     /// The pod is on its node.
-    pub(super) fn settle(&mut self, set: &Arc<str>, pod: &PodView) {
+    pub(super) fn add_pod_to_node(&mut self, set: &Arc<str>, pod: &PodView) {
         if let Some(node) = &pod.node {
             self.sets_on.entry(Arc::clone(node)).or_default().push(Arc::clone(set));
         }
@@ -66,7 +68,7 @@ impl State {
     }
 
     /// The pod is not there any more, or not as it was known.
-    pub(super) fn leave(&mut self, pod: &PodView) {
+    pub(super) fn remove_pod_from_node(&mut self, pod: &PodView) {
         let (Some(node), Some(set)) = (&pod.node, &pod.replica_set) else { return };
         let Some(sets) = self.sets_on.get_mut(node) else { return };
         if let Some(at) = sets.iter().position(|uid| **uid == **set) {
@@ -78,38 +80,38 @@ impl State {
     }
 
     /// What is known of these nodes, where they are about to go or may be.
-    pub(super) fn dooms<'a>(&'a self, pods: &[&'a PodView]) -> BTreeMap<&'a str, &'a Doomed> {
+    pub(super) fn node_removals<'a>(&'a self, pods: &[&'a PodView]) -> BTreeMap<&'a str, &'a NodeRemoval> {
         let nodes = pods.iter().filter_map(|pod| pod.node.as_deref());
         nodes.filter_map(|node| Some((node, self.doomed.get(node)?))).collect()
     }
 
     /// Names of the nodes that are about to go, in their order.
-    pub(super) fn going(&self) -> BTreeSet<&str> {
+    pub(super) fn nodes_being_removed(&self) -> BTreeSet<&str> {
         self.doomed.iter().filter(|(_, doomed)| !doomed.soft).map(|(name, _)| &**name).collect()
     }
 
     /// Every workload with a pod on a node that is about to go, or may be.
-    pub(super) fn touch_doomed(&self, touched: &mut Touched) {
+    pub(super) fn enqueue_on_leaving_nodes(&self, touched: &mut Affected) {
         for node in self.doomed.keys() {
-            self.touch_on(node, touched);
+            self.enqueue_on_node(node, touched);
         }
     }
 
-    fn touch_on(&self, node: &str, touched: &mut Touched) {
+    fn enqueue_on_node(&self, node: &str, touched: &mut Affected) {
         let sets: HashSet<_> = self.sets_on.get(node).into_iter().flatten().collect();
         for set in sets {
             touched.replica_set(self, set);
         }
     }
 
-    fn judge(&mut self, node: &str, at: Timestamp, touched: &mut Touched) {
-        let judged = self.nodes.telling.get(node).and_then(|view| judge(view, &self.nodes.signals));
+    fn evaluate_signals(&mut self, node: &str, at: Timestamp, touched: &mut Affected) {
+        let judged = self.nodes.telling.get(node).and_then(|view| evaluate_signals(view, &self.nodes.signals));
         let before = self.doomed.get(node);
-        let now = judged.map(|judged| Doomed::seen(before, judged, at));
+        let now = judged.map(|judged| NodeRemoval::seen(before, judged, at));
         if before == now.as_ref() {
             return;
         }
-        let is_going = |doomed: Option<&Doomed>| doomed.is_some_and(|doomed| !doomed.soft);
+        let is_going = |doomed: Option<&NodeRemoval>| doomed.is_some_and(|doomed| !doomed.soft);
         if is_going(before) != is_going(now.as_ref()) {
             // A replacement there counts for nothing, whose ever it is.
             touched.all_with_holds(self, None);
@@ -118,13 +120,13 @@ impl State {
             Some(doomed) => drop(self.doomed.insert(node.into(), doomed)),
             None => drop(self.doomed.remove(node)),
         }
-        self.touch_on(node, touched);
+        self.enqueue_on_node(node, touched);
     }
 }
 
 impl Index {
     /// Has nodes judged by these signals besides those that are known to everybody.
-    pub fn judge_by(&self, signals: &Signals, now: Timestamp) {
+    pub fn set_signals(&self, signals: &Signals, now: Timestamp) {
         self.change(|state, touched| {
             if state.nodes.signals == *signals {
                 return;
@@ -132,7 +134,7 @@ impl Index {
             state.nodes.signals = signals.clone();
             let names: Vec<_> = state.nodes.telling.keys().cloned().collect();
             for name in names {
-                state.judge(&name, now, touched);
+                state.evaluate_signals(&name, now, touched);
             }
         });
     }
@@ -144,7 +146,7 @@ impl Kind for SeenNode {
         state.doomed.clear();
     }
 
-    fn put(self, state: &mut State, touched: &mut Touched) {
+    fn put(self, state: &mut State, touched: &mut Affected) {
         let Self { view, at } = self;
         let name = view.name.clone();
         let tells = view.unschedulable || view.unreachable || !view.taints.is_empty() || !view.conditions.is_empty();
@@ -153,20 +155,20 @@ impl Kind for SeenNode {
         } else {
             state.nodes.telling.remove(&name);
         }
-        state.judge(&name, at, touched);
+        state.evaluate_signals(&name, at, touched);
     }
 
-    fn take(self, state: &mut State, touched: &mut Touched) {
+    fn take(self, state: &mut State, touched: &mut Affected) {
         state.nodes.telling.remove(&self.view.name);
-        state.judge(&self.view.name, self.at, touched);
+        state.evaluate_signals(&self.view.name, self.at, touched);
     }
 
-    fn known(state: &State, touched: &mut Touched) {
+    fn known(state: &State, touched: &mut Affected) {
         touched.all_with_holds(state, None);
     }
 
     /// One by one, so that it stays known since when a node is about to go.
-    fn replace(all: Vec<Self>, state: &mut State, touched: &mut Touched) {
+    fn replace(all: Vec<Self>, state: &mut State, touched: &mut Affected) {
         Self::known(state, touched);
         state.nodes.is_listed = true;
         let names: HashSet<_> = all.iter().map(|one| one.view.name.clone()).collect();

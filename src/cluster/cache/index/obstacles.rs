@@ -5,7 +5,7 @@ use belay_decide::action::Reference;
 use belay_decide::policy;
 use belay_decide::view::{DeploymentView, ObjectRef, PodView};
 
-use super::sinks::{Kind, Touched};
+use super::sinks::{Affected, Kind};
 use super::{Index, State, get, insert, remove};
 
 /// A PersistentVolumeClaim.
@@ -37,7 +37,7 @@ impl State {
     /// Why the annotation of a pod's workload does not protect it. A StatefulSet's pods have its name and a number.
     pub(super) fn mistake_about(&self, pod: &PodView) -> Option<String> {
         if pod.replica_set.is_some() {
-            return policy::mistyped(self.deployment_of(pod)?);
+            return policy::annotation_error(self.deployment_of(pod)?);
         }
         let (set, _) = pod.name.rsplit_once('-').filter(|(_, ordinal)| ordinal.parse::<u32>().is_ok())?;
         get(&self.stateful_sets, &pod.namespace, set)?.mistake.clone()
@@ -49,15 +49,15 @@ impl Index {
     pub fn mistakes(&self, namespace: &str) -> Vec<(Reference, String)> {
         let state = self.state.read();
         let deployments = state.deployments.get(namespace).into_iter().flatten();
-        let mistyped =
-            deployments.filter_map(|(_, one)| policy::mistyped(one).map(|why| (Reference::workload(one), why)));
+        let annotation_error =
+            deployments.filter_map(|(_, one)| policy::annotation_error(one).map(|why| (Reference::workload(one), why)));
         let sets = state.stateful_sets.get(namespace).into_iter().flatten().filter_map(|(name, set)| {
             Some((
                 Reference { kind: "StatefulSet", ..Reference::deployment(name, &set.object.uid) },
                 set.mistake.clone()?,
             ))
         });
-        mistyped.chain(sets).collect()
+        annotation_error.chain(sets).collect()
     }
 }
 
@@ -66,7 +66,7 @@ impl Kind for Claim {
         state.exclusive_claims.clear();
     }
 
-    fn put(self, state: &mut State, touched: &mut Touched) {
+    fn put(self, state: &mut State, touched: &mut Affected) {
         if !self.is_exclusive {
             self.take(state, touched);
         } else if insert(&mut state.exclusive_claims, &self.namespace, &self.name, ()).is_none() {
@@ -74,13 +74,13 @@ impl Kind for Claim {
         }
     }
 
-    fn take(self, state: &mut State, touched: &mut Touched) {
+    fn take(self, state: &mut State, touched: &mut Affected) {
         if remove(&mut state.exclusive_claims, &self.namespace, &self.name).is_some() {
             touched.policies.push(self.namespace);
         }
     }
 
-    fn known(state: &State, touched: &mut Touched) {
+    fn known(state: &State, touched: &mut Affected) {
         touched.policies.extend(state.exclusive_claims.keys().cloned());
         touched.all_with_holds(state, None);
     }
@@ -91,7 +91,7 @@ impl Kind for StatefulSet {
         state.stateful_sets.clear();
     }
 
-    fn put(self, state: &mut State, touched: &mut Touched) {
+    fn put(self, state: &mut State, touched: &mut Affected) {
         if self.mistake.is_none() {
             return self.take(state, touched);
         }
@@ -100,13 +100,13 @@ impl Kind for StatefulSet {
         touched.policies.push(namespace.into());
     }
 
-    fn take(self, state: &mut State, touched: &mut Touched) {
+    fn take(self, state: &mut State, touched: &mut Affected) {
         if remove(&mut state.stateful_sets, &self.object.namespace, &self.object.name).is_some() {
             touched.policies.push(self.object.namespace.into());
         }
     }
 
-    fn known(state: &State, touched: &mut Touched) {
+    fn known(state: &State, touched: &mut Affected) {
         touched.policies.extend(state.stateful_sets.keys().cloned());
     }
 }

@@ -9,7 +9,7 @@ use belay_decide::handover::Workload;
 use belay_decide::lifecycle::EvictionView;
 use belay_decide::view::hold::{HoldReason, HoldTrigger, HoldView, hold_name};
 
-use super::sinks::{Kind, Touched, victim_of};
+use super::sinks::{Affected, Kind, victim_of};
 use super::{Index, Named, PodKey, State, forget, get, insert, remove};
 
 #[derive(Default)]
@@ -32,28 +32,28 @@ impl Requests {
     }
 
     /// Takes a hold in.
-    pub(super) fn put_hold(&mut self, hold: &HoldView, touched: &mut Touched) {
+    pub(super) fn put_hold(&mut self, hold: &HoldView, touched: &mut Affected) {
         let victim = victim_of(hold);
         if hold.spec.trigger == HoldTrigger::EvictionRequest {
             self.holds_of.entry(victim.clone()).or_default().insert(hold.name.as_str().into());
         }
-        self.touch(victim, touched);
+        self.enqueue(victim, touched);
     }
 
     /// Takes a hold out.
-    pub(super) fn take_hold(&mut self, hold: &HoldView, touched: &mut Touched) {
+    pub(super) fn take_hold(&mut self, hold: &HoldView, touched: &mut Affected) {
         let victim = victim_of(hold);
-        self.touch(victim.clone(), touched);
+        self.enqueue(victim.clone(), touched);
         forget(&mut self.holds_of, &victim, hold.name.as_str());
     }
 
-    fn touch(&self, victim: PodKey, touched: &mut Touched) {
+    fn enqueue(&self, victim: PodKey, touched: &mut Affected) {
         if self.of.contains_key(&victim) || self.holds_of.contains_key(&victim) {
             touched.requests.push(victim);
         }
     }
 
-    fn forget_eviction(&mut self, eviction: &EvictionView, touched: &mut Touched) {
+    fn forget_eviction(&mut self, eviction: &EvictionView, touched: &mut Affected) {
         let object = &eviction.object;
         let Some(gone) = remove(&mut self.evictions, &object.namespace, &object.name) else { return };
         let pod = pod_of(&gone);
@@ -72,7 +72,7 @@ impl Kind for EvictionView {
         state.requests.of.clear();
     }
 
-    fn put(self, state: &mut State, touched: &mut Touched) {
+    fn put(self, state: &mut State, touched: &mut Affected) {
         state.requests.forget_eviction(&self, touched);
         // Most Evictions of a cluster are of pods that are none of ours.
         if self.state.is_none() {
@@ -84,11 +84,11 @@ impl Kind for EvictionView {
         insert(&mut state.requests.evictions, &object.namespace, &object.name, self);
     }
 
-    fn take(self, state: &mut State, touched: &mut Touched) {
+    fn take(self, state: &mut State, touched: &mut Affected) {
         state.requests.forget_eviction(&self, touched);
     }
 
-    fn known(state: &State, touched: &mut Touched) {
+    fn known(state: &State, touched: &mut Affected) {
         touched.requests.extend(state.requests.pods());
     }
 }
@@ -122,7 +122,7 @@ impl Index {
     }
 
     /// Has every pod looked at that Evictions concern.
-    pub fn touch_requests(&self) {
+    pub fn enqueue_eviction_requests(&self) {
         let Some(dirty) = &self.dirty else { return };
         let pods: BTreeSet<_> = self.state.read().requests.pods().collect();
         for key in pods {

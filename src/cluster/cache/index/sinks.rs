@@ -20,13 +20,13 @@ pub(super) trait Kind: Sized {
     /// Forgets all of this kind.
     fn clear(state: &mut State);
     /// Takes one in.
-    fn put(self, state: &mut State, touched: &mut Touched);
+    fn put(self, state: &mut State, touched: &mut Affected);
     /// Takes one out.
-    fn take(self, state: &mut State, touched: &mut Touched);
+    fn take(self, state: &mut State, touched: &mut Affected);
     /// All of this kind that are known, as whom a complete new set concerns.
-    fn known(state: &State, touched: &mut Touched);
+    fn known(state: &State, touched: &mut Affected);
     /// Takes in a complete new set.
-    fn replace(all: Vec<Self>, state: &mut State, touched: &mut Touched) {
+    fn replace(all: Vec<Self>, state: &mut State, touched: &mut Affected) {
         Self::known(state, touched);
         Self::clear(state);
         for one in all {
@@ -45,14 +45,14 @@ const AT_ONCE: usize = 256;
 
 /// Whom a change concerns.
 #[derive(Default)]
-pub(super) struct Touched {
+pub(super) struct Affected {
     pub(super) workloads: Vec<WorkloadKey>,
     pub(super) policies: Vec<Box<str>>,
     pub(super) pods: Vec<PodKey>,
     pub(super) requests: Vec<PodKey>,
 }
 
-impl Touched {
+impl Affected {
     pub(super) fn replica_set(&mut self, state: &State, set_uid: &str) {
         if let Some(deployment) = state.set_owner.get(set_uid) {
             self.deployment_uid(state, deployment);
@@ -72,8 +72,8 @@ impl Touched {
 }
 
 impl Index {
-    pub(super) fn change<R>(&self, change: impl FnOnce(&mut State, &mut Touched) -> R) -> R {
-        let mut touched = Touched::default();
+    pub(super) fn change<R>(&self, change: impl FnOnce(&mut State, &mut Affected) -> R) -> R {
+        let mut touched = Affected::default();
         let result = change(&mut self.state.write(), &mut touched);
         if let Some(dirty) = &self.dirty {
             for key in touched.workloads {
@@ -112,18 +112,18 @@ impl Kind for PodView {
         state.pods.clear();
         state.pods_of.clear();
         state.sets_on.clear();
-        state.busy.marked.clear();
+        state.busy.with_hints.clear();
     }
 
-    fn put(self, state: &mut State, touched: &mut Touched) {
+    fn put(self, state: &mut State, touched: &mut Affected) {
         let key = PodKey::new(&self.namespace, &self.name);
-        state.mark(key.clone(), self.marked, touched);
+        state.mark(key.clone(), self.has_busy_hints, touched);
         if get(&state.pods, &self.namespace, &self.name).and_then(|pod| living(pod)) != living(&self) {
-            state.touch_held(&key, touched);
+            state.enqueue_if_held(&key, touched);
         }
         if let Some(set) = &self.replica_set {
             touched.replica_set(state, set);
-            state.settle(set, &self);
+            state.add_pod_to_node(set, &self);
         }
         let (namespace, name) = (Arc::clone(&self.namespace), Arc::clone(&self.name));
         let before = state.pods.entry(Arc::clone(&namespace)).or_default().insert(Arc::clone(&name), Box::new(self));
@@ -131,14 +131,14 @@ impl Kind for PodView {
         if let Some(before) = before {
             let now =
                 state.pods.get(&namespace).and_then(|pods| pods.get(&name)).and_then(|pod| pod.replica_set.clone());
-            state.leave(&before);
+            state.remove_pod_from_node(&before);
             if before.replica_set != now {
                 forget_pod_of(state, &before, touched);
             }
         }
     }
 
-    fn take(self, state: &mut State, touched: &mut Touched) {
+    fn take(self, state: &mut State, touched: &mut Affected) {
         take_pod(state, &self.namespace, &self.name, touched);
     }
 
@@ -166,25 +166,25 @@ impl Kind for PodView {
         index.change(|state, touched| Self::known(state, touched));
     }
 
-    fn known(state: &State, touched: &mut Touched) {
+    fn known(state: &State, touched: &mut Affected) {
         touched.all_with_holds(state, None);
-        touched.pods.extend(state.busy.marked.iter().chain(state.busy.holds_of.keys()).cloned());
+        touched.pods.extend(state.busy.with_hints.iter().chain(state.busy.holds_of.keys()).cloned());
     }
 }
 
-fn take_pod(state: &mut State, namespace: &str, name: &str, touched: &mut Touched) {
+fn take_pod(state: &mut State, namespace: &str, name: &str, touched: &mut Affected) {
     let key = PodKey::new(namespace, name);
-    state.touch_held(&key, touched);
+    state.enqueue_if_held(&key, touched);
     state.mark(key, false, touched);
     if let Some(pod) = remove(&mut state.pods, namespace, name) {
-        state.leave(&pod);
+        state.remove_pod_from_node(&pod);
         forget_pod_of(state, &pod, touched);
     }
     // The hold of a pod outlives its ReplicaSet's knowledge of it.
     touched.all_with_holds(state, Some(namespace));
 }
 
-fn forget_pod_of(state: &mut State, pod: &PodView, touched: &mut Touched) {
+fn forget_pod_of(state: &mut State, pod: &PodView, touched: &mut Affected) {
     let Some(set) = &pod.replica_set else { return };
     touched.replica_set(state, set);
     forget(&mut state.pods_of, &**set, &pod.name);
@@ -197,7 +197,7 @@ impl Kind for ReplicaSetView {
         state.set_owner.clear();
     }
 
-    fn put(self, state: &mut State, touched: &mut Touched) {
+    fn put(self, state: &mut State, touched: &mut Affected) {
         if let Some(deployment) = &self.deployment {
             touched.deployment_uid(state, deployment);
             state.set_owner.insert(self.uid.clone(), deployment.clone());
@@ -219,18 +219,18 @@ impl Kind for ReplicaSetView {
         }
     }
 
-    fn take(self, state: &mut State, touched: &mut Touched) {
+    fn take(self, state: &mut State, touched: &mut Affected) {
         let Some(set) = remove(&mut state.replica_sets, &self.namespace, &self.name) else { return };
         state.set_owner.remove(&set.uid);
         forget_set_of(state, &set, touched);
     }
 
-    fn known(state: &State, touched: &mut Touched) {
+    fn known(state: &State, touched: &mut Affected) {
         touched.all_with_holds(state, None);
     }
 }
 
-fn forget_set_of(state: &mut State, set: &ReplicaSetView, touched: &mut Touched) {
+fn forget_set_of(state: &mut State, set: &ReplicaSetView, touched: &mut Affected) {
     let Some(deployment) = &set.deployment else { return };
     touched.deployment_uid(state, deployment);
     forget(&mut state.sets_of, deployment, &set.name);
@@ -241,7 +241,7 @@ impl Kind for DeploymentView {
         forget_workloads(state, WorkloadKind::Deployment);
     }
 
-    fn put(self, state: &mut State, touched: &mut Touched) {
+    fn put(self, state: &mut State, touched: &mut Affected) {
         let key = WorkloadKey::of(&self);
         let uid: Box<str> = self.uid.as_str().into();
         touched.policies.push(key.namespace.clone());
@@ -254,7 +254,7 @@ impl Kind for DeploymentView {
         state.deployment_names.insert(uid, key);
     }
 
-    fn take(self, state: &mut State, touched: &mut Touched) {
+    fn take(self, state: &mut State, touched: &mut Affected) {
         if let Some(gone) = remove(&mut state.deployments, &self.namespace, &self.kind.qualified(&self.name)) {
             state.deployment_names.remove(gone.uid.as_str());
         }
@@ -264,7 +264,7 @@ impl Kind for DeploymentView {
         touched.workloads.push(key);
     }
 
-    fn known(state: &State, touched: &mut Touched) {
+    fn known(state: &State, touched: &mut Affected) {
         touched.all_with_holds(state, None);
         touched.policies.extend(state.policies.keys().cloned());
     }
@@ -286,16 +286,16 @@ impl Kind for Rollout {
         forget_workloads(state, WorkloadKind::Rollout);
     }
 
-    fn put(self, state: &mut State, touched: &mut Touched) {
+    fn put(self, state: &mut State, touched: &mut Affected) {
         self.0.put(state, touched);
     }
 
-    fn take(self, state: &mut State, touched: &mut Touched) {
+    fn take(self, state: &mut State, touched: &mut Affected) {
         self.0.take(state, touched);
     }
 
     /// Only those: where the kind is not served, an empty set comes every half minute.
-    fn known(state: &State, touched: &mut Touched) {
+    fn known(state: &State, touched: &mut Affected) {
         let all = state.deployments.values().flatten();
         for (_, rollout) in all.filter(|(_, workload)| workload.kind == WorkloadKind::Rollout) {
             touched.policies.push(rollout.namespace.as_str().into());
@@ -309,26 +309,26 @@ impl Kind for Policy {
         state.policies.clear();
     }
 
-    fn put(self, state: &mut State, touched: &mut Touched) {
+    fn put(self, state: &mut State, touched: &mut Affected) {
         let namespace = self.view.namespace.clone();
         touched.policies.push(namespace.as_str().into());
         touched.all_with_holds(state, Some(&namespace));
         // It may have handovers begin by themselves, or not any more.
-        state.touch_doomed(touched);
+        state.enqueue_on_leaving_nodes(touched);
         let name = self.view.name.clone();
         insert(&mut state.policies, &namespace, &name, self);
     }
 
-    fn take(self, state: &mut State, touched: &mut Touched) {
+    fn take(self, state: &mut State, touched: &mut Affected) {
         remove(&mut state.policies, &self.view.namespace, &self.view.name);
         touched.policies.push(self.view.namespace.as_str().into());
         touched.all_with_holds(state, Some(&self.view.namespace));
     }
 
-    fn known(state: &State, touched: &mut Touched) {
+    fn known(state: &State, touched: &mut Affected) {
         touched.policies.extend(state.policies.keys().cloned());
         touched.all_with_holds(state, None);
-        state.touch_doomed(touched);
+        state.enqueue_on_leaving_nodes(touched);
     }
 }
 
@@ -340,9 +340,9 @@ impl Kind for HoldView {
         state.requests.clear_holds();
     }
 
-    fn put(self, state: &mut State, touched: &mut Touched) {
+    fn put(self, state: &mut State, touched: &mut Affected) {
         forget_hold(state, &self, touched);
-        touch_hold(&self, touched);
+        enqueue_for_hold(&self, touched);
         state.requests.put_hold(&self, touched);
         let name: Box<str> = self.name.as_str().into();
         match self.spec.reason {
@@ -353,11 +353,11 @@ impl Kind for HoldView {
         insert(&mut state.holds, &namespace, &name, self);
     }
 
-    fn take(self, state: &mut State, touched: &mut Touched) {
+    fn take(self, state: &mut State, touched: &mut Affected) {
         forget_hold(state, &self, touched);
     }
 
-    fn known(state: &State, touched: &mut Touched) {
+    fn known(state: &State, touched: &mut Affected) {
         touched.all_with_holds(state, None);
         touched.policies.extend(state.policies.keys().cloned());
         touched.pods.extend(state.busy.holds_of.keys().cloned());
@@ -374,9 +374,9 @@ pub(super) fn victim_of(hold: &HoldView) -> PodKey {
 }
 
 /// What is known under its name goes, whatever the object says: another one may have taken the name.
-fn forget_hold(state: &mut State, hold: &HoldView, touched: &mut Touched) {
+fn forget_hold(state: &mut State, hold: &HoldView, touched: &mut Affected) {
     let Some(gone) = remove(&mut state.holds, &hold.namespace, &hold.name) else { return };
-    touch_hold(&gone, touched);
+    enqueue_for_hold(&gone, touched);
     state.requests.take_hold(&gone, touched);
     match gone.spec.reason {
         HoldReason::Handover => forget(&mut state.holds_of, &workload_of(&gone), gone.name.as_str()),
@@ -384,7 +384,7 @@ fn forget_hold(state: &mut State, hold: &HoldView, touched: &mut Touched) {
     }
 }
 
-fn touch_hold(hold: &HoldView, touched: &mut Touched) {
+fn enqueue_for_hold(hold: &HoldView, touched: &mut Affected) {
     match hold.spec.reason {
         HoldReason::Handover => {
             touched.policies.push(hold.namespace.as_str().into());

@@ -4,7 +4,7 @@ mod autoscalers;
 mod nodes;
 mod requests;
 
-use belay_decide::view::{AutoscalerView, Governor, Mark, NodeView, ObjectRef, PodPhase, surge};
+use belay_decide::view::{AutoscalerView, NodeView, ObjectRef, PodPhase, ScaleDownMark, ScalerKind, surge};
 use jiff::Timestamp;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -51,8 +51,8 @@ fn pod(name: &str, generation: u8, set: Option<(&str, u8)>) -> PodView {
         ready_since: None,
         terminating: false,
         unschedulable: false,
-        marked: false,
-        mark: Mark::Free,
+        has_busy_hints: false,
+        scale_down_mark: ScaleDownMark::Free,
     }
 }
 
@@ -86,9 +86,9 @@ fn deployment(name: &str, generation: u8, surged: bool) -> DeploymentView {
 }
 
 /// An autoscaler of the Deployment of that name; of none where that is absent.
-fn autoscaler(governor: Governor, name: &str, target: Option<&str>, surged: bool) -> Autoscaler {
+fn autoscaler(scaler_kind: ScalerKind, name: &str, target: Option<&str>, surged: bool) -> Autoscaler {
     let view = target.map(|target| AutoscalerView {
-        governor,
+        scaler_kind,
         object: ObjectRef {
             namespace: "n".into(),
             name: name.into(),
@@ -101,10 +101,10 @@ fn autoscaler(governor: Governor, name: &str, target: Option<&str>, surged: bool
         paused: false,
         surge: surged.then(|| testing::surge(Some(3))),
     });
-    Autoscaler { governor, namespace: "n".into(), name: name.into(), view }
+    Autoscaler { scaler_kind, namespace: "n".into(), name: name.into(), view }
 }
 
-const GOVERNORS: [Governor; 2] = [Governor::HorizontalPodAutoscaler, Governor::ScaledObject];
+const GOVERNORS: [ScalerKind; 2] = [ScalerKind::HorizontalPodAutoscaler, ScalerKind::ScaledObject];
 
 fn policy(name: &str) -> Policy {
     let policy: api::HandoverPolicy = serde_json::from_value(json!({
@@ -133,7 +133,7 @@ fn objects() -> impl Strategy<Value = Object> {
         2 => (of(), any::<bool>())
             .prop_map(|((name, generation), surged)| Object::Deployment(deployment(name, generation, surged))),
         2 => (select(GOVERNORS.to_vec()), names(), proptest::option::of(names()), any::<bool>()).prop_map(
-            |(governor, name, target, surged)| Object::Autoscaler(autoscaler(governor, name, target, surged))
+            |(scaler_kind, name, target, surged)| Object::Autoscaler(autoscaler(scaler_kind, name, target, surged))
         ),
         1 => (names(), any::<bool>()).prop_map(|(name, unschedulable)| {
             Object::Node(node(name, unschedulable))
@@ -150,7 +150,7 @@ fn put(index: &Index, object: Object) {
         Object::Deployment(one) => sink.apply(one),
         Object::Node(one) => sink.apply(one),
         Object::Policy(one) => sink.apply(one),
-        Object::Autoscaler(one) => AutoscalerSink { index: index.clone(), governor: one.governor }.apply(one),
+        Object::Autoscaler(one) => AutoscalerSink { index: index.clone(), scaler_kind: one.scaler_kind }.apply(one),
     }
 }
 
@@ -163,7 +163,7 @@ fn take(index: &Index, object: Object) {
         Object::Deployment(one) => sink.delete(one),
         Object::Node(one) => sink.delete(one),
         Object::Policy(one) => sink.delete(one),
-        Object::Autoscaler(one) => AutoscalerSink { index: index.clone(), governor: one.governor }.delete(one),
+        Object::Autoscaler(one) => AutoscalerSink { index: index.clone(), scaler_kind: one.scaler_kind }.delete(one),
     }
 }
 
@@ -187,8 +187,8 @@ proptest! {
             for object in last {
                 take(&index, object);
             }
-            for governor in GOVERNORS {
-                take(&index, Object::Autoscaler(autoscaler(governor, name, Some(name), false)));
+            for scaler_kind in GOVERNORS {
+                take(&index, Object::Autoscaler(autoscaler(scaler_kind, name, Some(name), false)));
             }
         }
         prop_assert!(index.is_empty(), "something is kept of what is gone");

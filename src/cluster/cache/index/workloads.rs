@@ -173,23 +173,32 @@ impl State {
             .map(|hold| hold.spec.victim_node.as_str())
             .filter(|node| !node.is_empty());
         let autoscaler = self.autoscalers.governing(&key);
-        let dooms = self.dooms(&pods);
-        let going = dooms.iter().filter(|(_, doomed)| !doomed.soft).map(|(node, _)| *node);
-        let doomed_nodes: BTreeSet<&str> = going.chain(victims).collect();
+        let node_removals = self.node_removals(&pods);
+        let going = node_removals.iter().filter(|(_, doomed)| !doomed.soft).map(|(node, _)| *node);
+        let leaving_nodes: BTreeSet<&str> = going.chain(victims).collect();
         let nodes = pods.iter().filter_map(|pod| pod.node.as_deref());
         let unreachable_nodes = nodes.filter(|node| self.nodes.is_unreachable(node)).collect();
         let exclusive_claim = self.exclusive_claim(deployment);
-        Workload { deployment, replica_sets, pods, doomed_nodes, dooms, autoscaler, unreachable_nodes, exclusive_claim }
+        Workload {
+            deployment,
+            replica_sets,
+            pods,
+            leaving_nodes,
+            node_removals,
+            autoscaler,
+            unreachable_nodes,
+            exclusive_claim,
+        }
     }
 
     /// A handover may begin by itself: it does for this Deployment, and one of its pods is on a node that is about to go,
     /// or may be.
     fn may_begin(&self, deployment: &DeploymentView, default: &DefaultPolicy) -> bool {
         // Asked for nearly every change in the cluster: what is seldom true comes first.
-        let on_doom = |protection: Protection| protection.settings.trigger == Trigger::OnDoom;
+        let starts_on_node_removal = |protection: Protection| protection.settings.trigger == Trigger::OnNodeRemoval;
         !self.doomed.is_empty()
-            && self.protection(deployment, default).is_some_and(on_doom)
-            && !self.workload(deployment).dooms.is_empty()
+            && self.protection(deployment, default).is_some_and(starts_on_node_removal)
+            && !self.workload(deployment).node_removals.is_empty()
     }
 
     pub(super) fn deployment_of<'a>(&'a self, pod: &PodView) -> Option<&'a DeploymentView> {
@@ -279,7 +288,7 @@ impl Index {
         let state = self.state.read();
         let holds: Vec<_> = state.holds_of(&WorkloadKey::new(namespace, workload)).collect();
         let runs = holds.iter().any(|hold| hold.status.phase != Phase::Completed);
-        runs.then(|| ask(&Replacing { holds: &holds, going: &state.going() }))
+        runs.then(|| ask(&Replacing { holds: &holds, going: &state.nodes_being_removed() }))
     }
 
     /// Whether the workload of a new pod is protected. One that is not known yet is not known to be.
@@ -337,15 +346,15 @@ impl Index {
     }
 
     /// Has every workload looked at that is being handed over, or may be soon by itself.
-    pub fn touch_workloads_with_holds(&self) {
+    pub fn enqueue_workloads_with_holds(&self) {
         self.change(|state, touched| {
             touched.all_with_holds(state, None);
-            state.touch_doomed(touched);
+            state.enqueue_on_leaving_nodes(touched);
         });
     }
 
     /// Has every policy and every annotation looked at.
-    pub fn touch_policies(&self) {
+    pub fn enqueue_policies(&self) {
         let Some(dirty) = &self.dirty else { return };
         let namespaces: BTreeSet<_> = {
             let state = self.state.read();

@@ -86,7 +86,7 @@ impl Entry {
     }
 
     /// They differ in nothing that the planner reads.
-    pub(super) fn says_the_same(&self, other: &Self) -> bool {
+    pub(super) fn is_equivalent(&self, other: &Self) -> bool {
         self == other && self.0.own == other.0.own && self.0.common == other.0.common
     }
 }

@@ -97,11 +97,17 @@ async fn what_the_api_server_says_is_understood() {
     let silent: fn(&Asked) -> Reply = |_| Reply::NoSuchPod(Vec::new());
     let missed = Verdict::NotReached;
     let table = [
-        ("nobody was asked", good(), silent, missed(Miss::Silent), 1),
-        ("no configuration", Reply::Status(404, "not found"), silent, missed(Miss::NoConfiguration), 0),
-        ("no canary, so there is no use in asking", without(CANARY_ENTRY), silent, missed(Miss::NoCanaryEntry), 0),
-        ("no entry of evictions", without(EVICTION_ENTRY), answered, missed(Miss::NoEvictionEntry), 1),
-        ("another authority", untrusted(), answered, missed(Miss::OtherAuthority), 1),
+        ("nobody was asked", good(), silent, missed(NotReachedReason::Silent), 1),
+        ("no configuration", Reply::Status(404, "not found"), silent, missed(NotReachedReason::NoConfiguration), 0),
+        (
+            "no canary, so there is no use in asking",
+            without(CANARY_ENTRY),
+            silent,
+            missed(NotReachedReason::NoCanaryEntry),
+            0,
+        ),
+        ("no entry of evictions", without(EVICTION_ENTRY), answered, missed(NotReachedReason::NoEvictionEntry), 1),
+        ("another authority", untrusted(), answered, missed(NotReachedReason::OtherAuthority), 1),
         (
             "a missing right",
             good(),

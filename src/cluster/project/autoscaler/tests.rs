@@ -26,7 +26,7 @@ fn target(autoscaler: &Autoscaler) -> Option<&str> {
 fn an_autoscaler_governs_the_deployment_that_its_target_names() {
     let spec = |version: &str, kind: &str| json!({"scaleTargetRef": {"apiVersion": version, "kind": kind, "name": "web"}, "minReplicas": 2, "maxReplicas": 9});
     let web = horizontal_of(&json!({}), &spec("apps/v1", "Deployment")).view.unwrap();
-    assert_eq!((web.governor, web.target.as_str()), (Governor::HorizontalPodAutoscaler, "web"));
+    assert_eq!((web.scaler_kind, web.target.as_str()), (ScalerKind::HorizontalPodAutoscaler, "web"));
     assert_eq!((web.minimum, web.maximum, web.paused, web.surge), (Some(2), 9, false, None));
     assert_eq!((web.object.uid.as_str(), web.object.resource_version.as_str()), ("h", "7"));
     for (version, kind) in
@@ -63,7 +63,7 @@ fn what_keda_makes_of_a_scaled_object_is_kedas_whatever_stands_on_it() {
 #[test]
 fn a_scaled_object_is_read_with_kedas_defaults() {
     let bare = scaled_of(&json!({}), &json!({"scaleTargetRef": {"name": "web"}})).view.unwrap();
-    assert_eq!((bare.governor, bare.target.as_str()), (Governor::ScaledObject, "web"));
+    assert_eq!((bare.scaler_kind, bare.target.as_str()), (ScalerKind::ScaledObject, "web"));
     assert_eq!((bare.minimum, bare.maximum, bare.paused), (None, 100, false));
     let full = json!({"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
         "minReplicaCount": 2, "maxReplicaCount": 5});

@@ -84,7 +84,7 @@ fn a_pod_is_read_as_it_stands() {
             sidecar_restarts: 0,
             created: at("2026-11-30T09:00:00Z"),
             priority: 0,
-            standing: Standing::Ours(-9),
+            cost_owner: CostOwner::Ours(-9),
             movable: true,
             hold: None,
             blocked_since: None,
@@ -103,7 +103,7 @@ fn a_pod_that_says_nothing_is_new_unbound_and_nobodys() {
     let known = read(json!({"metadata": {}}));
     let pod = &known.pod;
     assert_eq!((&pod.set, &pod.node, pod.phase, pod.created), (&None, &None, PodPhase::Pending, now()));
-    assert_eq!((pod.readiness, pod.priority, pod.standing), (Readiness::NotReady(None), 0, Standing::Absent));
+    assert_eq!((pod.readiness, pod.priority, pod.cost_owner), (Readiness::NotReady(None), 0, CostOwner::Absent));
     assert_eq!((known.present, known.managed), (None, None));
     assert_eq!(read(with(&json!({"spec": {"nodeName": ""}}))).pod.node, None, "an empty name is none");
 }
@@ -160,17 +160,17 @@ fn left_out() -> LeftOut {
 
 #[test]
 fn whose_a_value_is_the_record_says_and_a_busy_rule_that_writes_costs_as_a_user_would() {
-    let theirs = |value, replaced| Standing::Theirs { value, replaced };
+    let theirs = |value, replaced| CostOwner::Theirs { value, replaced };
     let given_up = json!({COST: null}).to_string();
     // Annotations; whose the value is where ranks are its only writer; and where a busy rule writes it.
     let table = [
-        ("nothing", json!({}), Standing::Absent, Standing::OtherPart(0)),
+        ("nothing", json!({}), CostOwner::Absent, CostOwner::OtherPart(0)),
         ("a user's", json!({COST: "100"}), theirs(100, false), theirs(100, false)),
         ("a user's that is no number", json!({COST: "low"}), theirs(0, false), theirs(0, false)),
-        ("ours", json!({COST: "-9", MANAGED: record("-9")}), Standing::Ours(-9), Standing::OtherPart(-9)),
+        ("ours", json!({COST: "-9", MANAGED: record("-9")}), CostOwner::Ours(-9), CostOwner::OtherPart(-9)),
         ("ours, replaced", json!({COST: "5", MANAGED: record("-9")}), theirs(5, true), theirs(5, false)),
-        ("ours, taken away", json!({MANAGED: record("-9")}), Standing::Stripped(-9), Standing::OtherPart(0)),
-        ("given up", json!({MANAGED: given_up}), Standing::GivenUp, Standing::OtherPart(0)),
+        ("ours, taken away", json!({MANAGED: record("-9")}), CostOwner::Stripped(-9), CostOwner::OtherPart(0)),
+        ("given up", json!({MANAGED: given_up}), CostOwner::GivenUp, CostOwner::OtherPart(0)),
         (
             "a record of other keys",
             json!({COST: "-9", MANAGED: "{\"x\":\"-9\"}"}),
@@ -181,19 +181,19 @@ fn whose_a_value_is_the_record_says_and_a_busy_rule_that_writes_costs_as_a_user_
     ];
     let left_out = left_out();
     for (name, annotations, ranked, busy) in table {
-        let standing = |labels: Value, namespace: &str| {
+        let cost_owner = |labels: Value, namespace: &str| {
             let mut raw = annotated(&annotations);
             json_patch::merge(&mut raw, &json!({"metadata": {"labels": labels, "namespace": namespace}}));
-            read_as(raw, &left_out).pod.standing
+            read_as(raw, &left_out).pod.cost_owner
         };
         let costs = json!({"costs": "yes"});
-        assert_eq!(standing(json!({}), "shop"), ranked, "{name}: no rule");
-        assert_eq!(standing(json!({"hints": "yes"}), "shop"), ranked, "{name}: a rule that writes other hints");
-        assert_eq!(standing(costs.clone(), "shop"), busy, "{name}: a rule that writes costs");
-        assert_eq!(standing(costs.clone(), "bank"), ranked, "{name}: a namespace that the rule is not for");
-        assert_eq!(standing(costs, "shut"), ranked, "{name}: an excluded namespace, where no rule governs");
+        assert_eq!(cost_owner(json!({}), "shop"), ranked, "{name}: no rule");
+        assert_eq!(cost_owner(json!({"hints": "yes"}), "shop"), ranked, "{name}: a rule that writes other hints");
+        assert_eq!(cost_owner(costs.clone(), "shop"), busy, "{name}: a rule that writes costs");
+        assert_eq!(cost_owner(costs.clone(), "bank"), ranked, "{name}: a namespace that the rule is not for");
+        assert_eq!(cost_owner(costs, "shut"), ranked, "{name}: an excluded namespace, where no rule governs");
         let both = json!({"hints": "yes", "costs": "yes"});
-        assert_eq!(standing(both, "shop"), ranked, "{name}: the first rule that selects a pod governs it");
+        assert_eq!(cost_owner(both, "shop"), ranked, "{name}: the first rule that selects a pod governs it");
     }
 }
 

@@ -46,7 +46,7 @@ async fn it_is_kept_known_what_is_served_without_a_look_at_objects() {
     let resources = Resources::default();
     let known = |kind: &str, version: &'static str| {
         let kind = GroupKind::new("ci.example", kind);
-        let health = look_out(&watches, resources.clone(), Followed::only_in(kind.clone(), version));
+        let health = track_served(&watches, resources.clone(), Followed::only_in(kind.clone(), version));
         (kind, health)
     };
     for (kind, version, expected) in [("Runner", "v1", true), ("Pool", "v1", true), ("Pool", "v2", false)] {

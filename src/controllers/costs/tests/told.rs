@@ -57,11 +57,11 @@ async fn a_new_leader_counts_the_nodes_whose_pods_do_not_say_yet_what_it_ranked_
     let stage = stage().await;
     let changed = || stage.metric("changed_nodes_total");
     stage.work.observe(false);
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     assert_eq!(changed().as_deref(), Some("0"), "who does not lead writes nothing of it");
     for written in [false, true] {
         stage.work.observe(true);
-        stage.work.touch_all();
+        stage.work.enqueue_all();
         assert_eq!(stage.work_off().await.is_empty(), written);
         assert_eq!(changed().as_deref(), Some("3"), "{written}");
         stage.work.observe(false);
@@ -74,14 +74,14 @@ async fn an_order_is_described_by_its_groups_and_its_first_nodes() {
     for at in 4..=6 {
         stage.see_node(&format!("n{at}"), &json!({"spec": {"unschedulable": at == 4}}));
     }
-    stage.work.take_now();
-    let described = || stage.work.costs.read(tell::describe);
+    stage.work.rank_if_synced();
+    let described = || stage.work.costs.read(events::describe);
     assert_eq!(described(), "6 nodes ranked (1 draining, 5 normal); first to empty: n4, n5, n6, n1, n2, …");
     for at in 1..=6 {
         let still = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
         stage.see_node(&format!("n{at}"), &still);
     }
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     assert_eq!(described(), "No node is to empty: none may be ranked");
 }
 
@@ -93,13 +93,13 @@ async fn that_something_cannot_be_watched_is_told_by_the_leader_once_each_time_i
     health.note("missing right: poddisruptionbudgets is forbidden", true);
     stage.work.observe(false);
     for _ in 0..3 {
-        assert_eq!(stage.work.take_now(), keys(&[]));
+        assert_eq!(stage.work.rank_if_synced(), keys(&[]));
     }
     assert_eq!(stage.events().await, [], "not by who does not lead");
     stage.leadership.win();
     stage.work.observe(true);
     for _ in 0..3 {
-        assert_eq!(stage.work.take_now(), keys(&[]));
+        assert_eq!(stage.work.rank_if_synced(), keys(&[]));
     }
     let told = stage.told().await;
     assert_eq!(told.len(), 1, "{told:?}");
@@ -110,12 +110,12 @@ async fn that_something_cannot_be_watched_is_told_by_the_leader_once_each_time_i
     assert!(note.contains("no deletion cost is written"), "{note}");
     assert!(note.contains("poddisruptionbudgets cannot be watched: missing right"), "{note}");
     health.note("missing right: poddisruptionbudgets is still forbidden", true);
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     let told = stage.told().await;
     let notes: Vec<_> = told.iter().map(|event| text(&event["note"])).collect();
     assert!(notes.len() == 1 && notes[0].contains("is still forbidden"), "{notes:?}");
     health.absent();
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     assert_eq!(stage.events().await, [completed()]);
 }
 
@@ -212,7 +212,7 @@ async fn nodes_are_counted_by_group_as_long_as_this_replica_leads() {
     let stage = stage().await;
     stage.see_node("n2", &json!({"spec": {"unschedulable": true}}));
     stage.see_node("n4", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     let counts = || {
         let groups = ["Draining", "Drifted", "Normal", "Waiting", "Protected"];
         groups.map(|group| stage.metric(&format!("nodes{{group=\"{group}\"}}")))
@@ -221,14 +221,14 @@ async fn nodes_are_counted_by_group_as_long_as_this_replica_leads() {
     assert_eq!(counts(), expected);
     let passes = |result: &str| stage.metric(&format!("passes_total{{result=\"{result}\"}}"));
     assert_eq!((passes("Ranked").as_deref(), passes("Unchanged")), (Some("1"), None));
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     assert_eq!((passes("Ranked").as_deref(), passes("Unchanged").as_deref()), (Some("1"), Some("1")));
     stage.work.observe(false);
     assert_eq!(counts(), [const { None }; 5]);
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     assert_eq!(counts(), [const { None }; 5]);
     stage.work.observe(true);
-    stage.work.touch_all();
-    stage.work.take_now();
+    stage.work.enqueue_all();
+    stage.work.rank_if_synced();
     assert_eq!(counts(), expected, "though nothing has changed");
 }

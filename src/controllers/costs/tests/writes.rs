@@ -6,14 +6,14 @@ use super::*;
 async fn each_pod_whose_value_differs_gets_it_in_one_patch_and_then_nothing_is_written() {
     let stage = stage().await;
     stage.meddle("web-2", &json!({COST: "77"}));
-    let taken = stage.work.take_now();
+    let taken = stage.work.rank_if_synced();
     assert_eq!(
         taken,
         keys(&["api-1", "api-2", "api-3", "web-1", "web-3", "web-4", "web-5"]),
         "what is a user's is not asked for"
     );
     assert!(stage.rank("n1") < stage.rank("n2") && stage.rank("n2") < stage.rank("n3"), "by the number of pods");
-    assert_eq!(stage.look("api-2").await, (1, None));
+    assert_eq!(stage.reconcile("api-2").await, (1, None));
     let expected = Asked {
         what: format!("PATCH {PODS}api-2"),
         query: BTreeMap::from([("fieldManager".to_owned(), "belay".to_owned())]),
@@ -32,9 +32,9 @@ async fn each_pod_whose_value_differs_gets_it_in_one_patch_and_then_nothing_is_w
     assert_eq!(stage.metric("writes_total{result=\"Ok\"}").as_deref(), Some("7"));
 
     assert_eq!(stage.work_off().await, keys(&[]));
-    stage.work.touch_all();
+    stage.work.enqueue_all();
     assert_eq!(stage.work_off().await, keys(&[]), "not even where everything is looked at");
-    assert_eq!(stage.look("api-2").await, (0, None));
+    assert_eq!(stage.reconcile("api-2").await, (0, None));
 }
 
 #[tokio::test]
@@ -56,45 +56,45 @@ async fn one_nodes_change_is_written_to_that_nodes_pods_alone() {
 #[tokio::test]
 async fn a_pod_is_left_alone_until_our_own_write_is_seen() {
     let stage = stage().await;
-    stage.work.take_now();
-    assert_eq!(stage.look("web-1").await, (1, None));
+    stage.work.rank_if_synced();
+    assert_eq!(stage.reconcile("web-1").await, (1, None));
     for _ in 0..3 {
-        assert_eq!(stage.look("web-1").await, (0, Some(2)), "it would only meet a conflict");
+        assert_eq!(stage.reconcile("web-1").await, (0, Some(2)), "it would only meet a conflict");
     }
     stage.see("web-1");
-    assert_eq!(stage.look("web-1").await, (0, None));
+    assert_eq!(stage.reconcile("web-1").await, (0, None));
 }
 
 #[tokio::test]
 async fn who_wrote_in_between_is_met_by_a_new_decision() {
     let stage = stage().await;
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     for (name, theirs, decided) in [("web-1", json!({COST: "5"}), 0), ("web-2", json!({"note": "x"}), 1)] {
         stage.stored.lock().write(name, &json!({"metadata": {"annotations": theirs}}));
-        assert_eq!(stage.look(name).await, (1, Some(2)), "{name}: a conflict");
+        assert_eq!(stage.reconcile(name).await, (1, Some(2)), "{name}: a conflict");
         assert_eq!(stage.annotations(name), theirs, "{name}: nothing was written");
         stage.see(name);
-        assert_eq!(stage.look(name).await, (decided, None), "{name}");
+        assert_eq!(stage.reconcile(name).await, (decided, None), "{name}");
     }
     assert_eq!(stage.annotations("web-1"), json!({COST: "5"}), "a user's from the start, which is no conflict");
     assert_eq!(stage.annotations("web-2")[COST], stage.rank("n2").to_string());
     assert_eq!(stage.metric("writes_total{result=\"Conflict\"}").as_deref(), Some("2"));
     assert_eq!(stage.metric("conflicts_total").as_deref(), Some("0"));
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     assert_eq!(stage.events().await.iter().filter(|(reason, _)| reason == "DeletionCostConflict").count(), 0);
 }
 
 #[tokio::test]
 async fn another_pod_of_that_name_is_not_written() {
     let stage = stage().await;
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     stage.stored.lock().pods.get_mut("web-1").unwrap()["metadata"]["uid"] = json!("next");
-    assert_eq!(stage.look("web-1").await, (1, Some(2)));
+    assert_eq!(stage.reconcile("web-1").await, (1, Some(2)));
     assert_eq!(stage.annotations("web-1"), Value::Null);
     stage.see("web-1");
-    assert_eq!(stage.look("web-1").await, (0, None), "what it is to carry is not decided yet");
-    assert!(stage.work.take_now().contains(&key("web-1")));
-    assert_eq!(stage.look("web-1").await, (1, None));
+    assert_eq!(stage.reconcile("web-1").await, (0, None), "what it is to carry is not decided yet");
+    assert!(stage.work.rank_if_synced().contains(&key("web-1")));
+    assert_eq!(stage.reconcile("web-1").await, (1, None));
     assert_eq!(stage.patches()[1].body["metadata"]["uid"], "next");
 }
 
@@ -110,12 +110,12 @@ async fn a_pod_whose_patch_fails_is_looked_at_again_as_soon_as_that_makes_sense(
     ];
     for (label, trouble, seconds) in table {
         let stage = stage().await;
-        stage.work.take_now();
+        stage.work.rank_if_synced();
         stage.stored.lock().trouble = Some(trouble);
-        assert_eq!(stage.look("web-1").await, (1, Some(seconds)), "{label}");
+        assert_eq!(stage.reconcile("web-1").await, (1, Some(seconds)), "{label}");
         assert_eq!(stage.metric(&format!("writes_total{{result=\"{label}\"}}")).as_deref(), Some("1"));
         stage.stored.lock().trouble = None;
-        assert_eq!(stage.look("web-1").await, (1, None), "{label}: nothing is awaited of a write that failed");
+        assert_eq!(stage.reconcile("web-1").await, (1, None), "{label}: nothing is awaited of a write that failed");
     }
 }
 
@@ -126,19 +126,19 @@ async fn a_pod_whose_patch_fails_again_and_again_waits_longer_each_time() {
         (Reply::Status(403, "admission webhook \"w\" denied the request"), &[15, 30, 60, 120, 240, 300, 300]),
     ];
     let stage = stage().await;
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     for (trouble, pauses) in table {
         stage.stored.lock().trouble = Some(trouble.clone());
         for pause in pauses {
-            assert_eq!(stage.look("web-1").await, (1, Some(*pause)), "{trouble:?}");
+            assert_eq!(stage.reconcile("web-1").await, (1, Some(*pause)), "{trouble:?}");
         }
-        assert_eq!(stage.look("web-2").await, (1, Some(pauses[0])), "another pod's own");
+        assert_eq!(stage.reconcile("web-2").await, (1, Some(pauses[0])), "another pod's own");
         stage.stored.lock().trouble = None;
         for name in ["web-1", "web-2"] {
-            assert_eq!(stage.look(name).await, (1, None), "{trouble:?}");
+            assert_eq!(stage.reconcile(name).await, (1, None), "{trouble:?}");
             stage.meddle(name, &json!({COST: null}));
         }
-        stage.work.take_now();
+        stage.work.rank_if_synced();
     }
 }
 
@@ -146,7 +146,7 @@ async fn a_pod_whose_patch_fails_again_and_again_waits_longer_each_time() {
 async fn without_the_right_to_write_one_pod_is_tried_now_and_then_and_it_is_told_once() {
     let stage = stage().await;
     let missing = "pods \"web\" is forbidden: User \"belay\" cannot patch resource \"pods\" in API group \"\"";
-    let taken = stage.work.take_now();
+    let taken = stage.work.rank_if_synced();
     stage.events().await;
     stage.stored.lock().trouble = Some(Reply::Status(403, missing));
     for (seconds, next) in [(0, 5), (5, 10), (10, 20), (20, 40)] {
@@ -155,12 +155,12 @@ async fn without_the_right_to_write_one_pod_is_tried_now_and_then_and_it_is_told
         tokio::time::resume();
         let mut patches = 0;
         for key in &taken {
-            let (count, wake) = stage.look(&key.name).await;
+            let (count, wake) = stage.reconcile(&key.name).await;
             assert_eq!(wake, Some(next), "{key}");
             patches += count;
         }
         assert_eq!(patches, 1, "of {} pods, after {seconds} s", taken.len());
-        stage.work.take_now();
+        stage.work.rank_if_synced();
     }
     assert_eq!(stage.metric("writes_total{result=\"Forbidden\"}").as_deref(), Some("4"));
     let told = stage.told().await;
@@ -207,7 +207,7 @@ async fn nodes_are_looked_at_once_in_so_long_whatever_wakes_the_loop() {
     assert_eq!(passes("Ranked").as_deref(), Some("1"));
     stage.work.take();
     assert_eq!(passes("Ranked").as_deref(), Some("2"));
-    stage.work.touch_all();
+    stage.work.enqueue_all();
     assert!(!stage.work.take().is_empty(), "where everything is to be looked at nothing is waited for");
 }
 
@@ -215,15 +215,15 @@ async fn nodes_are_looked_at_once_in_so_long_whatever_wakes_the_loop() {
 async fn a_value_that_is_too_low_goes_before_one_that_is_too_high() {
     let stage = stage().await;
     let urgent = || RANKED.into_iter().filter(|name| stage.work.is_urgent(&key(name))).collect::<Vec<_>>();
-    let taken = stage.work.take_now();
+    let taken = stage.work.rank_if_synced();
     assert_eq!(urgent(), [""; 0], "none stands yet, which reads as the highest");
     stage.look_at_all(&taken).await;
     stage.see_node("n1", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
-    let taken = stage.work.take_now();
+    let taken = stage.work.rank_if_synced();
     assert_eq!(urgent(), ["api-1", "web-1"], "their node is to stay now");
     stage.look_at_all(&taken).await;
     stage.see_node("n1", &json!({}));
-    assert!(stage.work.take_now().is_superset(&keys(&["api-1", "web-1"])));
+    assert!(stage.work.rank_if_synced().is_superset(&keys(&["api-1", "web-1"])));
     assert_eq!(urgent().iter().filter(|name| ["api-1", "web-1"].contains(name)).count(), 0, "and may go again");
 }
 
@@ -240,13 +240,13 @@ async fn what_is_removed_is_put_back_twice_and_then_given_up() {
     // A write that fails is no answer to a removal, and the same removal is counted once.
     stage.stored.lock().trouble = Some(Reply::Status(500, "etcdserver: leader changed"));
     stage.meddle("web-1", &json!({COST: null}));
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     for _ in 0..3 {
-        stage.look("web-1").await;
+        stage.reconcile("web-1").await;
     }
     assert_eq!(stage.metric("conflicts_total").as_deref(), Some("0"), "it was not written");
     stage.stored.lock().trouble = None;
-    assert_eq!(stage.look("web-1").await, (1, None));
+    assert_eq!(stage.reconcile("web-1").await, (1, None));
     assert_eq!(stage.annotations("web-1"), json!({MANAGED: json!({COST: null}).to_string()}));
     assert_eq!(stage.metric("conflicts_total").as_deref(), Some("1"));
     let events = stage.told().await;
@@ -273,18 +273,18 @@ async fn removals_are_a_pods_own_and_forgotten_with_it() {
     assert_eq!(stage.annotations("web-1"), ours(stage.rank("n1")));
     let pod = serde_json::from_value(stage.stored.lock().pods["web-1"].clone()).unwrap();
     CostSink(Some(stage.work.costs.clone())).delete(project::cost::pod(&pod, &LeftOut::default(), Clock::wall()));
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     assert!(stage.work.remembered.removals.lock().is_empty());
-    assert_eq!(stage.look("web-1").await, (0, None));
+    assert_eq!(stage.reconcile("web-1").await, (0, None));
 }
 
 #[tokio::test]
 async fn nothing_is_written_while_something_cannot_be_watched_and_everything_is_looked_at_after() {
     let health = Health::new("poddisruptionbudgets", Gauge::default());
     let stage = stage_with(vec![health.clone()], 1000).await;
-    assert_eq!(stage.work.take_now(), keys(&RANKED), "found before the trouble began");
+    assert_eq!(stage.work.rank_if_synced(), keys(&RANKED), "found before the trouble began");
     health.note("poddisruptionbudgets is forbidden", true);
-    assert_eq!(stage.look("web-1").await, (0, None));
+    assert_eq!(stage.reconcile("web-1").await, (0, None));
     assert_eq!(stage.work_off().await, keys(&[]));
     health.absent();
     assert_eq!(stage.work_off().await, keys(&RANKED), "though nothing has changed since");
@@ -293,10 +293,10 @@ async fn nothing_is_written_while_something_cannot_be_watched_and_everything_is_
 #[tokio::test]
 async fn who_does_not_lead_writes_nothing() {
     let stage = stage().await;
-    let taken = stage.work.take_now();
+    let taken = stage.work.rank_if_synced();
     stage.leadership.lose();
     for key in &taken {
-        assert_eq!(stage.look(&key.name).await, (0, Some(2)), "{key}");
+        assert_eq!(stage.reconcile(&key.name).await, (0, Some(2)), "{key}");
     }
     assert_eq!(stage.metric("writes_total{result=\"NotLeading\"}").as_deref(), Some("8"));
     stage.leadership.win();
@@ -360,20 +360,20 @@ async fn writes_keep_to_a_rate_of_their_own_and_what_has_to_wait_is_decided_only
     use futures::FutureExt as _;
 
     let stage = stage_with(Vec::new(), 1).await;
-    stage.work.take_now();
+    stage.work.rank_if_synced();
     // Twice as many as in a second may come at once.
     for name in ["web-1", "web-2"] {
-        assert_eq!(stage.look(name).await, (1, None));
+        assert_eq!(stage.reconcile(name).await, (1, None));
     }
     stage.see("web-1");
     assert_eq!(
-        stage.work.look(&key("web-1")).now_or_never(),
+        stage.work.reconcile(&key("web-1")).now_or_never(),
         Some(None),
         "where nothing is to be written nothing waits"
     );
     let started = Instant::now();
-    let (looked, ()) = tokio::join!(stage.look("web-3"), async { stage.meddle("web-3", &json!({COST: "5"})) });
+    let (looked, ()) = tokio::join!(stage.reconcile("web-3"), async { stage.meddle("web-3", &json!({COST: "5"})) });
     assert_eq!(looked, (0, None), "it became a user's while it waited");
-    assert_eq!(stage.look("web-4").await, (1, None));
+    assert_eq!(stage.reconcile("web-4").await, (1, None));
     assert!(started.elapsed() >= Duration::from_millis(1900), "{:?} for two", started.elapsed());
 }

@@ -164,7 +164,7 @@ async fn settle(stage: &Stage, stored: &Stored) -> Vec<String> {
     let mut all = Vec::new();
     for _ in 0..20 {
         stored.see(&stage.work.shared.index);
-        stage.work.look(&key()).await;
+        stage.work.reconcile(&key()).await;
         let asked = asked(stage);
         let is_quiet = !asked.iter().any(|what| what.starts_with("PATCH"));
         all.extend(asked);
@@ -220,7 +220,7 @@ async fn a_surge_that_is_refused_is_said_in_the_hold_and_in_one_event() {
     let look = async || {
         stored.see(&stage.work.shared.index);
         let before = Clock::wall();
-        let wake = stage.work.look(&key()).await.expect("it is looked at again");
+        let wake = stage.work.reconcile(&key()).await.expect("it is looked at again");
         (wake.duration_since(before).as_secs_f64().round() as i64, stored.get(HOLD)["status"]["message"].clone())
     };
     let (again, message) = look().await;
@@ -266,7 +266,7 @@ async fn nothing_is_decided_on_pods_that_were_read_before_the_deployment_changed
     stored.write(DEPLOYMENT, &counted(4));
     stored.see(&stage.work.shared.index);
     let before = Clock::wall();
-    let wake = stage.work.look(&key()).await.expect("it is looked at again");
+    let wake = stage.work.reconcile(&key()).await.expect("it is looked at again");
     assert!(wake.duration_since(before) <= RETRY + SignedDuration::from_secs(1), "soon");
     let asked = asked(&stage);
     assert!(asked.contains(&format!("GET {PODS}")), "{asked:#?}");
@@ -282,7 +282,7 @@ async fn switched_off_the_controller_puts_replicas_back_by_itself() {
     let off = Settings::of(&testing::config("evictionHold: {enabled: false}"), "belay-system");
     stage.work.shared.settings.store(Arc::new(off));
     stage.work.shared.dirty.take_workloads();
-    stage.work.touch_all();
+    stage.work.enqueue_all();
     assert_eq!(stage.work.take(), BTreeSet::from([key()]), "it is looked at when the configuration changes");
     settle(&stage, &stored).await;
     let back = stored.get(DEPLOYMENT);

@@ -46,8 +46,8 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
             let known = project::cost::pod(&serde_json::from_value(raw).unwrap(), &LeftOut::default(), now);
             controller.put_pod(known, now);
         }
-        controller.look(now);
-        assert_eq!(controller.asking(), BTreeSet::new(), "seen as created: {is_seen}");
+        controller.reconcile(now);
+        assert_eq!(controller.pending_writes(), BTreeSet::new(), "seen as created: {is_seen}");
     }
 }
 

@@ -10,7 +10,7 @@ use super::super::*;
 use crate::action::Action;
 use crate::cost::testing::{node, pod, set};
 use crate::cost::{COST_ANNOTATION, cluster};
-use crate::cost::{Input, Pass, Readiness, Remembered, Standing, bind_annotations, pass_remembering, write};
+use crate::cost::{CostOwner, Input, Pass, Readiness, Remembered, bind_annotations, pass_remembering, write};
 use crate::ownership::{MANAGED_ANNOTATION, Record, Removals};
 use crate::testing::START;
 use crate::view::PodPhase;
@@ -70,7 +70,7 @@ pub(super) fn shop(name: &str) -> PodName {
 pub(super) fn annotate(known: &mut KnownPod, present: Option<&str>, managed: Option<&str>) {
     known.present = present.map(Into::into);
     known.managed = managed.map(Into::into);
-    known.pod.standing = Standing::read(present, &Record::parse(managed));
+    known.pod.cost_owner = CostOwner::read(present, &Record::parse(managed));
 }
 
 impl Api {
@@ -261,7 +261,7 @@ impl Api {
     /// Performs the write that a pod asks for, as the applier does: on the pod as the cluster knows it, and only if it
     /// still is so. Says whether anything was written.
     pub(super) fn perform(&mut self, cluster: &Cluster, name: &PodName) -> bool {
-        let Some((known, desired)) = cluster.asked_of(&name.0, &name.1) else { return false };
+        let Some((known, desired)) = cluster.pending_write(&name.0, &name.1) else { return false };
         let removals = self.removals.entry(known.pod.uid.clone()).or_default();
         let wanted = write(known, desired, removals, self.now).expect("a pod that asks has something to write");
         let [Action::PatchPod { pod, changes }, ..] = &wanted.sequence[..] else { panic!("no patch: {wanted:?}") };
@@ -285,8 +285,8 @@ impl Api {
     /// Performs every write that is asked for, until none is.
     pub(super) fn settle(&mut self, cluster: &mut Cluster) {
         for _ in 0..8 {
-            cluster.look(self.now);
-            let asking = cluster.asking();
+            cluster.reconcile(self.now);
+            let asking = cluster.pending_writes();
             if asking.is_empty() {
                 return;
             }
@@ -295,7 +295,7 @@ impl Api {
                 self.tell_pod(cluster, &name);
             }
         }
-        panic!("it never comes to rest: {:?}", cluster.asking());
+        panic!("it never comes to rest: {:?}", cluster.pending_writes());
     }
 
     /// The nodes with all that is known of them, where Belay stands down for these.
@@ -360,7 +360,7 @@ impl Api {
             .values()
             .map(|known| SetView {
                 stood_down: down.contains(&Scope::Set(known.set.uid.clone())),
-                left_alone: cluster.set(&known.set.uid).and_then(|set| set.left_alone),
+                skip_reason: cluster.set(&known.set.uid).and_then(|set| set.skip_reason),
                 ..known.set.clone()
             })
             .collect();
@@ -379,6 +379,6 @@ pub(super) fn desired_of(cluster: &Cluster, name: &PodName) -> Option<i32> {
 pub(super) fn one_node() -> (Api, Cluster) {
     let api = Api::new(Options::default()).with_nodes(&[("a1", "a")]).with_set("web", &[("a1", 1)]);
     let mut cluster = api.cluster();
-    cluster.look(api.now);
+    cluster.reconcile(api.now);
     (api, cluster)
 }

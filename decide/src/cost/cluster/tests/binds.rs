@@ -4,7 +4,7 @@ use jiff::SignedDuration;
 
 use super::super::*;
 use super::api::*;
-use crate::cost::Standing;
+use crate::cost::CostOwner;
 use crate::cost::testing::{HOSTNAME, ZONE, over};
 
 /// A zone each with one node, and a ReplicaSet that is to be spread over them.
@@ -13,7 +13,7 @@ fn zones() -> (Api, Cluster) {
     api = api.with_set("web", &[]);
     api.set("web").constraints = vec![over(ZONE, 1)];
     let mut cluster = api.cluster();
-    cluster.look(api.now);
+    cluster.reconcile(api.now);
     (api, cluster)
 }
 
@@ -34,7 +34,7 @@ fn of_a_burst_that_is_bound_before_any_is_seen_bound_none_asks_for_a_write() {
         for name in names.iter().filter(|_| is_seen) {
             api.tell_pod(&mut cluster, name);
         }
-        cluster.look(api.now);
+        cluster.reconcile(api.now);
         let values: BTreeSet<_> = names
             .iter()
             .zip(["a1", "b1", "c1"].into_iter().cycle())
@@ -44,8 +44,8 @@ fn of_a_burst_that_is_bound_before_any_is_seen_bound_none_asks_for_a_write() {
         for name in names.iter().rev() {
             api.tell_pod(&mut cluster, name);
         }
-        cluster.look(api.now);
-        assert_eq!(cluster.asking(), BTreeSet::new(), "{label}");
+        cluster.reconcile(api.now);
+        assert_eq!(cluster.pending_writes(), BTreeSet::new(), "{label}");
         assert!(cluster.assumed.is_empty(), "{label}: all were seen");
         for name in &names {
             api.serve(name);
@@ -53,8 +53,8 @@ fn of_a_burst_that_is_bound_before_any_is_seen_bound_none_asks_for_a_write() {
         }
         for minutes in [0, 5, 10, 15] {
             api.now += SignedDuration::from_mins(minutes);
-            cluster.look(api.now);
-            assert_eq!(cluster.asking(), BTreeSet::new(), "{label}, {minutes} minutes later");
+            cluster.reconcile(api.now);
+            assert_eq!(cluster.pending_writes(), BTreeSet::new(), "{label}, {minutes} minutes later");
         }
     }
 }
@@ -71,8 +71,8 @@ fn a_burst_that_is_seen_while_it_is_bound_costs_nothing_either() {
             let seen = lagging.pop_front().expect("it is not empty");
             api.tell_pod(&mut cluster, &seen);
         }
-        cluster.look(api.now);
-        assert_eq!(cluster.asking(), BTreeSet::new(), "after {name:?}");
+        cluster.reconcile(api.now);
+        assert_eq!(cluster.pending_writes(), BTreeSet::new(), "after {name:?}");
     }
 }
 
@@ -96,7 +96,7 @@ fn a_bind_that_failed_is_forgotten() {
     cluster.assume(&coming(&failed), "b1", at(&cluster, 30), api.now + SignedDuration::from_secs(31));
     assert_eq!(at(&cluster, 32), first);
     assert_eq!(cluster.assumed.len(), 1);
-    cluster.look(api.now + SignedDuration::from_mins(5));
+    cluster.reconcile(api.now + SignedDuration::from_mins(5));
     assert!(cluster.assumed.is_empty());
 }
 
@@ -140,21 +140,21 @@ fn a_value_at_bind_is_never_put_over_somebody_elses() {
     let (mut api, mut cluster) = zones();
     let name = api.create("web");
     api.tell_pod(&mut cluster, &name);
-    let coming = |standing| CostPod { standing, ..api.pods[&name].pod.clone() };
+    let coming = |cost_owner| CostPod { cost_owner, ..api.pods[&name].pod.clone() };
     let table = [
-        (Standing::Absent, true),
-        (Standing::Theirs { value: 5, replaced: false }, false),
-        (Standing::Theirs { value: 5, replaced: true }, false),
-        (Standing::Stripped(-5), false),
-        (Standing::GivenUp, false),
-        (Standing::Ours(-5), false),
+        (CostOwner::Absent, true),
+        (CostOwner::Theirs { value: 5, replaced: false }, false),
+        (CostOwner::Theirs { value: 5, replaced: true }, false),
+        (CostOwner::Stripped(-5), false),
+        (CostOwner::GivenUp, false),
+        (CostOwner::Ours(-5), false),
     ];
-    for (standing, expected) in table {
-        assert_eq!(cluster.value_at_bind(&coming(standing), "a1", api.now).is_some(), expected, "{standing:?}");
+    for (cost_owner, expected) in table {
+        assert_eq!(cluster.value_at_bind(&coming(cost_owner), "a1", api.now).is_some(), expected, "{cost_owner:?}");
     }
     // Read live: the pod is of a ReplicaSet that the cluster does not know, or of none.
     for set in [Some("x-set".into()), None] {
-        assert_eq!(cluster.value_at_bind(&CostPod { set, ..coming(Standing::Absent) }, "a1", api.now), None);
+        assert_eq!(cluster.value_at_bind(&CostPod { set, ..coming(CostOwner::Absent) }, "a1", api.now), None);
     }
 }
 
@@ -170,8 +170,8 @@ fn a_pod_that_is_bound_gets_its_nodes_rank_and_needs_no_write_after() {
         let value = answer(&mut api, &mut cluster, &name, node);
         assert_eq!(value, cluster.ranking().rank_of(node), "{node}");
         api.tell_pod(&mut cluster, &name);
-        cluster.look(api.now);
-        assert_eq!(cluster.asking(), BTreeSet::new(), "{node}");
+        cluster.reconcile(api.now);
+        assert_eq!(cluster.pending_writes(), BTreeSet::new(), "{node}");
     }
     assert_eq!(cluster.ranking().rank_of("b1"), None);
 }
@@ -228,10 +228,10 @@ fn a_pod_that_waited_long_for_a_node_gets_its_value_all_the_same() {
     let name = api.create("web");
     api.tell_pod(&mut cluster, &name);
     api.now += SignedDuration::from_hours(1);
-    cluster.look(api.now);
+    cluster.reconcile(api.now);
     assert!(answer(&mut api, &mut cluster, &name, "a1").is_some());
     // A sibling that is bound next reckons with it, though it is not seen bound.
     let (first, second) = (name, api.create("web"));
     let other = answer(&mut api, &mut cluster, &second, "a1").expect("it is to be spread");
-    assert_ne!(api.pods[&first].pod.standing, Standing::Ours(other));
+    assert_ne!(api.pods[&first].pod.cost_owner, CostOwner::Ours(other));
 }

@@ -122,15 +122,15 @@ fn a_budget_that_is_used_up_for_a_moment_takes_no_rank_away_and_for_long_it_does
     assert!(rank.is_some());
     api.budgets.insert(shop("web"), Budget { exhausted_since: Some(api.now), ..budget("web", ("app", "web")) });
     api.tell_all(&mut cluster);
-    cluster.look(api.now);
+    cluster.reconcile(api.now);
     assert_eq!(cluster.ranking().rank_of("a1"), rank);
-    api.now = cluster.next_look(api.now);
-    cluster.look(api.now);
+    api.now = cluster.next_reconcile(api.now);
+    cluster.reconcile(api.now);
     assert_eq!(cluster.ranking().rank_of("a1"), None);
-    assert_eq!(cluster.asking(), BTreeSet::from([shop("web-001")]), "its value is to be removed");
+    assert_eq!(cluster.pending_writes(), BTreeSet::from([shop("web-001")]), "its value is to be removed");
     // Back again.
     cluster.put_budget(budget("web", ("app", "web")));
-    cluster.look(api.now);
+    cluster.reconcile(api.now);
     assert_eq!(cluster.ranking().rank_of("a1"), rank);
 }
 
@@ -141,7 +141,7 @@ fn a_budget_that_selects_others_from_now_on_counts_for_them() {
     let of = |app| Budget { exhausted_since: Some(after(-900)), ..budget("one", ("app", app)) };
     let mut cluster = api.cluster();
     let protected = |cluster: &mut Cluster| -> Vec<String> {
-        cluster.look(after(0));
+        cluster.reconcile(after(0));
         let blocked = |verdict: &Verdict| matches!(verdict, Verdict::Protected(Protection::Budget { .. }));
         let verdicts = cluster.ranking().verdicts().filter(|(_, verdict)| blocked(verdict));
         verdicts.map(|(node, _)| node.to_owned()).collect()
@@ -176,14 +176,14 @@ fn a_hold_that_runs_out_ceases_at_the_next_look_at_everything() {
     });
     api.tell_all(&mut cluster);
     let mut held = |seconds| {
-        cluster.look(after(seconds));
+        cluster.reconcile(after(seconds));
         is_held(&cluster)
     };
     assert_eq!([0, 300, 599, 600, 601].map(&mut held), [true, true, true, false, false]);
     // Told again as it is told then.
     api.now = after(601);
     api.tell_all(&mut cluster);
-    assert_eq!(cluster.look(api.now).ranked, None);
+    assert_eq!(cluster.reconcile(api.now).ranked, None);
     // One that holds for longer, and one for ever.
     for until in [Some(after(900)), None] {
         api.change(&shop("web-001"), |known| {
@@ -192,7 +192,7 @@ fn a_hold_that_runs_out_ceases_at_the_next_look_at_everything() {
         });
         api.tell_all(&mut cluster);
         api.now += SignedDuration::from_mins(5);
-        cluster.look(api.now);
+        cluster.reconcile(api.now);
         assert_eq!(is_held(&cluster), until.is_none_or(|until| until > api.now));
     }
 }
@@ -206,10 +206,10 @@ fn a_hold_that_is_made_longer_lasts_longer() {
             known.hold_until = Some(after(until));
         });
         api.tell_all(&mut cluster);
-        cluster.look(api.now);
+        cluster.reconcile(api.now);
     }
     let held = [600, 900, 1200].map(|seconds| {
-        cluster.look(after(seconds));
+        cluster.reconcile(after(seconds));
         is_held(&cluster)
     });
     assert_eq!(held, [true, true, false]);

@@ -125,7 +125,7 @@ impl History {
             Step::Prefer { pod, priority } => self.on_pod(pod, |known| known.pod.priority = priority),
             Step::Touch { pod } => self.on_pod(pod, |_| {}),
             Step::Write { which } => self.write(which),
-            Step::WriteAll => (0..self.cluster.asking().len()).for_each(|at| self.write(at)),
+            Step::WriteAll => (0..self.cluster.pending_writes().len()).for_each(|at| self.write(at)),
             Step::Tick { seconds } => {
                 let left = SETTLE - 1 - now.as_second().rem_euclid(SETTLE);
                 if left > 0 {
@@ -137,7 +137,7 @@ impl History {
                 let began = now.as_second() - now.as_second().rem_euclid(SETTLE);
                 self.api.now = Timestamp::from_second(began + settles * SETTLE + seconds).unwrap();
                 self.exact = true;
-                self.look(0);
+                self.reconcile(0);
             }
             Step::Relist => {
                 self.untold.clear();
@@ -269,7 +269,7 @@ impl History {
 
     /// On the pod as it was told, which may be out of date.
     fn write(&mut self, which: usize) {
-        let asking = self.cluster.asking();
+        let asking = self.cluster.pending_writes();
         let Some(name) = which.checked_rem(asking.len()).and_then(|at| asking.into_iter().nth(at)) else { return };
         if self.api.perform(&self.cluster, &name) {
             self.untold.push(Object::Pod(name));
@@ -277,21 +277,21 @@ impl History {
     }
 
     /// The watches bring what changed, in whatever order and some of it twice, and the cluster is looked at.
-    fn look(&mut self, seed: u32) {
+    fn reconcile(&mut self, seed: u32) {
         let mut untold = std::mem::take(&mut self.untold);
         untold.sort_by_key(|object| mixed(object, seed));
         for object in &untold {
             self.api.tell(&mut self.cluster, object);
         }
         let before = self.cluster.ranking().clone();
-        let look = self.cluster.look(self.api.now);
+        let look = self.cluster.reconcile(self.api.now);
         if look.ranked.is_some() {
             self.last = before;
         }
-        for stance in &look.stances {
-            match stance.until {
-                Some(_) => assert!(self.down.insert(stance.scope.clone()), "stands down twice: {stance:?}"),
-                None => assert!(self.down.remove(&stance.scope), "was not gone: {stance:?}"),
+        for stand_down in &look.stand_downs {
+            match stand_down.until {
+                Some(_) => assert!(self.down.insert(stand_down.scope.clone()), "stands down twice: {stand_down:?}"),
+                None => assert!(self.down.remove(&stand_down.scope), "was not gone: {stand_down:?}"),
             }
         }
         self.check_asking(&look);
@@ -305,20 +305,20 @@ impl History {
             .iter()
             .map(|(name, known)| (known.pod.uid.clone(), desired_of(&self.cluster, name)))
             .collect();
-        assert_eq!(self.cluster.look(self.api.now), Look::default(), "nothing changed");
+        assert_eq!(self.cluster.reconcile(self.api.now), ReconcileOutcome::default(), "nothing changed");
     }
 
     /// A node has pods and a rank that no value on them says.
     fn is_written_in_part(&self) -> bool {
         let occupancy = |node: &str| self.cluster.occupancies.get(node);
-        let is_unsaid = |found: &Occupancy| found.pods > 0 && found.standing_rank().is_none();
+        let is_unsaid = |found: &Occupancy| found.pods > 0 && found.current_rank().is_none();
         self.cluster.ranking().order().filter_map(occupancy).any(is_unsaid)
     }
 
     /// A pod that asks for another write than before is told.
-    fn check_asking(&mut self, look: &Look) {
-        let asking = self.cluster.asking().into_iter().map(|name| {
-            let (known, desired) = self.cluster.asked_of(&name.0, &name.1).expect("it asks");
+    fn check_asking(&mut self, look: &ReconcileOutcome) {
+        let asking = self.cluster.pending_writes().into_iter().map(|name| {
+            let (known, desired) = self.cluster.pending_write(&name.0, &name.1).expect("it asks");
             (name.clone(), (known.resource_version.clone(), desired))
         });
         let asking: BTreeMap<_, _> = asking.collect();
@@ -328,7 +328,7 @@ impl History {
         self.asked = asking;
     }
 
-    fn check_order(&mut self, look: &Look) {
+    fn check_order(&mut self, look: &ReconcileOutcome) {
         let order: Vec<String> = self.cluster.ranking().order().map(str::to_owned).collect();
         assert_eq!(look.ranked.is_some_and(|ranked| ranked.new_order), order != self.order);
         self.order = order;
@@ -344,7 +344,7 @@ impl History {
         for (at, name) in names.iter().enumerate() {
             let known = &self.api.pods[name];
             let desired = desired_of(&self.cluster, name);
-            let (known_set, written) = (known.pod.set.as_ref(), known.pod.standing.written());
+            let (known_set, written) = (known.pod.set.as_ref(), known.pod.cost_owner.written());
             if known_set.is_some_and(|uid| !self.api.sets.contains_key(uid)) {
                 // Of a ReplicaSet that is not known nothing is decided.
                 let before = self.desired.get(&known.pod.uid).copied();
@@ -352,7 +352,7 @@ impl History {
                 continue;
             }
             assert_eq!(desired, pass.desired[at], "{known:?}");
-            let asks = self.cluster.asking().contains(name);
+            let asks = self.cluster.pending_writes().contains(name);
             assert_eq!(asks, pass.writes.contains(&at), "{known:?} ought to carry {desired:?}");
         }
         assert_eq!(self.cluster.pods.all().count(), names.len());
@@ -379,7 +379,7 @@ fn begun(api: &Api, seed: u32) -> Cluster {
     for object in &objects {
         api.tell(&mut cluster, object);
     }
-    cluster.look(api.now);
+    cluster.reconcile(api.now);
     cluster
 }
 
@@ -395,7 +395,7 @@ proptest! {
         for (step, looks, seed) in history {
             world.step(step);
             if looks {
-                world.look(seed);
+                world.reconcile(seed);
             }
         }
         world.step(Step::Settle { settles: 1, seconds: 0 });
@@ -414,7 +414,7 @@ proptest! {
         world.step(Step::Settle { settles: 1, seconds: 0 });
         let (one, other) = (begun(&world.api, seeds.0), begun(&world.api, seeds.1));
         prop_assert_eq!(one.ranking(), other.ranking());
-        prop_assert_eq!(one.asking(), other.asking());
+        prop_assert_eq!(one.pending_writes(), other.pending_writes());
         for name in world.api.pods.keys() {
             prop_assert_eq!(desired_of(&one, name), desired_of(&other, name));
             let known = |name: &PodName| world.api.pods[name].pod.set.as_ref().is_none_or(|uid| world.api.sets.contains_key(uid));
@@ -435,12 +435,12 @@ proptest! {
             world.step(step);
         }
         world.step(Step::Settle { settles: 1, seconds: 0 });
-        let asking = world.cluster.asking();
+        let asking = world.cluster.pending_writes();
         world.api.relist(&mut world.cluster);
-        let look = world.cluster.look(world.api.now);
+        let look = world.cluster.reconcile(world.api.now);
         prop_assert_eq!(look.ranked, None);
         prop_assert_eq!(look.pods, asking);
-        prop_assert_eq!(look.stances, vec![]);
+        prop_assert_eq!(look.stand_downs, vec![]);
     }
 
     #[test]
@@ -452,10 +452,10 @@ proptest! {
         let mut api = Api::new(world.api.options.clone());
         api.now = world.api.now;
         api.relist(&mut world.cluster);
-        world.cluster.look(api.now);
+        world.cluster.reconcile(api.now);
         let cluster = &world.cluster;
         prop_assert!(cluster.pods.is_empty() && cluster.sets.is_empty() && cluster.sets_of.is_empty());
-        prop_assert!(cluster.told.is_empty() && cluster.nodes.is_empty() && cluster.occupancies.is_empty());
+        prop_assert!(cluster.observed.is_empty() && cluster.nodes.is_empty() && cluster.occupancies.is_empty());
         prop_assert!(cluster.claims.is_empty() && cluster.claims_of.is_empty() && cluster.pools.is_empty());
         prop_assert!(cluster.budgets.names().is_empty() && cluster.freed.is_empty());
     }

@@ -25,8 +25,8 @@ fn hold(api: &mut Api, cluster: &mut Cluster, runner: &PodName, hold: Option<Pod
 
 /// Looks, and performs all writes; how many those were.
 fn writes(api: &mut Api, cluster: &mut Cluster) -> usize {
-    cluster.look(api.now);
-    let count = cluster.asking().len();
+    cluster.reconcile(api.now);
+    let count = cluster.pending_writes().len();
     api.settle(cluster);
     count
 }
@@ -91,11 +91,11 @@ fn a_pod_that_ends_or_goes_frees_its_node_no_sooner_than_one_that_says_so() {
         hold(&mut api, &mut cluster, &runner, Some(PodHold::Unmanaged));
         writes(&mut api, &mut cluster);
         end(&mut api, &mut cluster, &runner);
-        cluster.look(api.now);
+        cluster.reconcile(api.now);
         assert!(is_just_freed(&cluster));
         // Who does not remember it sees a node like any other.
         let mut begun = api.cluster();
-        begun.look(api.now);
+        begun.reconcile(api.now);
         assert!(begun.ranking().rank_of("a1").is_some());
     }
 }
@@ -106,12 +106,12 @@ fn what_was_freed_is_forgotten_with_its_node_and_when_the_clock_goes_back() {
     hold(&mut api, &mut cluster, &runner, Some(PodHold::DoNotDisrupt));
     writes(&mut api, &mut cluster);
     hold(&mut api, &mut cluster, &runner, None);
-    cluster.look(api.now);
+    cluster.reconcile(api.now);
     assert!(is_just_freed(&cluster));
     let mut set_back = cluster.clone();
-    set_back.look(api.now - SignedDuration::from_hours(1));
+    set_back.reconcile(api.now - SignedDuration::from_hours(1));
     assert!(set_back.ranking().rank_of("a1").is_some() && set_back.freed.is_empty());
     cluster.remove_node("a1");
-    cluster.look(api.now);
+    cluster.reconcile(api.now);
     assert!(cluster.freed.is_empty());
 }

@@ -20,8 +20,8 @@ fn plans(api: &mut Api, cluster: &mut Cluster, minutes: usize, winners: &[&[&str
     let each = winners.iter().cycle().take(minutes).map(|nodes| {
         cluster.put_plan(&nodes.iter().map(|node| (*node).into()).collect::<Vec<_>>(), api.now);
         api.now += SignedDuration::from_mins(1);
-        cluster.look(api.now);
-        let writes = cluster.asking().len();
+        cluster.reconcile(api.now);
+        let writes = cluster.pending_writes().len();
         api.settle(cluster);
         writes
     });

@@ -17,7 +17,7 @@ fn mixed(pools: &[&str]) -> Api {
 
 fn order(api: &Api, cluster: &mut Cluster) -> String {
     api.relist(cluster);
-    cluster.look(api.now);
+    cluster.reconcile(api.now);
     cluster.ranking().order().collect::<Vec<_>>().join(" ")
 }
 

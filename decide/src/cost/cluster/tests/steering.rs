@@ -3,7 +3,7 @@
 use super::super::*;
 use super::api::*;
 use crate::cost::testing::set;
-use crate::cost::{LeftAlone, Standing};
+use crate::cost::{CostOwner, SkipReason};
 
 fn settled() -> (Api, Cluster) {
     let api = Api::new(Options::default()).with_nodes(&[("a1", "a")]);
@@ -16,7 +16,7 @@ fn settled() -> (Api, Cluster) {
 /// How many pods of the agents, and of the bystander, carry values of ours at rest.
 fn ours(api: &mut Api, cluster: &mut Cluster) -> [usize; 2] {
     api.settle(cluster);
-    let ours = api.pods.values().filter(|known| matches!(known.pod.standing, Standing::Ours(_)));
+    let ours = api.pods.values().filter(|known| matches!(known.pod.cost_owner, CostOwner::Ours(_)));
     ["agents", "web"].map(|name| ours.clone().filter(|known| known.pod.name.starts_with(name)).count())
 }
 
@@ -34,7 +34,7 @@ fn a_value_below_zero_is_remembered_when_its_pod_is_gone_and_told_once() {
             api.pods.remove(&shop(pod));
             api.tell_pod(&mut cluster, &shop(pod));
         }
-        assert_eq!(cluster.look(api.now).steered.len(), told, "{value}");
+        assert_eq!(cluster.reconcile(api.now).steered.len(), told, "{value}");
         assert_eq!(ours(&mut api, &mut cluster), [left, 2], "{value}");
     }
 }
@@ -47,13 +47,13 @@ fn it_is_remembered_when_it_is_taken_back_and_by_the_next_release() {
     assert_eq!(ours(&mut api, &mut cluster), [0, 2]);
     cluster.put_set(KnownSet { set: set("next", 4), deployment: Some("agents-deployment".into()) });
     cluster.remove_set("agents-set");
-    assert_eq!(cluster.set("next-set").unwrap().left_alone, Some(LeftAlone::Steered));
+    assert_eq!(cluster.set("next-set").unwrap().skip_reason, Some(SkipReason::Steered));
 }
 
 #[test]
 fn the_word_of_a_deployment_counts_for_more_than_the_copy_on_its_replica_set() {
     let (mut api, mut cluster) = settled();
-    api.set("agents").left_alone = Some(LeftAlone::OptedOut);
+    api.set("agents").skip_reason = Some(SkipReason::OptedOut);
     api.tell_all(&mut cluster);
     assert_eq!(ours(&mut api, &mut cluster), [0, 2]);
     for (opts_out, left) in [(false, 4), (true, 0)] {

@@ -115,10 +115,10 @@ prop_compose! {
 /// What every pod that asks for a write is to carry.
 fn wanted(cluster: &Cluster) -> BTreeMap<PodName, Option<i32>> {
     let asked = |name: PodName| {
-        let (_, value) = cluster.asked_of(&name.0, &name.1).expect("it asks");
+        let (_, value) = cluster.pending_write(&name.0, &name.1).expect("it asks");
         (name, value)
     };
-    cluster.asking().into_iter().map(asked).collect()
+    cluster.pending_writes().into_iter().map(asked).collect()
 }
 
 proptest! {
@@ -135,7 +135,7 @@ proptest! {
         }
         apply(&mut api, &change);
         api.relist(&mut cluster);
-        let look = cluster.look(api.now);
+        let look = cluster.reconcile(api.now);
         let decided = wanted(&cluster);
         let mut left: Vec<PodName> = decided.keys().cloned().collect();
         let mut unseen: Vec<PodName> = Vec::new();
@@ -151,13 +151,13 @@ proptest! {
                 }
             }
             if looks {
-                cluster.look(api.now);
+                cluster.reconcile(api.now);
             }
             for (name, value) in wanted(&cluster) {
                 prop_assert_eq!(decided.get(&name), Some(&value), "{:?}, {} left: {:?}", name, left.len(), look.ranked);
             }
         }
-        cluster.look(api.now);
+        cluster.reconcile(api.now);
         prop_assert_eq!(wanted(&cluster), BTreeMap::new());
     }
 
@@ -170,7 +170,7 @@ proptest! {
     ) {
         apply(&mut api, &change);
         api.relist(&mut cluster);
-        cluster.look(api.now);
+        cluster.reconcile(api.now);
         let mut writes: BTreeMap<PodName, usize> = BTreeMap::new();
         for pick in picks {
             let left: Vec<PodName> = wanted(&cluster).into_keys().collect();
@@ -180,7 +180,7 @@ proptest! {
             let name = pick.get(&left);
             prop_assert!(api.perform(&cluster, name));
             api.tell_pod(&mut cluster, name);
-            cluster.look(api.now);
+            cluster.reconcile(api.now);
             *writes.entry(name.clone()).or_default() += 1;
         }
         prop_assert_eq!(wanted(&cluster), BTreeMap::new());

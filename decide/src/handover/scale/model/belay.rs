@@ -9,18 +9,18 @@ use super::{Cluster, World, set};
 use crate::action::Action;
 use crate::answer::Answer;
 use crate::cost::COST_ANNOTATION;
-use crate::doom::Doomed;
 use crate::drain::{Memory, Moment};
 use crate::handover::plan::{HandoverRules, Input, Plan};
 use crate::handover::reconcile::reconcile;
-use crate::handover::{ClosePod, Workload};
+use crate::handover::{LivePod, Workload};
 use crate::hold::{Facts, Request, Rules, decide};
+use crate::node_removal::NodeRemoval;
 use crate::ownership::{Key, MANAGED_ANNOTATION, Record};
 use crate::policy::{Mode, Protection, Settings, Source, Trigger};
 use crate::testing::after;
 use crate::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, hold_name};
 use crate::view::surge::SurgeRecord;
-use crate::view::{AutoscalerView, DeploymentView, Governor, PodView};
+use crate::view::{AutoscalerView, DeploymentView, PodView, ScalerKind};
 
 /// How long completed holds are kept here.
 pub(super) const HISTORY: SignedDuration = SignedDuration::from_hours(1);
@@ -57,7 +57,7 @@ impl Cache {
             deployment: spec.deployment.clone(),
             autoscaler: spec.autoscaler.clone(),
             pods: pods.pods.iter().map(|pod| pod.view.clone()).collect(),
-            dooms: pods.cordoned.iter().map(|node| (*node, crate::testing::cordoned_long_ago())).collect(),
+            node_removals: pods.cordoned.iter().map(|node| (*node, crate::testing::cordoned_long_ago())).collect(),
             cordoned: pods.cordoned.clone(),
             holds: holds.holds.clone(),
         }
@@ -71,7 +71,7 @@ pub(super) struct Seen {
     autoscaler: Option<AutoscalerView>,
     pods: Vec<PodView>,
     cordoned: BTreeSet<&'static str>,
-    dooms: BTreeMap<&'static str, Doomed>,
+    node_removals: BTreeMap<&'static str, NodeRemoval>,
     pub(super) holds: Vec<HoldView>,
 }
 
@@ -84,13 +84,13 @@ impl Seen {
     fn with<R>(&self, ask: impl FnOnce(&Workload<'_>) -> R) -> R {
         let set = set();
         let victims = self.holds.iter().filter(|hold| !hold.status.phase.is_released());
-        let doomed_nodes = victims.map(|hold| hold.spec.victim_node.as_str()).chain(self.cordoned.iter().copied());
+        let leaving_nodes = victims.map(|hold| hold.spec.victim_node.as_str()).chain(self.cordoned.iter().copied());
         ask(&Workload {
             deployment: &self.deployment,
             replica_sets: vec![&set],
             pods: self.pods.iter().collect(),
-            doomed_nodes: doomed_nodes.collect(),
-            dooms: self.dooms.iter().map(|(node, doomed)| (*node, doomed)).collect(),
+            leaving_nodes: leaving_nodes.collect(),
+            node_removals: self.node_removals.iter().map(|(node, leaving)| (*node, leaving)).collect(),
             autoscaler: self.autoscaler.as_ref(),
             exclusive_claim: None,
             unreachable_nodes: BTreeSet::new(),
@@ -111,7 +111,7 @@ impl World {
     pub(super) fn protection(&self) -> Option<Protection> {
         let settings = Settings {
             mode: Mode::Scale,
-            trigger: if self.config.on_doom { Trigger::OnDoom } else { Trigger::OnEviction },
+            trigger: if self.config.starts_on_node_removal { Trigger::OnNodeRemoval } else { Trigger::OnEviction },
             surge_replicas: self.config.most,
             readiness_deadline_seconds: self.config.limit,
             ..Settings::default()
@@ -193,14 +193,14 @@ impl World {
         self.replicas[replica] = Replica { started: self.time, ..Replica::default() };
     }
 
-    fn plan(&self, seen: &Seen, close: Option<&[ClosePod]>) -> Plan {
+    fn plan(&self, seen: &Seen, live: Option<&[LivePod]>) -> Plan {
         let protection = self.protection();
         let rules = HandoverRules { history_ttl: HISTORY, ..HandoverRules::default() };
         let victim = |hold: &HoldView| seen.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
         let holds: Vec<_> = seen.holds.iter().map(|hold| (hold, victim(hold))).collect();
         seen.with(|workload| {
             let (workload, protection) = (Some(workload), protection.as_ref());
-            reconcile(&Input { workload, protection, holds, close, refused: None, rules: &rules, now: self.now() })
+            reconcile(&Input { workload, protection, holds, live, refused: None, rules: &rules, now: self.now() })
         })
     }
 
@@ -212,12 +212,12 @@ impl World {
         reversed.reverse();
         let mut plan = self.plan(&seen, None);
         assert_eq!(self.plan(&reversed, None), plan, "the same input gives the same plan, in any order of the caches");
-        if plan.look_closer {
-            let close: Vec<_> = self.cluster.pods.iter().map(super::Pod::close).collect();
-            plan = self.plan(&seen, Some(&close));
-            let close: Vec<_> = close.into_iter().rev().collect();
-            assert_eq!(self.plan(&reversed, Some(&close)), plan, "the same close look gives the same plan");
-            assert!(!plan.look_closer, "a close look is enough");
+        if plan.needs_live_pods {
+            let live: Vec<_> = self.cluster.pods.iter().map(super::Pod::live).collect();
+            plan = self.plan(&seen, Some(&live));
+            let live: Vec<_> = live.into_iter().rev().collect();
+            assert_eq!(self.plan(&reversed, Some(&live)), plan, "the same close look gives the same plan");
+            assert!(!plan.needs_live_pods, "a close look is enough");
         }
         let open = |hold: &HoldView| !hold.status.phase.is_released();
         let waits = plan.sequences.is_empty() && seen.holds.iter().any(open);
@@ -256,13 +256,14 @@ impl World {
             Action::DeleteHold { hold } => {
                 let Some(at) = self.cluster.holds.iter().position(|one| one.object() == hold) else { return false };
                 let gone = self.cluster.holds.remove(at);
-                let is_forgotten = gone.spec.trigger == HoldTrigger::Doom && gone.status.last_requested_at.is_none();
+                let is_forgotten =
+                    gone.spec.trigger == HoldTrigger::NodeRemoval && gone.status.last_requested_at.is_none();
                 let is_history = gone.status.phase == crate::view::hold::Phase::Completed;
                 assert!(is_history || is_forgotten, "deleted in the middle of its drain");
             }
             Action::CreateHold { spec, .. } => self.create_hold(spec),
-            Action::Surge { governor, object, number, record, .. } => {
-                if !self.governs(governor, &object) {
+            Action::Surge { scaler_kind, object, number, record, .. } => {
+                if !self.governs(scaler_kind, &object) {
                     return false;
                 }
                 let before = self.record().clone();
@@ -270,8 +271,8 @@ impl World {
                 self.cluster.set_number(number);
                 *self.record() = record;
             }
-            Action::NoteSurge { governor, object, record } => {
-                if !self.governs(governor, &object) {
+            Action::NoteSurge { scaler_kind, object, record } => {
+                if !self.governs(scaler_kind, &object) {
                     return false;
                 }
                 let before = self.record().clone();
@@ -322,12 +323,12 @@ impl World {
     }
 
     /// The object governs the replicas, and is of this version.
-    fn governs(&self, governor: Governor, object: &crate::view::ObjectRef) -> bool {
+    fn governs(&self, scaler_kind: ScalerKind, object: &crate::view::ObjectRef) -> bool {
         let (kind, present) = match &self.cluster.autoscaler {
-            Some(autoscaler) => (autoscaler.governor, autoscaler.object.clone()),
-            None => (Governor::Deployment, super::super::object_of(&self.cluster.deployment)),
+            Some(autoscaler) => (autoscaler.scaler_kind, autoscaler.object.clone()),
+            None => (ScalerKind::Deployment, super::super::object_of(&self.cluster.deployment)),
         };
-        assert_eq!(kind, governor);
+        assert_eq!(kind, scaler_kind);
         present == *object
     }
 

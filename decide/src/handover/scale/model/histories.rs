@@ -195,7 +195,7 @@ fn configs() -> impl Strategy<Value = Config> {
         min_ready,
         limit,
         maximum,
-        on_doom: false,
+        starts_on_node_removal: false,
     })
 }
 
@@ -343,7 +343,7 @@ proptest! {
     /// while as many are available as were.
     #[test]
     fn cordons_alone_move_every_pod(
-        config in long().prop_map(|config| Config { on_doom: true, ..config }),
+        config in long().prop_map(|config| Config { starts_on_node_removal: true, ..config }),
         startup in 0..8_i64,
         cordoned in prop::sample::subsequence(vec![0_usize, 1, 2], 1..=3),
         history in vec(leads(), 0..60),

@@ -29,11 +29,11 @@ fn a_surge_ends_when_nobody_asks_any_more_and_not_before() {
         ("asked for once, six minutes ago", at(360), abandoned),
         ("a second before", at(359), &[]),
         ("asked for again", asked(1), &[]),
-        ("the cordon ended", at(300).with(|stage| stage.doomed.retain(|node| *node == "node-a")), &[]),
+        ("the cordon ended", at(300).with(|stage| stage.leaving.retain(|node| *node == "node-a")), &[]),
         (
             "its node is about to go, and nobody need ask",
             at(360).with(|stage| {
-                stage.holds[0].spec.trigger = crate::view::hold::HoldTrigger::Doom;
+                stage.holds[0].spec.trigger = crate::view::hold::HoldTrigger::NodeRemoval;
                 stage.cordoned.push("node-a");
             }),
             &[],

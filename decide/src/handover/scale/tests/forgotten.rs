@@ -10,7 +10,7 @@ fn given_up_before() -> Stage {
     Stage::asked(&["c", "a"]).with(|stage| {
         let status = stage.holds[0].status.clone();
         stage.holds[0].status = status.released(Outcome::Abandoned, String::new(), after(-3600));
-        stage.doomed.retain(|node| *node == "node-a");
+        stage.leaving.retain(|node| *node == "node-a");
     })
 }
 
@@ -31,7 +31,7 @@ fn a_victim_that_was_given_up_serves_like_any_other_pod_in_later_surges() {
         stage.scaled(4);
         stage.holds[1].status.phase = Phase::Active;
         stage.holds[1].status.restarted_at = Some(after(2));
-        stage.mark("a");
+        stage.mark_for_scale_down("a");
     });
     let waiting = surged.clone().rest();
     assert_eq!(waiting.words(), [[""; 0]; 0], "one is let go for one stand-in, which is not there yet");
@@ -54,10 +54,10 @@ fn a_victim_that_was_given_up_serves_like_any_other_pod_in_later_surges() {
 /// The nodes of these victims are cordoned, and that alone began their handovers, with one replica more.
 fn cordoned(victims: &[&'static str]) -> Stage {
     Stage::surged(victims, 1).with(|stage| {
-        stage.protection.as_mut().expect("it is protected").settings.trigger = Trigger::OnDoom;
-        stage.cordoned = stage.doomed.clone();
+        stage.protection.as_mut().expect("it is protected").settings.trigger = Trigger::OnNodeRemoval;
+        stage.cordoned = stage.leaving.clone();
         for hold in &mut stage.holds {
-            hold.spec.trigger = HoldTrigger::Doom;
+            hold.spec.trigger = HoldTrigger::NodeRemoval;
         }
     })
 }
@@ -67,7 +67,7 @@ fn victims_that_nobody_asks_for_go_one_after_the_other_with_a_replica_less() {
     let both = cordoned(&["a", "b"]).standing_in("d", 3);
     let first = both.clone().with(|stage| {
         stage.values.remove("b");
-        stage.find("b").expect("it stands").mark = Mark::Free;
+        stage.find("b").expect("it stands").scale_down_mark = ScaleDownMark::Free;
     });
     let let_go: Expected<'_> = &[&["Deployment: 3, record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
     let going = first.clone().with(|stage| {

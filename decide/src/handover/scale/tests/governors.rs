@@ -2,11 +2,11 @@
 
 use super::answers::answer;
 use super::*;
-use crate::view::{Governor, ObjectRef};
+use crate::view::{ObjectRef, ScalerKind};
 
 fn autoscaler(minimum: Option<i32>, maximum: i32) -> AutoscalerView {
     AutoscalerView {
-        governor: Governor::HorizontalPodAutoscaler,
+        scaler_kind: ScalerKind::HorizontalPodAutoscaler,
         object: ObjectRef {
             namespace: "shop".into(),
             name: "web".into(),
@@ -41,7 +41,7 @@ fn the_minimum_is_raised_over_the_replicas_that_there_are() {
         let words = ["a-auid: Active AwaitingSurge", "event: EvictionHeld", number, "event: HandoverStarted"];
         vec![words.map(str::to_owned).into()]
     };
-    let keda = |minimum| AutoscalerView { governor: Governor::ScaledObject, ..autoscaler(minimum, 9) };
+    let keda = |minimum| AutoscalerView { scaler_kind: ScalerKind::ScaledObject, ..autoscaler(minimum, 9) };
     let table = [
         ("of a HorizontalPodAutoscaler", autoscaler(Some(1), 9), "HorizontalPodAutoscaler: 4, record"),
         ("that says none", autoscaler(None, 9), "HorizontalPodAutoscaler: 4, record"),
@@ -146,7 +146,7 @@ fn a_surge_on_what_does_not_govern_any_more_is_put_back_first() {
         stage.deployment.surge = None;
         stage.scaled(3);
         stage.values.clear();
-        stage.find("a").expect("it stands").mark = Mark::Free;
+        stage.find("a").expect("it stands").scale_down_mark = ScaleDownMark::Free;
     });
     let begun: Expected<'_> =
         &[&["a-auid: Active AwaitingSurge", "HorizontalPodAutoscaler: 4, record", "event: HandoverStarted"]];

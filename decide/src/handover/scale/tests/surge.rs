@@ -121,7 +121,7 @@ fn a_surge_begins_only_from_rest() {
 fn the_victim_is_marked_as_soon_as_the_surge_is_seen() {
     let stage = Stage::surged(&["a"], 1).with(|stage| {
         stage.values.clear();
-        stage.find("a").expect("it stands").mark = Mark::Free;
+        stage.find("a").expect("it stands").scale_down_mark = ScaleDownMark::Free;
         stage.holds[0].status.restarted_at = None;
     });
     let expected: &[&[&str]] = &[&["Deployment: record", "a: patch"], &["a-auid: Active ReplacementNotCreated"]];
@@ -136,7 +136,7 @@ fn the_victim_is_marked_as_soon_as_the_surge_is_seen() {
 
     let taken = stage.clone().with(|stage| {
         stage.values.insert("a", 7);
-        stage.find("a").expect("it stands").mark = Mark::Taken;
+        stage.find("a").expect("it stands").scale_down_mark = ScaleDownMark::Taken;
     });
     check(vec![("a free pod", stage, expected), ("a user's value is never touched", taken, &expected[1..])]);
 }
@@ -160,7 +160,7 @@ fn a_victim_waits_until_as_many_others_are_available_as_were() {
             "ReplacementNotReady",
         ),
         ("it is not yet available", bent(|stage| stage.deployment.min_ready_seconds = 60), "ReplacementNotAvailable"),
-        ("it is on a node that is about to go", bent(|stage| stage.doomed.push("node-d")), "ReplacementOnDoomedNode"),
+        ("it is on a node that is about to go", bent(|stage| stage.leaving.push("node-d")), "ReplacementOnDoomedNode"),
         (
             "another pod is not well",
             bent(|stage| stage.find("b").expect("it is there").ready_since = None),
@@ -184,7 +184,7 @@ fn a_victim_waits_until_as_many_others_are_available_as_were() {
 
 #[test]
 fn pods_that_served_before_the_surge_count_wherever_they_are() {
-    let stage = Stage::surged(&["a"], 1).standing_in("d", 3).with(|stage| stage.doomed.extend(["node-b", "node-c"]));
+    let stage = Stage::surged(&["a"], 1).standing_in("d", 3).with(|stage| stage.leaving.extend(["node-b", "node-c"]));
     assert_eq!(stage.words()[0][0], "Deployment: 3, record");
 }
 
@@ -248,7 +248,7 @@ fn a_victim_is_left_to_its_evictor_where_a_scale_down_would_take_another_pod() {
     let released: &[&[&str]] = &[&["Deployment: record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
     let user = |stage: &mut Stage| {
         stage.values.insert("a", 7);
-        stage.find("a").expect("it stands").mark = Mark::Taken;
+        stage.find("a").expect("it stands").scale_down_mark = ScaleDownMark::Taken;
     };
     check(vec![
         ("the user gave it a value", bent(user), released),

@@ -5,7 +5,7 @@ mod properties;
 mod touches;
 
 use belay_decide::view::hold::{HoldSpec, HoldStatus, HoldTrigger, WorkloadRef};
-use belay_decide::view::{Mark, PodPhase, PodView};
+use belay_decide::view::{PodPhase, PodView, ScaleDownMark};
 use serde_json::json;
 
 use super::super::{Dirty, IndexSink, WorkloadKey};
@@ -104,9 +104,9 @@ impl Cluster {
 
     fn ask(&self, namespace: &str, name: &str) -> Answer {
         self.index.busy(&PodKey::new(namespace, name), |BusyFacts { governed, living, holds }| {
-            let owner = |seen: &Seen<'_>| match seen.owner {
-                Found::Owner(owner) => Some(owner.uid.to_string()),
-                Found::NotAsked | Found::Missing => None,
+            let owner = |seen: &StateInputs<'_>| match seen.owner {
+                OwnerLookup::Owner(owner) => Some(owner.uid.to_string()),
+                OwnerLookup::NotAsked | OwnerLookup::Missing => None,
             };
             Answer {
                 owner: governed.as_ref().and_then(|governed| owner(&governed.seen)),
@@ -201,7 +201,7 @@ fn hold(name: &str, reason: HoldReason, victim: &str, workload: &str) -> HoldVie
     }
 }
 
-fn view(name: &str, marked: bool) -> PodView {
+fn view(name: &str, has_busy_hints: bool) -> PodView {
     PodView {
         namespace: "ci".into(),
         name: name.into(),
@@ -213,8 +213,8 @@ fn view(name: &str, marked: bool) -> PodView {
         ready_since: None,
         terminating: false,
         unschedulable: false,
-        marked,
-        mark: Mark::Free,
+        has_busy_hints,
+        scale_down_mark: ScaleDownMark::Free,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use Governor::{HorizontalPodAutoscaler, ScaledObject};
+use ScalerKind::{HorizontalPodAutoscaler, ScaledObject};
 
 use super::*;
 
@@ -26,8 +26,8 @@ fn governing(index: &Index, name: &str) -> String {
     asked.unwrap_or_else(|| AT_REST.to_owned())
 }
 
-fn sink(index: &Index, governor: Governor) -> AutoscalerSink {
-    AutoscalerSink { index: index.clone(), governor }
+fn sink(index: &Index, scaler_kind: ScalerKind) -> AutoscalerSink {
+    AutoscalerSink { index: index.clone(), scaler_kind }
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn a_workload_with_a_surge_and_no_hold_is_looked_at_until_it_is_put_back() {
     put(&index, Object::Autoscaler(autoscaler(HorizontalPodAutoscaler, "h", Some("shop"), true)));
     put(&index, Object::Autoscaler(autoscaler(HorizontalPodAutoscaler, "i", Some("idle"), false)));
     dirty.take_workloads();
-    index.touch_workloads_with_holds();
+    index.enqueue_workloads_with_holds();
     assert_eq!(dirty.take_workloads(), BTreeSet::from([key("web"), key("shop")]));
     assert_eq!(governing(&index, "shop"), "h");
     assert_eq!(governing(&index, "idle"), AT_REST, "nobody hands it over");
@@ -92,7 +92,7 @@ fn a_workload_with_a_surge_and_no_hold_is_looked_at_until_it_is_put_back() {
     put(&index, Object::Autoscaler(autoscaler(HorizontalPodAutoscaler, "h", Some("shop"), false)));
     assert_eq!(dirty.take_workloads(), BTreeSet::from([key("web"), key("shop")]), "what changed is looked at");
     assert_eq!((governing(&index, "web"), governing(&index, "shop")), (AT_REST.into(), AT_REST.into()));
-    index.touch_workloads_with_holds();
+    index.enqueue_workloads_with_holds();
     assert_eq!(dirty.take_workloads(), BTreeSet::new());
 }
 
@@ -126,7 +126,7 @@ fn a_change_concerns_the_workload_and_a_new_version_only_one_that_is_being_hande
 fn a_new_list_of_one_kind_leaves_the_other_alone() {
     let index = Index::default();
     put(&index, Object::Deployment(deployment("web", 0, true)));
-    let of = |governor: Governor, name: &str| autoscaler(governor, name, Some("web"), false);
+    let of = |scaler_kind: ScalerKind, name: &str| autoscaler(scaler_kind, name, Some("web"), false);
     sink(&index, ScaledObject).replace(vec![of(ScaledObject, "s")]);
     sink(&index, HorizontalPodAutoscaler)
         .replace(vec![of(HorizontalPodAutoscaler, "a"), of(HorizontalPodAutoscaler, "b")]);
@@ -158,14 +158,14 @@ fn a_policy_is_told_which_autoscaler_governs_each_of_its_deployments() {
     put(&index, Object::Policy(policy("x")));
     let governors = || {
         let of_policy = |state: &PolicyState<'_>| {
-            let governor = |selected: &Selected<'_>| selected.autoscaler.map(|autoscaler| autoscaler.governor);
-            state.deployments.iter().map(governor).collect::<Vec<_>>()
+            let scaler_kind = |selected: &Selected<'_>| selected.autoscaler.map(|autoscaler| autoscaler.scaler_kind);
+            state.deployments.iter().map(scaler_kind).collect::<Vec<_>>()
         };
         index.policies("n", &DefaultPolicy::default(), of_policy)
     };
     assert_eq!(governors(), [[None]]);
-    for governor in GOVERNORS {
-        put(&index, Object::Autoscaler(autoscaler(governor, "x", Some("x"), false)));
-        assert_eq!(governors(), [[Some(governor)]]);
+    for scaler_kind in GOVERNORS {
+        put(&index, Object::Autoscaler(autoscaler(scaler_kind, "x", Some("x"), false)));
+        assert_eq!(governors(), [[Some(scaler_kind)]]);
     }
 }

@@ -1,7 +1,7 @@
 //! Nodes that are about to go, and whom that concerns.
 
 use belay_decide::busy::reconcile::NodeDrain;
-use belay_decide::doom::Signals;
+use belay_decide::node_removal::Signals;
 use belay_decide::policy::{DefaultPolicy, Settings, Trigger};
 use belay_decide::view::hold::{HoldReason, HoldTrigger, WorkloadRef};
 use jiff::{SignedDuration, Timestamp};
@@ -41,8 +41,8 @@ fn touched(dirty: &Dirty) -> Vec<String> {
     dirty.take_workloads().iter().map(ToString::to_string).collect()
 }
 
-fn on_doom() -> DefaultPolicy {
-    let settings = Settings { trigger: Trigger::OnDoom, ..Settings::default() };
+fn starts_on_node_removal() -> DefaultPolicy {
+    let settings = Settings { trigger: Trigger::OnNodeRemoval, ..Settings::default() };
     DefaultPolicy { enabled: true, namespaces: vec!["*".into()], settings }
 }
 
@@ -50,8 +50,8 @@ fn on_doom() -> DefaultPolicy {
 fn known(index: &Index, default: &DefaultPolicy) -> Option<(Timestamp, bool, bool)> {
     index.workload(&WorkloadKey::new("n", "x"), default, |workload, _, _| {
         let workload = workload.unwrap();
-        let (node, doomed) = workload.dooms.first_key_value().unwrap();
-        (doomed.since, doomed.soft, workload.doomed_nodes.contains(node))
+        let (node, doomed) = workload.node_removals.first_key_value().unwrap();
+        (doomed.since, doomed.soft, workload.leaving_nodes.contains(node))
     })
 }
 
@@ -73,15 +73,19 @@ fn a_node_that_is_about_to_go_touches_the_workloads_on_it_alone() {
 fn a_workload_is_asked_about_while_a_handover_of_it_may_begin_by_itself() {
     let (index, _) = two();
     let mut sink = IndexSink(index.clone());
-    assert_eq!(known(&index, &on_doom()), None, "no node is going");
+    assert_eq!(known(&index, &starts_on_node_removal()), None, "no node is going");
     sink.apply(tainted("b", "karpenter.sh/disrupted", 0));
-    assert_eq!(known(&index, &on_doom()), None, "its node is not");
+    assert_eq!(known(&index, &starts_on_node_removal()), None, "its node is not");
     sink.apply(tainted("a", "karpenter.sh/disrupted", 5));
-    assert_eq!(known(&index, &on_doom()), Some((later(5), false, true)));
-    let by_evictions = DefaultPolicy { settings: Settings::default(), ..on_doom() };
+    assert_eq!(known(&index, &starts_on_node_removal()), Some((later(5), false, true)));
+    let by_evictions = DefaultPolicy { settings: Settings::default(), ..starts_on_node_removal() };
     assert_eq!(known(&index, &by_evictions), None, "it waits for evictions");
     sink.apply(tainted("a", "DeletionCandidateOfClusterAutoscaler", 7));
-    assert_eq!(known(&index, &on_doom()), Some((later(7), true, false)), "a soft signal keeps nobody off");
+    assert_eq!(
+        known(&index, &starts_on_node_removal()),
+        Some((later(7), true, false)),
+        "a soft signal keeps nobody off"
+    );
 }
 
 #[test]
@@ -90,13 +94,13 @@ fn since_when_a_node_is_about_to_go_outlives_a_list_that_is_read_anew() {
     let mut sink = IndexSink(index.clone());
     sink.replace(vec![tainted("a", "karpenter.sh/disrupted", 0), staying("b")]);
     sink.replace(vec![tainted("a", "karpenter.sh/disrupted", 60), staying("b")]);
-    assert_eq!(known(&index, &on_doom()), Some((later(0), false, true)));
+    assert_eq!(known(&index, &starts_on_node_removal()), Some((later(0), false, true)));
     sink.replace(vec![staying("a"), staying("b")]);
-    assert_eq!(known(&index, &on_doom()), None);
+    assert_eq!(known(&index, &starts_on_node_removal()), None);
     sink.replace(vec![tainted("a", "karpenter.sh/disrupted", 90), staying("b")]);
-    assert_eq!(known(&index, &on_doom()), Some((later(90), false, true)), "it began anew");
+    assert_eq!(known(&index, &starts_on_node_removal()), Some((later(90), false, true)), "it began anew");
     sink.replace(vec![staying("b")]);
-    assert_eq!(known(&index, &on_doom()), None, "the node is gone");
+    assert_eq!(known(&index, &starts_on_node_removal()), None, "the node is gone");
 }
 
 #[test]
@@ -104,7 +108,7 @@ fn whoever_leads_anew_looks_at_the_workloads_on_nodes_that_are_going() {
     let (index, dirty) = two();
     IndexSink(index.clone()).apply(tainted("b", "karpenter.sh/disrupted", 0));
     touched(&dirty);
-    index.touch_workloads_with_holds();
+    index.enqueue_workloads_with_holds();
     assert_eq!(touched(&dirty), ["n/y"]);
     IndexSink(index).apply(policy("p"));
     assert_eq!(touched(&dirty), ["n/y"], "a policy may have them begin");
@@ -115,13 +119,13 @@ fn other_signals_are_judged_at_once_by_what_is_known_of_nodes() {
     let (index, dirty) = two();
     let mut sink = IndexSink(index.clone());
     sink.apply(tainted("a", "example.com/going", 0));
-    assert_eq!((touched(&dirty).len(), known(&index, &on_doom())), (0, None));
+    assert_eq!((touched(&dirty).len(), known(&index, &starts_on_node_removal())), (0, None));
     let ours = Signals { taints: vec![("example.com/going".into(), None)], ..Signals::default() };
-    index.judge_by(&ours, later(30));
-    assert_eq!(known(&index, &on_doom()), Some((later(30), false, true)));
+    index.set_signals(&ours, later(30));
+    assert_eq!(known(&index, &starts_on_node_removal()), Some((later(30), false, true)));
     assert_eq!(touched(&dirty), ["n/x"]);
-    index.judge_by(&Signals::default(), later(40));
-    assert_eq!(known(&index, &on_doom()), None);
+    index.set_signals(&Signals::default(), later(40));
+    assert_eq!(known(&index, &starts_on_node_removal()), None);
 }
 
 #[test]

@@ -135,7 +135,7 @@ fn the_evictions_of_a_pod_are_looked_at_when_one_of_them_or_a_hold_of_it_changes
     assert_eq!(looked_at(), ["x"], "its Eviction may be gone");
     IndexSink(index.clone()).replace(Vec::<EvictionView>::new());
     assert_eq!(looked_at(), ["x", "y"], "the kind is not served any more");
-    index.touch_requests();
+    index.enqueue_eviction_requests();
     assert_eq!(looked_at(), ["x"]);
     change(&index, false, begun);
     assert_eq!(looked_at(), ["x"]);

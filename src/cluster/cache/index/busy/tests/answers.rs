@@ -77,7 +77,7 @@ fn a_new_pod_is_asked_about_before_it_is_known() {
     let cluster = Cluster::new();
     cluster.owners(runner()).apply(owner("ci", "r", "r-1"));
     let rule = &cluster.index.rules()[RUNNER];
-    let found = |pod: BusyPod| cluster.index.owner_of_new(rule, &pod, |found| matches!(found, Found::Owner(_)));
+    let found = |pod: BusyPod| cluster.index.owner_of_new(rule, &pod, |found| matches!(found, OwnerLookup::Owner(_)));
     assert!(found(controlled(pod("", "", 0), runner(), "r", "r-1")), "the server has yet to name it");
     assert!(!found(controlled(pod("", "", 0), runner(), "r", "r-0")));
 }
@@ -173,10 +173,10 @@ fn the_hold_of_a_pod_is_found_by_reason_and_whole_uid() {
 fn pods_that_bear_hints_of_ours_are_known_by_name() {
     let cluster = Cluster::new();
     cluster.views().apply(view("w", true));
-    assert!(cluster.index.is_marked(&PodKey::new("ci", "w")));
-    assert!(!cluster.index.is_marked(&PodKey::new("other", "w")));
+    assert!(cluster.index.has_busy_hints(&PodKey::new("ci", "w")));
+    assert!(!cluster.index.has_busy_hints(&PodKey::new("other", "w")));
     cluster.views().apply(view("w", false));
-    assert!(!cluster.index.is_marked(&PodKey::new("ci", "w")));
+    assert!(!cluster.index.has_busy_hints(&PodKey::new("ci", "w")));
 }
 
 #[test]

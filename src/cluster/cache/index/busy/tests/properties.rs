@@ -177,8 +177,8 @@ impl Model {
         (!view.terminating && !view.is_finished()).then(|| view.uid.to_string())
     }
 
-    fn is_marked(&self, namespace: &str, name: &str) -> bool {
-        self.views.0.get(&(0, namespace.to_owned(), name.to_owned())).is_some_and(|view| view.marked)
+    fn has_busy_hints(&self, namespace: &str, name: &str) -> bool {
+        self.views.0.get(&(0, namespace.to_owned(), name.to_owned())).is_some_and(|view| view.has_busy_hints)
     }
 }
 
@@ -235,11 +235,11 @@ fn holds() -> impl Strategy<Value = HoldView> {
 
 fn views() -> impl Strategy<Value = PodView> {
     (namespaces(), names(), 0..2_u8, any::<bool>(), any::<bool>()).prop_map(
-        |(namespace, name, generation, terminating, marked)| PodView {
+        |(namespace, name, generation, terminating, has_busy_hints)| PodView {
             namespace: namespace.into(),
             uid: generation.to_string().as_str().into(),
             terminating,
-            ..view(name, marked)
+            ..view(name, has_busy_hints)
         },
     )
 }
@@ -289,7 +289,9 @@ impl Cluster {
 
     /// All that can be asked about all pods.
     fn ask_all(&self) -> BTreeMap<String, (Answer, bool)> {
-        all_keys(|namespace, name| (self.ask(namespace, name), self.index.is_marked(&PodKey::new(namespace, name))))
+        all_keys(|namespace, name| {
+            (self.ask(namespace, name), self.index.has_busy_hints(&PodKey::new(namespace, name)))
+        })
     }
 }
 
@@ -312,7 +314,7 @@ proptest! {
             cluster.take(change.clone());
             let now = cluster.ask_all();
             let expected = all_keys(|namespace, name| {
-                (model.ask(cluster.index.rules(), namespace, name), model.is_marked(namespace, name))
+                (model.ask(cluster.index.rules(), namespace, name), model.has_busy_hints(namespace, name))
             });
             prop_assert_eq!(&now, &expected, "after {:?}", change);
             let touched: BTreeSet<_> = cluster.touched().into_iter().collect();

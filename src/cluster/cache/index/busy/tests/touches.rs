@@ -91,7 +91,7 @@ fn a_change_has_just_those_pods_looked_at_that_it_concerns() {
         ),
         (
             "everything, when it is asked for",
-            |c| c.index.touch_busy_pods(),
+            |c| c.index.enqueue_busy_pods(),
             &["ci/far", "ci/marked", "ci/own", "ci/wide"],
         ),
     ];

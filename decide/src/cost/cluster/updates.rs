@@ -1,0 +1,273 @@
+//! What a cluster is told: objects that come, change and go.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use jiff::Timestamp;
+
+use super::budgets::{Budget, Selects};
+use super::other_writers::{ForeignWrite, Scope, StandDown};
+use super::pods::KnownPod;
+use super::{Claim, Cluster, KnownSet, PodName, Steered};
+use crate::cost::view::{CostPod, NodeFacts, SetKind, SkipReason};
+use crate::view::cost::CostOwner;
+
+impl Cluster {
+    /// Takes a pod in, new or changed.
+    pub fn put_pod(&mut self, mut known: KnownPod, now: Timestamp) {
+        known.pod.blocked_since = self.budgets.block(&known);
+        if known.pod.node.is_some() {
+            self.assumed.remove(&known.pod.uid);
+        }
+        let (id, before) = self.pods.insert(known);
+        let Some(kept) = self.pods.get(id) else { return };
+        let pod = &kept.known.pod;
+        if kept.has_pending_write() {
+            self.dirty.pods.insert((pod.namespace.clone(), pod.name.clone()));
+        }
+        if before.as_ref().is_some_and(|before| before.pod == *pod && before.hold_until == kept.known.hold_until) {
+            return;
+        }
+        for pod in before.iter().map(|before| &before.pod).chain([pod]) {
+            self.dirty.mark(pod);
+        }
+        let same = before.as_ref().map(|before| &before.pod).filter(|before| before.uid == pod.uid);
+        let (was, is) = (same.map(|before| before.cost_owner).unwrap_or_default(), pod.cost_owner);
+        let changed = pod
+            .set
+            .as_ref()
+            .filter(|_| was != is)
+            .map(|set| Steered { set: Arc::clone(set), pod: Arc::clone(&pod.name) });
+        if let Some(set) = &pod.set
+            && let Some(replaced_ours) = self.sign(before.as_ref().map(|before| &before.pod), pod)
+        {
+            let sign = ForeignWrite { pod: &pod.uid, node: pod.node.as_deref(), set, replaced_ours };
+            let stand_downs = self.other_writers.note(sign, self.stand_down, now);
+            self.apply_stand_downs(stand_downs);
+        }
+        if let Some(pod) = changed {
+            self.note_value(pod, was, is);
+        }
+    }
+
+    /// A pod is gone.
+    pub fn remove_pod(&mut self, namespace: &str, name: &str) {
+        if let Some(kept) = self.pods.remove(namespace, name) {
+            self.assumed.remove(&kept.known.pod.uid);
+            self.dirty.mark(&kept.known.pod);
+        }
+    }
+
+    /// Whether what became of a pod is a sign of another controller that writes values, and then whether one against us.
+    fn sign(&self, before: Option<&CostPod>, pod: &CostPod) -> Option<bool> {
+        let before = before.filter(|before| before.uid == pod.uid).map(|before| before.cost_owner);
+        match (before, pod.cost_owner) {
+            // Already theirs: another value says that they are still at it.
+            (Some(CostOwner::Theirs { value: old, .. }), CostOwner::Theirs { value, .. }) if old != value => {
+                Some(false)
+            }
+            (Some(CostOwner::Theirs { .. }), _) => None,
+            // What a process finds when it begins may be a day old.
+            (None, _) if self.last_reconcile_period.is_none() => None,
+            (Some(CostOwner::Ours(_)), CostOwner::Stripped(_)) | (_, CostOwner::Theirs { replaced: true, .. }) => {
+                Some(true)
+            }
+            (Some(CostOwner::Absent | CostOwner::GivenUp | CostOwner::OtherPart(_)), CostOwner::Theirs { .. }) => {
+                Some(false)
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn apply_stand_downs(&mut self, stand_downs: Vec<StandDown>) {
+        for stand_down in &stand_downs {
+            match &stand_down.scope {
+                Scope::Node(node) => {
+                    self.steering.note_other_writer();
+                    self.rebuild_node(&node.clone());
+                }
+                Scope::Set(uid) => {
+                    if let Some(known) = self.sets.get_mut(uid) {
+                        known.set.stood_down = stand_down.until.is_some();
+                        self.dirty.sets.insert(Arc::clone(&known.set.uid));
+                    }
+                }
+            }
+        }
+        self.stand_downs.extend(stand_downs);
+    }
+
+    /// Takes a ReplicaSet in, new or changed.
+    pub fn put_set(&mut self, mut known: KnownSet) {
+        let uid = known.set.uid.clone();
+        known.set.stood_down = self.other_writers.has(&Scope::Set(uid.clone()));
+        let opts_out = known.set.skip_reason == Some(SkipReason::OptedOut);
+        known.set.skip_reason = self.sets.get(&uid).and_then(|before| before.set.skip_reason);
+        if self.sets.get(&uid) != Some(&known) {
+            self.dirty.sets.insert(uid.clone());
+            // It may have been of another Deployment.
+            self.take_set_out(&uid);
+            if let Some(deployment) = &known.deployment {
+                self.sets_of.entry(deployment.clone()).or_default().insert(uid.clone());
+            }
+            self.sets.insert(uid.clone(), known);
+        }
+        self.note_set(&uid, opts_out);
+    }
+
+    /// A ReplicaSet is gone. Its pods, which go with it or belong to nobody from now on, say so themselves.
+    pub fn remove_set(&mut self, uid: &str) {
+        self.take_set_out(uid);
+        self.steering.remove_set(uid);
+    }
+
+    fn take_set_out(&mut self, uid: &str) {
+        let Some(known) = self.sets.remove(uid) else { return };
+        let Some(deployment) = known.deployment else { return };
+        if let Some(sets) = self.sets_of.get_mut(&deployment) {
+            sets.remove(uid);
+            if sets.is_empty() {
+                self.sets_of.remove(&deployment);
+            }
+        }
+    }
+
+    /// Takes a node in, new or changed.
+    pub fn put_node(&mut self, facts: NodeFacts) {
+        let name = facts.node.name.clone();
+        if self.observed.get(&name) != Some(&facts) {
+            self.observed.insert(name.clone(), facts);
+            self.rebuild_node(&name);
+        }
+    }
+
+    /// A node is gone.
+    pub fn remove_node(&mut self, name: &str) {
+        self.observed.remove(name);
+        self.rebuild_node(name);
+    }
+
+    /// Takes a NodeClaim in, new or changed.
+    pub fn put_claim(&mut self, claim: Claim) {
+        if self.claims.get(&claim.name) == Some(&claim) {
+            return;
+        }
+        self.remove_claim(&claim.name.clone());
+        if let Some(node) = claim.node.clone() {
+            self.claims_of.entry(node.clone()).or_default().insert(claim.name.clone());
+            self.claims.insert(claim.name.clone(), claim);
+            self.rebuild_node(&node);
+        }
+    }
+
+    /// A NodeClaim is gone.
+    pub fn remove_claim(&mut self, name: &str) {
+        let Some(node) = self.claims.remove(name).and_then(|claim| claim.node) else { return };
+        if let Some(claims) = self.claims_of.get_mut(&node) {
+            claims.remove(name);
+            if claims.is_empty() {
+                self.claims_of.remove(&node);
+            }
+        }
+        self.rebuild_node(&node);
+    }
+
+    /// Takes a NodePool in: whether it is never consolidated (`consolidateAfter: Never`).
+    pub fn put_pool(&mut self, name: &str, is_still: bool) {
+        if self.pools.insert(name.into(), is_still).unwrap_or_default() != is_still {
+            let of_pool = |facts: &&NodeFacts| facts.pool.as_deref() == Some(name);
+            let nodes: Vec<_> = self.observed.values().filter(of_pool).map(|facts| facts.node.name.clone()).collect();
+            for node in nodes {
+                self.rebuild_node(&node);
+            }
+        }
+    }
+
+    /// A NodePool is gone.
+    pub fn remove_pool(&mut self, name: &str) {
+        self.put_pool(name, false);
+        self.pools.remove(name);
+    }
+
+    /// Takes a PodDisruptionBudget in, new or changed.
+    pub fn put_budget(&mut self, budget: Budget) {
+        let namespace = budget.namespace.clone();
+        let concerned = self.budgets.insert(budget);
+        self.update_blocked_pods(&namespace, &concerned);
+    }
+
+    /// A PodDisruptionBudget is gone.
+    pub fn remove_budget(&mut self, namespace: &str, name: &str) {
+        let concerned = self.budgets.remove(namespace, name);
+        self.update_blocked_pods(namespace, &concerned);
+    }
+
+    /// A namespace may have hundreds of budgets, so only pods that the changed one concerns are looked at with all.
+    fn update_blocked_pods(&mut self, namespace: &str, concerned: &[Selects]) {
+        if concerned.is_empty() {
+            return;
+        }
+        for id in self.pods.in_namespace(namespace) {
+            let Some(kept) = self.pods.get_mut(id) else { continue };
+            if !concerned.iter().any(|selects| selects(&kept.known.labels)) {
+                continue;
+            }
+            let blocked = self.budgets.block(&kept.known);
+            if kept.known.pod.blocked_since != blocked {
+                kept.known.pod.blocked_since = blocked;
+                self.dirty.mark(&kept.known.pod);
+            }
+        }
+    }
+
+    /// Forgets what is not among these: a watch has listed anew.
+    pub fn retain_pods(&mut self, is_there: impl Fn(&CostPod) -> bool) {
+        let gone: Vec<PodName> = {
+            let gone = self.pods.all().map(|kept| &kept.known.pod).filter(|pod| !is_there(pod));
+            gone.map(|pod| (pod.namespace.clone(), pod.name.clone())).collect()
+        };
+        for (namespace, name) in gone {
+            self.remove_pod(&namespace, &name);
+        }
+    }
+
+    /// The same for ReplicaSets or ReplicationControllers, by UID.
+    pub fn retain_sets(&mut self, kind: SetKind, uids: &HashSet<Arc<str>>) {
+        let of_kind = self.sets.iter().filter(|(_, known)| known.set.kind == kind);
+        let gone: Vec<_> = of_kind.map(|(uid, _)| uid).filter(|uid| !uids.contains(*uid)).cloned().collect();
+        for uid in gone {
+            self.remove_set(&uid);
+        }
+    }
+
+    /// The same for nodes, by name.
+    pub fn retain_nodes(&mut self, names: &HashSet<Arc<str>>) {
+        let gone: Vec<_> = self.observed.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        for name in gone {
+            self.remove_node(&name);
+        }
+    }
+
+    /// The same for NodeClaims, by name.
+    pub fn retain_claims(&mut self, names: &HashSet<Arc<str>>) {
+        let gone: Vec<_> = self.claims.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        for name in gone {
+            self.remove_claim(&name);
+        }
+    }
+
+    /// The same for NodePools, by name.
+    pub fn retain_pools(&mut self, names: &HashSet<Box<str>>) {
+        let gone: Vec<_> = self.pools.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        for name in gone {
+            self.remove_pool(&name);
+        }
+    }
+
+    /// The same for PodDisruptionBudgets.
+    pub fn retain_budgets(&mut self, names: &HashSet<PodName>) {
+        for (namespace, name) in self.budgets.names().into_iter().filter(|name| !names.contains(name)) {
+            self.remove_budget(&namespace, &name);
+        }
+    }
+}

@@ -1,0 +1,318 @@
+//! Makes [`Devices`] of the objects of `resource.k8s.io`.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use super::claims::{ClaimKind, ClaimName, ClaimState, Devices, Held, HeldDevices, PodClaim, PodClaims, Reachable};
+use super::daemons::Daemon;
+use super::expression::Expression;
+use super::shape::{NodeTerm, Shape};
+use super::source::Source;
+use super::{Options, Pod, Resource, Selection};
+use crate::devices::{Catalog, Inventory, Spec, Usage};
+use crate::names::{Name, Names};
+use crate::objects::{
+    self, DeviceClass, DeviceTaintRule, Kind, ResourceClaim, ResourceClaimSpec, ResourceClaimTemplate, ResourceSlice,
+};
+
+/// The objects of `resource.k8s.io`, by their names.
+#[derive(Debug, Default)]
+pub(crate) struct DeviceObjects {
+    pub(crate) slices: BTreeMap<String, ResourceSlice>,
+    pub(crate) claims: BTreeMap<(String, String), ResourceClaim>,
+    pub(super) templates: BTreeMap<(String, String), ResourceClaimTemplate>,
+    pub(crate) classes: BTreeMap<String, DeviceClass>,
+    pub(crate) taint_rules: BTreeMap<String, DeviceTaintRule>,
+}
+
+/// Makes [`Devices`].
+pub(super) struct Maker<'a> {
+    pub(super) objects: &'a DeviceObjects,
+    pub(super) names: &'a mut Names,
+    pub(super) seen: &'a BTreeSet<Kind>,
+    pub(super) selection: &'a Selection,
+    pub(super) shapes: &'a [Arc<Shape>],
+    pub(super) resources: &'a [Name],
+}
+
+/// What is looked up while the claims of pods are found.
+#[derive(Default)]
+struct Lookups<'a> {
+    /// By namespace and name, with their numbers.
+    claims: HashMap<(Name, Name), (u32, &'a ResourceClaim)>,
+    templates: HashMap<(Name, Name), &'a ResourceClaimSpec>,
+    /// The newest claim that was made of each template.
+    made_of: HashMap<(Name, Name), &'a ResourceClaim>,
+    /// The specs that were asked for, by where they stand.
+    specs: HashMap<*const ResourceClaimSpec, Spec>,
+    numbers: HashMap<PodClaims, u32>,
+    /// The claims of which it is known from where they can be had.
+    shared: BTreeSet<u32>,
+}
+
+/// Whether a claim of a pod that lives may stand in for a template that is not there.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TemplateFallback {
+    /// For a pod that takes room from others it errs on the safe side.
+    Always,
+    /// A pod whose template is known to be gone would stay pending.
+    IfUnread,
+}
+
+impl<'a> Maker<'a> {
+    /// Also gives each pod and daemon the number of its claims.
+    pub(super) fn make(
+        mut self,
+        options: &Options,
+        sources: &[Source],
+        pods: &mut [Pod],
+        daemons: &mut [Daemon],
+    ) -> Devices {
+        let mut devices = self.published(options, sources);
+        let mut known = self.live_claims(&mut devices);
+        self.index_holders(&mut devices, &mut known, pods);
+        for pod in pods {
+            let (named, stand_in): (Vec<ClaimName>, _) = match pod.node {
+                Some(_) => {
+                    (pod.claim_names.iter().filter_map(ClaimName::of_next_pod).collect(), TemplateFallback::IfUnread)
+                }
+                None if pod.only_on.is_some() => (pod.claim_names.to_vec(), TemplateFallback::Always),
+                None => (
+                    pod.claim_names.iter().filter(|one| one.name.is_some()).copied().collect(),
+                    TemplateFallback::IfUnread,
+                ),
+            };
+            pod.devices = self.of_pod(&mut devices, &mut known, (pod.namespace, pod.shape), &named, stand_in);
+        }
+        for daemon in daemons {
+            let of = (daemon.namespace, daemon.shape);
+            daemon.claims = self.of_pod(&mut devices, &mut known, of, &daemon.claim_names, TemplateFallback::Always);
+        }
+        devices
+    }
+
+    /// Which pods have which claims.
+    fn index_holders(&self, devices: &mut Devices, known: &mut Lookups<'a>, pods: &mut [Pod]) {
+        let mut holders = vec![0; devices.claims.len()];
+        for pod in pods.iter_mut() {
+            let mut holds = Vec::new();
+            for named in &pod.claim_names {
+                let Some((number, claim)) = known.claims.get(&(pod.namespace, named.claim)).copied() else {
+                    let is_unread = !self.seen.contains(&Kind::ResourceClaim);
+                    pod.node.filter(|_| is_unread).into_iter().for_each(|node| devices.unknown.insert(node));
+                    continue;
+                };
+                if pod.node.is_none() {
+                    release_pending_reservation(devices, number, claim, named, self.names.text(pod.name));
+                }
+                if named.template.is_some() {
+                    let newest = known.made_of.entry((pod.namespace, named.template)).or_insert(claim);
+                    let age = |claim: &'a ResourceClaim| (claim.metadata.creation_timestamp, &claim.metadata.name);
+                    *newest = std::cmp::max_by_key(*newest, claim, |claim| age(claim));
+                }
+                if pod.node.is_some() && claim.status.allocation.is_some() && !holds.contains(&number) {
+                    holders[number as usize] += 1;
+                    holds.push(number);
+                }
+            }
+            pod.holds = holds.into();
+        }
+        for (state, holders) in devices.claims.iter_mut().zip(holders) {
+            state.reservations = state.reservations.max(holders);
+        }
+    }
+
+    /// The devices that there are, while nobody has any.
+    fn published(&mut self, options: &Options, sources: &[Source]) -> Devices {
+        let classes: Vec<DeviceClass> = self.objects.classes.values().cloned().collect();
+        let rules: Vec<DeviceTaintRule> = self.objects.taint_rules.values().cloned().collect();
+        let features = options.features();
+        let mut catalog = Catalog::new(features, &classes, &rules);
+        let slices: Vec<_> = self.objects.slices.values().map(|slice| &slice.spec).collect();
+        let nodes = sources.iter().map(|source| (&*source.node.metadata.name, &source.node.metadata.labels));
+        let inventory = Inventory::new(&mut catalog, &slices, &nodes.collect::<Vec<_>>());
+        let of_devices = slices.iter().flat_map(|slice| &slice.devices).map(|device| &device.node_selector);
+        let selectors = slices.iter().map(|slice| &slice.node_selector).chain(of_devices).flatten();
+        let terms = selectors.flat_map(|selector| &selector.node_selector_terms);
+        let expressions = terms.flat_map(|term| term.match_expressions.iter().chain(&term.match_fields));
+        let expressions = expressions.map(|one| (one.clone(), Expression::of(self.names, one))).collect();
+        let is_backed =
+            |name: Name| features.extended_resources && catalog.extended_resource(self.names.text(name)).is_some();
+        let backed =
+            (0..).zip(self.resources).filter(|(_, name)| is_backed(**name)).map(|(number, _)| Resource(number));
+        let mut nodes = self.selection.none();
+        inventory.devices().filter_map(|device| inventory.device(device).node).for_each(|node| nodes.insert(node));
+        Devices {
+            by_class: backed.collect(),
+            usage: Usage::new(&inventory),
+            unused: Usage::new(&inventory),
+            nodes,
+            catalog,
+            inventory,
+            claims: Vec::new(),
+            claim_names: Vec::new(),
+            of_pods: Vec::new(),
+            failing: Vec::new(),
+            capable: Vec::new(),
+            selects: Mutex::default(),
+            unknown: self.selection.none(),
+            unread: [Kind::DeviceClass, Kind::ResourceSlice]
+                .into_iter()
+                .filter(|kind| !self.seen.contains(kind))
+                .collect(),
+            expressions,
+        }
+    }
+
+    fn live_claims(&mut self, devices: &mut Devices) -> Lookups<'a> {
+        let mut known = Lookups::default();
+        for (number, ((namespace, name), claim)) in (0..).zip(&self.objects.claims) {
+            let name = self.names.intern(name);
+            known.claims.insert((self.names.intern(namespace), name), (number, claim));
+            let allocation = claim.status.allocation.as_ref().map(|result| devices.inventory.allocation(result));
+            if let Some(allocation) = &allocation {
+                devices.usage.take(&devices.inventory, allocation);
+            }
+            devices.claim_names.push(name);
+            devices.claims.push(ClaimState {
+                held: allocation.map(|one| Arc::new(Held { devices: HeldDevices::Live(one), reach: None })),
+                reservations: claim.status.reserved_for.len() as u32,
+            });
+        }
+        for ((namespace, name), template) in &self.objects.templates {
+            known.templates.insert((self.names.intern(namespace), self.names.intern(name)), &template.spec.spec);
+        }
+        known
+    }
+
+    /// The number of what a pod claims; absent where that is nothing.
+    fn of_pod(
+        &mut self,
+        devices: &mut Devices,
+        known: &mut Lookups<'a>,
+        (namespace, shape): (Name, u32),
+        named: &[ClaimName],
+        stand_in: TemplateFallback,
+    ) -> Option<u32> {
+        let (mut all, mut missing) = (Vec::<PodClaim>::new(), None);
+        for one in named {
+            match self.claim(devices, known, namespace, one, stand_in) {
+                Ok((spec, kind)) if kind == ClaimKind::Own || all.iter().all(|other| other.kind != kind) => {
+                    let spec = *known.specs.entry(spec).or_insert_with(|| devices.catalog.claim(spec));
+                    all.push(PodClaim { name: one.name, spec, kind });
+                }
+                Ok(_) => {}
+                Err(what) => {
+                    missing =
+                        missing.or(Some((one.name, format!("claim {}: {what}", self.names.text(one.name)).into())));
+                }
+            }
+        }
+        for (resource, amount) in &self.shapes[shape as usize].requests {
+            if devices.by_class.contains(resource) {
+                let name = self.resources[resource.0 as usize];
+                let spec = extended(&devices.catalog, self.names.text(name), *amount);
+                all.push(PodClaim { name, spec: devices.catalog.claim(&spec), kind: ClaimKind::Extended(*resource) });
+            }
+        }
+        let claims = PodClaims { all: all.into(), missing };
+        (claims != PodClaims::default()).then(|| {
+            *known.numbers.entry(claims).or_insert_with_key(|claims| {
+                devices.of_pods.push(claims.clone());
+                devices.failing.push(OnceLock::new());
+                devices.capable.push(OnceLock::new());
+                devices.of_pods.len() as u32 - 1
+            })
+        })
+    }
+
+    fn claim(
+        &mut self,
+        devices: &mut Devices,
+        known: &mut Lookups<'a>,
+        namespace: Name,
+        named: &ClaimName,
+        stand_in: TemplateFallback,
+    ) -> Result<(&'a ResourceClaimSpec, ClaimKind), String> {
+        let is_own = named.template.is_some();
+        match known.claims.get(&(namespace, named.claim)).copied() {
+            Some((_, claim)) if claim.metadata.deletion_timestamp.is_some() => {
+                Err(format!("the ResourceClaim {} is being deleted", claim.metadata.name))
+            }
+            Some((_, claim)) if is_own && claim.status.allocation.is_none() => Ok((&claim.spec, ClaimKind::Own)),
+            Some((number, claim)) => {
+                if known.shared.insert(number) {
+                    self.compute_reach(&mut devices.claims[number as usize], claim);
+                }
+                Ok((&claim.spec, ClaimKind::Shared(number)))
+            }
+            None if is_own => {
+                let key = (namespace, named.template);
+                let may_stand_in =
+                    stand_in == TemplateFallback::Always || !self.seen.contains(&Kind::ResourceClaimTemplate);
+                let of_live = known.made_of.get(&key).filter(|_| may_stand_in).map(|claim| &claim.spec);
+                let spec = known.templates.get(&key).copied().or(of_live);
+                Ok((spec.ok_or_else(|| self.missing(Kind::ResourceClaimTemplate, named.template))?, ClaimKind::Own))
+            }
+            None if named.claim.is_some() => Err(self.missing(Kind::ResourceClaim, named.claim)),
+            None => Err("it names neither a ResourceClaim nor a ResourceClaimTemplate".to_owned()),
+        }
+    }
+
+    fn missing(&self, kind: Kind, name: Name) -> String {
+        let is = if self.seen.contains(&kind) { "is not there" } else { "was not read" };
+        format!("the {} {} {is}", kind.name(), self.names.text(name))
+    }
+
+    fn compute_reach(&mut self, state: &mut ClaimState, claim: &ResourceClaim) {
+        let selector = claim.status.allocation.as_ref().and_then(|allocation| allocation.node_selector.as_ref());
+        if let Some((held, selector)) = state.held.as_mut().zip(selector) {
+            let terms: Vec<NodeTerm> =
+                selector.node_selector_terms.iter().map(|term| NodeTerm::of(self.names, term)).collect();
+            Arc::make_mut(held).reach = Some(Reachable::of(self.names, self.selection, &terms));
+        }
+    }
+}
+
+impl Reachable {
+    /// The nodes that match one of these terms.
+    pub(crate) fn of(names: &Names, selection: &Selection, terms: &[NodeTerm]) -> Self {
+        let mut nodes = selection.none();
+        for term in terms {
+            nodes.add(&selection.of_term(names, term));
+        }
+        let for_fresh = terms.iter().filter(|term| term.allows_fresh_nodes(names));
+        Self { nodes, terms: for_fresh.map(|term| term.expressions.clone()).collect() }
+    }
+}
+
+/// What kube-scheduler has begun to give a pod that is still pending is not in its own way: its reservation, and the claim for its
+/// extended resources, which is made anew for each attempt.
+fn release_pending_reservation(
+    devices: &mut Devices,
+    number: u32,
+    claim: &ResourceClaim,
+    named: &ClaimName,
+    pod: &str,
+) {
+    let state = &mut devices.claims[number as usize];
+    let is_reserved = claim.status.reserved_for.iter().any(|one| one.resource == "pods" && one.name == pod);
+    state.reservations = state.reservations.saturating_sub(u32::from(is_reserved));
+    if let Some(Held { devices: HeldDevices::Live(allocation), .. }) =
+        state.held.take_if(|_| !named.name.is_some()).as_deref()
+    {
+        devices.usage.release(&devices.inventory, allocation);
+    }
+}
+
+/// The claim that kube-scheduler makes for an extended resource. It has a request for each container, which come to the
+/// same devices as one for all (`pkg/scheduler/framework/plugins/dynamicresources/extendeddynamicresources.go`).
+fn extended(catalog: &Catalog, resource: &str, milli: i64) -> ResourceClaimSpec {
+    let exactly = objects::ExactDeviceRequest {
+        device_class_name: catalog.extended_resource(resource).unwrap_or_default().to_owned(),
+        count: crate::Quantity::from_milli(milli).units(),
+        ..Default::default()
+    };
+    let request = objects::DeviceRequest { name: resource.to_owned(), exactly: Some(exactly), ..Default::default() };
+    ResourceClaimSpec { devices: objects::DeviceClaim { requests: vec![request], ..Default::default() } }
+}

@@ -1,0 +1,146 @@
+//! The pods that `fit` is asked about, and those of DaemonSets that come before them.
+
+use std::collections::{HashMap, HashSet};
+
+use super::daemons::Daemon;
+use super::pod::{Entry, Kind};
+use super::shape::Shape;
+use super::{Builder, Cluster, Node, Selection};
+use crate::fit::{FitQuery, NotFound};
+use crate::names::Name;
+use crate::objects::{self, Expression, NodeTerm, PodSpec};
+
+/// The one field of a node by which it is selected.
+const NODE_NAME: &str = "metadata.name";
+
+/// Whether `fit` looks for a pod's place.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum FitTarget {
+    /// No.
+    #[default]
+    No,
+    /// Yes, and tells it.
+    Yes,
+    /// Yes, to keep its room: it is a DaemonSet's that is still missing.
+    Silently,
+}
+
+impl Builder {
+    /// Marks the pods that are asked about, and adds those that do not exist.
+    pub(crate) fn ask(&mut self, question: FitQuery) -> Result<(), NotFound> {
+        let FitQuery { named, pods, daemon_sets, has_manifests } = question;
+        if named.is_empty() && pods.is_empty() && daemon_sets.is_empty() && !has_manifests {
+            let pending = self.pods.iter_mut().filter(|pod| !pod.node.is_some() && !pod.is_terminating);
+            pending.for_each(|pod| pod.asked = FitTarget::Yes);
+        }
+        for (namespace, name) in &named {
+            let number = self.pod_number(namespace, name).ok_or_else(|| {
+                NotFound(format!(
+                    "there is no pod {namespace}/{name} that is pending or runs; name one as NAMESPACE/POD, a manifest with -f"
+                ))
+            })?;
+            self.pods[number].asked = FitTarget::Yes;
+        }
+        for pod in pods {
+            self.add_new_target(pod);
+        }
+        for mut set in daemon_sets {
+            let meta = &mut set.metadata;
+            meta.deletion_timestamp = None;
+            let key = (self.names.intern(&meta.namespace), self.names.intern(&meta.name));
+            // Its pods take the places of those that it has now.
+            let old = self.pods.iter_mut().filter(|pod| pod.kind == Kind::Daemon && (pod.namespace, pod.owner) == key);
+            for pod in old {
+                pod.is_gone = true;
+                for own in pod.claim_names.iter().filter(|claim| claim.of_next_pod() != Some(**claim)) {
+                    self.devices.claims.remove(&(meta.namespace.clone(), self.names.text(own.claim).to_owned()));
+                }
+            }
+            self.asked_daemon_sets.push(key);
+            self.daemon_sets.insert((meta.namespace.clone(), meta.name.clone()), set);
+        }
+        Ok(())
+    }
+
+    fn add_new_target(&mut self, mut pod: objects::Pod) {
+        // A manifest may be what kubectl printed of a pod that runs.
+        let meta = &mut pod.metadata;
+        (meta.creation_timestamp, meta.deletion_timestamp) = (None, None);
+        pod.status = objects::PodStatus::default();
+        self.admission.admit(&meta.namespace, &mut pod.spec);
+        pin_to_node_name(&mut pod.spec);
+        let entry = self.entry(&pod);
+        self.pods.extend(entry.map(|entry| Entry { asked: FitTarget::Yes, is_pending: true, ..entry }));
+    }
+
+    /// Adds a pod for each node on which a DaemonSet should have one and has none.
+    pub(super) fn add_missing_daemon_pods(&mut self, daemons: &[Daemon], nodes: &[Node], selection: &Selection) {
+        let mut has = HashSet::new();
+        for pod in self.pods.iter_mut().filter(|pod| pod.kind == Kind::Daemon && !pod.is_gone) {
+            // Until it is bound, its affinity names its node.
+            let terms = self.shapes[pod.shape as usize].required_terms.iter().flatten();
+            let named = terms.flat_map(|term| &term.fields).flat_map(|field| &field.values).next();
+            has.insert((pod.namespace, pod.owner, if pod.node.is_some() { Some(pod.node) } else { named.copied() }));
+            if !pod.node.is_some() && !pod.is_terminating && pod.asked == FitTarget::No {
+                pod.asked = FitTarget::Silently;
+            }
+        }
+        for daemon in daemons.iter().filter(|daemon| !daemon.is_inferred) {
+            let is_asked = self.asked_daemon_sets.contains(&(daemon.namespace, daemon.name));
+            let wanted = daemon.nodes(&self.names, &self.shapes, selection);
+            let lacks = |node: &u32| !has.contains(&(daemon.namespace, daemon.name, Some(nodes[*node as usize].name)));
+            for (count, node) in (1..).zip(wanted.iter().filter(lacks)) {
+                let (name, asked) = if is_asked {
+                    let name = format!("{}-{count}", self.names.text(daemon.name));
+                    (self.names.intern(&name), FitTarget::Yes)
+                } else {
+                    (daemon.name, FitTarget::Silently)
+                };
+                self.pods.push(Entry {
+                    owner: daemon.name,
+                    priority: daemon.priority,
+                    claim_names: daemon.claim_names.clone(),
+                    only_on: Some(node),
+                    asked,
+                    ..Entry::pending(daemon.namespace, name, daemon.shape, Kind::Daemon)
+                });
+            }
+        }
+    }
+
+    /// The pod is there, and has no node yet.
+    pub(super) fn is_unbound(&self, namespace: &str, name: &str) -> bool {
+        self.pod_number(namespace, name).is_some_and(|number| self.pods[number].node == Name::NONE)
+    }
+}
+
+impl Cluster {
+    /// Gives pods one shape that differ only in labels which no rule reads, as those of a StatefulSet or an indexed Job do.
+    pub(super) fn merge_target_shapes(&mut self) {
+        let mut known = HashMap::new();
+        for pod in self.pods.iter_mut().filter(|pod| pod.asked != FitTarget::No && pod.only_on.is_none()) {
+            let (shape, rules) = (&*self.shapes[pod.shape as usize], &self.topology.rules[pod.shape as usize]);
+            let key = (Shape { labels: Box::default(), ..shape.clone() }, &rules.counted_in, &rules.repelled_by);
+            pod.shape = *known.entry(key).or_insert(pod.shape);
+        }
+    }
+}
+
+/// A pod that names its node can be on no other, as if its affinity said so.
+pub(super) fn pin_to_node_name(spec: &mut PodSpec) {
+    if spec.node_name.is_empty() {
+        return;
+    }
+    let values = vec![std::mem::take(&mut spec.node_name)];
+    let named = Expression { key: NODE_NAME.to_owned(), operator: "In".to_owned(), values };
+    match &mut spec.affinity.node_affinity.required {
+        Some(required) => {
+            let terms = required.node_selector_terms.iter_mut().filter(|term| **term != NodeTerm::default());
+            terms.for_each(|term| term.match_fields.push(named.clone()));
+        }
+        none => {
+            let node_selector_terms = vec![NodeTerm { match_fields: vec![named], ..NodeTerm::default() }];
+            *none = Some(objects::NodeSelector { node_selector_terms });
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! What the nodes have left for more pods.
+
+use std::collections::HashSet;
+
+use super::claims::Unallocated;
+use super::daemons::Daemon;
+use super::shape::Shape;
+use super::{Cluster, Purpose};
+use crate::node_set::NodeSet;
+
+impl Cluster {
+    /// For a plan also what DaemonSet pods take that have yet to come, and nodes that are too full take nothing. `fit` places
+    /// those pods itself, and kube-scheduler looks only at what a pod asks for.
+    pub(super) fn compute_free_resources(&mut self, purpose: Purpose) {
+        if purpose == Purpose::Fit {
+            self.free = self.free_after_daemons(&[]);
+            self.volumes.overfull = self.selection.none();
+            return;
+        }
+        let daemons = self.daemons.clone();
+        let expected = daemons.iter().filter(|daemon| !daemon.is_inferred);
+        let expected: Vec<(NodeSet, &Daemon)> =
+            expected.map(|daemon| (daemon.nodes(&self.names, &self.shapes, &self.selection), &**daemon)).collect();
+        self.free = self.free_after_daemons(&expected);
+        self.overcommitted =
+            NodeSet::of(self.nodes.len(), |node| self.free_of(node as u32).iter().any(|left| *left < 0));
+        for (nodes, daemon) in &expected {
+            self.keep_devices(nodes, daemon);
+        }
+    }
+
+    /// What is left of each node, in one array. As Karpenter has it, what is missing is what all DaemonSets want less what their
+    /// pods have (`existingnode.go`, `NewExistingNode`).
+    fn free_after_daemons(&self, expected: &[(NodeSet, &Daemon)]) -> Vec<i64> {
+        let mut free = Vec::with_capacity(self.nodes.len() * self.resources.len());
+        let add = |amounts: &mut [i64], shape: &Shape, times: i64| {
+            for (resource, amount) in &shape.requests {
+                let sum = &mut amounts[resource.0 as usize];
+                *sum = sum.saturating_add(amount * times);
+            }
+        };
+        for (number, (allocatable, node)) in (0..).zip(self.allocatables.iter().zip(&self.nodes)) {
+            let (mut left, mut missing) = (allocatable.to_vec(), vec![0; allocatable.len()]);
+            for (_, daemon) in expected.iter().filter(|(nodes, _)| nodes.contains(number)) {
+                add(&mut missing, &self.shapes[daemon.shape as usize], 1);
+            }
+            for pod in node.pods.iter().map(|pod| &self.pods[*pod as usize]) {
+                add(&mut left, self.shape(pod), -1);
+                if pod.is_daemon() {
+                    add(&mut missing, self.shape(pod), -1);
+                }
+            }
+            free.extend(left.into_iter().zip(missing).map(|(left, missing)| left.saturating_sub(missing.max(0))));
+        }
+        free
+    }
+
+    /// Takes the devices that a DaemonSet's pods will have on these nodes, where they have yet to come.
+    fn keep_devices(&mut self, nodes: &NodeSet, daemon: &Daemon) {
+        let Some(claims) = daemon.claims else { return };
+        let has: HashSet<u32> = self.pods.iter().filter(|pod| daemon.owns(pod)).filter_map(|pod| pod.node).collect();
+        let (devices, mut unallocated) = (&mut self.devices, Unallocated::default());
+        for node in nodes.iter().filter(|node| !has.contains(node)) {
+            unallocated.collect(&devices.of_pods[claims as usize], &devices.claims, &self.allocatables[node as usize]);
+            let found = devices.inventory.allocate(&devices.catalog, &devices.usage, node, &unallocated.specs);
+            found.iter().flatten().for_each(|allocation| devices.usage.take(&devices.inventory, allocation));
+        }
+    }
+}

@@ -1,0 +1,403 @@
+//! Everything that an explanation is made from, read from the cluster once.
+
+use std::path::Path;
+
+use anyhow::{Context as _, anyhow, bail};
+use belay_decide::busy::{BusyPod, Rule, StateInputs};
+use belay_decide::cost::cluster::{Budget, Cluster};
+use belay_decide::removers::looks_for_controller;
+use belay_decide::view::hold::HoldView;
+use belay_decide::view::{GroupKind, ScalerKind};
+use jiff::Timestamp;
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Pod};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::api::{DynamicObject, ListParams};
+use kube::core::{ApiResource, DeserializeGuard, GroupVersionKind};
+use kube::{Api, Client, Resource, ResourceExt as _};
+use serde::de::DeserializeOwned;
+
+use super::node::FetchedCluster;
+use crate::api::{EvictionHold, HandoverPolicy};
+use crate::cli::connect::with_advice;
+use crate::cli::fill;
+use crate::cluster::apply::scaled_object;
+use crate::cluster::cache::index::{AutoscalerSink, Index, IndexSink, SeenNode, WorkloadKey, is_ignored};
+use crate::cluster::client::describe;
+use crate::cluster::clock::Clock;
+use crate::cluster::live::pods::{LiveFacts, LiveReader};
+use crate::cluster::project;
+use crate::cluster::project::cost::{LeftOut, Pool};
+use crate::cluster::watch::Sink;
+use crate::cluster::watch::discovery::{Resources, look_up};
+use crate::cluster::watch::subset::{
+    AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
+};
+use crate::config::Config;
+use crate::settings::Settings;
+
+/// By which the chart's objects are found, whatever the release is called.
+const PART_OF_LABEL: &str = "app.kubernetes.io/part-of=belay";
+
+/// The file's key in the ConfigMap.
+const CONFIG_KEY: &str = "config.yaml";
+
+/// Objects in one page: as many as `kubectl` asks for, so that a list of a large cluster is no one burden.
+const PAGE: u32 = 500;
+
+/// Belay's configuration: from a file, or as it is in the cluster.
+pub(super) async fn config(client: &Client, file: Option<&Path>, namespace: &str) -> anyhow::Result<Config> {
+    if let Some(file) = file {
+        return Ok(Config::load(file)?);
+    }
+    let maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
+    let found = maps.list(&ListParams::default().labels(PART_OF_LABEL)).await.map_err(|error| with_advice(&error));
+    let found = found.with_context(|| {
+        format!("cannot read Belay's configuration in the namespace {namespace}; name a copy with --config")
+    })?;
+    let texts = found.items.into_iter().filter_map(|map| map.data?.remove(CONFIG_KEY)).collect::<Vec<_>>();
+    match texts.as_slice() {
+        [text] => Ok(Config::parse(Path::new("in the cluster"), text)?),
+        [] => {
+            bail!("there is no Belay in the namespace {namespace}; see --belay-namespace, or name a file with --config")
+        }
+        _ => bail!("there are several Belays in the namespace {namespace}; name a file with --config"),
+    }
+}
+
+/// A pod and everything around it.
+pub(super) struct FetchedPod {
+    /// The object.
+    pub(super) object: DynamicObject,
+    /// The same, as the servers read it.
+    pub(super) subset: PodSubset,
+    /// The PodDisruptionBudgets that select it.
+    pub(super) budgets: Vec<Budget>,
+    /// Cluster Autoscaler would look for its controller in vain.
+    pub(super) controller_is_missing: bool,
+    /// The configuration's settings.
+    pub(super) settings: Settings,
+    /// The handover's side of the cluster.
+    pub(super) index: Index,
+    /// The number of the rule that governs it, with what the rule reads.
+    pub(super) governed: Option<(usize, BusyPod, Result<LiveFacts, String>)>,
+    /// Its holds.
+    pub(super) holds: Vec<HoldView>,
+    /// What could not be read, and why.
+    pub(super) unread: Vec<String>,
+}
+
+impl FetchedPod {
+    /// The rule that governs the pod, and what its state is read from; without its owner where that could not be read.
+    pub(super) fn seen(&self) -> Option<(&Rule, StateInputs<'_>)> {
+        let (number, pod, live) = self.governed.as_ref()?;
+        let rule = self.index.rules().get(*number)?;
+        let seen = match live {
+            Ok(live) => live.seen(rule),
+            Err(_) => StateInputs { pod, owner: belay_decide::busy::OwnerLookup::Missing, linked: Vec::new() },
+        };
+        Some((rule, seen))
+    }
+}
+
+/// A namespace's workloads and everything around them.
+pub(super) struct FetchedWorkloads {
+    /// The configuration's settings.
+    pub(super) settings: Settings,
+    /// The handover's side of the cluster.
+    pub(super) index: Index,
+    /// Why a workload that is not seen may be there all the same.
+    pub(super) hidden_by: Option<String>,
+    /// What could not be read, and why.
+    pub(super) unread: Vec<String>,
+}
+
+/// Reads the workloads of a namespace.
+pub(super) async fn workload(
+    client: &Client,
+    config: &Config,
+    belay_namespace: &str,
+    namespace: &str,
+) -> FetchedWorkloads {
+    let mut reading = Fetcher { client, namespace, unread: Vec::new() };
+    let index = Index::new(Vec::new()).controlled_by(config.controller(belay_namespace));
+    reading.fill(&index, true).await;
+    let hidden_by = reading.unread.first().cloned();
+    let settings = reading.settings(config, belay_namespace).await;
+    reading.fill_controller(&index, config.controller(belay_namespace)).await;
+    FetchedWorkloads { settings, index, hidden_by, unread: reading.unread }
+}
+
+/// Reads a pod and everything around it.
+pub(super) async fn pod(
+    client: &Client,
+    config: &Config,
+    belay_namespace: &str,
+    namespace: &str,
+    name: &str,
+) -> anyhow::Result<FetchedPod> {
+    let pods: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &ApiResource::erase::<Pod>(&()));
+    let object = pods
+        .get(name)
+        .await
+        .map_err(|error| with_advice(&error))
+        .with_context(|| format!("cannot read the pod {namespace}/{name}"))?;
+    let (rules, selects) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
+    let mut reading = Fetcher { client, namespace, unread: Vec::new() };
+    let settings = reading.settings(config, belay_namespace).await;
+    let labels = object.labels();
+    let excluded = settings.rules.excludes(namespace);
+    let number = selects.iter().position(|selects| !excluded && selects.matches(namespace, labels));
+    let index = Index::new(rules).controlled_by(config.controller(belay_namespace));
+
+    let mut holds = reading.fill(&index, config.eviction_hold.enabled).await;
+    if config.eviction_hold.enabled {
+        reading.fill_controller(&index, config.controller(belay_namespace)).await;
+    }
+    let governed = match number.and_then(|number| Some((number, index.rules().get(number)?))) {
+        Some((number, rule)) => {
+            let pod = project::busy::pod(&object, rule, Clock::wall());
+            let live = reading.live(rule, &pod).await;
+            if let Err(problem) = &live {
+                reading.unread.push(format!("what rule {} asks: {problem}", rule.spec.name));
+            }
+            Some((number, pod, live))
+        }
+        None => None,
+    };
+    let uid = object.uid().unwrap_or_default();
+    holds.retain(|hold| hold.spec.victim_uid == uid);
+    let subset: PodSubset = serde_json::to_value(&object)
+        .and_then(serde_json::from_value)
+        .with_context(|| format!("cannot understand the pod {namespace}/{name}"))?;
+    let budgets = reading.list::<PodDisruptionBudget>("PodDisruptionBudgets").await;
+    let budgets = budgets.iter().map(|budget| project::cost::budget(budget, Clock::wall()));
+    let budgets = budgets.filter(|budget| (budget.selects)(labels)).collect();
+    let controller_is_missing = reading.misses_controller(&subset).await;
+    Ok(FetchedPod {
+        object,
+        subset,
+        budgets,
+        controller_is_missing,
+        settings,
+        index,
+        governed,
+        holds,
+        unread: reading.unread,
+    })
+}
+
+/// Reads what ranks are made from, and has them made.
+pub(super) async fn cluster(
+    client: &Client,
+    config: &Config,
+    belay_namespace: &str,
+    now: Timestamp,
+) -> anyhow::Result<FetchedCluster> {
+    let (rules, selects) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
+    let left_out = LeftOut::of(config.rules(belay_namespace), &selects, &rules);
+    let costs = &config.deletion_cost;
+    let mut cluster = Cluster::new(costs.options(), costs.stand_down());
+    // Without these there is nothing to say.
+    for node in all::<NodeSubset>(client, "nodes").await? {
+        cluster.put_node(project::cost::node(&node, now));
+    }
+    for set in all::<ReplicaSetSubset>(client, "ReplicaSets").await? {
+        cluster.put_set(project::cost::set(&set));
+    }
+    for pod in all::<PodSubset>(client, "pods").await? {
+        cluster.put_pod(project::cost::pod(&pod, &left_out, now), now);
+    }
+    let mut unread = Vec::new();
+    match pages(&Api::<ReplicationControllerSubset>::all(client.clone())).await {
+        Ok(sets) => sets.iter().for_each(|set| cluster.put_set(project::cost::replication_controller(set).0)),
+        Err(error) => unread.push(format!("ReplicationControllers: {}", describe(&error))),
+    }
+    match pages(&Api::<DeploymentSubset>::all(client.clone())).await {
+        Ok(all) => all.iter().for_each(|one| cluster.put_deployment(project::cost::deployment(one))),
+        Err(error) => unread.push(format!("Deployments: {}", describe(&error))),
+    }
+    match pages(&Api::<PodDisruptionBudget>::all(client.clone())).await {
+        Ok(budgets) => budgets.iter().for_each(|budget| cluster.put_budget(project::cost::budget(budget, now))),
+        Err(error) => unread.push(format!("PodDisruptionBudgets: {}", describe(&error))),
+    }
+    match of_karpenter(client, "NodeClaim").await {
+        Ok(claims) => claims.iter().for_each(|claim| cluster.put_claim(project::cost::claim(claim))),
+        Err(problem) => unread.push(format!("NodeClaims: {problem}")),
+    }
+    match of_karpenter(client, "NodePool").await {
+        Ok(pools) => {
+            for Pool { name, is_still } in pools.iter().map(project::cost::pool) {
+                cluster.put_pool(&name, is_still);
+            }
+        }
+        Err(problem) => unread.push(format!("NodePools: {problem}")),
+    }
+    if config.consolidation.mode != crate::config::ConsolidationMode::Off {
+        let kind = kube::core::GroupVersionKind::gvk("belay.dev", "v1alpha1", "ConsolidationPlan");
+        match pages(&Api::all_with(client.clone(), &kube::core::ApiResource::from_gvk(&kind))).await {
+            Ok(plans) => plans.iter().filter_map(project::cost::plan).for_each(|nodes| cluster.put_plan(&nodes.0, now)),
+            Err(error) => unread.push(format!("ConsolidationPlans: {}", describe(&error))),
+        }
+    }
+    cluster.reconcile(now);
+    Ok(FetchedCluster { cluster, options: costs.options(), enabled: costs.enabled, unread })
+}
+
+async fn all<K>(client: &Client, what: &str) -> anyhow::Result<Vec<K>>
+where
+    K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
+{
+    let found = pages(&Api::<K>::all(client.clone())).await.map_err(|error| with_advice(&error));
+    found.with_context(|| format!("cannot read {what}"))
+}
+
+/// Lists everything, page by page. A list that grows too old on the way is begun anew, once.
+async fn pages<K>(api: &Api<K>) -> kube::Result<Vec<K>>
+where
+    K: Clone + DeserializeOwned + std::fmt::Debug,
+{
+    let (mut page, mut items, mut expired) = (ListParams::default().limit(PAGE), Vec::new(), false);
+    loop {
+        match api.list(&page).await {
+            Ok(mut list) => {
+                items.append(&mut list.items);
+                match list.metadata.continue_.filter(|token| !token.is_empty()) {
+                    Some(token) => page = page.continue_token(&token),
+                    None => return Ok(items),
+                }
+            }
+            Err(kube::Error::Api(status)) if status.code == 410 && !expired => {
+                (page, expired) = (ListParams::default().limit(PAGE), true);
+                items.clear();
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Objects of a kind of Karpenter's; none where it is not installed.
+async fn of_karpenter(client: &Client, kind: &str) -> Result<Vec<DynamicObject>, String> {
+    of_kind(client, &GroupKind::new("karpenter.sh", kind), "").await
+}
+
+/// Objects of a kind of another project's, in a namespace where it has one; none where it is not served.
+async fn of_kind(client: &Client, kind: &GroupKind, namespace: &str) -> Result<Vec<DynamicObject>, String> {
+    let served = look_up(client, kind).await.map_err(|error| describe(&error))?;
+    let Some(served) = served else { return Ok(Vec::new()) };
+    pages(&served.api(client, namespace)).await.map_err(|error| describe(&error))
+}
+
+struct Fetcher<'a> {
+    client: &'a Client,
+    namespace: &'a str,
+    unread: Vec<String>,
+}
+
+impl Fetcher<'_> {
+    /// The configuration's settings, with this namespace excluded where it says so itself.
+    async fn settings(&mut self, config: &Config, belay_namespace: &str) -> Settings {
+        let mut settings = Settings::of(config, belay_namespace);
+        match Api::<Namespace>::all(self.client.clone()).get_opt(self.namespace).await {
+            Ok(Some(found)) if is_ignored(found.labels()) => settings.rules.excluded_namespaces.push(found.name_any()),
+            Ok(_) => {}
+            Err(error) => self.unread.push(format!("the namespace: {}", describe(&error))),
+        }
+        settings
+    }
+
+    async fn fill_controller(&mut self, index: &Index, key: WorkloadKey) {
+        match Api::<DeploymentSubset>::namespaced(self.client.clone(), &key.namespace).get_opt(&key.name).await {
+            Ok(Some(found)) => IndexSink(index.clone()).apply(project::deployment(&found)),
+            Ok(None) => {}
+            Err(error) => self.unread.push(format!("Belay's controller: {}", describe(&error))),
+        }
+    }
+
+    /// Fills the cache with what decisions about handovers read in this namespace. Gives the holds there back.
+    async fn fill(&mut self, index: &Index, handovers: bool) -> Vec<HoldView> {
+        let mut sink = IndexSink(index.clone());
+        let pods: Vec<PodSubset> = self.list("pods").await;
+        sink.replace(pods.iter().map(|pod| project::pod(pod, false)).collect());
+        let holds = self.list::<DeserializeGuard<EvictionHold>>("EvictionHolds").await;
+        let holds: Vec<HoldView> = holds.iter().filter_map(fill::hold).collect();
+        sink.replace(holds.clone());
+        if !handovers {
+            return holds;
+        }
+        let sets: Vec<ReplicaSetSubset> = self.list("ReplicaSets").await;
+        sink.replace(sets.iter().map(project::replica_set).collect());
+        let deployments: Vec<DeploymentSubset> = self.list("Deployments").await;
+        sink.replace(deployments.iter().map(project::deployment).collect());
+        let policies = self.list::<DeserializeGuard<HandoverPolicy>>("HandoverPolicies").await;
+        sink.replace(policies.iter().map(fill::policy).collect());
+        sink.replace(self.list("PersistentVolumeClaims").await.iter().map(project::claim).collect());
+        sink.replace(self.list("StatefulSets").await.iter().map(project::stateful_set).collect());
+        match of_kind(self.client, &project::rollout::kind(), self.namespace).await {
+            Ok(rollouts) => sink.replace(rollouts.iter().map(project::rollout::rollout).collect()),
+            Err(problem) => self.unread.push(format!("Rollouts: {problem}")),
+        }
+        self.fill_autoscalers(index).await;
+        match Api::<NodeSubset>::all(self.client.clone()).list(&ListParams::default()).await {
+            Ok(nodes) => {
+                let seen = |node: &NodeSubset| SeenNode { view: project::node(node), at: Clock::wall() };
+                sink.replace(nodes.items.iter().map(seen).collect());
+            }
+            Err(error) => self.unread.push(format!("nodes: {}", describe(&error))),
+        }
+        holds
+    }
+
+    async fn fill_autoscalers(&mut self, index: &Index) {
+        let mut sink = AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::HorizontalPodAutoscaler };
+        let horizontal: Vec<AutoscalerSubset> = self.list("HorizontalPodAutoscalers").await;
+        sink.replace(horizontal.iter().map(project::autoscaler::horizontal).collect());
+        let mut sink = AutoscalerSink { index: index.clone(), scaler_kind: ScalerKind::ScaledObject };
+        match of_kind(self.client, &scaled_object(), self.namespace).await {
+            Ok(scaled) => sink.replace(scaled.iter().map(project::autoscaler::scaled_object).collect()),
+            Err(problem) => self.unread.push(format!("ScaledObjects: {problem}")),
+        }
+    }
+
+    async fn list<K>(&mut self, what: &str) -> Vec<K>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
+    {
+        match Api::<K>::namespaced(self.client.clone(), self.namespace).list(&ListParams::default()).await {
+            Ok(list) => list.items,
+            // Without the CRDs there are none.
+            Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
+            Err(error) => {
+                self.unread.push(format!("{what}: {}", describe(&error)));
+                Vec::new()
+            }
+        }
+    }
+
+    async fn misses_controller(&mut self, pod: &PodSubset) -> bool {
+        let Some(controller) = project::busy::controller(&pod.metadata) else { return false };
+        let GroupKind { group, kind } = &controller.kind;
+        let Some(group) = looks_for_controller(&project::removers::pod(pod, Clock::wall()), group) else {
+            return false;
+        };
+        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind));
+        let api: Api<DynamicObject> = Api::namespaced_with(self.client.clone(), self.namespace, &resource);
+        match api.get(&controller.name).await {
+            Ok(_) => false,
+            Err(kube::Error::Api(status)) if status.code == 404 => true,
+            Err(error) => {
+                self.unread.push(format!("{kind} {}: {}", controller.name, describe(&error)));
+                false
+            }
+        }
+    }
+
+    async fn live(&self, rule: &Rule, pod: &BusyPod) -> Result<LiveFacts, String> {
+        let resources = Resources::default();
+        for kind in rule.owner_kinds() {
+            let served = look_up(self.client, kind).await.map_err(|error| describe(&error))?;
+            resources.set(kind, served);
+        }
+        LiveReader::new(self.client.clone(), resources).read(rule, pod, Clock::wall()).await
+    }
+}

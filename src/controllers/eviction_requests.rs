@@ -1,0 +1,211 @@
+//! The responder's loop: looks at the Evictions of a pod whenever one of them or a hold of the pod changes, or when a
+//! report is due, and performs what `decide::lifecycle::respond` says.
+//!
+//! Only on servers that serve them are there any ([`belay_decide::lifecycle`]). Whoever evicts otherwise is answered by
+//! the webhook, as ever.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use belay_decide::action::Action;
+use belay_decide::busy::eviction as busy_eviction;
+use belay_decide::drain::Moment;
+use belay_decide::eviction::{self, Verdict};
+use belay_decide::hold;
+use belay_decide::lifecycle::{EvictionAnswer, EvictionView, Input, Plan, has_begun, respond, withdrawn};
+use belay_decide::view::hold::HoldView;
+use jiff::Timestamp;
+use tokio_util::sync::CancellationToken;
+
+use super::Shared;
+use super::queue::{self, RETRY, Reconciler, Written};
+use crate::cluster::apply::ApplyError;
+use crate::cluster::cache::index::{PodKey, Requested};
+use crate::cluster::clock::Clock;
+use crate::cluster::live::busy_rule::BusyRuleCheck;
+use crate::cluster::live::pods::LiveReader;
+use crate::cluster::watch::{Health, RuleHealth, settled};
+
+/// What the loop works with.
+pub struct Controller {
+    /// What it has in common with others.
+    pub shared: Shared,
+    /// The watch of Evictions.
+    pub evictions: Health,
+    /// The watches that busy rules need.
+    pub rule_health: RuleHealth,
+    /// Reads what an idle pod's state depends on.
+    pub live: LiveReader,
+    /// What was written and not yet seen again.
+    pub written: Written<PodKey>,
+}
+
+/// What is known of the Evictions of pods of one name.
+struct Known {
+    evictions: Vec<EvictionView>,
+    holds: Vec<HoldView>,
+    /// Names of the holds whose handovers have begun.
+    begun: BTreeSet<String>,
+}
+
+impl Known {
+    fn of(requested: &Requested<'_>) -> Self {
+        let begun = requested.holds.iter().filter(|hold| has_begun(hold, requested.workload));
+        Self {
+            evictions: requested.evictions.iter().map(|&one| one.clone()).collect(),
+            begun: begun.map(|hold| hold.name.clone()).collect(),
+            holds: requested.holds.iter().map(|&one| one.clone()).collect(),
+        }
+    }
+
+    fn versions(&self) -> impl Iterator<Item = (String, String)> {
+        let holds = self.holds.iter().map(|hold| (hold.uid.clone(), hold.resource_version.clone()));
+        let objects = self.evictions.iter().map(|one| &one.object);
+        holds.chain(objects.map(|object| (object.uid.clone(), object.resource_version.clone())))
+    }
+}
+
+impl Controller {
+    /// Runs until `stop`, then ends what it is at.
+    pub async fn run(self, stop: CancellationToken) {
+        let (leadership, health) = (Arc::clone(&self.shared.leadership), self.shared.health.clone());
+        // What a rule asks may never be seen; what is only late must not be taken for missing.
+        let rules = self.rule_health.pods.iter().chain(self.rule_health.asked.iter().flatten());
+        if settled(rules.chain([&self.evictions]), &stop).await {
+            queue::run(self, &leadership, &health, stop).await;
+        }
+    }
+
+    async fn reconcile_pod(&self, key: &PodKey) -> Option<Timestamp> {
+        let now = Clock::wall();
+        if !self.evictions.is_synced() {
+            // Holds that no Eviction is seen to want are not therefore unwanted. The list that comes touches them.
+            return None;
+        }
+        let known = self.shared.index.requested(key, Known::of);
+        if self.written.is_cache_stale(key, known.versions()) {
+            return now.saturating_add(RETRY).ok();
+        }
+        let holds: Vec<_> = known.holds.iter().collect();
+        let evictions: Vec<_> = known.evictions.iter().collect();
+        if evictions.is_empty() && holds.is_empty() {
+            self.written.forget(key);
+            return None;
+        }
+        let begun = |hold: &HoldView| known.begun.contains(&hold.name);
+        let mut plans = vec![Plan { sequences: withdrawn(&evictions, &holds, begun), ..Plan::default() }];
+        for eviction in evictions {
+            let of_pod = |hold: &&HoldView| hold.spec.victim_uid == eviction.pod_uid;
+            let begun = holds.iter().copied().filter(of_pod).any(begun);
+            let input = Input { eviction, holds: &holds, begun, asked: None, now };
+            let mut plan: Plan = respond(&input);
+            if plan.needs_answer {
+                let asked = self.answer_eviction(eviction, now).await;
+                plan = respond(&Input { asked: Some(&asked), ..input });
+            }
+            plans.push(plan);
+        }
+        let mut failed = None;
+        for plan in &plans {
+            for sequence in &plan.sequences {
+                let Err(error) = self.perform(key, sequence, &known.evictions).await else { continue };
+                let again = queue::again(&error, now);
+                failed = Some(failed.map_or(again, |earlier: Timestamp| earlier.min(again)));
+                let is_hold = sequence.iter().any(|action| matches!(action, Action::CreateHold { .. }));
+                if is_hold && !error.is_benign() && !plan.otherwise.is_empty() {
+                    // Where this fails as well, both are tried again.
+                    let _ = self.perform(key, &plan.otherwise, &known.evictions).await;
+                }
+            }
+        }
+        // What failed is tried again after a pause of its own; sooner it would only fail again.
+        failed.or_else(|| plans.iter().filter_map(|plan| plan.wake_at).min())
+    }
+
+    async fn perform(&self, key: &PodKey, sequence: &[Action], evictions: &[EvictionView]) -> Result<(), ApplyError> {
+        let (superseded, result) = self.shared.applier.perform(sequence).await;
+        self.written.add(key, superseded);
+        match &result {
+            Ok(()) => self.log_decision(key, sequence, evictions),
+            Err(error) if error.is_benign() => tracing::debug!(pod = %key, %error, "looking again"),
+            Err(error) => tracing::warn!(pod = %key, %error, "Eviction not responded to, trying again"),
+        }
+        result
+    }
+
+    /// Asks what the eviction of the pod would be answered now: its busy rule first, then handover policies, as the
+    /// webhook does. Nothing is remembered of it; the hold will be seen.
+    async fn answer_eviction(&self, eviction: &EvictionView, now: Timestamp) -> EvictionAnswer {
+        let settings = self.shared.settings.load_full();
+        let moment = Moment { wall: now, uptime: Duration::ZERO };
+        let request = hold::Request {
+            namespace: &eviction.object.namespace,
+            name: &eviction.pod,
+            uid: Some(&eviction.pod_uid),
+            dry_run: false,
+            evictor: &eviction.requesters,
+        };
+        let (index, rules) = (&self.shared.index, &settings.rules);
+        let query = BusyRuleCheck { index, health: &self.rule_health, live: Some(&self.live), rules, now };
+        let by_rule = query.ask(&request, |facts| busy_eviction::decide(&request, rules, facts, None, moment)).await;
+        let by_policy = || {
+            index.victim(request.namespace, request.name, &settings.default_policy, true, |facts| {
+                hold::decide(&request, rules, facts, None, moment)
+            })
+        };
+        let Verdict { answer, record, .. } = eviction::decide(by_rule, || settings.hold_enabled.then(by_policy));
+        EvictionAnswer { answer, record }
+    }
+
+    /// One log line for each turn that began or ended.
+    fn log_decision(&self, key: &PodKey, sequence: &[Action], evictions: &[EvictionView]) {
+        for action in sequence {
+            match action {
+                Action::Respond { report, .. } if report.completed.is_some() => {
+                    self.shared.metrics.responded("Completed");
+                    tracing::info!(pod = %key, why = %report.message, "EvictionRequest left to the next responder");
+                }
+                Action::Respond { eviction, report } => {
+                    let before = evictions.iter().find(|known| known.object == *eviction);
+                    if let Some(before) = before.filter(|before| before.reported.heartbeat.is_none()) {
+                        self.shared.metrics.responded("Held");
+                        tracing::info!(
+                            pod = %key, requesters = %before.requesters, awaited = %report.message, "EvictionRequest held"
+                        );
+                    }
+                }
+                Action::DeleteHold { hold } => {
+                    self.shared.metrics.responded("Withdrawn");
+                    tracing::info!(pod = %key, hold = %hold.name, "EvictionRequest withdrawn");
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Reconciler for Controller {
+    type Key = PodKey;
+
+    async fn changed(&self) {
+        self.shared.dirty.requests_changed().await;
+    }
+
+    fn take(&self) -> BTreeSet<PodKey> {
+        self.shared.dirty.take_requests()
+    }
+
+    fn enqueue_all(&self) {
+        self.shared.index.enqueue_eviction_requests();
+    }
+
+    async fn reconcile(&self, key: &PodKey) -> Option<Timestamp> {
+        self.reconcile_pod(key).await
+    }
+
+    fn observe(&self, _leading: bool) {}
+}

@@ -1,0 +1,131 @@
+//! Gathers what a command is decided from.
+//!
+//! The taints are read from the planner's cache, so that a command is validated only on a cluster that has them. Whether a
+//! NodeClaim that Belay may have written is there or going is read from the API server: a replacement must not be taken for
+//! failed, or for unused, because a watch is late.
+
+use belay_core::node_pool::KARPENTER;
+use belay_decide::consolidation::{Execution, NodeClaimView, NodeView, ObservedState, Source, Step};
+use belay_simulate::objects::{Kind, Meta, Object};
+use kube::Client;
+
+use crate::api::ConsolidationPlan;
+use crate::cluster::apply::ApplyError;
+use crate::cluster::live::commands::{check_replacement_pods, claim_view, live_claim, live_node, node_view, recorded};
+use crate::controllers::plan::Planner;
+
+pub(super) async fn observe(
+    client: &Client,
+    planner: &Planner,
+    plan: &ConsolidationPlan,
+) -> Result<ObservedState, ApplyError> {
+    let mut seen = recorded(Some(plan));
+    match seen.execution.clone() {
+        Some(execution) => of_command(client, planner, &execution, &mut seen).await?,
+        None => left_over(client, planner, &mut seen).await?,
+    }
+    // Asked only by who ends a command.
+    if seen.execution.as_ref().is_none_or(|execution| matches!(execution.step, Step::Deleting | Step::Withdrawing)) {
+        check_replacement_pods(client, &mut seen).await?;
+    }
+    Ok(seen)
+}
+
+async fn of_command(
+    client: &Client,
+    planner: &Planner,
+    command: &Execution,
+    seen: &mut ObservedState,
+) -> Result<(), ApplyError> {
+    let may_be_deleted = matches!(command.step, Step::Deleting | Step::Withdrawing);
+    for source in &command.sources {
+        seen.nodes.extend(planner.object(Kind::Node, &source.node).as_ref().and_then(node));
+        seen.claims.extend(match planner.object(Kind::NodeClaim, &source.node_claim).as_ref().and_then(claim) {
+            Some(cached) if may_be_deleted && !cached.is_deleting => {
+                live_claim(client, &source.node_claim).await?.map(|(claim, _)| claim)
+            }
+            cached => cached,
+        });
+    }
+    let Some(replacement) = command.replacement.as_ref().filter(|_| command.step != Step::Tainting) else {
+        return Ok(());
+    };
+    add_replacement(client, &replacement.node_claim, seen).await
+}
+
+async fn left_over(client: &Client, planner: &Planner, seen: &mut ObservedState) -> Result<(), ApplyError> {
+    let (mut nodes, claims) = all(planner).await;
+    nodes.retain(|node| node.is_tainted || node.is_replacement);
+    seen.nodes = nodes;
+    for claim in claims {
+        if claim.is_replacement {
+            add_replacement(client, &claim.object.name, seen).await?;
+        } else if seen.nodes.iter().any(|node| node.provider_id == claim.provider_id) {
+            seen.claims.push(claim);
+        }
+    }
+    Ok(())
+}
+
+async fn add_replacement(client: &Client, name: &str, seen: &mut ObservedState) -> Result<(), ApplyError> {
+    let Some((claim, node)) = live_claim(client, name).await? else { return Ok(()) };
+    seen.claims.push(claim);
+    if !node.is_empty() {
+        seen.nodes.retain(|other| other.name != node);
+        seen.nodes.extend(live_node(client, &node).await?);
+    }
+    Ok(())
+}
+
+/// These nodes with their NodeClaims; absent where one has none.
+pub(super) async fn sources(planner: &Planner, names: &[String]) -> Option<Vec<Source>> {
+    let (nodes, claims) = all(planner).await;
+    let source = |name: &String| {
+        let node = nodes.iter().find(|node| node.name == *name && !node.provider_id.is_empty())?;
+        let claim = &claims.iter().find(|claim| claim.provider_id == node.provider_id)?.object;
+        Some(Source { node: name.clone(), node_claim: claim.name.clone(), uid: claim.uid.clone() })
+    };
+    names.iter().map(source).collect()
+}
+
+/// The NodeClaims that others have created in the pools of a command since its nodes were deleted.
+pub(super) async fn unplanned(planner: &Planner, command: &Execution) -> Vec<String> {
+    let (planner, command) = (planner.clone(), command.clone());
+    let read = move || {
+        let is_unplanned = |meta: &&Meta| {
+            command.step == Step::Deleting
+                && meta.creation_timestamp >= Some(command.since)
+                && command.node_pools.iter().any(|pool| meta.label(KARPENTER) == Some(pool))
+                && command.replacement.as_ref().is_none_or(|new| new.node_claim != meta.name)
+        };
+        let claims = planner.objects(Kind::NodeClaim);
+        claims.iter().map(Object::metadata).filter(is_unplanned).map(|meta| meta.name.clone()).collect()
+    };
+    tokio::task::spawn_blocking(read).await.unwrap_or_default()
+}
+
+/// The name of a NodeClaim's node, where it has one.
+pub(super) fn node_of(planner: &Planner, claim: &str) -> Option<String> {
+    let Object::NodeClaim(claim) = planner.object(Kind::NodeClaim, claim)? else { return None };
+    Some(claim.status.node_name)
+}
+
+/// Beside the runtime's threads: the cache keeps its objects packed, and there may be thousands.
+async fn all(planner: &Planner) -> (Vec<NodeView>, Vec<NodeClaimView>) {
+    let planner = planner.clone();
+    let read = move || {
+        let nodes = planner.objects(Kind::Node).iter().filter_map(node).collect();
+        (nodes, planner.objects(Kind::NodeClaim).iter().filter_map(claim).collect())
+    };
+    tokio::task::spawn_blocking(read).await.unwrap_or_default()
+}
+
+fn node(object: &Object) -> Option<NodeView> {
+    let Object::Node(node) = object else { return None };
+    Some(node_view(node))
+}
+
+fn claim(object: &Object) -> Option<NodeClaimView> {
+    let Object::NodeClaim(claim) = object else { return None };
+    Some(claim_view(claim))
+}

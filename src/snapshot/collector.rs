@@ -1,0 +1,191 @@
+//! What is found in input, file after file: objects, lists of them, and what they say of themselves.
+
+use std::collections::BTreeSet;
+
+use belay_simulate::objects::Kind;
+
+use super::batch::{Batch, Decoded, keep};
+use super::decode::{Configuration, Syntax, type_of};
+use super::documents;
+use super::error::{Cause, LineError};
+use super::header::Header;
+use super::kinds::{ReadAs, TypeMeta};
+use super::limits;
+use super::manifests::Manifest;
+use super::store::Store;
+use super::text::Text;
+
+const UNDIVIDED: &str = "the items of this list do not stand one below the other, and they are many";
+
+/// What was found so far.
+#[derive(Debug, Default)]
+pub(super) struct Collector {
+    pub(super) store: Store,
+    pub(super) header: Option<Header>,
+    pub(super) configurations: Vec<Configuration>,
+    /// The kinds of which there was an object, or a list without any.
+    pub(super) kinds: BTreeSet<Kind>,
+    /// How many objects said what they are, also those that are not read.
+    pub(super) objects: usize,
+    /// An object in YAML ended in the middle of a line. Nothing else tells that such a text breaks off.
+    pub(super) may_be_cut: bool,
+    /// What was found instead of all that, where the files are manifests.
+    pub(super) manifests: Vec<Manifest>,
+    is_of_manifests: bool,
+    /// In how many lists reading stands.
+    lists: u8,
+}
+
+impl Collector {
+    /// For files that are manifests.
+    pub(super) fn of_manifests() -> Self {
+        Self { is_of_manifests: true, ..Self::default() }
+    }
+
+    fn read_as(&self, type_: &TypeMeta) -> ReadAs {
+        if self.is_of_manifests { type_.read_in_manifest_as() } else { type_.read_as() }
+    }
+
+    /// Reads a document that is one object.
+    pub(super) fn one(&mut self, text: &[u8], syntax: Syntax, line: u64) -> Result<(), LineError> {
+        let text = utf8(text, line)?;
+        let type_ = type_of(text, syntax);
+        let type_ = type_.map_err(|wrong| LineError::at(line + wrong.line - 1, Cause::Malformed(wrong.message)))?;
+        match self.read_as(&type_) {
+            _ if type_.kind.is_empty() => Ok(()),
+            ReadAs::Other if self.is_of_manifests => match type_.likely_intended() {
+                Some(meant) => Err(LineError::at(
+                    line,
+                    Cause::Malformed(format!("the API server knows no {type_}; write {meant}")),
+                )),
+                None => self.object(text, syntax, ReadAs::Other, line),
+            },
+            // Its items may still be there, in a form in which they are not found one by one.
+            ReadAs::List => Err(LineError::at(line, Cause::Malformed(UNDIVIDED.to_owned()))),
+            read_as => self.object(text, syntax, read_as, line),
+        }
+    }
+
+    fn object(&mut self, text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<(), LineError> {
+        self.objects += 1;
+        keep(text, syntax, read_as, line)?.map_or(Ok(()), |kept| self.take(kept))
+    }
+
+    pub(super) fn take(&mut self, kept: Decoded) -> Result<(), LineError> {
+        match kept {
+            Decoded::Object(entry) => {
+                self.kinds.insert(entry.kind());
+                self.store.add(entry)?;
+            }
+            Decoded::Manifest(_) if self.manifests.len() >= limits::MANIFESTS => {
+                return Err(Cause::TooManyManifests.into());
+            }
+            Decoded::Manifest(manifest) => self.manifests.push(manifest),
+            Decoded::Configuration(configuration) => {
+                if !self.configurations.contains(&configuration) {
+                    self.configurations.push(configuration);
+                }
+            }
+            Decoded::Header(header) => {
+                if self.header.as_ref().is_none_or(|other| other.taken_at <= header.taken_at) {
+                    self.header = Some(header);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Of a list's type is known that it was read, even if it has no object.
+    fn note_list(&mut self, type_: &TypeMeta) {
+        if let Some(ReadAs::Object(kind, _)) = type_.items().map(|items| items.read_as()) {
+            self.kinds.insert(kind);
+        }
+    }
+}
+
+/// A list whose items come one after the other.
+pub(super) struct List<'a> {
+    gathering: &'a mut Collector,
+    syntax: Syntax,
+    line: u64,
+    /// As what its items are read, where the list says it.
+    items: Option<ReadAs>,
+    batch: Batch,
+    /// Items of which the list will say it.
+    held: Vec<(u64, Box<str>)>,
+    bytes: usize,
+}
+
+impl<'a> List<'a> {
+    pub(super) fn new(gathering: &'a mut Collector, syntax: Syntax, line: u64, type_: &TypeMeta) -> Self {
+        let items = type_.items().map(|items| gathering.read_as(&items));
+        Self { gathering, syntax, line, items, batch: Batch::default(), held: Vec::new(), bytes: 0 }
+    }
+
+    /// Reads an item, now or with others.
+    pub(super) fn item(&mut self, text: &[u8], line: u64) -> Result<(), LineError> {
+        if let Some(read_as) = self.items {
+            return self.add(text, read_as, line);
+        }
+        let whole = utf8(text, line)?;
+        let type_ = type_of(whole, self.syntax);
+        let type_ = type_.map_err(|wrong| LineError::at(line + wrong.line - 1, Cause::Malformed(wrong.message)))?;
+        if type_.kind.is_empty() {
+            self.bytes += text.len();
+            if self.bytes > limits::HELD {
+                return Err(LineError::at(self.line, Cause::KindLast));
+            }
+            self.held.push((line, whole.into()));
+            return Ok(());
+        }
+        match self.gathering.read_as(&type_) {
+            ReadAs::List => self.list(text, line),
+            read_as => self.add(text, read_as, line),
+        }
+    }
+
+    fn add(&mut self, text: &[u8], read_as: ReadAs, line: u64) -> Result<(), LineError> {
+        self.gathering.objects += 1;
+        if !matches!(read_as, ReadAs::Other) {
+            self.batch.add(utf8(text, line)?, self.syntax, read_as, line);
+        }
+        if self.batch.is_full() { self.read() } else { Ok(()) }
+    }
+
+    /// Reads what waits.
+    fn read(&mut self) -> Result<(), LineError> {
+        self.batch.read()?.into_iter().try_for_each(|kept| self.gathering.take(kept))
+    }
+
+    /// Reads a list that is an item.
+    fn list(&mut self, text: &[u8], line: u64) -> Result<(), LineError> {
+        if self.gathering.lists == limits::LISTS {
+            return Err(LineError::at(line, Cause::Nested));
+        }
+        self.gathering.lists += 1;
+        let read = documents::read(&mut Text::new(text).with_first_line(line), self.gathering);
+        self.gathering.lists -= 1;
+        read
+    }
+
+    /// Ends the list, of which the type is now known, if it has one.
+    pub(super) fn end(mut self, type_: &TypeMeta) -> Result<(), LineError> {
+        self.gathering.note_list(type_);
+        if !type_.kind.is_empty() {
+            self.gathering.objects += 1;
+        }
+        if let Some(read_as) = type_.items().map(|items| self.gathering.read_as(&items)) {
+            for (line, text) in std::mem::take(&mut self.held) {
+                self.add(text.as_bytes(), read_as, line)?;
+            }
+        }
+        self.read()
+    }
+}
+
+fn utf8(text: &[u8], line: u64) -> Result<&str, LineError> {
+    std::str::from_utf8(text).map_err(|error| {
+        let before = text.get(..error.valid_up_to()).unwrap_or_default();
+        LineError::at(line + memchr::memchr_iter(b'\n', before).count() as u64, Cause::Encoding)
+    })
+}

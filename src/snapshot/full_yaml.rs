@@ -1,0 +1,281 @@
+//! All of YAML, read by a whole parser: for what is not written as programs write it.
+
+use std::fmt;
+
+use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
+use serde::{Deserializer, Serialize};
+use serde_saphyr::budget::BudgetBreach;
+use serde_saphyr::options::{DuplicateKeyPolicy, NonFiniteFloatPolicy};
+use serde_saphyr::{Error, MessageFormatter as _, Options, UserMessageFormatter, budget, options};
+
+use super::decode::Malformed;
+use super::limits;
+use super::stray_lines::TAB;
+
+/// How deep values may stand in each other: more than in any object, and less than a thread's stack has room for.
+const DEPTH: usize = 64;
+
+/// How long the values of a document may be together, aliases written out.
+const WRITTEN_OUT: usize = 8 * limits::DOCUMENT;
+
+fn how(aliases: usize) -> Options {
+    options! {
+        budget: budget! {
+            max_events: usize::MAX,
+            max_nodes: usize::MAX,
+            max_total_scalar_bytes: usize::MAX,
+            max_total_comment_bytes: usize::MAX,
+            max_depth: DEPTH,
+            max_aliases: aliases,
+            // What aliases may do is bounded by `WRITTEN_OUT`.
+            enforce_alias_anchor_ratio: false,
+        },
+        // As in JSON: what is read twice counts last, and a field that is there twice is refused.
+        duplicate_keys: DuplicateKeyPolicy::PassThrough,
+        // What another version of YAML takes for true, or for a number, is text: so are the labels that look like it.
+        strict_booleans: true,
+        underscored_numbers_as_strings: true,
+        leading_zero_numbers_as_strings: true,
+        // A checksum may look like a number beyond all others. That matters only where it is read.
+        non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
+        emit_comments: false,
+        with_snippet: false,
+    }
+}
+
+fn wrong(error: &Error, text: &str) -> Malformed {
+    let line = error.location().map_or(1, |location| location.line());
+    if let Some(blank) = strange_blank(text, line) {
+        return Malformed { line, message: blank.to_owned() };
+    }
+    let mut cause = error;
+    while let Error::AliasError { error, .. } | Error::WithSnippet { error, .. } = cause {
+        cause = error;
+    }
+    let message = match cause {
+        Error::Budget { breach: BudgetBreach::Aliases { .. }, .. } => ALIAS.to_owned(),
+        Error::Budget { breach: BudgetBreach::Depth { .. }, .. } => {
+            format!("values stand in each other, more than {DEPTH} deep")
+        }
+        Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => TOO_LONG.to_owned(),
+        cause => UserMessageFormatter.format_message(cause).into_owned(),
+    };
+    let message = message.lines().next().unwrap_or_default();
+    let message = message.rsplit_once(" at line ").map_or(message, |(message, _)| message);
+    Malformed { line, message: message.to_owned() }
+}
+
+/// A blank that looks like another one, where something is wrong.
+fn strange_blank(text: &str, line: u64) -> Option<&'static str> {
+    let line = text.lines().nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
+    let begin = line.len() - line.trim_start().len();
+    if line.contains('\u{a0}') {
+        Some("a no-break space stands here instead of a space, as in text that was copied from a page")
+    } else if line.get(..begin)?.contains('\t') {
+        Some(TAB)
+    } else {
+        None
+    }
+}
+
+/// Reads a text that holds no alias: what one stands for may be elsewhere, and as long as you like.
+pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Malformed> {
+    serde_saphyr::with_deserializer_from_str_with_options(text, how(0), |deserializer| seed.deserialize(deserializer))
+        .map_err(|error| wrong(&error, text))
+}
+
+/// Reads a document as a whole, and gives the items of its list one by one, as JSON; then what remains of it, which without
+/// a list is all. `false` ends that.
+pub(super) fn document(text: &str, give: &mut dyn FnMut(Part<'_>) -> bool) -> Result<(), Malformed> {
+    let document = Document { give, left: WRITTEN_OUT };
+    serde_saphyr::with_deserializer_from_str_with_options(text, how(usize::MAX), |deserializer| {
+        document.deserialize(deserializer)
+    })
+    .map_err(|error| wrong(&error, text))
+}
+
+/// A part of a document, as JSON.
+pub(super) enum Part<'a> {
+    /// An item of its list.
+    Item(&'a str),
+    /// All but the list.
+    Rest { json: &'a str, has_items: bool },
+}
+
+struct Document<'a> {
+    give: &'a mut dyn FnMut(Part<'_>) -> bool,
+    left: usize,
+}
+
+impl Document<'_> {
+    fn give<E: serde::de::Error>(&mut self, part: Part<'_>) -> Result<(), E> {
+        if (self.give)(part) { Ok(()) } else { Err(E::custom("")) }
+    }
+
+    /// Counts what was written.
+    fn count<E: serde::de::Error>(&mut self, json: &str) -> Result<(), E> {
+        self.left = self.left.checked_sub(json.len()).ok_or_else(|| E::custom(TOO_LONG))?;
+        Ok(())
+    }
+}
+
+const ALIAS: &str = "an alias stands here, and the document is too long to look for what it stands for";
+
+/// What is said of a document that is no more than a bomb.
+pub(super) const TOO_LONG: &str = "its aliases stand for more text than any cluster has";
+
+impl<'de> DeserializeSeed<'de> for Document<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Document<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    /// A list without a head.
+    fn visit_seq<A: SeqAccess<'de>>(mut self, items: A) -> Result<(), A::Error> {
+        Items(&mut self).visit_seq(items)?;
+        self.give(Part::Rest { json: "{}", has_items: true })
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
+        let (mut json, mut has_items) = (String::from("{"), false);
+        while let Some(key) = map.next_key::<String>()? {
+            if key == "items" {
+                has_items = true;
+                map.next_value_seed(Items(&mut self))?;
+                continue;
+            }
+            if json.len() > 1 {
+                json.push(',');
+            }
+            push(&mut json, &key)?;
+            json.push(':');
+            map.next_value_seed(Json(&mut json))?;
+        }
+        json.push('}');
+        self.count(&json)?;
+        self.give(Part::Rest { json: &json, has_items })
+    }
+}
+
+/// The items of a list.
+struct Items<'a, 'b>(&'a mut Document<'b>);
+
+impl<'de> DeserializeSeed<'de> for Items<'_, '_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Items<'_, '_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of objects")
+    }
+
+    /// `null` has none.
+    fn visit_unit<E>(self) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        let mut json = String::new();
+        while items.next_element_seed(Json(&mut json))?.is_some() {
+            self.0.count(&json)?;
+            self.0.give(Part::Item(&json))?;
+            json.clear();
+        }
+        Ok(())
+    }
+}
+
+/// Writes any value as JSON.
+struct Json<'a>(&'a mut String);
+
+fn push<E: serde::de::Error>(json: &mut String, value: &(impl Serialize + ?Sized)) -> Result<(), E> {
+    json.push_str(&serde_json::to_string(value).map_err(E::custom)?);
+    if json.len() > limits::PIECE { Err(E::custom(TOO_LONG)) } else { Ok(()) }
+}
+
+impl<'de> DeserializeSeed<'de> for Json<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Json<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a value")
+    }
+
+    fn visit_unit<E: serde::de::Error>(self) -> Result<(), E> {
+        push(self.0, &())
+    }
+
+    fn visit_bool<E: serde::de::Error>(self, value: bool) -> Result<(), E> {
+        push(self.0, &value)
+    }
+
+    fn visit_i64<E: serde::de::Error>(self, value: i64) -> Result<(), E> {
+        push(self.0, &value)
+    }
+
+    fn visit_u64<E: serde::de::Error>(self, value: u64) -> Result<(), E> {
+        push(self.0, &value)
+    }
+
+    fn visit_f64<E: serde::de::Error>(self, value: f64) -> Result<(), E> {
+        push(self.0, &value)
+    }
+
+    fn visit_str<E: serde::de::Error>(self, value: &str) -> Result<(), E> {
+        push(self.0, value)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        self.0.push('[');
+        let begin = self.0.len();
+        loop {
+            let before = self.0.len();
+            if before > begin {
+                self.0.push(',');
+            }
+            if items.next_element_seed(Json(self.0))?.is_none() {
+                self.0.truncate(before);
+                break;
+            }
+        }
+        self.0.push(']');
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        self.0.push('{');
+        let begin = self.0.len();
+        while let Some(key) = map.next_key::<String>()? {
+            if self.0.len() > begin {
+                self.0.push(',');
+            }
+            push(self.0, &key)?;
+            self.0.push(':');
+            map.next_value_seed(Json(self.0))?;
+        }
+        self.0.push('}');
+        Ok(())
+    }
+}

@@ -1,0 +1,91 @@
+//! Lines that stand in files instead of objects, or beside them: what shells and programs say, tables, pages.
+
+use super::error::Cause;
+
+/// How much of a line is shown.
+const SHOWN: usize = 80;
+
+/// With which archives and compressed files begin that are not read: zip, xz, zstd, bzip2, and tar by its first file's name
+/// and what stands behind it.
+const PACKED: [&[u8]; 4] = [b"PK\x03\x04", b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd", b"BZh9"];
+
+/// What is said of a line that YAML cannot place.
+pub(super) const TAB: &str = "a tab stands here, and YAML is indented by spaces";
+
+/// What begins what kubectl and the API server say when they fail.
+const FAILURES: [&str; 5] = [
+    "Error from server",
+    "error: ",
+    "The connection to the server ",
+    "Unable to connect to the server",
+    "No resources found",
+];
+
+/// What is wrong with what a file begins with, where it is no text.
+pub(super) fn no_text(begin: &[u8]) -> Option<Cause> {
+    if PACKED.iter().any(|packed| begin.starts_with(packed)) || begin.get(257..262) == Some(b"ustar") {
+        return Some(Cause::Packed);
+    }
+    let nuls = begin.iter().take(SHOWN).filter(|byte| **byte == 0).count();
+    (nuls > 0).then_some(Cause::Nul)
+}
+
+/// What is wrong with a line that should be an entry of an object, without its indentation.
+pub(super) fn problem(line: &[u8]) -> Option<Cause> {
+    // Most are one, and need no closer look.
+    let word = line.split(|byte| !byte.is_ascii_alphanumeric()).next().unwrap_or_default();
+    let is_entry = line.get(word.len()) == Some(&b':') && !word.is_empty();
+    if is_entry && !matches!(word, b"Warning" | b"error") {
+        return None;
+    }
+    if line.starts_with(b"\t") {
+        return Some(Cause::Malformed(TAB.to_owned()));
+    }
+    if line.contains(&0) {
+        return Some(Cause::Nul);
+    }
+    let text = String::from_utf8_lossy(line.get(..4 * SHOWN).unwrap_or(line));
+    let text = text.trim_end();
+    if FAILURES.iter().any(|failure| text.starts_with(failure)) {
+        return Some(Cause::Failure(shown(text)));
+    }
+    if text.starts_with("Warning: ") || is_log(text) {
+        return Some(Cause::StrayLine(shown(text)));
+    }
+    if text.starts_with(['"', '\'', '#', '-', '?', '&', '!', '*', '%', '{', '[']) {
+        return None;
+    }
+    if text.starts_with("<<<<<<<") {
+        return Some(Cause::StrayLine(shown(text)));
+    }
+    if text.starts_with('<') {
+        return Some(Cause::Page);
+    }
+    if is_table(text) {
+        return Some(Cause::Table);
+    }
+    let is_entry = text.contains(": ") || text.ends_with(':');
+    let is_prompt = ["kubectl ", "oc ", "cat "].iter().any(|command| text.contains(command)) || text.starts_with("$ ");
+    (is_prompt || !is_entry).then(|| Cause::StrayLine(shown(text)))
+}
+
+/// The heads of a table, like `NAME   STATUS   ROLES`.
+fn is_table(text: &str) -> bool {
+    let is_head = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase() || b"-()".contains(&byte));
+    let mut words = text.split_whitespace();
+    matches!(words.next(), Some("NAME" | "NAMESPACE" | "LAST")) && words.all(is_head)
+}
+
+/// A line of a log as Kubernetes' programs write them (`klog`), like `W1224 12:00:00.000000    1234 warnings.go:70] …`.
+fn is_log(text: &str) -> bool {
+    let begin: Vec<u8> = text.bytes().take(6).collect();
+    matches!(begin.as_slice(), [b'I' | b'W' | b'E' | b'F', digits @ .., b' '] if digits.len() == 4 && digits.iter().all(u8::is_ascii_digit))
+}
+
+fn shown(text: &str) -> String {
+    let mut shown: String = text.chars().take(SHOWN).collect();
+    if shown.len() < text.len() {
+        shown.push('…');
+    }
+    shown
+}
