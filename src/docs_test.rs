@@ -8,6 +8,7 @@ mod busy;
 mod certs;
 mod cli;
 mod costs;
+mod house;
 mod plan;
 mod probe;
 mod reference;

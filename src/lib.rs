@@ -1,7 +1,7 @@
 //! Belay holds a pod in place until it is safe to leave.
 //!
-//! This package is the program: input and output. What it decides is in `belay-decide`, how it makes certificates
-//! in `webhook-certs`. Calls go one way: `cli` → `webhook`, `controllers` → `cluster` → `decide`.
+//! This package is the program: input and output. What it decides is in `belay-decide`, what it predicts in
+//! `belay-simulate`, how it makes certificates in `webhook-certs`, and how it serves HTTPS in `webhook-server`. Calls go one way: `cli` → `webhook`, `controllers` → `cluster` → `decide`.
 
 pub mod api;
 pub mod cli;

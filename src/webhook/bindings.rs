@@ -107,7 +107,7 @@ struct Target<'a> {
 
 /// Answers one bind.
 pub async fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
-    let patch = stamp(handlers, request).await.and_then(|adds| encode(adds));
+    let patch = stamp(handlers, request).await.and_then(encode);
     Answer { patch, ..Answer::default() }
 }
 
