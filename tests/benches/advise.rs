@@ -31,14 +31,14 @@ const REST: Duration = Duration::from_secs(70);
 const TURNS: usize = 3;
 
 /// Evictions in a turn, and the time between two.
-const EVICTIONS: (u32, Duration) = (1000, Duration::from_millis(20));
+const EVICTIONS: (u32, Duration) = (1000, Duration::from_millis(15));
 
 /// What two measurements of the same mode differ by.
 const NOISE: f64 = 1.1;
 
-/// A plan each second, sixty times as often as by default.
+/// A plan each second, sixty times as often as by default. No standby entry: its wait would hide any difference.
 fn values(mode: &str) -> Value {
-    json!({"consolidation": {"mode": mode, "interval": "1s"}})
+    json!({"consolidation": {"mode": mode, "interval": "1s"}, "admission": {"eviction": {"standby": "Never"}}})
 }
 
 /// Nodes that are half full.
