@@ -265,7 +265,7 @@ impl Outcome {
         self.changes.clone().into_iter().chain(record).collect()
     }
 
-    fn write(&mut self, key: &Key, value: &str) {
+    pub(crate) fn write(&mut self, key: &Key, value: &str) {
         self.changes.insert(key.clone(), Some(value.to_owned()));
         self.record.insert(key.clone(), value.to_owned());
     }

@@ -210,14 +210,23 @@ fn filter(ours: Option<&str>, of_all: Option<&str>) -> anyhow::Result<EnvFilter>
     let words: Vec<String> = text.split(',').map(str::trim).map(spelled).collect();
     // That of every program may name modules of any.
     ensure!(name == "RUST_LOG" || words.iter().all(|word| is_valid_directive(word)), wrong());
-    let of_server: Vec<String> = words.iter().filter_map(|word| for_the_server(word)).collect();
+    let mut of_server: Vec<(usize, String)> = words.iter().filter_map(|word| for_the_server(word)).collect();
+    // Of two for one target the last counts.
+    of_server.sort_by_key(|(length, _)| *length);
+    let of_server: Vec<String> = of_server.into_iter().map(|(_, word)| word).collect();
     EnvFilter::try_new(format!("{QUIET},{}", [of_server, words].concat().join(","))).with_context(wrong)
 }
 
-/// What is asked of Belay or its webhook holds for the server under it too, which is a package of its own.
-fn for_the_server(word: &str) -> Option<String> {
+/// What is asked of Belay or its webhook holds for the server under it too, which is a package of its own. With how
+/// specific the word is.
+fn for_the_server(word: &str) -> Option<(usize, String)> {
     let (target, level) = word.split_once('=').unwrap_or((word, "trace"));
-    matches!(target, "belay" | "belay::webhook" | "belay::webhook::server").then(|| format!("webhook_server={level}"))
+    let below = if matches!(target, "belay" | "belay::webhook") {
+        ""
+    } else {
+        target.strip_prefix("belay::webhook::server")?
+    };
+    Some((target.len(), format!("webhook_server{below}={level}")))
 }
 
 /// The packages that log, by the first word of their names. The chart knows the same.
@@ -305,9 +314,11 @@ mod tests {
 
     #[test]
     fn a_level_for_the_webhook_holds_for_its_server() {
-        for (text, holds) in
-            [("off,belay::webhook=debug", true), ("belay=debug", true), ("belay::cluster=debug", false)]
-        {
+        for (text, holds) in [
+            ("off,belay::webhook=debug", true),
+            ("belay::webhook=debug,belay=warn", true),
+            ("belay::cluster=debug", false),
+        ] {
             assert_eq!(filter(Some(text), None).unwrap().to_string().contains("webhook_server=debug"), holds, "{text}");
         }
     }

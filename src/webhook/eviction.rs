@@ -74,7 +74,7 @@ async fn check_busy_rule(
     asked: &hold::Request<'_>,
     live: Option<&LiveReader>,
 ) -> ByRule {
-    if !handlers.is_synced() {
+    if !handlers.are_governed_pods_synced() {
         return ByRule::NotSynced;
     }
     let (index, health) = (&handlers.index, &handlers.rule_health);

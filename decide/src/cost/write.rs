@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::COST_ANNOTATION;
 use super::cluster::KnownPod;
 use crate::action::{Action, Event, Reference};
-use crate::ownership::{self, Key, MANAGED_ANNOTATION, Record, Removals};
+use crate::ownership::{self, Key, MANAGED_ANNOTATION, Outcome, Record, Removals};
 use crate::view::ObjectRef;
 
 #[cfg(test)]
@@ -65,8 +65,9 @@ fn conflict(known: &KnownPod, key: &Key) -> Event {
 
 /// The annotations by which a pod is bound with this value; `managed` is its record as it stands.
 pub fn bind_annotations(value: i32, managed: Option<&str>) -> BTreeMap<&'static str, String> {
-    let mut record = Record::parse(managed);
-    record.insert(Key::annotation(COST_ANNOTATION), value.to_string());
-    let record = record.render().unwrap_or_default();
-    BTreeMap::from([(COST_ANNOTATION, value.to_string()), (MANAGED_ANNOTATION, record)])
+    let mut outcome = Outcome { record: Record::parse(managed), ..Outcome::default() };
+    outcome.write(&Key::annotation(COST_ANNOTATION), &value.to_string());
+    let mut write = outcome.write_of_pod(&Record::default());
+    let value = |name| Some((name, write.remove(&Key::annotation(name))??));
+    [COST_ANNOTATION, MANAGED_ANNOTATION].into_iter().filter_map(value).collect()
 }

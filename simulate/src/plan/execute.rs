@@ -55,13 +55,14 @@ impl ValidationFailure {
     }
 }
 
-/// The best command for the nodes of these pools alone that can be carried out, and that `is_wanted`.
+/// The best command for the nodes of these pools alone that can be carried out, and that `is_wanted`. `has_time` is told
+/// whether the search is the last one, so that the first can leave it some.
 pub fn choose_command(
     cluster: &Cluster,
     options: &PlanOptions,
     pools: &[String],
     is_wanted: &dyn Fn(&CommandReport) -> bool,
-    has_time: &mut dyn FnMut() -> bool,
+    has_time: &mut dyn FnMut(bool) -> bool,
 ) -> Option<CommandReport> {
     // No pool would mean all of them.
     if pools.is_empty() {
@@ -70,7 +71,7 @@ pub fn choose_command(
     let mut first = |only_deletes: bool| {
         let options =
             PlanOptions { node_pools: pools.to_vec(), avoids_empty_nodes: true, only_deletes, ..options.clone() };
-        let found = plan(cluster, &options, has_time);
+        let found = plan(cluster, &options, &mut || has_time(only_deletes));
         let is_found = found.command.is_some();
         let chosen = found.command.into_iter().chain(found.further).filter(is_wanted).find_map(|mut command| {
             command.nodes.truncate(LARGEST_COMMAND);

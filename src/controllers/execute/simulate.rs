@@ -50,7 +50,8 @@ impl Controller {
             let command = order.iter().find_map(|pools| {
                 // No pool uses up the time of those after it.
                 let (begun, share) = (Instant::now(), deadline / order.len() as u32);
-                choose_command(cluster, &options, pools, &is_wanted, &mut || go_on() && begun.elapsed() < share)
+                let mut is_in_time = |is_last| go_on() && begun.elapsed() < if is_last { share } else { share / 2 };
+                choose_command(cluster, &options, pools, &is_wanted, &mut is_in_time)
             });
             (refused, command)
         };

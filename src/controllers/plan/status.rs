@@ -52,7 +52,11 @@ fn worth(plan: &Plan) -> (Option<f64>, usize) {
 /// Of two plans of one cluster, the new one was cut short and has found no more. Such searches begin with another lane each
 /// time and end by the clock, so that they would differ for ever.
 pub(super) fn is_no_better(old: &Plan, new: &Plan) -> bool {
-    new.next_lane.is_some() && worth(new) <= worth(old)
+    let known = |plan: &Plan| {
+        let savings = commands(plan).filter_map(|command| command.savings_per_hour.as_ref()?.parse::<f64>().ok());
+        (savings.sum::<f64>(), worth(plan).1)
+    };
+    new.next_lane.is_some() && known(new) <= known(old)
 }
 
 impl List {

@@ -76,7 +76,7 @@ fn a_command_is_chosen_among_the_nodes_of_the_pools_that_are_asked_for_and_hande
     let choose = |options: &PlanOptions, pools: &[&str]| {
         let pools: Vec<String> = pools.iter().map(|pool| (*pool).to_owned()).collect();
         let cluster = handed_over(between_pools()).cluster();
-        choose_command(&cluster, options, &pools, &|_| true, &mut || true).map(|command| command.nodes.join(" "))
+        choose_command(&cluster, options, &pools, &|_| true, &mut |_| true).map(|command| command.nodes.join(" "))
     };
     assert_eq!(choose(&executing(), &["a"]).as_deref(), Some("a1 a2"));
     assert_eq!((choose(&executing(), &["b"]), choose(&executing(), &[])), (None, None));
@@ -165,7 +165,7 @@ fn nothing_is_carried_out_where_pod_disruption_budgets_were_not_read() {
 }
 
 fn chosen(scene: &Scene, is_wanted: &dyn Fn(&CommandReport) -> bool) -> Option<CommandReport> {
-    choose_command(&scene.cluster(), &executing(), &["a".to_owned()], is_wanted, &mut || true)
+    choose_command(&scene.cluster(), &executing(), &["a".to_owned()], is_wanted, &mut |_| true)
 }
 
 #[test]

@@ -107,4 +107,7 @@ fn a_search_that_was_cut_short_takes_the_place_of_another_only_where_it_has_foun
     for (new, expected) in [(cut(2), true), (cut(3), true), (cut(4), false), (plan(2), false)] {
         assert_eq!(is_no_better(&cut(3), &new), expected);
     }
+    let (nothing, mut unpriced) = (Plan { command: None, further: Vec::new(), ..cut(3) }, cut(3));
+    unpriced.command.iter_mut().chain(&mut unpriced.further).for_each(|command| command.savings_per_hour = None);
+    assert!(is_no_better(&unpriced, &nothing) && !is_no_better(&nothing, &unpriced));
 }
