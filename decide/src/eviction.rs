@@ -28,7 +28,7 @@ pub enum ByRule {
 
 /// What rule and policy say of a request, were it no dry run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub struct EvictionOutcome {
     /// The answer.
     pub answer: Answer,
     /// A hold that is yet to be recorded.
@@ -43,7 +43,7 @@ pub struct Verdict {
 
 /// Asks the rule and then the policy. `by_policy` is called only where the rule leaves the pod to it, and answers nothing
 /// where handovers are switched off.
-pub fn decide(by_rule: ByRule, by_policy: impl FnOnce() -> Option<hold::Decision>) -> Verdict {
+pub fn decide(by_rule: ByRule, by_policy: impl FnOnce() -> Option<hold::Decision>) -> EvictionOutcome {
     let is_allowed_by_rule = matches!(&by_rule, ByRule::Says(step) if step.is_allowed_by_rule());
     // Why the pod goes where no policy protects it.
     let unprotected = match by_rule {
@@ -56,7 +56,7 @@ pub fn decide(by_rule: ByRule, by_policy: impl FnOnce() -> Option<hold::Decision
             Some(released) => released.clone(),
             None => {
                 let (answer, record) = (decision.answer, decision.record);
-                return Verdict { answer, record, is_of_rule: true, is_allowed_by_rule, is_counted: true };
+                return EvictionOutcome { answer, record, is_of_rule: true, is_allowed_by_rule, is_counted: true };
             }
         },
     };
@@ -66,10 +66,10 @@ pub fn decide(by_rule: ByRule, by_policy: impl FnOnce() -> Option<hold::Decision
         Some(decision) if decision.answer != Answer::Allow(Allowed::NotProtected) => (decision.answer, decision.record),
         _ => (Answer::Allow(unprotected), None),
     };
-    Verdict { answer, record, is_of_rule: false, is_allowed_by_rule, is_counted }
+    EvictionOutcome { answer, record, is_of_rule: false, is_allowed_by_rule, is_counted }
 }
 
-impl Verdict {
+impl EvictionOutcome {
     /// What the evictor is told; `unseen` is the hold of a pod that has got further than the cache. Absent where Belay has
     /// nothing to say, and counts nothing.
     pub fn answer_to(self, request: &Request<'_>, unseen: Option<Held>) -> Option<Answer> {

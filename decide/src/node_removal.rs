@@ -1,6 +1,6 @@
 //! Which nodes are about to go.
 //!
-//! A replacement that serves from a doomed node is no replacement: it would be the next victim. So nodes that
+//! A replacement that serves from a leaving node is no replacement: it would be the next victim. So nodes that
 //! are cordoned or tainted for removal do not count, and where a policy says so a handover begins by such a signal
 //! before anybody asks for an eviction.
 //!

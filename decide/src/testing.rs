@@ -1,7 +1,7 @@
 //! Builders for tests: a surging single-replica Deployment `web`, its ReplicaSets and pods, at a fixed time.
 //!
 //! A [`Scene`] is one moment of a handover that every test may bend: the victim `web-7d9f-x` of revision 1 runs on
-//! the doomed `node-1`, its replacement `web-58c6-y` of revision 2 comes up on `node-2`.
+//! the leaving `node-1`, its replacement `web-58c6-y` of revision 2 comes up on `node-2`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -168,7 +168,7 @@ pub(crate) struct Scene {
 }
 
 impl Scene {
-    /// Nothing was asked for yet: the victim serves alone on the doomed node.
+    /// Nothing was asked for yet: the victim serves alone on the leaving node.
     pub(crate) fn quiet() -> Self {
         Self {
             deployment: deployment("shop", "web"),

@@ -110,7 +110,7 @@ impl Stage {
         let costs = fill::costs(&self.config.deletion_cost);
         let settings = Arc::new(ArcSwap::from_pointee(Settings::of(&self.config, "belay-system")));
         router(Arc::new(Handlers {
-            rule_health: RuleHealth { pods: Vec::new(), asked: vec![Vec::new(); self.index.rules().len()] },
+            rule_health: RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(); self.index.rules().len()] },
             selects: Arc::clone(&self.selects),
             bind_time: Some(BindTime::new(costs, Vec::new(), self.left_out.clone())),
             live: Some(live),

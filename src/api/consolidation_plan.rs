@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::execution::{Execution, Refused};
-use crate::cluster::apply::{Applier, ApplyError, FIELD_MANAGER, bounded};
+use crate::cluster::apply::{Applier, ApplyError, FIELD_MANAGER, with_timeout};
 
 /// The name of the one object.
 pub const NAME: &str = "cluster";
@@ -203,7 +203,7 @@ fn schema() -> Option<JSONSchemaProps> {
 /// The object as it is now; it is created where it is missing.
 pub async fn ensure(client: &Client, applier: &Applier) -> Result<ConsolidationPlan, ApplyError> {
     let api: Api<ConsolidationPlan> = Api::all(client.clone());
-    if let Some(found) = bounded(OBJECT.to_owned(), api.get_opt(NAME)).await? {
+    if let Some(found) = with_timeout(OBJECT.to_owned(), api.get_opt(NAME)).await? {
         return Ok(found);
     }
     let new = ConsolidationPlan {
@@ -214,7 +214,7 @@ pub async fn ensure(client: &Client, applier: &Applier) -> Result<ConsolidationP
     };
     let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
     match applier.write(ConsolidationPlan::KIND, OBJECT.to_owned(), api.create(&params, &new)).await {
-        Err(ApplyError::Conflict { .. }) => bounded(OBJECT.to_owned(), api.get(NAME)).await,
+        Err(ApplyError::Conflict { .. }) => with_timeout(OBJECT.to_owned(), api.get(NAME)).await,
         created => created,
     }
 }

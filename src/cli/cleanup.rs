@@ -31,7 +31,7 @@ use self::stop::Release;
 use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::output::OutputArgs;
-use crate::cluster::apply::{ApplyError, bounded, object_ref, patch_pod};
+use crate::cluster::apply::{ApplyError, object_ref, patch_pod, with_timeout};
 use crate::rate::TokenBucket;
 
 /// Passes over all pods. The second finds what a webhook call in flight stamped meanwhile; a pod that changed under our
@@ -269,7 +269,7 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow
     let mut page = ListParams::default().limit(PAGE);
     let mut pass = Pass::default();
     loop {
-        let pods = match bounded("the list of pods".to_owned(), all.list_metadata(&page)).await {
+        let pods = match with_timeout("the list of pods".to_owned(), all.list_metadata(&page)).await {
             Ok(pods) => pods,
             // The list grew too old while its pods were written: the next pass begins a new one.
             Err(error) if error.is_benign() => return Ok(pass),
@@ -285,7 +285,7 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow
                 continue;
             };
             rate.take().await;
-            match bounded(cleaned.to_string(), patch_pod(client, &object, &changes)).await {
+            match with_timeout(cleaned.to_string(), patch_pod(client, &object, &changes)).await {
                 Ok(_) => pass.objects.push(cleaned),
                 // Met again in the next pass.
                 Err(error) if error.is_benign() || matches!(error, ApplyError::Unreachable { .. }) => {

@@ -239,7 +239,7 @@ pub(super) fn fill_busy(
         health.pods.push(watch_rule(watches, index, &pods, number, &rule.spec.name, select, rules));
         let of_rule = rule.owner_kinds().filter_map(|kind| owners.get(kind));
         let of_rule = of_rule.chain(rule.spec.linked_label.as_ref().and_then(|label| linked.get(label)));
-        health.asked.push(of_rule.cloned().collect());
+        health.inputs.push(of_rule.cloned().collect());
     }
     health
 }

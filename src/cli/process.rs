@@ -178,7 +178,7 @@ pub(super) fn conditions(
     let caches = health.into_iter().map(|health| -> Condition { ("cache", Arc::new(move || health.ready())) });
     let governing = rule_health.pods.iter().cloned();
     let governing = governing.map(|health| -> Condition { ("cache", Arc::new(move || health.ready())) });
-    let asked = rule_health.asked.iter().flatten().chain(costs.iter().flat_map(|filled| &filled.health));
+    let asked = rule_health.inputs.iter().flatten().chain(costs.iter().flat_map(|filled| &filled.health));
     let asked = asked.chain(requests).cloned();
     let asked = asked.map(|health| -> Condition { ("cache", Arc::new(move || health.settled())) });
     std::iter::once::<Condition>(("serving", Arc::new(serving))).chain(caches).chain(governing).chain(asked).collect()
@@ -328,7 +328,7 @@ mod tests {
         let health = || Health::new("objects", Gauge::default());
         let (cache, governing, late, denied) = (health(), health(), health(), health());
         let asked = vec![vec![late.clone()], vec![denied.clone()]];
-        let rule_health = RuleHealth { pods: vec![governing.clone()], asked };
+        let rule_health = RuleHealth { pods: vec![governing.clone()], inputs: asked };
         let terminate = CancellationToken::new();
         let conditions = conditions(&terminate, vec![cache.clone()], &rule_health, None, None);
         let missing = || conditions.iter().filter(|(_, condition)| condition().is_err()).count();

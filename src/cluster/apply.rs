@@ -2,7 +2,7 @@
 //!
 //! Decisions return actions; this performs them, only while leading, at a bounded rate, each with the
 //! preconditions that it carries (UID and resourceVersion), and counts what came of it. A sequence is abandoned
-//! at its first write that fails: the next look at the cluster decides anew, from what is there then.
+//! at its first write that fails: the next reconcile decides anew, from what is there then.
 
 mod call;
 pub mod commands;
@@ -34,7 +34,7 @@ use super::watch::discovery::{Resources, Served};
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 use crate::tasks::Tasks;
-pub use call::{FIELD_MANAGER, belay_patch_params, bounded, object_ref, within};
+pub use call::{FIELD_MANAGER, belay_patch_params, object_ref, with_timeout, within};
 use call::{delete_params_if_unchanged, patch_params_for};
 pub use error::ApplyError;
 use events::{EVENT_QUEUE, QueuedEvent, publish_all};
@@ -96,7 +96,7 @@ impl Applier {
     ) -> Result<T, ApplyError> {
         self.rate.take().await;
         let result = if self.leadership.is_leader() {
-            bounded(object, write).await
+            with_timeout(object, write).await
         } else {
             Err(ApplyError::NotLeading { object })
         };
@@ -197,8 +197,8 @@ impl Applier {
         self.queue(QueuedEvent { event: event.clone(), is_news: true });
     }
 
-    fn queue(&self, told: QueuedEvent) {
-        if self.events.try_send(told).is_err() {
+    fn queue(&self, queued: QueuedEvent) {
+        if self.events.try_send(queued).is_err() {
             self.metrics.write("Event", "QueueFull");
         }
     }

@@ -219,7 +219,7 @@ pub struct RuleHealth {
     /// The pods that each selects, by the rule's number.
     pub pods: Vec<Health>,
     /// What each asks about its pods, by the rule's number: owners, what leads to them, linked pods.
-    pub asked: Vec<Vec<Health>>,
+    pub inputs: Vec<Vec<Health>>,
 }
 
 impl RuleHealth {
@@ -229,8 +229,8 @@ impl RuleHealth {
     }
 
     /// `Err` with one line while what the rule of this number asks is not known.
-    pub fn asked(&self, rule: usize) -> Result<(), String> {
-        self.asked.get(rule).into_iter().flatten().try_for_each(Health::ready)
+    pub fn inputs_ready(&self, rule: usize) -> Result<(), String> {
+        self.inputs.get(rule).into_iter().flatten().try_for_each(Health::ready)
     }
 }
 

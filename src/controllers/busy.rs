@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::queue::{self, RETRY, Reconciler, Written};
 use super::{OwnPod, Shared};
-use crate::cluster::apply::{ApplyError, bounded, object_ref};
+use crate::cluster::apply::{ApplyError, object_ref, with_timeout};
 use crate::cluster::cache::index::{BusyFacts, PodKey};
 use crate::cluster::clock::Clock;
 use crate::cluster::project;
@@ -72,7 +72,7 @@ impl Controller {
         let leadership = Arc::clone(&self.shared.leadership);
         let health: Vec<_> = self.shared.health.iter().chain(&self.rule_health.pods).cloned().collect();
         // What is only late must not be taken for missing; what cannot be seen is passed over, rule by rule.
-        if synced(&health, &stop).await && settled(self.rule_health.asked.iter().flatten(), &stop).await {
+        if synced(&health, &stop).await && settled(self.rule_health.inputs.iter().flatten(), &stop).await {
             queue::run(self, &leadership, &health, stop).await;
         }
     }
@@ -86,7 +86,7 @@ impl Controller {
             if self.written.is_cache_stale(key, versions) {
                 return NextStep::Later(RETRY);
             }
-            if governed.as_ref().is_some_and(|governed| self.rule_health.asked(governed.number).is_err()) {
+            if governed.as_ref().is_some_and(|governed| self.rule_health.inputs_ready(governed.number).is_err()) {
                 return NextStep::Later(BLIND);
             }
             if governed.is_none() && holds.is_empty() {
@@ -160,7 +160,7 @@ impl Controller {
         }
         let pods: Api<Pod> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         let object = format!("Pod {key}");
-        let pod = match bounded(object, pods.get_metadata_opt(&key.name)).await {
+        let pod = match with_timeout(object, pods.get_metadata_opt(&key.name)).await {
             Ok(pod) => pod?,
             Err(error) => return Some(failed(key, &error, now)),
         };

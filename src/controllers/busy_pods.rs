@@ -21,7 +21,7 @@ impl BusyPods {
 
     /// Their namespaces and names, sorted. It evaluates the rules for every governed pod, so it belongs on the planner's thread.
     pub fn now(&self) -> Vec<(String, String)> {
-        let mut pods = self.index.busy_or_starting_pods(|rule| self.health.asked(rule).is_ok(), Clock::wall());
+        let mut pods = self.index.busy_or_starting_pods(|rule| self.health.inputs_ready(rule).is_ok(), Clock::wall());
         pods.sort_unstable();
         pods
     }

@@ -24,7 +24,7 @@ use webhook_certs::cert::Certificate;
 use webhook_certs::plan::WaitReason;
 use webhook_certs::{CaSecret, ConfigKind, Entry, ExternalCa, LiveCaBundle, Step, given, plan};
 
-use crate::cluster::apply::{Applier, ApplyError, FIELD_MANAGER, belay_patch_params, bounded};
+use crate::cluster::apply::{Applier, ApplyError, FIELD_MANAGER, belay_patch_params, with_timeout};
 use crate::cluster::cache::trust::{Trust, mutating_bundles, parse_secret, validating_bundles};
 use crate::cluster::clock::Clock;
 use crate::cluster::lease::Leadership;
@@ -263,7 +263,7 @@ impl Controller {
 
     async fn read_secret(&self, name: &str) -> Result<Option<Secret>, StepError> {
         let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
-        Ok(bounded(self.secret_object(name), secrets.get_opt(name)).await?)
+        Ok(with_timeout(self.secret_object(name), secrets.get_opt(name)).await?)
     }
 
     fn secret_object(&self, name: &str) -> String {
@@ -369,10 +369,10 @@ fn next_step_name(step: &Step) -> &'static str {
 async fn read_configurations(client: &Client, names: &WebhookConfigurations) -> Result<Live, StepError> {
     let object = format!("ValidatingWebhookConfiguration {}", names.validating);
     let configurations: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
-    let validating = bounded(object, configurations.get_opt(&names.validating)).await?;
+    let validating = with_timeout(object, configurations.get_opt(&names.validating)).await?;
     let object = format!("MutatingWebhookConfiguration {}", names.mutating);
     let configurations: Api<MutatingWebhookConfiguration> = Api::all(client.clone());
-    let mutating = bounded(object, configurations.get_opt(&names.mutating)).await?;
+    let mutating = with_timeout(object, configurations.get_opt(&names.mutating)).await?;
     let bundles =
         validating.iter().flat_map(validating_bundles).chain(mutating.iter().flat_map(mutating_bundles)).collect();
     Ok(Live { validating, mutating, bundles })

@@ -82,7 +82,7 @@ struct RankingSchedule {
 }
 
 impl RankingSchedule {
-    /// It is too soon for another look.
+    /// It is too soon for another reconcile.
     fn is_debouncing(&self, now: Instant) -> bool {
         match (self.due, self.last) {
             (Some(due), _) => now < due,
@@ -200,8 +200,8 @@ impl Controller {
             for steered in &steered {
                 self.report_steered(steered);
             }
-            for stance in &stand_downs {
-                self.report_stand_down(stance);
+            for stand_down in &stand_downs {
+                self.report_stand_down(stand_down);
             }
         }
         pods.into_iter().map(|(namespace, name)| PodKey::new(&namespace, &name)).collect()

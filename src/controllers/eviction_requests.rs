@@ -14,7 +14,7 @@ use std::time::Duration;
 use belay_decide::action::Action;
 use belay_decide::busy::eviction as busy_eviction;
 use belay_decide::drain::Moment;
-use belay_decide::eviction::{self, Verdict};
+use belay_decide::eviction::{self, EvictionOutcome};
 use belay_decide::hold;
 use belay_decide::lifecycle::{EvictionAnswer, EvictionView, Input, Plan, has_begun, respond, withdrawn};
 use belay_decide::view::hold::HoldView;
@@ -74,7 +74,7 @@ impl Controller {
     pub async fn run(self, stop: CancellationToken) {
         let (leadership, health) = (Arc::clone(&self.shared.leadership), self.shared.health.clone());
         // What a rule asks may never be seen; what is only late must not be taken for missing.
-        let rules = self.rule_health.pods.iter().chain(self.rule_health.asked.iter().flatten());
+        let rules = self.rule_health.pods.iter().chain(self.rule_health.inputs.iter().flatten());
         if settled(rules.chain([&self.evictions]), &stop).await {
             queue::run(self, &leadership, &health, stop).await;
         }
@@ -157,7 +157,8 @@ impl Controller {
                 hold::decide(&request, rules, facts, None, moment)
             })
         };
-        let Verdict { answer, record, .. } = eviction::decide(by_rule, || settings.hold_enabled.then(by_policy));
+        let EvictionOutcome { answer, record, .. } =
+            eviction::decide(by_rule, || settings.hold_enabled.then(by_policy));
         EvictionAnswer { answer, record }
     }
 

@@ -26,7 +26,7 @@ use self::copies::Copies;
 use self::refusals::Refusals;
 use super::Shared;
 use super::queue::{self, RETRY, Reconciler, Written};
-use crate::cluster::apply::{ApplyError, bounded};
+use crate::cluster::apply::{ApplyError, with_timeout};
 use crate::cluster::cache::index::WorkloadKey;
 use crate::cluster::clock::Clock;
 use crate::cluster::project;
@@ -67,7 +67,7 @@ impl PodsOf {
 /// What was decided about a workload.
 struct Decided {
     plan: Plan,
-    /// Of which pods it takes a close look to decide more.
+    /// Of which pods it takes a live read to decide more.
     pods: Option<PodsOf>,
     /// UID and version of what says how many replicas there are: the Deployment, and its autoscaler.
     numbers: Vec<(String, String)>,
@@ -163,7 +163,7 @@ impl Controller {
     ) -> Result<Vec<LivePod>, ApplyError> {
         let api: Api<PodSubset> = Api::namespaced(self.shared.client.clone(), &key.namespace);
         let selected = ListParams::default().labels(&pods.selector);
-        let found = bounded(format!("the pods of Deployment {key}"), api.list(&selected)).await?;
+        let found = with_timeout(format!("the pods of Deployment {key}"), api.list(&selected)).await?;
         let found = found.items.iter().map(|pod| project::cost::live_pod(pod, &self.left_out, now));
         // Another workload's labels may match as well.
         Ok(found.filter(|pod| pod.pod.set.as_ref().is_some_and(|set| pods.sets.contains(set))).collect())

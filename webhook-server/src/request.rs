@@ -94,7 +94,7 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
     };
     let uri = parts.uri.clone();
     let content_type = parts.headers.get(CONTENT_TYPE).cloned();
-    let stand_in = |reason: UnservedReason| {
+    let fallback_answer = |reason: UnservedReason| {
         shared.telemetry.unserved(reason.name());
         let Some(fallback) = &shared.fallback else { return plain_answer(shared, reason) };
         let unserved = Unserved { reason, uri: &uri, content_type: content_type.as_ref(), body: &body };
@@ -102,15 +102,15 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
             .unwrap_or_else(|_| plain(shared, StatusCode::INTERNAL_SERVER_ERROR, "internal error"))
     };
     if permit.is_err() {
-        return stand_in(UnservedReason::Overloaded);
+        return fallback_answer(UnservedReason::Overloaded);
     }
     let request = Request::from_parts(parts, Body::from(body.clone()));
     let handled = async { shared.router.clone().oneshot(request).await };
     match timeout_at(deadline, AssertUnwindSafe(handled).catch_unwind()).await {
         Ok(Ok(Ok(response))) => response,
         Ok(Ok(Err(never))) => match never {},
-        Ok(Err(_panic)) => stand_in(UnservedReason::Panicked),
-        Err(_elapsed) => stand_in(UnservedReason::TimedOut),
+        Ok(Err(_panic)) => fallback_answer(UnservedReason::Panicked),
+        Err(_elapsed) => fallback_answer(UnservedReason::TimedOut),
     }
 }
 

@@ -17,6 +17,6 @@ mod view;
 pub use action::Action;
 pub use execution::{Execution, Reason, Replacement, Source, Step, Withdrawal};
 pub use node_claim::{NodeClaimRequirements, added_do_not_disrupt, node_claim};
-pub use step::{Input, Next, ValidationRequest, Verdict, begin, next};
+pub use step::{Input, Next, ValidationRequest, ValidationResult, begin, next};
 pub use turns::Turns;
 pub use view::{NodeClaimView, NodeView, ObservedState};

@@ -37,13 +37,13 @@ pub struct Input<'a> {
     /// What the API server said where it refused the last write for good.
     pub refusal: Option<&'a str>,
     /// The answer to the [`ValidationRequest`] that the same input gave.
-    pub verdict: Option<&'a Verdict>,
+    pub verdict: Option<&'a ValidationResult>,
     /// The time.
     pub now: Timestamp,
 }
 
 /// The command holds, with the NodeClaim to create where one was asked for; or why it does not.
-pub type Verdict = Result<Option<Json>, Withdrawal>;
+pub type ValidationResult = Result<Option<Json>, Withdrawal>;
 
 /// Can these nodes go, on the cluster of now?
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub enum Next {
     Idle,
     /// Look again soon.
     Wait,
-    /// Answer this, and decide again with the [`Verdict`].
+    /// Answer this, and decide again with the [`ValidationResult`].
     Validate(ValidationRequest),
     /// Write these, in their order.
     Write(Vec<Action>),

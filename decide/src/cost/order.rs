@@ -115,7 +115,7 @@ pub(super) fn arrange(chosen: &[Candidate]) -> Vec<Candidate> {
     }
     moving.sort_unstable_by_key(Candidate::key);
     // Behind as many as are smaller: among nodes that are only roughly in order this is a place that is not clearly
-    // wrong, so the next look leaves it there. Young ones say nothing about where that is.
+    // wrong, so the next reconcile leaves it there. Young ones say nothing about where that is.
     let mut settled: Vec<Key> = kept.iter().filter(|node| !node.young).map(Candidate::key).collect();
     settled.sort_unstable();
     let mut arranged = Vec::with_capacity(chosen.len());

@@ -3,7 +3,7 @@
 //! A caller that is told what changed need not do this: when pods of a node change, its [`Occupancy`] is made anew, and
 //! when that or the node itself differs, [`rank`] runs; then the ReplicaSets with pods on
 //! [changed nodes](Ranking::changed_since), and those whose own pods changed, are asked for their [`desired`] values.
-//! Time alone changes a decision only where something younger than `settle` has settled, so one look after that is
+//! Time alone changes a decision only where something younger than `settle` has settled, so one reconcile after that is
 //! enough.
 
 use std::collections::HashMap;

@@ -1,4 +1,4 @@
-//! Pods as a close look at the API shows them.
+//! Pods as a live read shows them.
 //!
 //! The cache keeps little of each pod, and what it keeps may be old. Which pod a scale-down takes depends on more, and
 //! taking the wrong one would undo a handover; so before one, the pods of the one workload are read from the API.

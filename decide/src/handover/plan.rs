@@ -19,7 +19,7 @@ pub struct Input<'a> {
     pub protection: Option<&'a Protection>,
     /// Its holds, each with its victim where a pod of that UID still exists.
     pub holds: Vec<(&'a HoldView, Option<&'a PodView>)>,
-    /// Its pods as a close look at the API shows them, where the plan before this one asked for that.
+    /// Its pods as a live read shows them, where the plan before this one asked for that.
     pub live: Option<&'a [LivePod]>,
     /// Why the API server refused the last try to restart the workload or to raise its replicas; absent where it did not.
     pub refused: Option<&'a str>,

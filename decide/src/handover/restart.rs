@@ -196,7 +196,7 @@ fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &st
     let why = hold.status.ending_message(why);
     let rolls_back = input.protection.is_some_and(|protection| protection.settings.on_failure == OnFailure::RollBack);
     // The hold is written first, for its version's sake: one that is over by now must not take the template back. The
-    // release comes with the next look, which sees the record or the refusal.
+    // release comes with the next reconcile, which sees the record or the refusal.
     let status = HoldStatus {
         phase: Phase::Active,
         reason: "RollingBack".to_owned(),

@@ -17,7 +17,7 @@ pub use report::{Because, FitReport, FreshNode, FreshNodes, PodFit};
 use crate::cluster::fit_targets::FitTarget;
 use crate::cluster::{Cluster, Purpose};
 use crate::objects::{DaemonSet, Pod};
-use crate::simulation::{Alike, Placement, PoolRefusal, Scheduler};
+use crate::simulation::{Placement, PlacementKey, PoolRefusal, Scheduler};
 use crate::{Builder, Options};
 
 /// Which pods are asked about; where none is, all that are pending.
@@ -109,7 +109,7 @@ struct Run<'a> {
     scheduler: Scheduler<'a>,
     /// The last answer for pods of each kind that no node took. Nodes only fill up, so that none takes the next such pod, unless
     /// it waits for others.
-    known: HashMap<Alike, PodResult>,
+    known: HashMap<PlacementKey, PodResult>,
 }
 
 impl Run<'_> {

@@ -28,7 +28,7 @@ pub(crate) enum Refusal {
     /// All pods have a place, but on a new node that is not worth it.
     Price(NoReplacement),
     /// It would save too little for the pods that it disturbs.
-    Unrest,
+    NotWorthDisruption,
     /// Karpenter takes no node away while it could launch none (`provisioner.go`, `ErrNodePoolsNotFound`).
     NoPoolIsReady,
 }
@@ -56,7 +56,7 @@ impl Command {
         let savings =
             context.price(set).map(|cost| cost - replacement.as_ref().map_or(0.0, |replacement| replacement.price));
         if savings.is_some_and(|savings| !balanced::approves(context, set, savings)) {
-            return Err(Refusal::Unrest);
+            return Err(Refusal::NotWorthDisruption);
         }
         Ok(Self { lane: String::new(), set: set.to_vec(), fit, replacement, savings })
     }

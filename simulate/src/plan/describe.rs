@@ -238,7 +238,7 @@ pub(super) fn obstacle(
             let words = "fewer than 15 cheaper types of spot nodes would do, so that it would soon be replaced again";
             (None, Reason::NotCheaper, needs_new_node(words))
         }
-        Refusal::Unrest => {
+        Refusal::NotWorthDisruption => {
             let words = "it saves too little for the pods that it disturbs (consolidationPolicy: Balanced)";
             (None, Reason::Policy, words.to_owned())
         }

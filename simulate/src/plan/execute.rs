@@ -199,7 +199,9 @@ fn refused(context: &PlanContext<'_>, simulator: &mut Simulator<'_>, set: &[usiz
     let reason = match refusal {
         _ if obstacle.reason == Reason::PoolLimits => ValidationFailure::PoolLimits,
         Refusal::Pod(_) => ValidationFailure::NoPlace,
-        Refusal::Price(_) | Refusal::Unrest | Refusal::NoPoolIsReady => ValidationFailure::ReplacementChanged,
+        Refusal::Price(_) | Refusal::NotWorthDisruption | Refusal::NoPoolIsReady => {
+            ValidationFailure::ReplacementChanged
+        }
     };
     reason.because(match obstacle.pod {
         Some(pod) => format!("the pod {pod} has no place: {}", obstacle.message),

@@ -104,7 +104,7 @@ impl Lane {
             Err(refusal) => {
                 let answer = match refusal {
                     Refusal::Pod(failure) => SetResult::Stuck(context.cluster.pods[failure.pod as usize].node),
-                    Refusal::Price(_) | Refusal::Unrest | Refusal::NoPoolIsReady => SetResult::NotWorthIt,
+                    Refusal::Price(_) | Refusal::NotWorthDisruption | Refusal::NoPoolIsReady => SetResult::NotWorthIt,
                 };
                 self.search.record(context, &set, answer);
                 self.refuse(set, refusal);

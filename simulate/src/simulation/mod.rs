@@ -23,7 +23,7 @@ use claims::Claims;
 pub(crate) use claims::Grant;
 use free::Free;
 use level::Level;
-pub(crate) use pending::{Alike, Placement, Scheduler};
+pub(crate) use pending::{Placement, PlacementKey, Scheduler};
 pub(crate) use pending_reasons::PoolRefusal;
 
 use crate::Reason;

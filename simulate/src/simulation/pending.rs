@@ -26,10 +26,10 @@ pub(crate) enum Placement {
 }
 
 /// What tells apart pods that are refused by different nodes: their shape, their volumes, their claims.
-pub(crate) type Alike = (u32, Option<u32>, Option<u32>);
+pub(crate) type PlacementKey = (u32, Option<u32>, Option<u32>);
 
 impl Pod {
-    pub(crate) fn alike(&self) -> Alike {
+    pub(crate) fn alike(&self) -> PlacementKey {
         (self.shape, self.volumes, self.devices)
     }
 }

@@ -14,7 +14,7 @@ use super::{PAGE, PASSES, unreadable};
 use crate::api::ConsolidationPlan;
 use crate::api::consolidation_plan::{NAME, OBJECT};
 use crate::cluster::apply::commands::{in_order, perform, target};
-use crate::cluster::apply::{ApplyError, bounded};
+use crate::cluster::apply::{ApplyError, with_timeout};
 use crate::cluster::clock::Clock;
 use crate::cluster::live::commands::{
     check_replacement_pods, claim_view, node_claims, node_view, nodes, read, recorded,
@@ -41,7 +41,7 @@ pub(super) async fn undo(client: &Client, rate: &TokenBucket, done: &mut Vec<Cle
         let written = in_order(&actions, |action| async move {
             rate.take().await;
             let (kind, name) = target(action);
-            if bounded(format!("{kind} {name}"), perform(client, action)).await? {
+            if with_timeout(format!("{kind} {name}"), perform(client, action)).await? {
                 done.lock().extend(cleaned(action));
             }
             Ok(())
@@ -67,7 +67,7 @@ async fn read_state(client: &Client) -> anyhow::Result<Option<ObservedState>> {
     let seen = async {
         let claims = all(&node_claims(client), "NodeClaims", |claim| Ok(claim_view(&read(claim)?))).await?;
         let nodes = all(&nodes(client), "nodes", |node| Ok(node_view(&read(node)?))).await?;
-        let plan = bounded(OBJECT.to_owned(), Api::<ConsolidationPlan>::all(client.clone()).get_opt(NAME)).await?;
+        let plan = with_timeout(OBJECT.to_owned(), Api::<ConsolidationPlan>::all(client.clone()).get_opt(NAME)).await?;
         let mut seen = ObservedState { nodes, claims, ..recorded(plan.as_ref()) };
         check_replacement_pods(client, &mut seen).await.map(|()| seen)
     };
@@ -95,7 +95,7 @@ async fn all<V>(
             let list = api.list(&page).await?;
             Ok((list.items.iter().map(&view).collect::<kube::Result<Vec<V>>>()?, list.metadata.continue_))
         };
-        let (more, token) = bounded(format!("the list of {what}"), list).await?;
+        let (more, token) = with_timeout(format!("the list of {what}"), list).await?;
         views.extend(more);
         match token.filter(|token| !token.is_empty()) {
             Some(token) => page = page.continue_token(&token),

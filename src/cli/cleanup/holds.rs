@@ -7,14 +7,14 @@ use kube::{Api, Client};
 use super::report::Cleaned;
 use super::{Pass, unreadable};
 use crate::cli::fill;
-use crate::cluster::apply::{ApplyError, bounded, holds};
+use crate::cluster::apply::{ApplyError, holds, with_timeout};
 use crate::rate::TokenBucket;
 
 /// Looks at every hold once; without a rate it only notes what it finds.
 pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow::Result<Pass> {
     let all = Api::all(client.clone());
     let mut pass = Pass { is_whole: true, ..Pass::default() };
-    let listed = match bounded("the list of EvictionHolds".to_owned(), all.list(&ListParams::default())).await {
+    let listed = match with_timeout("the list of EvictionHolds".to_owned(), all.list(&ListParams::default())).await {
         Ok(listed) => listed.items,
         // Without the CRD there are none.
         Err(ApplyError::Gone { .. }) => Vec::new(),
@@ -31,7 +31,7 @@ pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow:
         pass.found += 1;
         if let Some(rate) = rate {
             rate.take().await;
-            if let Err(error) = bounded(cleaned.to_string(), holds::delete(client, &hold)).await {
+            if let Err(error) = with_timeout(cleaned.to_string(), holds::delete(client, &hold)).await {
                 tracing::warn!(%error, "an EvictionHold stays");
                 continue;
             }

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::unreadable;
-use crate::cluster::apply::{ApplyError, belay_patch_params, bounded};
+use crate::cluster::apply::{ApplyError, belay_patch_params, with_timeout};
 
 /// How long the controller may take to stop, or to roll out: its own termination takes 30 s at most, a rollout pulls an
 /// image.
@@ -51,7 +51,7 @@ impl Release<'_> {
     }
 
     async fn deployment(&self) -> anyhow::Result<Option<Deployment>> {
-        bounded(self.object(), self.deployments().get_opt(self.controller)).await.map_err(unreadable)
+        with_timeout(self.object(), self.deployments().get_opt(self.controller)).await.map_err(unreadable)
     }
 
     /// Whoever installed it runs the hook of an uninstallation at no other time; absent where nothing of it is there.
@@ -68,7 +68,7 @@ impl Release<'_> {
 
     async fn configuration(&self) -> anyhow::Result<Option<MutatingWebhookConfiguration>> {
         let (api, object) = (Api::all(self.client.clone()), format!("MutatingWebhookConfiguration {}", self.mutating));
-        bounded(object, api.get_opt(self.mutating)).await.map_err(unreadable)
+        with_timeout(object, api.get_opt(self.mutating)).await.map_err(unreadable)
     }
 
     /// Stops holds, then hints on new pods, then the controller: a webhook without it would hold drains for nothing. All
@@ -114,7 +114,9 @@ impl Release<'_> {
         self.delete::<MutatingWebhookConfiguration>(self.mutating, dry_run).await?;
         let (zero, params) =
             (Patch::Merge(json!({ "spec": { "replicas": 0 } })), PatchParams { dry_run, ..belay_patch_params() });
-        unless_gone(bounded(self.object(), self.deployments().patch_scale(self.controller, &params, &zero)).await)?;
+        unless_gone(
+            with_timeout(self.object(), self.deployments().patch_scale(self.controller, &params, &zero)).await,
+        )?;
         Ok(is_still_asked)
     }
 
@@ -123,7 +125,7 @@ impl Release<'_> {
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug,
     {
         let (api, params) = (Api::<K>::all(self.client.clone()), DeleteParams { dry_run, ..DeleteParams::default() });
-        unless_gone(bounded(format!("{} {name}", K::kind(&())), api.delete(name, &params)).await)
+        unless_gone(with_timeout(format!("{} {name}", K::kind(&())), api.delete(name, &params)).await)
     }
 
     /// The old configuration's controller may put back what is taken away; it must be gone.
@@ -150,7 +152,8 @@ impl Release<'_> {
 
     async fn no_pods(&self, which: &ListParams, counts: impl Fn(&ObjectMeta) -> bool) -> anyhow::Result<()> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), self.namespace);
-        let left = bounded("the controller's pods".to_owned(), pods.list_metadata(which)).await.map_err(unreadable)?;
+        let left =
+            with_timeout("the controller's pods".to_owned(), pods.list_metadata(which)).await.map_err(unreadable)?;
         let names: Vec<_> = left.items.iter().filter(|pod| counts(&pod.metadata)).map(ResourceExt::name_any).collect();
         ensure!(names.is_empty(), "{} are still there", names.join(", "));
         Ok(())

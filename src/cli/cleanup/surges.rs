@@ -12,7 +12,7 @@ use kube::{Api, Client, ResourceExt as _};
 use super::report::Cleaned;
 use super::{PAGE, Pass, unreadable};
 use crate::cli::connect::with_advice;
-use crate::cluster::apply::{ApplyError, bounded, governor_kind, object_ref, scaled_object, write_surge};
+use crate::cluster::apply::{ApplyError, governor_kind, object_ref, scaled_object, with_timeout, write_surge};
 use crate::cluster::clock::Clock;
 use crate::cluster::project;
 use crate::cluster::project::autoscaler::is_of_scaled_object;
@@ -49,7 +49,8 @@ async fn of_kind(
     let mut page = ListParams::default().limit(PAGE);
     let mut pass = Pass::default();
     loop {
-        let listed = match bounded(format!("the list of {}s", scaler_kind.kind()), all.list_metadata(&page)).await {
+        let listed = match with_timeout(format!("the list of {}s", scaler_kind.kind()), all.list_metadata(&page)).await
+        {
             Ok(listed) => listed,
             // The list grew too old: the next pass begins a new one.
             Err(error) if error.is_benign() => return Ok(pass),
@@ -99,7 +100,7 @@ async fn undo_surge(
     name: &str,
     what: String,
 ) -> Result<(), ApplyError> {
-    let object = bounded(what.clone(), api.get(name)).await?;
+    let object = with_timeout(what.clone(), api.get(name)).await?;
     if !has_surge(scaler_kind, &object.metadata) {
         return Ok(());
     }
@@ -113,7 +114,7 @@ async fn undo_surge(
         of_autoscaler.or(own)
     };
     let number = restored_replicas(number, record.as_ref());
-    bounded(what, write_surge(api, scaler_kind, &object_ref(&object.metadata), number, None)).await.map(drop)
+    with_timeout(what, write_surge(api, scaler_kind, &object_ref(&object.metadata), number, None)).await.map(drop)
 }
 
 /// The number that is to stand there, where this one stands now: that from before the surge, where nobody has changed it

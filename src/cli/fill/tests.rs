@@ -81,8 +81,8 @@ async fn what_each_rule_reads_is_watched_and_what_one_may_not_see_is_its_own_tro
     let health = fill_busy(&watches, &index, &resources, &selects, &rules);
     let known = async {
         while !health.are_governed_pods_synced()
-            || health.asked(0).is_err()
-            || health.asked[1].iter().any(|one| one.settled().is_err())
+            || health.inputs_ready(0).is_err()
+            || health.inputs[1].iter().any(|one| one.settled().is_err())
         {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -104,13 +104,13 @@ async fn what_each_rule_reads_is_watched_and_what_one_may_not_see_is_its_own_tro
     assert_eq!(governed("other"), None, "its rule is not for that namespace");
     assert_eq!(governed("shut"), None, "an excluded one");
 
-    assert_eq!((health.pods.len(), health.asked.iter().map(Vec::len).collect::<Vec<_>>()), (3, vec![2, 2, 0]));
-    let trouble = health.asked(1).unwrap_err();
+    assert_eq!((health.pods.len(), health.inputs.iter().map(Vec::len).collect::<Vec<_>>()), (3, vec![2, 2, 0]));
+    let trouble = health.inputs_ready(1).unwrap_err();
     assert!(trouble.contains("Pool.ci.example") && trouble.contains("pools is forbidden"), "{trouble}");
-    assert_eq!(health.asked(2), Ok(()), "it asks nobody");
+    assert_eq!(health.inputs_ready(2), Ok(()), "it asks nobody");
     let served = |group: &str, kind: &str| resources.of(&GroupKind::new(group, kind)).is_some();
     assert!(served("ci.example", "Runner") && served("ci.example", "Pool"));
-    assert!(!served("gone.example", "Set") && health.asked[1].iter().any(Health::is_synced), "which is no fault");
+    assert!(!served("gone.example", "Set") && health.inputs[1].iter().any(Health::is_synced), "which is no fault");
 
     let asked = api.asked();
     assert!(asked.iter().all(|asked| asked.what.starts_with("GET ")), "nothing is written");

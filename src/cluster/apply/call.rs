@@ -32,7 +32,7 @@ pub(super) fn delete_params_if_unchanged(object: &ObjectRef) -> DeleteParams {
 }
 
 /// Awaits a call, for as long as a write may take.
-pub async fn bounded<T>(object: String, call: impl Future<Output = kube::Result<T>>) -> Result<T, ApplyError> {
+pub async fn with_timeout<T>(object: String, call: impl Future<Output = kube::Result<T>>) -> Result<T, ApplyError> {
     within(WRITE_TIMEOUT, object, call).await
 }
 

@@ -11,7 +11,7 @@ pub enum ApplyError {
         /// What was to be written.
         object: String,
     },
-    /// Somebody wrote in between; the next look decides anew.
+    /// Somebody wrote in between; the next reconcile decides anew.
     #[error("{object} changed in the meantime, looking again")]
     Conflict {
         /// What was to be written.

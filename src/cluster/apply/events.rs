@@ -8,7 +8,7 @@ use kube::Client;
 use kube::runtime::events::{Event as KubeEvent, EventType, Recorder, Reporter};
 use tokio::sync::mpsc;
 
-use super::{ApplyError, bounded};
+use super::{ApplyError, with_timeout};
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 
@@ -40,7 +40,7 @@ pub(super) async fn publish_all(
         rate.take().await;
         let about = &event.regarding;
         let object = format!("Event {} on {} {}/{}", event.reason, about.kind, event.namespace, about.name);
-        let result = bounded(object, publish(recorder, &event)).await;
+        let result = with_timeout(object, publish(recorder, &event)).await;
         metrics.write("Event", result.as_ref().err().map_or("Ok", ApplyError::label));
         if let Err(error) = result {
             tracing::warn!(%error, "Event not written");

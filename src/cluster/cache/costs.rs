@@ -51,7 +51,7 @@ impl Costs {
     }
 
     /// Has it look, as [`Cluster::reconcile`] does, but gives way after each step: a bind is answered from the same cache, and
-    /// the scheduler waits for it. Also says how long the look took, without the time in which others had their turn.
+    /// the scheduler waits for it. Also says how long the reconcile took, without the time in which others had their turn.
     pub fn reconcile(&self, now: Timestamp) -> (ReconcileOutcome, Duration) {
         let (mut progress, mut took) = (ReconcileProgress::default(), Duration::ZERO);
         let mut cluster = self.cluster.write();

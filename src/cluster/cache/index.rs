@@ -7,10 +7,10 @@
 mod autoscalers;
 mod busy;
 mod dirty;
+mod eviction_requests;
 mod namespaces;
 mod nodes;
 mod obstacles;
-mod requests;
 mod sinks;
 #[cfg(test)]
 mod tests;
@@ -32,10 +32,10 @@ use parking_lot::RwLock;
 pub use self::autoscalers::AutoscalerSink;
 pub use self::busy::{BusyFacts, BusyPodSink, Governed, Linked, LinkedSink, OwnerSink, hold_of};
 pub use self::dirty::{Dirty, PodKey, WorkloadKey};
+pub use self::eviction_requests::Requested;
 pub use self::namespaces::{IGNORED, IgnoredNamespace, is_ignored};
 pub use self::nodes::SeenNode;
 pub use self::obstacles::{Claim, StatefulSet};
-pub use self::requests::Requested;
 pub use self::sinks::IndexSink;
 pub use self::workloads::{PolicyState, Selected, Target, workload_named_in};
 
@@ -87,7 +87,7 @@ struct State {
     /// Nodes that say something by cordon, taints or conditions.
     nodes: nodes::Nodes,
     /// Those that are about to go, or may be.
-    doomed: HashMap<Arc<str>, NodeRemoval>,
+    node_removals: HashMap<Arc<str>, NodeRemoval>,
     /// The PersistentVolumeClaims that only one node can mount.
     exclusive_claims: Named<()>,
     /// The StatefulSets that are opted in.
@@ -101,7 +101,7 @@ struct State {
     /// What busy rules read.
     busy: busy::Busy,
     /// What is asked by EvictionRequests.
-    requests: requests::Requests,
+    requests: eviction_requests::Requests,
 }
 
 /// The cache. Cheap to clone.
@@ -150,7 +150,7 @@ impl Index {
             autoscalers,
             surged,
             nodes,
-            doomed,
+            node_removals,
             exclusive_claims,
             stateful_sets,
             ignored,
@@ -171,7 +171,7 @@ impl Index {
             && autoscalers.is_empty()
             && surged.is_empty()
             && nodes.is_empty()
-            && doomed.is_empty()
+            && node_removals.is_empty()
             && exclusive_claims.is_empty()
             && stateful_sets.is_empty()
             && ignored.is_empty()

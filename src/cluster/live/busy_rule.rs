@@ -45,7 +45,7 @@ impl BusyRuleCheck<'_> {
         let (step, pod, number) = self.index.busy(&key, |BusyFacts { governed, holds, .. }| {
             let Governed { number, rule, seen, .. } = governed?;
             let pod = seen.pod.clone();
-            let asked_known = self.health.asked(number);
+            let asked_known = self.health.inputs_ready(number);
             let read = asked_known.as_ref().err().map_or(Read::Cached, |problem| Read::Failed(problem));
             let facts = facts(rule, seen, &holds, read);
             Some((decide(&facts), pod, number))

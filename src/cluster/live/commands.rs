@@ -13,7 +13,7 @@ use kube::{Api, Client};
 use serde::de::DeserializeOwned;
 
 use crate::api::ConsolidationPlan;
-use crate::cluster::apply::{ApplyError, bounded, object_ref};
+use crate::cluster::apply::{ApplyError, object_ref, with_timeout};
 
 /// Karpenter's NodeClaims.
 pub fn node_claims(client: &Client) -> Api<DynamicObject> {
@@ -73,26 +73,26 @@ pub fn claim_view(claim: &objects::NodeClaim) -> NodeClaimView {
 /// A NodeClaim as it is now, with the name of its node.
 pub async fn live_claim(client: &Client, name: &str) -> Result<Option<(NodeClaimView, String)>, ApplyError> {
     let get = async { node_claims(client).get_opt(name).await?.as_ref().map(read::<objects::NodeClaim>).transpose() };
-    Ok(bounded(format!("NodeClaim {name}"), get).await?.map(|claim| (claim_view(&claim), claim.status.node_name)))
+    Ok(with_timeout(format!("NodeClaim {name}"), get).await?.map(|claim| (claim_view(&claim), claim.status.node_name)))
 }
 
 /// A Node as it is now.
 pub async fn live_node(client: &Client, name: &str) -> Result<Option<NodeView>, ApplyError> {
     let get = async { nodes(client).get_opt(name).await?.as_ref().map(read).transpose() };
-    Ok(bounded(format!("Node {name}"), get).await?.as_ref().map(node_view))
+    Ok(with_timeout(format!("Node {name}"), get).await?.as_ref().map(node_view))
 }
 
 /// A NodePool as it is now.
 pub async fn live_pool(client: &Client, name: &str) -> Result<Option<objects::NodePool>, ApplyError> {
     let get = async { node_pools(client).get_opt(name).await?.as_ref().map(read).transpose() };
-    bounded(format!("NodePool {name}"), get).await
+    with_timeout(format!("NodePool {name}"), get).await
 }
 
 /// The pods that a drain of a node would evict now.
 pub async fn live_pods(client: &Client, node: &str) -> Result<Vec<ObjectMeta>, ApplyError> {
     let on_node = format!("spec.nodeName={node},status.phase!=Succeeded,status.phase!=Failed");
     let (pods, on_node) = (Api::<Pod>::all(client.clone()), ListParams::default().fields(&on_node));
-    let pods = bounded(format!("the pods of {node}"), pods.list_metadata(&on_node)).await?;
+    let pods = with_timeout(format!("the pods of {node}"), pods.list_metadata(&on_node)).await?;
     let is_evicted = |meta: &ObjectMeta| {
         let mut owners = meta.owner_references.iter().flatten();
         meta.deletion_timestamp.is_none() && !owners.any(|owner| matches!(&*owner.kind, "DaemonSet" | "Node"))

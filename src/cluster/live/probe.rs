@@ -23,7 +23,7 @@ use kube::client::Body;
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 
-use crate::cluster::apply::{ApplyError, bounded};
+use crate::cluster::apply::{ApplyError, with_timeout};
 use crate::cluster::client;
 
 /// How long the API server may take. It gives a whole admission 30 s at most, as many as a webhook may have
@@ -60,7 +60,7 @@ impl Prober {
     pub async fn probe(&self) -> Found {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(self.client.clone());
         let object = format!("ValidatingWebhookConfiguration {}", self.configuration);
-        let (entries, unread) = match bounded(object, configurations.get_opt(&self.configuration)).await {
+        let (entries, unread) = match with_timeout(object, configurations.get_opt(&self.configuration)).await {
             Ok(Some(configuration)) => (Some(entries(&configuration)), None),
             Ok(None) => return Verdict::NotReached(NotReachedReason::NoConfiguration).into(),
             Err(ApplyError::Forbidden { message, .. }) => (None, Some(message)),

@@ -118,7 +118,7 @@ pub fn pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> KnownPod {
     }
 }
 
-/// Projects a Pod that was read from the API just now, for a close look.
+/// Projects a Pod that was read from the API just now, for a live read.
 pub fn live_pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> LivePod {
     let KnownPod { pod, resource_version, present, managed, .. } = self::pod(pod, left_out, now);
     LivePod { pod, value: present, record: Record::parse(managed.as_deref()), resource_version }

@@ -280,7 +280,7 @@ async fn a_hint_that_somebody_changed_is_theirs_and_counted_once_that_is_written
 #[tokio::test]
 async fn what_a_rule_cannot_see_is_not_acted_on_and_other_rules_go_on() {
     let blind = Health::new("Runner.ci.example", Gauge::default());
-    let health = RuleHealth { pods: Vec::new(), asked: vec![Vec::new(), vec![blind.clone()]] };
+    let health = RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(), vec![blind.clone()]] };
     let stage = stage_with(pod("runner", &idle()), "", health).await;
     stage.see();
     assert_eq!(stage.reconcile().await, (nothing(), Some(30)), "that its owner is missing is not known");
@@ -289,7 +289,7 @@ async fn what_a_rule_cannot_see_is_not_acted_on_and_other_rules_go_on() {
     assert_eq!(stage.reconcile().await.0, [PATCH]);
 
     let blind = Health::new("Runner.ci.example", Gauge::default());
-    let health = RuleHealth { pods: Vec::new(), asked: vec![Vec::new(), vec![blind]] };
+    let health = RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(), vec![blind]] };
     let plain = stage_with(pod("plain", &json!({})), "", health).await;
     plain.see();
     assert_eq!(plain.reconcile().await.0, [PATCH]);

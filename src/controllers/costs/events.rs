@@ -54,8 +54,8 @@ impl Controller {
         });
     }
 
-    pub(super) fn report_stand_down(&self, stance: &StandDown) {
-        let object = self.costs.read(|cluster| match &stance.scope {
+    pub(super) fn report_stand_down(&self, stand_down: &StandDown) {
+        let object = self.costs.read(|cluster| match &stand_down.scope {
             Scope::Node(node) => Some((String::new(), Reference::node(node))),
             Scope::Set(uid) => {
                 let set = cluster.set(uid)?;
@@ -64,7 +64,7 @@ impl Controller {
         });
         let Some((namespace, regarding)) = object else { return };
         let name = format!("{} {}", regarding.kind, regarding.name);
-        let (reason, note) = match stance.until {
+        let (reason, note) = match stand_down.until {
             Some(until) => {
                 tracing::warn!(object = %name, %until, "another controller writes deletion costs here; standing down");
                 let note = format!(
@@ -78,7 +78,7 @@ impl Controller {
                 ("DeletionCostResumed", "No other controller rewrites deletion costs here any more".to_owned())
             }
         };
-        let warning = stance.until.is_some();
+        let warning = stand_down.until.is_some();
         let event = Event { namespace, regarding, related: None, warning, reason, action: "Yield", note };
         self.shared.applier.publish_distinct_event(&event);
     }

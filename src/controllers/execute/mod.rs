@@ -27,7 +27,7 @@ use crate::cluster::clock::Clock;
 use crate::config::{Consolidation, ConsolidationMode};
 
 /// How often a command that is under way is looked at. A look is a few reads of single objects.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After a write: enough for its echo to come by the watch.
 const ECHO: Duration = Duration::from_millis(250);
@@ -105,7 +105,7 @@ impl Controller {
 
     async fn reconcile(&mut self) -> Requeue {
         if !self.shared.leadership.is_leader() || !self.planner.is_synced() {
-            return Requeue::After(LOOK);
+            return Requeue::After(POLL_INTERVAL);
         }
         self.act().await.unwrap_or_else(|error| {
             if error.is_benign() {
@@ -126,7 +126,7 @@ impl Controller {
         let seen = observe::observe(&self.shared.client, &self.planner, &plan).await?;
         // A cache that was lost meanwhile has shown nothing, which is not the same as that all is gone.
         if !self.planner.is_synced() {
-            return Ok(Requeue::After(LOOK));
+            return Ok(Requeue::After(POLL_INTERVAL));
         }
         let refusal = self.refusal.as_deref();
         let input = Input { seen: &seen, executes: self.executes, refusal, verdict: None, now: Clock::wall() };
@@ -137,7 +137,7 @@ impl Controller {
         }
         match next {
             Next::Idle => self.begin().await,
-            Next::Wait | Next::Validate(_) => Ok(Requeue::After(LOOK)),
+            Next::Wait | Next::Validate(_) => Ok(Requeue::After(POLL_INTERVAL)),
             Next::Write(actions) => self.write(&seen, &actions).await,
         }
     }
@@ -161,7 +161,7 @@ impl Controller {
         let (Some(object), None, Some(sources)) =
             (&seen.plan, &seen.execution, observe::sources(&self.planner, &command.nodes).await)
         else {
-            return Ok(Requeue::After(LOOK));
+            return Ok(Requeue::After(POLL_INTERVAL));
         };
         let replacement = command.replacement.as_ref().map(|replacement| &*replacement.node_pool);
         let actions = consolidation::begin(object, sources, command.node_pools.clone(), replacement, Clock::wall());
@@ -227,7 +227,7 @@ impl Controller {
             self.turns.ended(ended, &unplanned, Clock::wall());
             self.planner.request_replan();
         }
-        Ok(Requeue::After(if has_changed.load(Ordering::Relaxed) { ECHO } else { LOOK }))
+        Ok(Requeue::After(if has_changed.load(Ordering::Relaxed) { ECHO } else { POLL_INTERVAL }))
     }
 }
 

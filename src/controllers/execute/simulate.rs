@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use belay_decide::consolidation::{
-    NodeClaimRequirements, Reason, Replacement, ValidationRequest, Verdict, Withdrawal, node_claim,
+    NodeClaimRequirements, Reason, Replacement, ValidationRequest, ValidationResult, Withdrawal, node_claim,
 };
 use belay_simulate::Cluster;
 use belay_simulate::objects::{Kind, Object};
@@ -19,7 +19,7 @@ use super::Controller;
 use super::basis::Basis;
 use super::observe::node_of;
 use crate::api::execution::Refused;
-use crate::cluster::apply::{ApplyError, bounded};
+use crate::cluster::apply::{ApplyError, with_timeout};
 use crate::cluster::clock::Clock;
 use crate::cluster::live::commands::node_pools;
 
@@ -36,7 +36,7 @@ impl Controller {
         let (options, turns, deadline) = (self.options()?, self.turns.clone(), self.deadline);
         let waiting = turns.claims_in_backoff(Clock::wall());
         let except_nodes = waiting.iter().filter_map(|claim| node_of(&self.planner, claim)).collect();
-        let job = move |cluster: &Cluster, go_on: &mut dyn FnMut() -> bool| {
+        let job = move |cluster: &Cluster, has_time: &mut dyn FnMut() -> bool| {
             let now = Clock::wall();
             let options = PlanOptions { except_nodes, ..options() };
             let refused = refused(cluster, &options.execute_node_pools);
@@ -50,7 +50,7 @@ impl Controller {
             let command = order.iter().find_map(|pools| {
                 // No pool uses up the time of those after it.
                 let (begun, share) = (Instant::now(), deadline / order.len() as u32);
-                let mut is_in_time = |is_last| go_on() && begun.elapsed() < if is_last { share } else { share / 2 };
+                let mut is_in_time = |is_last| has_time() && begun.elapsed() < if is_last { share } else { share / 2 };
                 choose_command(cluster, &options, pools, &is_wanted, &mut is_in_time)
             });
             (refused, command)
@@ -59,7 +59,7 @@ impl Controller {
     }
 
     /// Absent where it cannot be told now: the cache is behind the cluster.
-    pub(super) async fn validate(&self, question: &ValidationRequest) -> Result<Option<Verdict>, ApplyError> {
+    pub(super) async fn validate(&self, question: &ValidationRequest) -> Result<Option<ValidationResult>, ApplyError> {
         let Some(options) =
             self.options().filter(|_| question.started.as_ref().is_none_or(|name| self.has_started(name)))
         else {
@@ -100,9 +100,9 @@ impl Controller {
     }
 
     /// Of the whole NodePool, of which the cache has only what plans read.
-    async fn node_claim(&self, new: &Replacement, needs: NodeClaimNeeds) -> Result<Verdict, ApplyError> {
+    async fn node_claim(&self, new: &Replacement, needs: NodeClaimNeeds) -> Result<ValidationResult, ApplyError> {
         let (pools, name) = (node_pools(&self.shared.client), &new.node_pool);
-        let Some(pool) = bounded(format!("NodePool {name}"), pools.get_opt(name)).await? else {
+        let Some(pool) = with_timeout(format!("NodePool {name}"), pools.get_opt(name)).await? else {
             return Ok(Err(Reason::ReplacementChanged.because(format!("the NodePool {name} is gone"))));
         };
         let NodeClaimNeeds { requirements, requests, labels } = needs;

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use serde::de::DeserializeSeed as _;
 use tokio::sync::watch;
 
-use crate::cluster::apply::bounded;
+use crate::cluster::apply::with_timeout;
 use crate::cluster::cache::objects::{Entry, Objects};
 use crate::cluster::watch::discovery::{Followed, Resources, follow};
 use crate::cluster::watch::{Health, Sink, Watches};
@@ -126,7 +126,7 @@ impl Cache {
         {
             return Ok(asked.clone());
         }
-        let version = bounded(String::new(), self.client.apiserver_version()).await;
+        let version = with_timeout(String::new(), self.client.apiserver_version()).await;
         let version = version.map_err(|_| "the API server does not tell its version".to_owned())?;
         let before = last.take().map(|(_, asked)| asked);
         let known = before.as_ref().and_then(|asked| asked.karpenter.clone()?.ok()?);

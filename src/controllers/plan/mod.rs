@@ -180,10 +180,10 @@ impl Controller {
         let (busy_pods, changes) = (self.busy_pods.clone(), *self.planner.changes().borrow());
         let job = self.planner.run(
             |_| true,
-            move |cluster, about, go_on| {
+            move |cluster, about, has_time| {
                 let begun = Instant::now();
                 let options = PlanOptions { busy_pods: busy_pods.now(), ..options };
-                let mut plan = plan(cluster, &options, go_on);
+                let mut plan = plan(cluster, &options, has_time);
                 about.add_unread_reasons(&BESIDES, &mut plan.unread);
                 let pools = by_pool(cluster, &options, &plan);
                 let (next_moment, busy_pods) = (next_moment(cluster), options.busy_pods);

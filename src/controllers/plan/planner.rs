@@ -21,7 +21,7 @@ use crate::snapshot::Read;
 use crate::tasks::Tasks;
 
 /// How often is looked whether the cache has become current, or stale: its watches do not tell.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The planner. Cheap to clone.
 #[derive(Clone)]
@@ -61,7 +61,7 @@ impl Planner {
         edit: impl FnMut(&mut Object) -> bool + Send + 'static,
         job: impl FnOnce(&Cluster, &mut dyn FnMut() -> bool) -> T + Send + 'static,
     ) -> Option<T> {
-        let done = self.run(edit, |cluster, _, go_on| job(cluster, go_on)).await.map(|done| done.result);
+        let done = self.run(edit, |cluster, _, has_time| job(cluster, has_time)).await.map(|done| done.result);
         done.inspect_err(|why| tracing::debug!(%why, "not simulated")).ok()
     }
 
@@ -177,7 +177,7 @@ async fn poll_unwatched_changes(cache: &Cache) {
             // What is wrong is told by who plans.
             drop(cache.cluster_info().await);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -17,7 +17,7 @@ use serde_json::json;
 use super::status;
 use crate::api::ConsolidationPlan;
 use crate::api::consolidation_plan::{NAME, OBJECT, Published, ensure};
-use crate::cluster::apply::{Applier, ApplyError, belay_patch_params, bounded};
+use crate::cluster::apply::{Applier, ApplyError, belay_patch_params, with_timeout};
 
 /// Letters of an Event's note, of which the API server takes 1,024 bytes.
 const NOTE: usize = 1000;
@@ -56,7 +56,7 @@ impl Publisher {
         self.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), write).await?;
         let mut told = self.told.lock();
         told.retain(|_, at| at.elapsed() < EVENT_TTL);
-        for kept in status::news(&standing.status.plan, plan) {
+        for kept in status::newly_kept(&standing.status.plan, plan) {
             told.entry((kept.node_pool.clone(), kept.by.clone())).or_insert_with(|| {
                 self.applier.publish_distinct_event(&event(&uid, kept));
                 Instant::now()
@@ -68,7 +68,7 @@ impl Publisher {
     async fn owner(&self) -> Result<Option<OwnerReference>, ApplyError> {
         let Some(name) = &self.owner else { return Ok(None) };
         let roles: Api<ClusterRole> = Api::all(self.client.clone());
-        let role = bounded(format!("ClusterRole {name}"), roles.get_metadata(name)).await?;
+        let role = with_timeout(format!("ClusterRole {name}"), roles.get_metadata(name)).await?;
         Ok(Some(OwnerReference {
             api_version: ClusterRole::API_VERSION.to_owned(),
             kind: ClusterRole::KIND.to_owned(),

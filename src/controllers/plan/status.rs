@@ -184,7 +184,7 @@ fn replacing(old: &Map<String, Value>, mut new: Map<String, Value>) -> Map<Strin
 }
 
 /// What keeps pools, as far as the plan that stands there does not say so already: whoever leads, it is told once.
-pub(super) fn news<'a>(standing: &Map<String, Value>, new: &'a Published) -> Vec<&'a KeptBy> {
+pub(super) fn newly_kept<'a>(standing: &Map<String, Value>, new: &'a Published) -> Vec<&'a KeptBy> {
     let told = standing.get("keptBy").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     let is_told = |one: &KeptBy| told.iter().any(|told| told["nodePool"] == one.node_pool && told["by"] == one.by);
     new.kept_by.iter().filter(|one| !is_told(one)).collect()

@@ -93,7 +93,7 @@ async fn a_connection_that_is_idle_for_too_long_is_closed() {
 #[tokio::test]
 async fn a_panic_is_answered_and_the_connection_lives_on() {
     let router = sizes().route("/panic", post(async |body: Bytes| -> String { panic!("a defect with {body:?}") }));
-    let server = start_with(router, quick(), |server| server.fallback(stand_in)).await;
+    let server = start_with(router, quick(), |server| server.fallback(fallback_answer)).await;
     for mut client in server.clients().await {
         let got = client.post("/panic", "uid-1").await.unwrap();
         assert_eq!((got.status, got.text.as_str()), (StatusCode::OK, "Panicked /panic application/json uid-1"));
@@ -128,7 +128,7 @@ async fn overload_is_answered_with_the_body_at_hand_and_what_is_in_flight_is_ser
         }),
     );
     let options = Options { max_in_flight: 1, ..quick() };
-    let server = start_with(router, options, |server| server.fallback(stand_in)).await;
+    let server = start_with(router, options, |server| server.fallback(fallback_answer)).await;
     let mut first = server.http1().await;
     let first = tokio::spawn(async move { first.post("/wait", "uid-1").await });
     entered.notified().await;
@@ -149,7 +149,7 @@ async fn overload_is_answered_with_the_body_at_hand_and_what_is_in_flight_is_ser
 async fn a_handler_that_hangs_is_answered_for_in_time() {
     let router = sizes().route("/hang", post(async || std::future::pending::<String>().await));
     let options = Options { request_timeout: Duration::from_millis(100), ..quick() };
-    let server = start_with(router, options, |server| server.fallback(stand_in)).await;
+    let server = start_with(router, options, |server| server.fallback(fallback_answer)).await;
     for mut client in server.clients().await {
         let got = client.post("/hang", "uid-1").await.unwrap();
         assert_eq!((got.status, got.text.as_str()), (StatusCode::OK, "TimedOut /hang application/json uid-1"));

@@ -230,7 +230,7 @@ fn sizes() -> Router {
 }
 
 /// What a caller would make of a request that was not served: a 200 that names the trouble and the body.
-fn stand_in(unserved: Unserved<'_>) -> axum::response::Response {
+fn fallback_answer(unserved: Unserved<'_>) -> axum::response::Response {
     let body = String::from_utf8_lossy(unserved.body);
     let kind = unserved.content_type.map(|kind| kind.to_str().unwrap()).unwrap_or_default();
     format!("{} {} {kind} {body}", unserved.reason.name(), unserved.uri.path()).into_response()

@@ -105,7 +105,7 @@ impl World {
         self.has_struck && self.fault == fault
     }
 
-    fn verdict(&self, question: &ValidationRequest) -> Verdict {
+    fn verdict(&self, question: &ValidationRequest) -> ValidationResult {
         if self.has(Fault::PodLandsOnSource) {
             return Err(Reason::NoPlace.because("a pod has no place"));
         }
@@ -115,7 +115,7 @@ impl World {
         Ok(question.launch.as_ref().map(|new| json!(new.node_claim)))
     }
 
-    pub(super) fn next(&self, verdict: Option<&Verdict>) -> Next {
+    pub(super) fn next(&self, verdict: Option<&ValidationResult>) -> Next {
         let (executes, refusal) = (!self.has(Fault::ModeChanged), self.refusal.as_deref());
         next(&Input { seen: &self.api, executes, refusal, verdict, now: self.now() })
     }

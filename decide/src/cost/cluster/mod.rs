@@ -4,7 +4,7 @@
 //! whose pods changed gets a new [`Occupancy`]; where that or a node differs, the nodes are [ranked](rank); and the
 //! ReplicaSets with pods on nodes whose rank changed, or whose own pods changed, get new [values](desired). What
 //! depends on the time (nodes and pods that settle, budgets that stay used up, holds that run out) is looked at once in
-//! each [`settle`](super::Options), all at the same moment, so that one look is enough.
+//! each [`settle`](super::Options), all at the same moment, so that one reconcile is enough.
 //!
 //! It is plain state: it knows no clock and asks nobody. Each process keeps one and comes to the same numbers.
 
@@ -101,7 +101,7 @@ pub struct Cluster {
     claims_of: HashMap<Arc<str>, BTreeSet<Arc<str>>>,
     /// NodePools, and whether each is never consolidated.
     pools: HashMap<Box<str>, bool>,
-    /// There were NodePools or NodeClaims at the last look.
+    /// There were NodePools or NodeClaims at the last reconcile.
     has_karpenter: bool,
     planned: planned::Planned,
     steering: steering::Steering,
@@ -113,13 +113,13 @@ pub struct Cluster {
     ranking: Ranking,
     freed: Freed,
     dirty: Dirty,
-    /// In which `settle` the last look was.
+    /// In which `settle` the last reconcile was.
     last_reconcile_period: Option<i64>,
     /// Only ranks are asked for.
     only_ranks: bool,
 }
 
-/// What changed since the last look.
+/// What changed since the last reconcile.
 #[derive(Clone, Debug, Default)]
 struct Dirty {
     /// Nodes whose pods changed.

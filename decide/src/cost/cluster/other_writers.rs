@@ -62,12 +62,12 @@ pub(super) struct OtherWriters {
 struct ForeignWrites {
     /// Pods on which a value of ours was replaced or taken away, of which ReplicaSet each is, and when.
     pods: BTreeMap<Box<str>, (Box<str>, Timestamp)>,
-    moments: Vec<Moment>,
+    moments: Vec<WriteBurst>,
 }
 
 /// Signs that came one right after the other.
 #[derive(Clone, Copy, Debug)]
-struct Moment {
+struct WriteBurst {
     from: Timestamp,
     to: Timestamp,
 }
@@ -83,7 +83,7 @@ impl ForeignWrites {
         let (pause, longest) = (PAUSE.min(period / 4), LONGEST_MOMENT.min(period / 2));
         match self.moments.last_mut() {
             Some(last) if is_within(last.to, pause, now) && is_within(last.from, longest, now) => last.to = now,
-            _ => self.moments.push(Moment { from: now, to: now }),
+            _ => self.moments.push(WriteBurst { from: now, to: now }),
         }
     }
 

@@ -69,7 +69,7 @@ impl Cluster {
         seen.is_some_and(|kept| kept.known.pod.uid == pod.uid && kept.known.pod.node.is_some())
     }
 
-    /// The ranks as of the last look.
+    /// The ranks as of the last reconcile.
     pub fn ranking(&self) -> &Ranking {
         &self.ranking
     }

@@ -1,7 +1,7 @@
-//! A look: what changed since the last one is decided anew.
+//! A reconcile: what changed since the last one is decided anew.
 //!
 //! Where everything is looked at, that is a few hundred milliseconds of work on a large cluster, and binds are answered
-//! from the same cluster. So a look goes in steps, between which others have their turn.
+//! from the same cluster. So a reconcile goes in steps, between which others have their turn.
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -16,12 +16,12 @@ use crate::cost::ranking::{Remembered, rank};
 use crate::cost::values::desired;
 use crate::cost::view::CostPod;
 
-/// So many nodes are summed up in one step of a look, and so many ReplicaSets valued: with thirty pods each that is less
+/// So many nodes are summed up in one step of a reconcile, and so many ReplicaSets valued: with thirty pods each that is less
 /// work than to rank five thousand nodes, which cannot be divided.
 const NODES_AT_ONCE: usize = 64;
 const SETS_AT_ONCE: usize = 16;
 
-/// What came of a look.
+/// What came of a reconcile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReconcileOutcome {
     /// The nodes were ranked; absent where nothing had changed that could matter.
@@ -34,7 +34,7 @@ pub struct ReconcileOutcome {
     pub steered: Vec<Steered>,
 }
 
-/// A look that is under way: see [`Cluster::reconcile_step`].
+/// A reconcile that is under way: see [`Cluster::reconcile_step`].
 #[derive(Debug, Default)]
 pub struct ReconcileProgress {
     stage: Stage,
@@ -86,9 +86,9 @@ impl Cluster {
         }
     }
 
-    /// The next step of a look, all of which have the same `now`; what came of the look with the last one. No step takes
+    /// The next step of a reconcile, all of which have the same `now`; what came of the reconcile with the last one. No step takes
     /// much longer than the ranking itself, and between two of them the cluster may be told and asked anything: what
-    /// changes then is for the next look.
+    /// changes then is for the next reconcile.
     pub fn reconcile_step(&mut self, progress: &mut ReconcileProgress, now: Timestamp) -> Option<ReconcileOutcome> {
         progress.stage = match mem::take(&mut progress.stage) {
             Stage::Begin => {

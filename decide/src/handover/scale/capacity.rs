@@ -1,6 +1,6 @@
 //! How many pods serve beside a victim, and what is awaited until they are enough.
 //!
-//! One rule, for what the cache shows of pods and for what a close look at the API shows: a pod counts where it is
+//! One rule, for what the cache shows of pods and for what a live read shows: a pod counts where it is
 //! available, was not let go itself, and either is on a node that stays or has been ready since before the surge began.
 //! The latter serves still, wherever it is; a stand-in on a node that is about to go would only be the next victim.
 
@@ -56,7 +56,7 @@ impl<'a> Capacity<'a> {
         Self { workload, pods, let_go, now }
     }
 
-    /// By a close look.
+    /// By a live read.
     pub(super) fn read(&self, live: &'a [LivePod]) -> Self {
         Self { pods: live.iter().filter_map(Serving::read).collect(), ..self.clone() }
     }

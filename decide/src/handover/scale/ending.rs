@@ -1,7 +1,7 @@
 //! How a surge ends: the number goes back once, and the record with it.
 
-use super::marks;
 use super::scale_target::ScaleTarget;
+use super::victim_costs;
 use crate::action::{Action, Event, Reference};
 use crate::handover::Workload;
 use crate::handover::plan::{Input, Plan};
@@ -72,9 +72,9 @@ pub(in crate::handover) fn withdraw(
     plan: &mut Plan,
 ) -> bool {
     let Some(workload) = input.workload else { return false };
-    let levers = ScaleTarget::with_records(workload);
-    if levers.is_empty() {
-        marks::keep(workload, input.live, &marks::DesiredMarks::default(), plan, input.now);
+    let scale_targets = ScaleTarget::with_records(workload);
+    if scale_targets.is_empty() {
+        victim_costs::keep(workload, input.live, &victim_costs::DesiredMarks::default(), plan, input.now);
         return false;
     }
     // The surge is no restart: a hold that went on knowing of one would wait for it in vain.
@@ -82,7 +82,7 @@ pub(in crate::handover) fn withdraw(
     let holds = holds.iter().map(|(hold, _)| *hold).filter(|_| by_restart);
     let mut steps: Vec<Action> = holds.filter_map(|hold| forget_surge(workload, hold)).collect();
     let first = !steps.is_empty();
-    for scale_target in &levers {
+    for scale_target in &scale_targets {
         steps.extend(put_back(workload, scale_target, "the workload is no longer handed over by Scale"));
     }
     plan.add(steps);

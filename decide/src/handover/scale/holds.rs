@@ -38,7 +38,7 @@ pub(super) struct Victims<'a> {
     pub(super) due: Vec<Open<'a>>,
     /// UIDs of those that the surge was raised for and whose holds are not seen: they are not seen yet, or were deleted.
     pub(super) unseen: BTreeSet<&'a str>,
-    /// Only a close look tells whether one of the latter still stands.
+    /// Only a live read tells whether one of the latter still stands.
     pub(super) needs_live_pods: bool,
     /// When the eviction of any of them was last asked for; absent where there is none, or one that nobody need ask for.
     last_asked: Option<Timestamp>,

@@ -11,20 +11,20 @@
 //! counts, only by what was written; what it counts is told to the drainer.
 //!
 //! **How it goes.** Where no other victim needs the stand-in, the number comes down by one and the ReplicaSet takes the
-//! victim, which carries the lowest deletion cost ([`marks`]); but only where [`crate::cost::removal::order`] predicts that
+//! victim, which carries the lowest deletion cost ([`victim_costs`]); but only where [`crate::cost::removal::order`] predicts that
 //! it is the victim that goes. Else the evictor takes it, and the pod that the ReplicaSet makes for it is the next stand-in.
 
 mod capacity;
 mod ending;
 mod holds;
 mod leftover;
-mod marks;
 #[cfg(test)]
 mod model;
 mod scale_target;
 mod step;
 #[cfg(test)]
 mod tests;
+mod victim_costs;
 
 pub use capacity::{Awaited, awaited, is_let_go};
 pub(super) use ending::{keep_copy, withdraw};

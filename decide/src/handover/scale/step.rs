@@ -8,7 +8,7 @@ use super::capacity::{Capacity, at_rest};
 use super::ending::{event, forget_surge, put_back};
 use super::holds::{self, Open, Victims};
 use super::scale_target::ScaleTarget;
-use super::{marks, object_of};
+use super::{object_of, victim_costs};
 use crate::action::Action;
 use crate::drain::is_unrequested;
 use crate::handover::hold_status::{abandon, held_event, release};
@@ -99,7 +99,7 @@ impl Step<'_> {
 
     /// Nothing is raised.
     fn without_surge(&self, plan: &mut Plan) -> Vec<Action> {
-        marks::keep(self.workload, self.input.live, &marks::DesiredMarks::default(), plan, self.now);
+        victim_costs::keep(self.workload, self.input.live, &victim_costs::DesiredMarks::default(), plan, self.now);
         let restarted = |hold: &HoldView| self.workload.deployment.record_for(hold).is_some();
         let interrupted = |open: &&Open<'_>| open.hold.status.restarted_at.is_some() && !restarted(open.hold);
         let interrupted: Vec<&Open<'_>> = self.victims.open.iter().filter(interrupted).collect();
@@ -191,7 +191,7 @@ impl Step<'_> {
             let goes_on = open.iter().any(|open| is_listed(open) && open.hold.status.restarted_at.is_some());
             return if goes_on { Vec::new() } else { self.end("its victims are gone") };
         }
-        let marked = marks::keep(self.workload, self.input.live, &self.marks(record), plan, self.now);
+        let marked = victim_costs::keep(self.workload, self.input.live, &self.marks(record), plan, self.now);
         let wanted = self.wanted(open.len(), record.base);
         if record.is_raised() && wanted > record.surge && !self.is_coming_down() {
             return self.grow(record, wanted);
@@ -219,7 +219,7 @@ impl Step<'_> {
         if let Some((next, less)) = ready.find_map(|open| Some((open, self.replicas_to_remove(record, open, live)?))) {
             return self.let_go(record, next, less);
         }
-        let removable = |most| marks::removable(self.workload, live, &self.victims.let_go, most, self.now);
+        let removable = |most| victim_costs::removable(self.workload, live, &self.victims.let_go, most, self.now);
         if lingering {
             let less = if self.follows(record) { removable(record.surge) } else { 0 };
             return if less > 0 { vec![self.lowered(record, less, None)] } else { Vec::new() };
@@ -244,7 +244,7 @@ impl Step<'_> {
 
     /// Victims go first, let go or not. But while one stands that was let go, another must not be marked: a scale-down
     /// that is under way would take either.
-    fn marks(&self, record: &SurgeRecord) -> marks::DesiredMarks<'_> {
+    fn marks(&self, record: &SurgeRecord) -> victim_costs::DesiredMarks<'_> {
         // Of those that nobody evicts one goes at a time: a scale-down would take any of several.
         let unasked = |open: &&Open<'_>| is_unrequested(open.hold);
         let next =
@@ -255,7 +255,7 @@ impl Step<'_> {
         let kept = open.iter().chain(&self.victims.let_go).chain(&self.victims.unseen).copied().collect();
         let marked = if self.victims.let_go.is_empty() { open } else { BTreeSet::new() };
         let guard = self.scale_target.write(self.scale_target.number, Some(record.clone()));
-        marks::DesiredMarks { marked, kept, guard: Some(guard) }
+        victim_costs::DesiredMarks { marked, kept, guard: Some(guard) }
     }
 
     /// The autoscaler's minimum came down, and a victim stands that was to go with it: an autoscaler takes minutes.
@@ -299,7 +299,7 @@ impl Step<'_> {
         let mut going = self.victims.let_go.clone();
         going.insert(&next.victim.uid);
         let removable = |most| {
-            if self.follows(record) { marks::removable(self.workload, live, &going, most, self.now) } else { 0 }
+            if self.follows(record) { victim_costs::removable(self.workload, live, &going, most, self.now) } else { 0 }
         };
         if is_unrequested(next.hold) {
             return Some(removable(1)).filter(|less| *less > 0 && self.victims.let_go.is_empty());

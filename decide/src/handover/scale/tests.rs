@@ -214,7 +214,7 @@ impl Stage {
         self.decide(None)
     }
 
-    /// As the loop does: with a close look where the first plan asks for one.
+    /// As the loop does: with a live read where the first plan asks for one.
     pub(super) fn plan_closely(&self) -> Plan {
         let plan = self.plan();
         if !plan.needs_live_pods {

@@ -30,19 +30,19 @@ pub(super) struct Nodes {
     /// Signals of the platform's own.
     signals: Signals,
     /// Nodes that say anything, by name.
-    telling: HashMap<Arc<str>, NodeView>,
+    signalled: HashMap<Arc<str>, NodeView>,
     /// All nodes were listed once.
     is_listed: bool,
 }
 
 impl Nodes {
     pub(super) fn is_unreachable(&self, name: &str) -> bool {
-        self.telling.get(name).is_some_and(|node| node.unreachable)
+        self.signalled.get(name).is_some_and(|node| node.unreachable)
     }
 
     /// What a node shows of a drain.
     pub(super) fn drain(&self, name: Option<&str>) -> NodeDrain {
-        match name.and_then(|name| self.telling.get(name)) {
+        match name.and_then(|name| self.signalled.get(name)) {
             Some(node) if node.taints.iter().any(|taint| REMOVING.contains(&&**taint)) => NodeDrain::Removing,
             Some(node) if evaluate_signals(node, &self.signals).is_some_and(|judged| !judged.soft) => {
                 NodeDrain::Cordoned
@@ -54,7 +54,7 @@ impl Nodes {
 
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        self.telling.is_empty()
+        self.signalled.is_empty()
     }
 }
 
@@ -82,17 +82,17 @@ impl State {
     /// What is known of these nodes, where they are about to go or may be.
     pub(super) fn node_removals<'a>(&'a self, pods: &[&'a PodView]) -> BTreeMap<&'a str, &'a NodeRemoval> {
         let nodes = pods.iter().filter_map(|pod| pod.node.as_deref());
-        nodes.filter_map(|node| Some((node, self.doomed.get(node)?))).collect()
+        nodes.filter_map(|node| Some((node, self.node_removals.get(node)?))).collect()
     }
 
     /// Names of the nodes that are about to go, in their order.
     pub(super) fn nodes_being_removed(&self) -> BTreeSet<&str> {
-        self.doomed.iter().filter(|(_, doomed)| !doomed.soft).map(|(name, _)| &**name).collect()
+        self.node_removals.iter().filter(|(_, removal)| !removal.soft).map(|(name, _)| &**name).collect()
     }
 
     /// Every workload with a pod on a node that is about to go, or may be.
     pub(super) fn enqueue_on_leaving_nodes(&self, touched: &mut Affected) {
-        for node in self.doomed.keys() {
+        for node in self.node_removals.keys() {
             self.enqueue_on_node(node, touched);
         }
     }
@@ -105,20 +105,20 @@ impl State {
     }
 
     fn evaluate_signals(&mut self, node: &str, at: Timestamp, touched: &mut Affected) {
-        let judged = self.nodes.telling.get(node).and_then(|view| evaluate_signals(view, &self.nodes.signals));
-        let before = self.doomed.get(node);
+        let judged = self.nodes.signalled.get(node).and_then(|view| evaluate_signals(view, &self.nodes.signals));
+        let before = self.node_removals.get(node);
         let now = judged.map(|judged| NodeRemoval::seen(before, judged, at));
         if before == now.as_ref() {
             return;
         }
-        let is_going = |doomed: Option<&NodeRemoval>| doomed.is_some_and(|doomed| !doomed.soft);
+        let is_going = |removal: Option<&NodeRemoval>| removal.is_some_and(|removal| !removal.soft);
         if is_going(before) != is_going(now.as_ref()) {
             // A replacement there counts for nothing, whose ever it is.
             touched.all_with_holds(self, None);
         }
         match now {
-            Some(doomed) => drop(self.doomed.insert(node.into(), doomed)),
-            None => drop(self.doomed.remove(node)),
+            Some(removal) => drop(self.node_removals.insert(node.into(), removal)),
+            None => drop(self.node_removals.remove(node)),
         }
         self.enqueue_on_node(node, touched);
     }
@@ -132,7 +132,7 @@ impl Index {
                 return;
             }
             state.nodes.signals = signals.clone();
-            let names: Vec<_> = state.nodes.telling.keys().cloned().collect();
+            let names: Vec<_> = state.nodes.signalled.keys().cloned().collect();
             for name in names {
                 state.evaluate_signals(&name, now, touched);
             }
@@ -142,8 +142,8 @@ impl Index {
 
 impl Kind for SeenNode {
     fn clear(state: &mut State) {
-        state.nodes.telling.clear();
-        state.doomed.clear();
+        state.nodes.signalled.clear();
+        state.node_removals.clear();
     }
 
     fn put(self, state: &mut State, touched: &mut Affected) {
@@ -151,15 +151,15 @@ impl Kind for SeenNode {
         let name = view.name.clone();
         let tells = view.unschedulable || view.unreachable || !view.taints.is_empty() || !view.conditions.is_empty();
         if tells {
-            state.nodes.telling.insert(name.clone(), view);
+            state.nodes.signalled.insert(name.clone(), view);
         } else {
-            state.nodes.telling.remove(&name);
+            state.nodes.signalled.remove(&name);
         }
         state.evaluate_signals(&name, at, touched);
     }
 
     fn take(self, state: &mut State, touched: &mut Affected) {
-        state.nodes.telling.remove(&self.view.name);
+        state.nodes.signalled.remove(&self.view.name);
         state.evaluate_signals(&self.view.name, self.at, touched);
     }
 
@@ -172,10 +172,10 @@ impl Kind for SeenNode {
         Self::known(state, touched);
         state.nodes.is_listed = true;
         let names: HashSet<_> = all.iter().map(|one| one.view.name.clone()).collect();
-        let gone: Vec<_> = state.nodes.telling.keys().filter(|name| !names.contains(*name)).cloned().collect();
+        let gone: Vec<_> = state.nodes.signalled.keys().filter(|name| !names.contains(*name)).cloned().collect();
         for name in gone {
-            state.nodes.telling.remove(&name);
-            state.doomed.remove(&name);
+            state.nodes.signalled.remove(&name);
+            state.node_removals.remove(&name);
         }
         for one in all {
             one.put(state, touched);

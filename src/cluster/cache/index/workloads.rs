@@ -174,7 +174,7 @@ impl State {
             .filter(|node| !node.is_empty());
         let autoscaler = self.autoscalers.governing(&key);
         let node_removals = self.node_removals(&pods);
-        let going = node_removals.iter().filter(|(_, doomed)| !doomed.soft).map(|(node, _)| *node);
+        let going = node_removals.iter().filter(|(_, removal)| !removal.soft).map(|(node, _)| *node);
         let leaving_nodes: BTreeSet<&str> = going.chain(victims).collect();
         let nodes = pods.iter().filter_map(|pod| pod.node.as_deref());
         let unreachable_nodes = nodes.filter(|node| self.nodes.is_unreachable(node)).collect();
@@ -196,7 +196,7 @@ impl State {
     fn may_begin(&self, deployment: &DeploymentView, default: &DefaultPolicy) -> bool {
         // Asked for nearly every change in the cluster: what is seldom true comes first.
         let starts_on_node_removal = |protection: Protection| protection.settings.trigger == Trigger::OnNodeRemoval;
-        !self.doomed.is_empty()
+        !self.node_removals.is_empty()
             && self.protection(deployment, default).is_some_and(starts_on_node_removal)
             && !self.workload(deployment).node_removals.is_empty()
     }

@@ -98,7 +98,7 @@ fn what_keeps_a_pool_is_news_once_however_it_is_worded() {
     let kept = |by: &str, message: &str| KeptBy { node_pool: "a".into(), by: by.into(), message: message.into() };
     let standing = fields(&published(&plan(1), vec![kept("the pod a/b", "so")]));
     let new = published(&plan(1), vec![kept("the pod a/b", "otherwise"), kept("the pod a/c", "so")]);
-    assert_eq!(news(&standing, &new), [&kept("the pod a/c", "so")]);
+    assert_eq!(newly_kept(&standing, &new), [&kept("the pod a/c", "so")]);
 }
 
 #[test]

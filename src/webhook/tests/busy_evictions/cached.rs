@@ -178,7 +178,7 @@ async fn what_is_not_seen_yet_is_let_through_with_a_word_and_what_one_rule_canno
     };
     // Which pods are governed is not known.
     let webhook = ruled_with("evictionHold: {enabled: false}", None, |handlers| {
-        handlers.rule_health = RuleHealth { pods: vec![seeing(), blind()], asked: vec![] };
+        handlers.rule_health = RuleHealth { pods: vec![seeing(), blind()], inputs: vec![] };
     })
     .await;
     webhook.knows_pod(PLAIN, pod("p", &of_runner(), &json!({"work": ""})));
@@ -190,7 +190,8 @@ async fn what_is_not_seen_yet_is_let_through_with_a_word_and_what_one_rule_canno
     let mut webhook = ruled_with("", None, |handlers| {
         let health = blind();
         health.note("missing right", true);
-        handlers.rule_health = RuleHealth { pods: vec![seeing()], asked: vec![vec![seeing(), health], vec![], vec![]] };
+        handlers.rule_health =
+            RuleHealth { pods: vec![seeing()], inputs: vec![vec![seeing(), health], vec![], vec![]] };
     })
     .await;
     webhook.knows_idle(RUNNER);

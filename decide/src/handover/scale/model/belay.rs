@@ -204,7 +204,7 @@ impl World {
         })
     }
 
-    /// A controller takes one step, with a close look where it asks for one, and applies it with what the API server
+    /// A controller takes one step, with a live read where it asks for one, and applies it with what the API server
     /// grants. Says how many writes it tried.
     pub(super) fn lead(&mut self, who: usize, lag: Lag, fault: Option<Fault>) -> usize {
         let seen = self.leaders[who].cache.look(&self.history, lag);

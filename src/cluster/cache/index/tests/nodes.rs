@@ -50,8 +50,8 @@ fn starts_on_node_removal() -> DefaultPolicy {
 fn known(index: &Index, default: &DefaultPolicy) -> Option<(Timestamp, bool, bool)> {
     index.workload(&WorkloadKey::new("n", "x"), default, |workload, _, _| {
         let workload = workload.unwrap();
-        let (node, doomed) = workload.node_removals.first_key_value().unwrap();
-        (doomed.since, doomed.soft, workload.leaving_nodes.contains(node))
+        let (node, removal) = workload.node_removals.first_key_value().unwrap();
+        (removal.since, removal.soft, workload.leaving_nodes.contains(node))
     })
 }
 
