@@ -13,5 +13,5 @@ pub const TO_BE_DELETED: &str = "ToBeDeletedByClusterAutoscaler";
 /// not disrupt itself (`pkg/controllers/disruption/controller.go`).
 pub const CONSOLIDATING: &str = "belay.dev/consolidating";
 
-/// All of them.
+/// All of them: with one of these a plan takes a node for gone. Handovers heed more (`belay_decide::node_removal::SIGNALS`).
 pub const REMOVING: [&str; 4] = [DISRUPTED, DISRUPTION, TO_BE_DELETED, CONSOLIDATING];

@@ -10,7 +10,8 @@
 //! where the platform says so. Left out on purpose is what says that a node is old rather than going (Cluster API's
 //! `node.cluster.x-k8s.io/outdated-revision` stands on every node of a pool from the start of its update) or unwell
 //! (node-problem-detector's conditions, Azure's `VMEventScheduled`, which a pause of some seconds sets too): whoever
-//! removes nodes for that configures it ([`Signals`]).
+//! removes nodes for that configures it ([`Signals`]). Nor is Belay's own taint among them: its command may be withdrawn, and
+//! Karpenter's taint follows where it is not.
 
 use std::borrow::Cow;
 

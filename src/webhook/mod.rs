@@ -1,4 +1,4 @@
-//! The webhook: answers admission reviews from the cache, in microseconds, and writes nothing on the way.
+//! The webhook: answers admission reviews from the cache, with a live read where that may be late, and writes nothing on the way.
 //!
 //! Every review that can be read gets a 200 with a valid answer, whatever happens inside: an API server that gets
 //! anything else falls back to `failurePolicy`, and many drainers give up at its errors.
