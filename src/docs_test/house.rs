@@ -68,15 +68,17 @@ fn webhook_and_controllers_do_not_import_each_other() {
 #[test]
 fn every_file_and_function_that_the_architecture_names_is_there() {
     let page = read(ARCHITECTURE_PAGE);
-    let packages = ["src", "decide", "simulate", "webhook-certs", "webhook-server"];
+    let packages = ["src", "core", "decide", "simulate", "webhook-certs", "webhook-server"];
     let files: Vec<_> = packages.iter().flat_map(|package| sources(&root().join(package))).collect();
     // The laws have a test of their own.
     let words = page.split("## The laws").next().unwrap_or_default().split('`').skip(1).step_by(2);
     for word in words {
-        let (file, function) = word.split_once("::").map_or((word, ""), |(file, rest)| (file, rest));
+        let (file, function) = word.split_once("::").unwrap_or((word, ""));
         if Path::new(file).extension().is_some_and(|kind| kind == "rs") {
-            let function = format!("fn {}", function.rsplit("::").next().unwrap_or_default());
-            let has_it = |path| word == file || std::fs::read_to_string(path).expect("a file").contains(&function);
+            let name = function.rsplit("::").next().unwrap_or_default();
+            let defines =
+                |text: String| ["fn", "struct", "enum"].iter().any(|item| text.contains(&format!("{item} {name}")));
+            let has_it = |path| word == file || defines(std::fs::read_to_string(path).expect("a file"));
             assert!(files.iter().any(|path| path.ends_with(file) && has_it(path)), "there is no {word}");
         }
     }
