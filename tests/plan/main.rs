@@ -24,7 +24,7 @@ fn the_plan_is_published_follows_the_cluster_costs_no_write_at_rest_and_goes_wit
 
         one_pod_keeps_the_pool(ns, &belay, &nodes).await?;
         nothing_is_written_at_rest(ns, &belay).await?;
-        a_deleted_plan_comes_back_and_its_execution_is_left_alone(ns, &belay).await?;
+        a_deleted_plan_comes_back_and_refusals_are_told(ns, &belay).await?;
         a_kind_that_is_refused_is_unread_and_a_hold_works(ns, &belay).await?;
 
         belay.upgrade(json!({"consolidation": {"mode": false}})).await?;
@@ -65,24 +65,26 @@ async fn nothing_is_written_at_rest(ns: &Namespace, belay: &Belay) -> anyhow::Re
     Ok(())
 }
 
-async fn a_deleted_plan_comes_back_and_its_execution_is_left_alone(
-    ns: &Namespace,
-    belay: &Belay,
-) -> anyhow::Result<()> {
+async fn a_deleted_plan_comes_back_and_refusals_are_told(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
     ns.kubectl(["delete", "consolidationplan/cluster", "--wait=false"]).ok().await?;
     ns.eventually("it is back", SOON, async || published(ns).await).await?;
     let refused = json!([{"nodePool": "general", "message": "it is no NodePool"}]);
     let patch = format!("--patch={}", json!({"status": {"refused": refused}}));
-    ns.kubectl(["patch", "consolidationplan/cluster", "--subresource=status", "--type=merge", &patch]).ok().await?;
-    let text = belay.run(["plan"]).await?.ok().await?;
-    ensure!(text.contains("Not carried out in general") && text.contains("it is no NodePool"), "{text}");
+    // A leader takes refusals away once, when it has begun: in this mode there are none.
+    ns.eventually("`belay plan` tells what is refused", SOON, async || {
+        ns.kubectl(["patch", "consolidationplan/cluster", "--subresource=status", "--type=merge", &patch]).ok().await?;
+        let text = belay.run(["plan"]).await?.ok().await?;
+        ensure!(text.contains("Not carried out in general") && text.contains("it is no NodePool"), "{text}");
+        Ok(())
+    })
+    .await?;
 
     // The annotation ends by itself, some seconds after the last change.
     let started = ns.list("pods").await?[0]["status"]["startTime"].as_str().unwrap_or_default().parse()?;
     let kept_for = belay_e2e::clock::now().duration_since(started).as_secs() + 4;
     let annotation = format!("karpenter.sh/do-not-disrupt={kept_for}s");
     ns.kubectl(["annotate", "pods", "--all", "--overwrite", &annotation]).ok().await?;
-    agrees(ns, belay, |plan| plan["total"]["nodes"] == 1 && plan["refused"] == refused).await.map(drop)
+    agrees(ns, belay, |plan| plan["total"]["nodes"] == 1).await.map(drop)
 }
 
 async fn a_kind_that_is_refused_is_unread_and_a_hold_works(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
