@@ -230,7 +230,8 @@ pub(super) fn lost_jobs(writes: &[Write], jobs: &[String]) -> Vec<Finding> {
 }
 
 /// Whether a request that failed at a pod is Kubernetes' loss and not Belay's: the pod had been asked to go, since then
-/// nobody has written the endpoints of its Service, and the control plane that writes them died in the meantime. The
+/// nobody has written the endpoints of its Service, and the control plane that writes them died in the meantime, or was
+/// not back yet: an API server evicts seconds before a controller manager has its lease and its caches again. The
 /// pod's replacement serves, which is judged apart, and the client was not told of it.
 pub(super) fn is_of_endpoints(
     writes: &[Write],
@@ -248,8 +249,12 @@ pub(super) fn is_of_endpoints(
         let of_service = write.resource == "endpointslices" && write.name.starts_with(&format!("{service}-"));
         of_service && succeeded(write) && write.at > asked && write.at < failed
     });
-    let died = faults.iter().any(|fault| fault.api_server && fault.from > asked && fault.from < failed);
-    died && !told
+    let was_away = |fault: &Window| {
+        let of_controllers = |write: &&Write| write.user.starts_with("system:serviceaccount:kube-system:");
+        let mut signs_of_life = writes.iter().filter(of_controllers).map(|write| write.at);
+        asked < fault.to && !signs_of_life.any(|at| at > fault.from && at <= asked)
+    };
+    faults.iter().any(|fault| fault.api_server && fault.from < failed && was_away(fault)) && !told
 }
 
 /// Evictions: how many were asked for, and how many of them were refused, by Belay and because no replica answered.

@@ -10,7 +10,7 @@
 //! replica passes, as it must, and what it costs would have to be told from Belay's own faults. With `Fail` it is
 //! refused by an error and the drain begins again, so every pod that goes was let go by Belay, nothing has to be
 //! excused, and all counts must be 0. The one loss that is told apart is Kubernetes' own, by evidence: a pod was asked
-//! to go, and the control plane died before it had taken the pod out of its Service ([`judge::is_of_endpoints`]).
+//! to go, and the control plane died, or was not back, before it had taken the pod out of its Service ([`judge::is_of_endpoints`]).
 
 mod chaos;
 mod drain;

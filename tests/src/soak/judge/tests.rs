@@ -132,7 +132,7 @@ fn a_busy_pod_that_is_evicted_before_somebody_says_that_it_is_done_is_a_lost_job
 
 #[test]
 fn a_lost_request_is_of_endpoints_only_where_the_control_plane_died_before_it_told_of_a_pod_that_goes() {
-    let goes = write(10, "replicaset-controller", "delete", "pods", "web-1");
+    let goes = write(10, "system:serviceaccount:kube-system:replicaset-controller", "delete", "pods", "web-1");
     let told = |second| write(second, "endpointslice-controller", "update", "endpointslices", "web-x7");
     let dies = |second, api_server| Window { from: at(second), to: at(second + 9), api_server };
     for (name, writes, fault, expected) in [
@@ -142,7 +142,9 @@ fn a_lost_request_is_of_endpoints_only_where_the_control_plane_died_before_it_to
         ("told after it was back, too late", vec![goes.clone(), told(21)], dies(11, true), true),
         ("of another Service", vec![goes.clone(), Write { name: "web2-x".into(), ..told(11) }], dies(12, true), true),
         ("only Belay died", vec![goes.clone()], dies(11, false), false),
-        ("it died before", vec![goes.clone()], dies(2, true), false),
+        ("it died long before", vec![eviction(12, "web-1", 201, "")], dies(2, true), false),
+        ("only its API server was back", vec![eviction(10, "web-1", 201, "")], dies(2, true), true),
+        ("its controllers were back too", vec![goes.clone()], dies(2, true), false),
         ("it died after", vec![goes], dies(18, true), false),
         ("the pod was not asked to go", vec![], dies(11, true), false),
     ] {
