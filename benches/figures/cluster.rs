@@ -26,7 +26,7 @@ pub(crate) struct Size {
 }
 
 /// What is usual on a node of middle size, and in a Deployment.
-pub(crate) const EACH: usize = 30;
+const EACH: usize = 30;
 
 impl Size {
     pub(crate) fn nodes(self) -> usize {
@@ -121,7 +121,7 @@ pub(crate) fn filled(size: Size) -> (Index, Costs) {
 }
 
 /// Fills both caches, as the watches of a process do.
-pub(crate) fn fill(index: &Index, costs: &Costs, size: Size) {
+fn fill(index: &Index, costs: &Costs, size: Size) {
     let mut both = Pair(IndexSink(index.clone()), CostSink(Some(costs.clone())));
     let interner = Interner::default();
     let nodes = (0..size.nodes()).map(node).map(|node| {
@@ -143,10 +143,6 @@ pub(crate) fn fill(index: &Index, costs: &Costs, size: Size) {
 }
 
 /// All pods, as both caches take them.
-pub(crate) fn pod_views(size: Size) -> impl Iterator<Item = (Option<PodView>, Option<KnownPod>)> {
-    views_of(size, Interner::default())
-}
-
 fn views_of(size: Size, interner: Interner) -> impl Iterator<Item = (Option<PodView>, Option<KnownPod>)> {
     (0..size.pods).map(move |number| {
         let pod = pod(size, number);

@@ -1,71 +1,114 @@
-//! Deletion costs: all nodes ranked from nothing, and one node's change.
+//! Deletion costs: all nodes ranked from nothing, how that grows, and one node's change beside it.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Instant;
+use std::process::ExitCode;
 
+use anyhow::{Context as _, ensure};
 use belay::cluster::cache::costs::Costs;
 use belay_decide::cost::cluster::{Cluster, KnownPod, PodName};
 use belay_decide::cost::{COST_ANNOTATION, CostOwner, PodHold};
+use jiff::SignedDuration;
 
-use crate::cluster::{self, EACH, Size, known, node_name, now};
-use crate::table::{Table, Times, millis};
+use crate::cluster::{self, Size, known, node_name, now};
+use crate::table::{Table, Times, Turns};
 
-const SIZE: Size = Size { pods: 150_000 };
+/// By which a child is told to rank from nothing, and to print that row alone.
+pub(crate) const CHILD: &str = "rank";
+
+/// The largest cluster that Kubernetes supports.
+pub(crate) const SIZE: Size = Size { pods: 150_000 };
+
+/// Between these it is seen how the time grows.
+const SMALL: Size = Size { pods: 50_000 };
+const LARGE: Size = Size { pods: 500_000 };
 
 /// As often as is quick.
-const TIMES: usize = 200;
+const TIMES: usize = 9;
 
-pub(crate) fn measure(table: &mut Table) {
-    let (_, costs) = cluster::filled(SIZE);
-    let fresh = costs.read(Clone::clone);
-    let full = Times::of(9, |_| fresh.clone(), |mut cluster| (cluster.reconcile(now()), cluster));
-    let what = format!("rank {} nodes and {} pods from nothing, median of 9", SIZE.nodes(), SIZE.pods);
-    table.at_most(&what, full.percentile(50), 200.0, "ms");
-
-    let written = settle(&costs);
-    table.note("writes until all ranked nodes' pods carry their values", written.to_string());
-    let idle = Times::of(TIMES, |_| (), |()| costs.reconcile(now()));
-    table.note("a look with nothing changed, median", format!("{:.4} ms", idle.percentile(50)));
-    table.note("writes at rest, after these looks", settle(&costs).to_string());
-
-    let ranked = costs.read(|cluster| cluster.ranking().order().map(str::to_owned).collect::<Vec<_>>());
-    let mut writes = Vec::new();
-    let mut pods_there = Vec::new();
-    let of_node = |name: &str| (0..SIZE.pods).filter(|pod| node_name(SIZE.node_of(*pod)) == *name).collect::<Vec<_>>();
-    let places: Vec<Vec<usize>> = ranked.iter().map(|name| of_node(name)).collect();
-    let protect = Times::of(
-        ranked.len(),
-        |at| {
-            let mut cluster = costs.read(Clone::clone);
-            let number = places[at][0];
-            let mut pod = current(&cluster, known(SIZE, number));
-            pod.pod.hold = Some(PodHold::DoNotDisrupt);
-            // One look beforehand warms nothing that the program would not have warm.
-            cluster.reconcile(now());
-            (cluster, pod, places[at].len())
-        },
-        |(mut cluster, pod, count)| {
-            cluster.put_pod(pod, now());
-            writes.push(cluster.reconcile(now()).pods.len());
-            pods_there.push(count);
-            cluster
-        },
-    );
-    table.at_most("one ranked node becomes protected, median", protect.percentile(50), 1.0, "ms");
-    table.at_most("one ranked node becomes protected, 99 of 100", protect.percentile(99), 1.0, "ms");
-    // What it takes where nobody else wants the core.
-    table.note("one ranked node becomes protected, the quickest", format!("{:.2} ms", protect.percentile(0)));
-    let (most, all): (usize, usize) = (*writes.iter().max().unwrap_or(&0), writes.iter().sum());
-    let there: usize = pods_there.iter().sum();
-    table.note(
-        "pods written for it",
-        format!("{:.1} of {:.1} on the node, at most {most}", mean(all, writes.len()), mean(there, pods_there.len())),
-    );
+pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
+    one_node(table)?;
+    let [small, large] = [SMALL, LARGE].map(unranked);
+    // A copy that was just made is in the processor's cache if it is small. One of the large cluster drives it out.
+    let cold = |cluster: &Cluster| {
+        let prepare = |_| (cluster.clone(), large.clone());
+        Ok(Times::of(1, prepare, |(mut cluster, other)| (cluster.reconcile(now()), cluster, other)).percentile(50))
+    };
+    let turns = Turns::take(TIMES, || cold(&large), || cold(&small))?;
+    let (of_large, of_small) = turns.medians();
+    let n_log_n = |size: Size| size.pods as f64 * (size.pods as f64).ln();
+    let most = (n_log_n(LARGE) / n_log_n(SMALL) * 10.0).floor() / 10.0;
+    let row = format!("rank {} pods from nothing: {of_large:.1} ms; {} pods: {of_small:.1} ms", LARGE.pods, SMALL.pods);
+    table.at_most(&row, turns.ratio(), most, "times as long");
+    Ok(())
 }
 
-fn mean(sum: usize, count: usize) -> f64 {
-    sum as f64 / count.max(1) as f64
+/// Measures as the benchmark of `78c12ca` does, and says it in the same words.
+pub(crate) fn child(pods: usize) -> ExitCode {
+    let size = Size { pods };
+    println!(
+        "| rank {} nodes and {pods} pods from nothing | {} ms |",
+        size.nodes(),
+        from_nothing(&unranked(size), TIMES)
+    );
+    ExitCode::SUCCESS
+}
+
+fn unranked(size: Size) -> Cluster {
+    cluster::filled(size).1.read(Clone::clone)
+}
+
+/// Milliseconds until all nodes are ranked and the values of all pods decided: the median of so many times.
+fn from_nothing(unranked: &Cluster, times: usize) -> f64 {
+    Times::of(times, |_| unranked.clone(), |mut cluster| (cluster.reconcile(now()), cluster)).percentile(50)
+}
+
+/// Each ranked node in turn gets a pod that must stay.
+fn one_node(table: &mut Table) -> anyhow::Result<()> {
+    let (_, costs) = cluster::filled(SIZE);
+    let unranked = costs.read(Clone::clone);
+    table.note("writes until all ranked nodes' pods carry their values", settle(&costs).to_string());
+    let later = costs.read(Clone::clone).reconcile(now() + SignedDuration::from_hours(1));
+    table.at_most("writes when all is decided anew an hour later", later.pods.len() as f64, 0.0, "writes");
+
+    let ranked = costs.read(|cluster| cluster.ranking().order().map(str::to_owned).collect::<Vec<_>>());
+    let names: Vec<String> = (0..SIZE.nodes()).map(node_name).collect();
+    let mut nodes = ranked.iter();
+    let (mut written, mut elsewhere) = (0_usize, 0);
+    let protect = || {
+        let node = nodes.next().context("no node is left")?;
+        let number = (0..SIZE.pods).find(|pod| names[SIZE.node_of(*pod)] == *node).context("a node without pods")?;
+        // A copy of everything leaves the processor's caches as cold as a controller's are between two changes.
+        let prepare = |_| {
+            let cluster = costs.read(Clone::clone);
+            let mut pod = current(&cluster, known(SIZE, number));
+            pod.pod.hold = Some(PodHold::DoNotDisrupt);
+            (cluster, pod)
+        };
+        let mut after = None;
+        let time = Times::of(1, prepare, |(mut cluster, pod)| {
+            cluster.put_pod(pod, now());
+            after = Some((cluster.reconcile(now()), cluster));
+        });
+        let (outcome, cluster) = after.context("nothing was measured")?;
+        for (namespace, name) in &outcome.pods {
+            let (known, _) = cluster.pending_write(namespace, name).context("a write to no pod")?;
+            written += 1;
+            elsewhere += usize::from(known.pod.node.as_deref() != Some(node));
+        }
+        Ok(time.percentile(50))
+    };
+    let turns = Turns::take(ranked.len(), || Ok(from_nothing(&unranked, 1)), protect)?;
+    ensure!(written > 0, "a node that is protected keeps its values");
+    let (everything, one) = turns.medians();
+    let row = format!(
+        "one ranked node becomes protected: {one:.2} ms; rank {} nodes and {} pods from nothing: {everything:.1} ms",
+        SIZE.nodes(),
+        SIZE.pods
+    );
+    table.at_least(&row, turns.ratio(), 150.0, "times as fast");
+    let row = format!("pods written for it: {:.1} on that node; on others", written as f64 / ranked.len() as f64);
+    table.at_most(&row, elsewhere as f64, 0.0, "writes");
+    Ok(())
 }
 
 /// A pod with the value that it carries by now.
@@ -77,7 +120,6 @@ fn current(cluster: &Cluster, pod: KnownPod) -> KnownPod {
 
 /// Performs what is asked for until nothing is.
 fn settle(costs: &Costs) -> usize {
-    let started = Instant::now();
     let mut writes = 0;
     loop {
         let asked: BTreeSet<PodName> = costs.write(|cluster| {
@@ -85,7 +127,6 @@ fn settle(costs: &Costs) -> usize {
             cluster.pending_writes()
         });
         if asked.is_empty() {
-            eprintln!("settled in {:.0} ms", millis(started.elapsed()));
             return writes;
         }
         for (namespace, name) in asked {
@@ -95,11 +136,9 @@ fn settle(costs: &Costs) -> usize {
                 known.present = desired.map(|value| value.to_string().into());
                 known.managed = desired.map(|value| format!(r#"{{"{COST_ANNOTATION}":"{value}"}}"#).into());
                 known.pod.cost_owner = desired.map_or(CostOwner::Absent, CostOwner::Ours);
-                known.labels = Arc::clone(&known.labels);
                 cluster.put_pod(known, now());
                 writes += 1;
             });
         }
-        debug_assert!(writes <= 10 * SIZE.pods, "{EACH} pods a node");
     }
 }

@@ -1,187 +1,145 @@
-//! The webhook under load: how long answers take at a given rate, and how many it gives at most.
-//!
-//! `h2load` is the load generator: it makes requests at a rate, over HTTP/1.1 connections that are kept, as API servers
-//! do. Left to itself it opens all connections at once and then asks on all of them at once, which measures how long a
-//! burst takes; opened one after the other they ask one after the other. A connection whose answer is late sends its next
-//! request late, which would hide how long that one had to wait; so to each answer that took longer than the time between
-//! two requests of its connection are added those that ought to have been under way meanwhile.
+//! The webhook under load beside its peers: a handler of the same server that does nothing, and a webhook on
+//! controller-runtime that gives the same answer.
 
-use std::fs;
-use std::io::{BufRead as _, BufReader};
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
+use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use belay::webhook::{EVICTION_PATH, PODS_PATH};
+use serde_json::Value;
 
 use crate::cluster::Size;
+use crate::h2load::{self, RATE, Target};
 use crate::memory::{environment, resident};
+use crate::process::{Folder, Process, free_address, given};
+use crate::reviews::{self, CREATION_BYTES};
 use crate::served::{self, BARE_PATH};
-use crate::table::{Table, Times};
+use crate::table::{Table, Turns};
 
 /// What is cached meanwhile.
-const SIZE: Size = Size { pods: 50_000 };
+pub(crate) const SIZE: Size = Size { pods: 50_000 };
 
-/// An AdmissionReview of a pod of common size.
-const REVIEW_BYTES: usize = 8192;
+/// Names the program of `tests/go/peer-webhook`.
+const PEER: &str = "BELAY_PEER_WEBHOOK";
 
-/// Requests a second: more than a cluster of this size makes.
-const RATE: u32 = 1000;
+/// Enough for a median that one bad second does not move.
+const TURNS: usize = 11;
 
-/// Below the 25 that an API server keeps for each webhook (client-go, transport/cache.go).
-const CONNECTIONS: u32 = 20;
+/// There a few hundredths are to be told.
+pub(crate) const TURNS_AT_SATURATION: usize = 15;
 
-/// A request of each connection comes so long after the one before, in milliseconds.
-const BETWEEN: u32 = 1000 * CONNECTIONS / RATE;
+/// The peer in Go is far from any target, and needs fewer.
+const TURNS_OF_PEER: usize = 3;
 
-/// Enough for twenty thousand answers, of which two hundred are the slowest hundredth.
-const SECONDS: u32 = 20;
-
-/// Answers that are not counted, in seconds from the first one on: of connections that are being made.
-const WARM_UP: u32 = 2;
-
-/// For how long throughput is measured, each time, and how often by turns: a machine that others use as well is now
-/// slower and now faster, and only turns that follow each other compare.
-const SATURATED_SECONDS: u32 = 3;
-const TURNS: usize = 7;
-
-pub(crate) fn measure(table: &mut Table) {
-    let version = match Command::new("h2load").arg("--version").output() {
-        Ok(output) => String::from_utf8_lossy(&output.stdout).trim().to_owned(),
-        Err(error) => {
-            let hint = "install h2load (Debian: nghttp2-client)";
-            table.note("the webhook under load", format!("not measured: h2load: {error}; {hint}"));
-            return;
-        }
-    };
-    table.note("load generator", format!("{version}, HTTP/1.1 over TLS, {CONNECTIONS} connections that are kept"));
-    if let Err(error) = Load::start().and_then(|load| load.measure(table)) {
-        table.note("the webhook under load", format!("not measured: {error:#}"));
-    }
+pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
+    table.note("load generator", h2load::describe()?);
+    let load = Load::start()?;
+    load.at_saturation(table)?;
+    load.at_rate(table)?;
+    let most = resident(load.server.id(), "VmHWM:");
+    table.at_most(&format!("most memory of that server, with {} pods", SIZE.pods), most, 128.0, "MiB");
+    Ok(())
 }
 
-/// The server, and what is sent to it.
-struct Load {
-    server: Child,
-    endpoints: u16,
-    bare: u16,
-    folder: PathBuf,
-}
-
-impl Drop for Load {
-    fn drop(&mut self) {
-        // It ends with its standard input.
-        drop(self.server.stdin.take());
-        let _ = self.server.wait();
-        let _ = fs::remove_dir_all(&self.folder);
-    }
+/// The servers, and what is sent to them.
+pub(crate) struct Load {
+    server: Process,
+    mutate: Target,
+    evict: Target,
+    pub(crate) bare: Target,
+    bare_eviction: Target,
+    certificate: rcgen::Certificate,
+    folder: Folder,
 }
 
 impl Load {
-    fn start() -> anyhow::Result<Self> {
-        let folder = std::env::temp_dir().join(format!("belay-figures-{}", std::process::id()));
-        fs::create_dir_all(&folder)?;
-        let mut server = Command::new(std::env::current_exe()?)
-            .args([served::CHILD, &SIZE.pods.to_string()])
-            .envs(environment())
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let mut lines = BufReader::new(server.stdout.take().context("the server has no output")?).lines();
-        let mut port = || -> anyhow::Result<u16> { Ok(lines.next().context("the server ended")??.parse()?) };
-        let (endpoints, bare) = (port()?, port()?);
-        fs::write(folder.join("creation"), served::creation(REVIEW_BYTES))?;
-        fs::write(folder.join("eviction"), served::eviction())?;
-        Ok(Self { server, endpoints, bare, folder })
+    pub(crate) fn start() -> anyhow::Result<Self> {
+        let folder = Folder::new("load")?;
+        let signed = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
+        folder.write(served::CERTIFICATE, signed.cert.pem())?;
+        folder.write(served::KEY, signed.signing_key.serialize_pem())?;
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args([served::CHILD, &SIZE.pods.to_string()]).envs(environment()).current_dir(folder.path());
+        let mut server = Process::start(command.stdout(Stdio::piped()))?;
+        let (endpoints, bare) = server.ports()?;
+        let creation = folder.write("creation", reviews::creation())?;
+        let eviction = folder.write("eviction", reviews::eviction())?;
+        Ok(Self {
+            server,
+            mutate: Target { port: endpoints, path: PODS_PATH, body: creation.clone() },
+            evict: Target { port: endpoints, path: EVICTION_PATH, body: eviction.clone() },
+            bare: Target { port: bare, path: BARE_PATH, body: creation },
+            bare_eviction: Target { port: bare, path: BARE_PATH, body: eviction },
+            certificate: signed.cert,
+            folder,
+        })
     }
 
-    fn measure(&self, table: &mut Table) -> anyhow::Result<()> {
-        let mutate = format!("mutate {} kB at {RATE} requests/s with {} pods cached", REVIEW_BYTES / 1024, SIZE.pods);
-        let times = self.at_rate(self.endpoints, PODS_PATH, "creation")?;
-        table.at_most(&format!("{mutate}, median"), times.percentile(50), 0.3, "ms");
-        table.at_most(&format!("{mutate}, 99 of 100"), times.percentile(99), 2.0, "ms");
-        let times = self.at_rate(self.bare, BARE_PATH, "creation")?;
-        let (median, most) = (times.percentile(50), times.percentile(99));
-        table.note("of that a bare handler of the same server", format!("{median:.2} and {most:.2} ms"));
-        let times = self.at_rate(self.endpoints, EVICTION_PATH, "eviction")?;
-        let hold = format!("hold an eviction from cache at {RATE} requests/s, 99 of 100");
-        table.at_most(&hold, times.percentile(99), 2.0, "ms");
+    /// The peer in Go, with the same certificate; it has been seen to answer with the same patch.
+    fn start_peer(&self) -> anyhow::Result<(Process, Target)> {
+        let address = free_address()?;
+        let mut command = Command::new(given(PEER)?);
+        let mut peer = Process::start(command.arg(self.folder.path()).arg(address.port().to_string()))?;
+        peer.until("the peer listens", || TcpStream::connect(address).ok())?;
+        let target = Target { port: address.port(), path: PODS_PATH, body: self.mutate.body.clone() };
+        let (ours, theirs) = (self.patch(&self.mutate)?, self.patch(&target)?);
+        let is_same = serde_json::from_str::<Value>(&ours)? == serde_json::from_str::<Value>(&theirs)?;
+        ensure!(is_same && ours.len() == theirs.len(), "Belay patches {ours}, and the peer {theirs}");
+        Ok((peer, target))
+    }
 
-        let (mut ours, mut bare, mut shares) = (Vec::new(), Vec::new(), Vec::new());
-        for _ in 0..TURNS {
-            let (of_bare, of_ours) =
-                (self.saturated(self.bare, BARE_PATH)?, self.saturated(self.endpoints, PODS_PATH)?);
-            shares.push(of_ours / of_bare);
-            bare.push(of_bare);
-            ours.push(of_ours);
-        }
-        let median = |all| Times::from(all).percentile(50);
-        table.at_least(&format!("mutate at saturation, median of {TURNS}"), median(ours), 15_000.0, "requests/s");
-        table.note("a bare handler of the same server", format!("{:.0} requests/s", median(bare)));
-        table.at_least(&format!("share of that, median of {TURNS} turns"), median(shares), 0.8, "");
-        let most = resident(self.server.id(), "VmHWM:");
-        table.at_most(&format!("most memory of that server, with {} pods", SIZE.pods), most, 128.0, "MiB");
+    fn patch(&self, target: &Target) -> anyhow::Result<String> {
+        let response = target.ask(self.certificate.der())?;
+        let patch = response["patch"].as_str().with_context(|| format!("the pod is not patched: {response}"))?;
+        Ok(String::from_utf8(BASE64_STANDARD.decode(patch)?)?)
+    }
+
+    fn at_saturation(&self, table: &mut Table) -> anyhow::Result<()> {
+        let what = format!("patch a pod of {} kB at saturation", CREATION_BYTES / 1024);
+        let (_peer, peer) = self.start_peer()?;
+        let both = Turns::take(TURNS_AT_SATURATION, || self.saturated(&self.mutate), || self.saturated(&self.bare))?;
+        let turns = both.map(|(rate, _)| *rate);
+        let (ours, bare) = turns.medians();
+        let row = format!("{what}: {ours:.0} requests/s; the bare handler: {bare:.0}");
+        table.at_least(&row, turns.ratio(), 0.9, "times as many");
+        let (ours, bare) = both.map(|(_, micros)| *micros).medians();
+        table.note("… processor time of the server for each", format!("{ours:.0} and {bare:.0} µs"));
+        let turns = Turns::take(TURNS_OF_PEER, || self.mutate.saturated(), || peer.saturated())?;
+        let (ours, theirs) = turns.medians();
+        let row = format!("{what}: {ours:.0} requests/s; controller-runtime: {theirs:.0}");
+        table.at_least(&row, turns.ratio(), 3.0, "times as many");
+        let turns =
+            Turns::take(TURNS_OF_PEER, || self.mutate.at_rate(), || peer.at_rate())?.map(|times| times.percentile(99));
+        let (ours, theirs) = turns.medians();
+        let row = format!("patch it at {RATE} requests/s, 99 of 100: {ours:.2} ms; controller-runtime: {theirs:.2} ms");
+        table.note(&row, format!("{:.2} times as long", turns.ratio()));
         Ok(())
     }
 
-    fn h2load(&self, port: u16, path: &str, body: &str) -> Command {
-        let mut h2load = Command::new("h2load");
-        h2load
-            .args(["--h1", "--threads=1", "--header=content-type: application/json"])
-            .arg(format!("--clients={CONNECTIONS}"))
-            .arg(format!("--data={}", self.folder.join(body).display()))
-            .arg(format!("https://127.0.0.1:{port}{path}"));
-        h2load
-    }
-
-    /// How long answers took, with those that were never asked for because one was late.
-    fn at_rate(&self, port: u16, path: &str, body: &str) -> anyhow::Result<Times> {
-        let log = self.folder.join("log");
-        let mut h2load = self.h2load(port, path, body);
-        h2load
-            .arg(format!("--rps={}", RATE / CONNECTIONS))
-            .arg(format!("--requests={}", RATE * (WARM_UP + SECONDS)))
-            .args(["--rate=1".to_owned(), format!("--rate-period={}ms", BETWEEN / CONNECTIONS)])
-            .arg(format!("--log-file={}", log.display()));
-        answers(&mut h2load)?;
-        let text = fs::read_to_string(&log)?;
-        // It is appended to.
-        fs::remove_file(&log)?;
-        // Start (µs since 1970), status, microseconds.
-        let mut answers = Vec::new();
-        for line in text.lines() {
-            let [start, status, took] = line.split('\t').collect::<Vec<_>>()[..] else { continue };
-            ensure!(status == "200", "an answer was {status}");
-            answers.push((start.parse::<u64>()?, took.parse::<f64>()? / 1000.0));
+    fn at_rate(&self, table: &mut Table) -> anyhow::Result<()> {
+        let response = self.evict.ask(self.certificate.der())?;
+        ensure!(response["status"]["code"] == 429, "the eviction is not held: {response}");
+        for (what, target, bare, most) in
+            [("patch it", &self.mutate, &self.bare, 1.25), ("hold an eviction", &self.evict, &self.bare_eviction, 1.5)]
+        {
+            let turns = Turns::take(TURNS, || target.at_rate(), || bare.at_rate())?;
+            let (what, usual) = (format!("{what} at {RATE} requests/s"), turns.map(|times| times.percentile(50)));
+            let (ours, bare) = usual.medians();
+            let row = format!("{what}, median: {ours:.2} ms; the bare handler: {bare:.2} ms");
+            table.note(&row, format!("{:.2} times as long", usual.ratio()));
+            turns.slowest(table, &what, "the bare handler", most);
         }
-        let first = answers.iter().map(|(start, _)| *start).min().unwrap_or_default();
-        let mut all = Vec::new();
-        for (_, mut took) in answers.into_iter().filter(|(start, _)| *start >= first + u64::from(WARM_UP) * 1_000_000) {
-            while took >= 0.0 {
-                all.push(took);
-                took -= f64::from(BETWEEN);
-            }
-        }
-        let least = (RATE * SECONDS) as usize * 9 / 10;
-        ensure!(all.len() >= least, "only {} answers in {SECONDS} s", all.len());
-        Ok(Times::from(all))
+        Ok(())
     }
 
-    /// Answers a second while every connection asks as soon as it was answered.
-    fn saturated(&self, port: u16, path: &str) -> anyhow::Result<f64> {
-        let mut h2load = self.h2load(port, path, "creation");
-        answers(h2load.args([format!("--warm-up-time={WARM_UP}"), format!("--duration={SATURATED_SECONDS}")]))
+    /// Answers a second, and the server's processor time for each in microseconds.
+    fn saturated(&self, target: &Target) -> anyhow::Result<(f64, f64)> {
+        let (before, started) = (self.server.processor_time()?, Instant::now());
+        let rate = target.saturated()?;
+        let cores = self.server.processor_time()?.saturating_sub(before).div_duration_f64(started.elapsed());
+        Ok((rate, cores * 1e6 / rate))
     }
-}
-
-/// Runs it; answers a second, all of which were 200.
-fn answers(h2load: &mut Command) -> anyhow::Result<f64> {
-    let output = h2load.output().context("cannot run h2load")?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let line = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)).map(str::trim);
-    let all_good = line("status codes:").is_some_and(|codes| codes.ends_with("0 3xx, 0 4xx, 0 5xx"));
-    let none_failed = line("requests:").is_some_and(|requests| requests.ends_with("0 failed, 0 errored, 0 timeout"));
-    ensure!(output.status.success() && all_good && none_failed, "h2load: {text}");
-    let rate = line("finished in").and_then(|line| line.split(',').nth(1)?.trim().strip_suffix(" req/s")?.parse().ok());
-    rate.with_context(|| format!("h2load says no rate: {text}"))
 }

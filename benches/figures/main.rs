@@ -1,13 +1,18 @@
 //! What Belay costs, printed beside what it may cost. `cargo xtask bench` runs it from a release build. Nothing here
 //! decides whether a test passes: a busy machine only prints worse figures.
 
+mod api;
+mod baseline;
 mod cluster;
 mod costs;
+mod h2load;
 mod load;
 mod machine;
 mod memory;
 mod planner;
+mod process;
 mod ready;
+mod reviews;
 mod served;
 mod table;
 mod waits;
@@ -19,7 +24,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Measures, and adds its lines.
-type Measure = fn(&mut table::Table);
+type Measure = fn(&mut table::Table) -> anyhow::Result<()>;
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -29,18 +34,20 @@ fn main() -> ExitCode {
         && let Ok(pods) = pods.parse()
     {
         match what.as_str() {
+            costs::CHILD => return costs::child(pods),
             memory::CHILD => return memory::child(pods),
             planner::CHILD => return planner::child(pods),
             served::CHILD => return served::child(pods),
             _ => {}
         }
     }
-    let parts: [(&str, Measure); 6] = [
+    let parts: [(&str, Measure); 7] = [
         ("load", load::measure),
+        ("waits", waits::measure),
+        ("costs", costs::measure),
+        ("baseline", baseline::measure),
         ("ready", ready::measure),
         ("memory", memory::measure),
-        ("costs", costs::measure),
-        ("waits", waits::measure),
         ("planner", planner::measure),
     ];
     // Cargo adds an argument of its own to all benchmarks.
@@ -52,8 +59,10 @@ fn main() -> ExitCode {
     let mut table = table::Table::default();
     machine::measure(&mut table);
     for (name, measure) in parts {
-        if asked.is_empty() || asked.iter().any(|arg| *arg == name) {
-            measure(&mut table);
+        if (asked.is_empty() || asked.iter().any(|arg| *arg == name))
+            && let Err(error) = measure(&mut table)
+        {
+            table.note(name, format!("not measured: {error:#}"));
         }
     }
     print!("{table}");

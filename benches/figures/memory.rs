@@ -18,19 +18,15 @@ pub(crate) fn environment() -> impl Iterator<Item = (&'static str, &'static str)
 }
 
 /// What the program needs before it has seen an object is part of the target; the child's own is taken for it.
-pub(crate) fn measure(table: &mut Table) {
+pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     for (pods, most) in TARGETS {
-        match run(CHILD, pods) {
-            Ok(Resident { before, after, most_ever }) => {
-                let what = format!("caches of {pods} pods: handovers and deletion costs");
-                table.at_most(&what, after, most, "MiB");
-                let each = (after - before) / (pods as f64 / 10_000.0);
-                table.note(&format!("of that for each 10,000 of {pods} pods"), format!("{each:.1} MiB"));
-                table.note(&format!("most while {pods} pods were listed"), format!("{most_ever:.2} MiB"));
-            }
-            Err(problem) => table.note(&format!("caches of {pods} pods"), format!("not measured: {problem}")),
-        }
+        let Resident { before, after, most_ever } = run(CHILD, pods)?;
+        table.at_most(&format!("caches of {pods} pods: handovers and deletion costs"), after, most, "MiB");
+        let each = (after - before) / (pods as f64 / 10_000.0);
+        table.note(&format!("of that for each 10,000 of {pods} pods"), format!("{each:.1} MiB"));
+        table.note(&format!("most while {pods} pods were listed"), format!("{most_ever:.2} MiB"));
     }
+    Ok(())
 }
 
 /// Resident memory in MiB.
@@ -41,15 +37,14 @@ pub(crate) struct Resident {
 }
 
 /// What this child of the benchmark says.
-pub(crate) fn run(child: &str, pods: usize) -> Result<Resident, String> {
-    let program = std::env::current_exe().map_err(|error| error.to_string())?;
-    let output = Command::new(program).args([child, &pods.to_string()]).envs(environment()).output();
-    let output = output.map_err(|error| error.to_string())?;
+pub(crate) fn run(child: &str, pods: usize) -> anyhow::Result<Resident> {
+    let program = std::env::current_exe()?;
+    let output = Command::new(program).args([child, &pods.to_string()]).envs(environment()).output()?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let figures: Vec<f64> = text.split_whitespace().map_while(|figure| figure.parse().ok()).collect();
     match figures.as_slice() {
         [before, after, most_ever] => Ok(Resident { before: *before, after: *after, most_ever: *most_ever }),
-        _ => Err(text),
+        _ => anyhow::bail!("{child} of {pods} pods said {text:?} and ended with {}", output.status),
     }
 }
 

@@ -25,16 +25,13 @@ const TARGETS: [(usize, f64); 2] = [(10_000, 64.0), (50_000, 128.0)];
 /// What a search needs it has by then.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-pub(crate) fn measure(table: &mut Table) {
+pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     for (pods, most) in TARGETS {
-        match memory::run(CHILD, pods) {
-            Ok(Resident { after, most_ever, .. }) => {
-                table.at_most(&format!("caches of {pods} pods with the planner's"), after, most, "MiB");
-                table.at_most(&format!("most while {pods} pods were listed and planned"), most_ever, most, "MiB");
-            }
-            Err(problem) => table.note(&format!("a plan of {pods} pods"), format!("not measured: {problem}")),
-        }
+        let Resident { after, most_ever, .. } = memory::run(CHILD, pods)?;
+        table.at_most(&format!("caches of {pods} pods with the planner's"), after, most, "MiB");
+        table.at_most(&format!("most while {pods} pods were listed and planned"), most_ever, most, "MiB");
     }
+    Ok(())
 }
 
 /// Fills all caches and plans; prints resident memory before, with the caches, and at its highest, in MiB.

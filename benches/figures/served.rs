@@ -9,7 +9,6 @@ use arc_swap::ArcSwap;
 use axum::Router;
 use axum::routing::post;
 use belay::cluster::cache::index::{Index, IndexSink, Policy, Target};
-use belay::cluster::clock::Clock;
 use belay::cluster::project;
 use belay::cluster::watch::Sink as _;
 use belay::config::Config;
@@ -20,20 +19,26 @@ use belay::webhook::recorder::Recorder;
 use belay::webhook::{Handlers, router, unserved};
 use bytes::Bytes;
 use http::{HeaderValue, header};
-use jiff::SignedDuration;
-use serde_json::{Value, json};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use webhook_certs::{Ca, CertResolver, Jitter, Leaf, LeafRequest};
+use webhook_certs::CertResolver;
 use webhook_server::{Options, Server, Telemetry};
 
 use crate::cluster::{Size, filled, read};
+use crate::reviews::Workload;
 
 /// By which a child is told to serve.
 pub(crate) const CHILD: &str = "serve";
 
 /// The path of the handler that does nothing.
 pub(crate) const BARE_PATH: &str = "/bare";
+
+/// The files in its working folder that it serves with, named as controller-runtime expects them.
+pub(crate) const CERTIFICATE: &str = "tls.crt";
+pub(crate) const KEY: &str = "tls.key";
 
 /// Serves until its standard input ends. Prints the ports of the program's endpoints and of the bare handler.
 pub(crate) fn child(pods: usize) -> ExitCode {
@@ -62,7 +67,7 @@ async fn serve(pods: usize) -> anyhow::Result<()> {
     let endpoints = router(Arc::new(handlers(index, metrics, &stop)?));
     // Both as the program serves: its limits, its fallback, one certificate.
     let resolver = CertResolver::new();
-    resolver.set(&leaf()?);
+    resolver.set_certified(certificate()?);
     let tls = resolver.server_config()?;
     let bare = Router::new().route(BARE_PATH, post(answer_nothing));
     for router in [endpoints, bare] {
@@ -86,10 +91,9 @@ async fn answer_nothing(_body: Bytes) -> ([(header::HeaderName, HeaderValue); 1]
     ([(header::CONTENT_TYPE, json)], answer)
 }
 
-fn leaf() -> anyhow::Result<Leaf> {
-    let ca = Ca::generate("benchmark", Clock::wall())?;
-    let request = LeafRequest { dns_names: vec!["localhost".to_owned()], ips: Vec::new(), jitter: Jitter::NONE };
-    Ok(Leaf::sign(&ca, &request, Clock::wall())?)
+fn certificate() -> anyhow::Result<Arc<CertifiedKey>> {
+    let (chain, key) = (vec![CertificateDer::from_pem_file(CERTIFICATE)?], PrivateKeyDer::from_pem_file(KEY)?);
+    Ok(Arc::new(CertifiedKey::from_der(chain, key, &rustls::crypto::aws_lc_rs::default_provider())?))
 }
 
 fn handlers(index: Index, metrics: Arc<Metrics>, stop: &CancellationToken) -> anyhow::Result<Handlers> {
@@ -102,42 +106,8 @@ fn handlers(index: Index, metrics: Arc<Metrics>, stop: &CancellationToken) -> an
     Ok(Handlers::new(index, settings, recorder, metrics))
 }
 
-/// The Deployment of the recorded reviews, protected and in a handover: the eviction of its pod is held, and its new pod
-/// gets an affinity.
 fn fill_workload(index: &Index) {
-    let owner = |kind: &str, name: &str, uid: &str| json!([{"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": uid, "controller": true}]);
-    let (asked, deadline) = (Clock::wall(), Clock::wall() + SignedDuration::from_hours(1));
-    let deployment = json!({
-        "metadata": {"namespace": "default", "name": "web", "uid": "d", "generation": 1, "resourceVersion": "1",
-            "annotations": {"deployment.kubernetes.io/revision": "1"}},
-        "spec": {"replicas": 1, "selector": {"matchLabels": {"app": "web"}}},
-        "status": {"observedGeneration": 1, "replicas": 1, "updatedReplicas": 1, "availableReplicas": 1},
-    });
-    let set = json!({
-        "metadata": {"namespace": "default", "name": "web-d7f965486", "uid": "r",
-            "annotations": {"deployment.kubernetes.io/revision": "1"}, "labels": {"pod-template-hash": "d7f965486"},
-            "ownerReferences": owner("Deployment", "web", "d")},
-    });
-    let pod = json!({
-        "metadata": {"namespace": "default", "name": "web-d7f965486-ppzlz", "uid": "p",
-            "labels": {"pod-template-hash": "d7f965486"},
-            "ownerReferences": owner("ReplicaSet", "web-d7f965486", "r")},
-        "spec": {"nodeName": "node-1"},
-        "status": {"phase": "Running", "conditions": [
-            {"type": "Ready", "status": "True", "lastTransitionTime": "2026-11-29T23:00:00Z"}]},
-    });
-    let policy = json!({
-        "apiVersion": "belay.dev/v1alpha1", "kind": "HandoverPolicy",
-        "metadata": {"namespace": "default", "name": "web", "uid": "h"}, "spec": {"targetRef": {"name": "web"}},
-    });
-    let hold = json!({
-        "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
-        "metadata": {"namespace": "default", "name": "web-d7f965486-ppzlz-p", "uid": "e"},
-        "spec": {
-            "victim": {"name": "web-d7f965486-ppzlz", "uid": "p", "node": "node-1", "templateHash": "d7f965486"},
-            "workload": {"kind": "Deployment", "name": "web", "uid": "d"}, "reason": "Handover",
-            "requestedAt": asked, "deadline": deadline},
-    });
+    let Workload { deployment, set, pod, policy, hold } = Workload::new();
     let mut sink = IndexSink(index.clone());
     sink.apply(project::deployment(&read(deployment)));
     sink.apply(project::replica_set(&read(set)));
@@ -147,19 +117,4 @@ fn fill_workload(index: &Index) {
     let (resource_version, uid) = ("1".to_owned(), "h".to_owned());
     sink.apply(Policy { view, target, generation: 1, resource_version, uid, status: None });
     sink.apply(project::hold(&read(hold)));
-}
-
-/// A recorded creation of a pod, made as large as pods commonly are.
-pub(crate) fn creation(bytes: usize) -> String {
-    let text = include_str!("../../tests/fixtures/admission-reviews/pod-create-by-replicaset.json");
-    let mut review: Value = serde_json::from_str(text).unwrap_or_default();
-    review["request"]["object"]["metadata"]["annotations"] = json!({"example.com/more": ""});
-    let more = bytes.saturating_sub(review.to_string().len());
-    review["request"]["object"]["metadata"]["annotations"]["example.com/more"] = "x".repeat(more).into();
-    review.to_string()
-}
-
-/// A recorded eviction.
-pub(crate) fn eviction() -> String {
-    include_str!("../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json").to_owned()
 }

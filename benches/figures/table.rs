@@ -82,6 +82,73 @@ impl From<Vec<f64>> for Times {
     }
 }
 
+/// What was measured of two by turns, pair by pair.
+pub(crate) struct Turns<T = f64>(Vec<(T, T)>);
+
+impl<T> Turns<T> {
+    /// Measures both so often. They take turns at being first, in case that matters.
+    pub(crate) fn take(
+        turns: usize,
+        mut one: impl FnMut() -> anyhow::Result<T>,
+        mut other: impl FnMut() -> anyhow::Result<T>,
+    ) -> anyhow::Result<Self> {
+        let pair = |turn: usize| {
+            if turn.is_multiple_of(2) {
+                return Ok((one()?, other()?));
+            }
+            let first = other()?;
+            Ok((one()?, first))
+        };
+        (0..turns).map(pair).collect::<anyhow::Result<_>>().map(Self)
+    }
+
+    /// One figure of each.
+    pub(crate) fn map(&self, figure: impl Fn(&T) -> f64) -> Turns {
+        Turns(self.0.iter().map(|(one, other)| (figure(one), figure(other))).collect())
+    }
+}
+
+impl Turns<Times> {
+    /// Rows for 99 of 100 of what is measured beside what it is compared with: in the usual turn, where that may be so many
+    /// times as much, and in all turns together, where one bad second of the machine decides.
+    pub(crate) fn slowest(&self, table: &mut Table, what: &str, beside: &str, most: f64) {
+        let slow = self.map(|times| times.percentile(99));
+        let (one, other) = slow.medians();
+        table.at_most(
+            &format!("{what}, 99 of 100: {one:.2} ms; {beside}: {other:.2} ms"),
+            slow.ratio(),
+            most,
+            "times as long",
+        );
+        let together = |of: fn(&(Times, Times)) -> &Times| {
+            Times::from(self.0.iter().flat_map(|pair| &of(pair).0).copied().collect::<Vec<_>>()).percentile(99)
+        };
+        let (one, other) = (together(|pair| &pair.0), together(|pair| &pair.1));
+        table.note("… in all turns together", format!("{one:.2} and {other:.2} ms"));
+    }
+}
+
+impl Turns {
+    pub(crate) fn medians(&self) -> (f64, f64) {
+        (self.median(|(one, _)| one), self.median(|(_, other)| other))
+    }
+
+    /// The median of the pairs' ratios: a drift of the machine meets both of a pair.
+    pub(crate) fn ratio(&self) -> f64 {
+        self.median(|(one, other)| one / other)
+    }
+
+    fn median(&self, figure: fn((f64, f64)) -> f64) -> f64 {
+        Times::from(self.0.iter().copied().map(figure).collect::<Vec<_>>()).percentile(50)
+    }
+}
+
+impl<T> From<Vec<(T, T)>> for Turns<T> {
+    fn from(pairs: Vec<(T, T)>) -> Self {
+        Self(pairs)
+    }
+}
+
 /// A duration in milliseconds.
 pub(crate) fn millis(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1000.0

@@ -12,31 +12,27 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::ensure;
-use belay_e2e::programs::cache_folder;
+use belay_e2e::programs::promised::{self, COMMIT as PROMISED};
 use belay_e2e::world::{Belay, Namespace, PodInfo, test_alone};
 
 use busy_support::{WORKING, held_as, told, worker};
 use support::{SOON, evict, hold_in_phase, protected_web};
 
-const PROMISED: &str = "78c12ca";
-
 /// The folder of that commit, with its program as `belay` in it.
 fn promised() -> anyhow::Result<PathBuf> {
-    let folder = cache_folder()?.join(PROMISED);
+    let folder = promised::source()?;
     if folder.join("belay").is_file() {
         return Ok(folder);
     }
-    std::fs::create_dir_all(&folder)?;
     // In this tree's target folder, which has the dependencies. Its own program is put back by the next build.
     // Without line tables, or Cargo would take this tree's packages of the same names for those of that commit.
-    let script = r#"git archive "$0" | tar -x -C "$1" && cd "$1" &&
+    let script = r#"cd "$1" &&
         cargo build --quiet --locked --bin belay --target-dir "$2" --config profile.dev.debug=false &&
         cp "$2/debug/belay" belay.new && mv belay.new belay"#;
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("..");
     let mut command = Command::new("sh");
     command.args(["-c", script, PROMISED]).arg(&folder).arg(target);
-    let status = command.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).status()?;
-    ensure!(status.success(), "commit {PROMISED} cannot be built; a shallow clone does not have it");
+    ensure!(command.status()?.success(), "commit {PROMISED} cannot be built");
     Ok(folder)
 }
 

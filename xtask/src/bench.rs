@@ -1,10 +1,13 @@
 //! `cargo xtask bench`: prints what Belay costs beside what it may cost, from a release build.
 
 use std::fs;
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use anyhow::{Context as _, ensure};
+use belay_e2e::programs;
 use clap::Args;
+use serde_json::Value;
 
 use crate::workspace;
 
@@ -14,7 +17,7 @@ const MARKS: [&str; 2] = ["<!-- figures: cargo xtask bench --write -->\n", "<!--
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct BenchArgs {
-    /// Only these figures: load, ready, memory, costs, waits, planner, plan, devices, advise.
+    /// Only these figures: load, waits, costs, baseline, ready, memory, planner, plan, devices, advise.
     parts: Vec<String>,
     /// Put the table into docs/measurements.md. On a machine that does nothing else meanwhile.
     #[arg(long, conflicts_with = "parts")]
@@ -30,10 +33,18 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
         args.parts.iter().map(String::as_str).partition(|part| BESIDE_UPSTREAM.contains(part));
     let mut table = String::new();
     if !others.is_empty() || beside.is_empty() {
-        table.push_str(&measure("belay", "figures", &others)?);
+        let is_asked = |part| others.is_empty() || others.contains(&part);
+        let mut peers = Vec::new();
+        if is_asked("load") {
+            peers.push(("BELAY_PEER_WEBHOOK", programs::peer_webhook()?));
+        }
+        if is_asked("baseline") {
+            peers.push(("BELAY_BASELINE_FIGURES", baseline()?));
+        }
+        table.push_str(&measure("belay", "figures", &others, &peers)?);
     }
     for part in BESIDE_UPSTREAM.iter().filter(|part| args.parts.is_empty() || beside.contains(part)) {
-        let lines = measure("belay-e2e", part, &[])?;
+        let lines = measure("belay-e2e", part, &[], &[])?;
         // Its head is there already.
         let head = if table.is_empty() { 0 } else { 2 };
         table.extend(lines.split_inclusive('\n').skip(head));
@@ -48,9 +59,24 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
     fs::write(&path, written).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// The table that a benchmark prints.
-fn measure(package: &str, bench: &str, parts: &[&str]) -> anyhow::Result<String> {
+/// The benchmark of the promised commit, built from its source.
+fn baseline() -> anyhow::Result<PathBuf> {
+    let source = programs::promised::source()?;
     let mut command = workspace::cargo();
+    command.args(["bench", "--no-run", "--locked", "--package=belay", "--bench=figures"]);
+    // A target folder of its own: in ours Cargo would take its packages for ours of the same names.
+    command.args(["--message-format=json-render-diagnostics", "--target-dir=target"]).current_dir(&source);
+    let output = command.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
+    ensure!(output.status.success(), "the benchmark in {} cannot be built ({})", source.display(), output.status);
+    let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>().flatten();
+    let mut built = messages.filter(|message| message["target"]["name"] == "figures");
+    built.find_map(|message| message["executable"].as_str().map(PathBuf::from)).context("cargo names no program")
+}
+
+/// The table that a benchmark prints. It finds the programs of its `peers` in these variables.
+fn measure(package: &str, bench: &str, parts: &[&str], peers: &[(&str, PathBuf)]) -> anyhow::Result<String> {
+    let mut command = workspace::cargo();
+    command.envs(peers.iter().cloned());
     command.args(["bench", "--quiet", "--package", package, "--bench", bench, "--"]).args(parts);
     let output = command.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
     ensure!(output.status.success(), "the benchmark {bench} failed ({})", output.status);

@@ -2,12 +2,13 @@
 //!
 //! `tests/go/control-plane/go.mod` names those of a test cluster as tool dependencies, so the Go module proxy is the only
 //! place they come from and `go.sum` pins every byte. The programs of `tests/go/oracles`, `tests/go/promql`, `tests/go/schemas`,
-//! `tests/go/karpenter` and `tests/go/descheduler` are built in the same way from modules of their own, and for some of them
+//! `tests/go/karpenter`, `tests/go/descheduler` and `tests/go/peer-webhook` are built in the same way from modules of their own, and for some of them
 //! from source of our own, so what tells one build of them from another is those files; only the tests that run them ask
 //! for them. Of KEDA, cert-manager and the Prometheus Operator only the definitions
 //! are taken, from `tests/go/keda`, `tests/go/cert-manager` and `tests/go/prometheus-operator`.
 
 mod definitions;
+pub mod promised;
 mod ready_made;
 mod workshop;
 
@@ -165,6 +166,14 @@ static PROMQL: Own = Own {
     files: &[GO_MOD, "go.sum", "main.go"],
 };
 
+/// See [`peer_webhook`].
+static PEER_WEBHOOK: Own = Own {
+    source: Source { program: "peer-webhook", package: ".", module: "sigs.k8s.io/controller-runtime" },
+    folder: "peer-webhook",
+    go_mod: GO_MOD,
+    files: &[GO_MOD, "go.sum", "main.go"],
+};
+
 /// The source of every program of [`schemas`].
 const SCHEMAS: Source = Source { program: "schemas", package: ".", module: KUBERNETES_API };
 
@@ -253,6 +262,15 @@ pub fn argo_rollouts() -> anyhow::Result<(PathBuf, String)> {
 /// As [`removal_order`].
 pub fn promql() -> anyhow::Result<PathBuf> {
     PROMQL.ensure()
+}
+
+/// The path of the webhook on controller-runtime that Belay's is measured beside, built where it is missing. Blocks, as
+/// [`Programs::ensure`] does.
+///
+/// # Errors
+/// As [`removal_order`].
+pub fn peer_webhook() -> anyhow::Result<PathBuf> {
+    PEER_WEBHOOK.ensure()
 }
 
 /// The programs that know the API types of a Kubernetes version, oldest first, each with that version (`v0.33.13`: as the

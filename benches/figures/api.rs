@@ -1,0 +1,236 @@
+//! The real `belay webhook`, of this release build, at an API server that lists as many pods as is asked for.
+//!
+//! The API server is one of this program's own, on the loopback: it answers lists page by page, and opens watches on
+//! which nothing happens. A real one takes minutes to be filled, and its own work would be measured as well.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::ops::Range;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::{IntoResponse as _, Response};
+use axum::serve::ListenerExt as _;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use belay::cluster::clock::Clock;
+use bytes::Bytes;
+use http::{HeaderValue, header};
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+use webhook_certs::{CaSecret, plan};
+
+use crate::cluster::{Size, node_json, pod_json, set_json};
+use crate::memory::environment;
+use crate::process::{Folder, Process, free_address};
+use crate::reviews::{Workload, recorded_creation, unbound_pod};
+
+/// As many objects of a list as kube asks for at once.
+const PAGE: usize = 500;
+
+const PODS: &str = "/api/v1/pods";
+
+/// Names another build of the program to be measured.
+const PROGRAM: &str = "BELAY_BIN";
+
+/// What an API server says where it has forgotten the version from which a watch goes on.
+const GONE: &str = concat!(
+    r#"{"type":"ERROR","object":{"kind":"Status","apiVersion":"v1","status":"Failure","#,
+    r#""message":"too old resource version","reason":"Expired","code":410}}"#,
+    "\n"
+);
+
+pub(crate) struct Api {
+    pub(crate) folder: Folder,
+    /// Who signs the webhook's certificate.
+    pub(crate) authority: CertificateDer<'static>,
+    store: Arc<Store>,
+    _runtime: tokio::runtime::Runtime,
+}
+
+/// What is served.
+struct Store {
+    /// Pages of a list, or a single object, by path.
+    pages: BTreeMap<String, Vec<Bytes>>,
+    /// Ends the watch of pods.
+    expire: Notify,
+    /// When the last list of pods began, and when the watch behind it: by then the list has been taken in.
+    listed: Mutex<(Option<Timestamp>, Option<Timestamp>)>,
+}
+
+/// A webhook that has become ready.
+pub(crate) struct Webhook {
+    pub(crate) process: Process,
+    pub(crate) port: u16,
+    admin: SocketAddr,
+}
+
+impl Webhook {
+    pub(crate) fn is_ready(&self) -> bool {
+        is_ready(self.admin)
+    }
+}
+
+impl Api {
+    pub(crate) fn start(size: Size) -> anyhow::Result<Self> {
+        // One sends pages while the other answers the read of a pod.
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+        let now = Clock::wall();
+        let ca: CaSecret = plan(None, &[], now).apply(None, "benchmark", now)?.context("no authority was made")?;
+        let store = Arc::new(Store { pages: pages(size, &ca), expire: Notify::new(), listed: Mutex::default() });
+        let router = Router::new().fallback({
+            let store = Arc::clone(&store);
+            move |request: Request| std::future::ready(answer(&store, &request))
+        });
+        let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))?;
+        let address = listener.local_addr()?;
+        // As Go's servers do. A socket that is gone says so at the next read.
+        let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
+        runtime.spawn(async move { axum::serve(listener, router).await });
+        let folder = Folder::new("api")?;
+        let kubeconfig = json!({"apiVersion": "v1", "kind": "Config", "current-context": "c",
+            "clusters": [{"name": "c", "cluster": {"server": format!("http://{address}")}}],
+            "users": [{"name": "c", "user": {}}],
+            "contexts": [{"name": "c", "context": {"cluster": "c", "user": "c"}}]});
+        folder.write("kubeconfig", kubeconfig.to_string())?;
+        let config = json!({"certs": {"secretName": "belay-ca", "dnsNames": ["localhost"]},
+            "webhookConfigurations": {"validating": "belay", "mutating": "belay"}, "deletionCost": {"enabled": true}});
+        folder.write("config.yaml", config.to_string())?;
+        Ok(Self { folder, authority: CertificateDer::from_pem_slice(&ca.bundle_pem())?, store, _runtime: runtime })
+    }
+
+    pub(crate) fn start_webhook(&self) -> anyhow::Result<Webhook> {
+        let (listen, admin) = (free_address()?, free_address()?);
+        let mut command = Command::new(std::env::var_os(PROGRAM).unwrap_or(env!("CARGO_BIN_EXE_belay").into()));
+        command
+            .arg("webhook")
+            .envs(environment())
+            .env("KUBECONFIG", self.folder.path().join("kubeconfig"))
+            .env("BELAY_CONFIG", self.folder.path().join("config.yaml"))
+            .env("BELAY_LISTEN", listen.to_string())
+            .env("BELAY_ADMIN_LISTEN", admin.to_string())
+            .env("BELAY_LOG", "warn,belay::cluster::watch=error")
+            .stdout(Stdio::null());
+        let mut process = Process::start(&mut command)?;
+        process.until("the webhook is ready", || is_ready(admin).then_some(()))?;
+        Ok(Webhook { process, port: listen.port(), admin })
+    }
+
+    /// Has the webhook list all pods anew; from when to when it did.
+    pub(crate) fn relist(&self, webhook: &mut Webhook) -> anyhow::Result<Range<Timestamp>> {
+        *self.store.listed.lock() = (None, None);
+        self.store.expire.notify_one();
+        webhook.process.until("the pods are listed anew", || {
+            let (list, watch) = *self.store.listed.lock();
+            Some(list?..watch?)
+        })
+    }
+}
+
+fn is_ready(admin: SocketAddr) -> bool {
+    let ask = || -> std::io::Result<String> {
+        let mut stream = TcpStream::connect(admin)?;
+        stream.write_all(b"GET /readyz HTTP/1.1\r\nHost: belay\r\nConnection: close\r\n\r\n")?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer)?;
+        Ok(answer)
+    };
+    ask().is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
+}
+
+fn pages(size: Size, ca: &CaSecret) -> BTreeMap<String, Vec<Bytes>> {
+    let encode = |bytes: &[u8]| BASE64_STANDARD.encode(bytes);
+    let data: BTreeMap<_, _> = ca.to_data().iter().map(|(key, value)| (key.clone(), encode(value))).collect();
+    let secret = json!({"metadata": {"name": "belay-ca", "namespace": "belay-system", "uid": "s"}, "data": data});
+    let trusting = |name: &str| {
+        json!({"metadata": {"name": "belay", "uid": name}, "webhooks": [{"name": format!("{name}.belay.dev"),
+            "admissionReviewVersions": ["v1"], "sideEffects": "None",
+            "clientConfig": {"caBundle": encode(&ca.bundle_pem())}}]})
+    };
+    let (workload, recorded) = (Workload::new(), recorded_creation());
+    let whole = |pod| whole(pod, &recorded["request"]["object"]);
+    let pods = (0..size.pods).map(|number| whole(pod_json(size, number)));
+    let unbound = whole(unbound_pod(size));
+    let path_of = |group: &str, resource: &str, object: &Value| {
+        let [namespace, name] = ["namespace", "name"].map(|key| object["metadata"][key].as_str().unwrap_or_default());
+        (format!("{group}/namespaces/{namespace}/{resource}/{name}"), vec![Bytes::from(object.to_string())])
+    };
+    let hold = path_of("/apis/belay.dev/v1alpha1", "evictionholds", &workload.hold);
+    let objects = [path_of("/api/v1", "pods", &unbound), (format!("{}/status", hold.0), hold.1.clone()), hold];
+    let lists = [
+        (PODS, list(pods.chain([workload.pod, unbound]))),
+        ("/api/v1/nodes", list((0..size.nodes()).map(node_json))),
+        ("/apis/apps/v1/replicasets", list((0..size.nodes()).map(set_json).chain([workload.set]))),
+        ("/apis/apps/v1/deployments", list([workload.deployment])),
+        ("/apis/belay.dev/v1alpha1/handoverpolicies", list([workload.policy])),
+        ("/apis/belay.dev/v1alpha1/evictionholds", list([workload.hold])),
+        ("/api/v1/namespaces/belay-system/secrets", list([secret])),
+        ("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", list([trusting("validating")])),
+        ("/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations", list([trusting("mutating")])),
+    ];
+    lists.into_iter().map(|(path, pages)| (path.to_owned(), pages)).chain(objects).collect()
+}
+
+fn list(objects: impl IntoIterator<Item = Value>) -> Vec<Bytes> {
+    let (mut objects, mut pages) = (objects.into_iter().peekable(), Vec::new());
+    while objects.peek().is_some() {
+        let items: Vec<_> = objects.by_ref().take(PAGE).collect();
+        let more = if objects.peek().is_some() { (pages.len() + 1).to_string() } else { String::new() };
+        let mut page =
+            json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1", "continue": more}});
+        page["items"] = Value::Array(items);
+        pages.push(page.to_string().into());
+    }
+    pages
+}
+
+/// A pod with all that decisions do not read: most of what comes over the wire.
+fn whole(mut pod: Value, recorded: &Value) -> Value {
+    let node = pod["spec"]["nodeName"].take();
+    pod["spec"] = recorded["spec"].clone();
+    pod["spec"]["nodeName"] = node;
+    pod["metadata"]["managedFields"] = recorded["metadata"]["managedFields"].clone();
+    pod
+}
+
+fn answer(store: &Arc<Store>, request: &Request) -> Response {
+    let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+    let asked = |key: &str| query.split('&').find_map(|pair| pair.strip_prefix(key)?.strip_prefix('='));
+    if matches!(asked("watch"), Some("true" | "1")) {
+        return watch(Arc::clone(store), path == PODS);
+    }
+    let page: usize = asked("continue").and_then(|page| page.parse().ok()).unwrap_or_default();
+    if path == PODS && page == 0 {
+        *store.listed.lock() = (Some(Clock::wall()), None);
+    }
+    let body = match (path, store.pages.get(path)) {
+        ("/apis", _) => Bytes::from_static(br#"{"kind":"APIGroupList","apiVersion":"v1","groups":[]}"#),
+        (_, Some(pages)) => pages.get(page).cloned().unwrap_or_default(),
+        (_, None) => {
+            Bytes::from_static(br#"{"kind":"List","apiVersion":"v1","metadata":{"resourceVersion":"1"},"items":[]}"#)
+        }
+    };
+    ([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()
+}
+
+fn watch(store: Arc<Store>, is_of_pods: bool) -> Response {
+    if !is_of_pods {
+        return Body::from_stream(futures::stream::pending::<Result<Bytes, Infallible>>()).into_response();
+    }
+    store.listed.lock().1 = Some(Clock::wall());
+    let gone = async move {
+        store.expire.notified().await;
+        Ok::<_, Infallible>(GONE)
+    };
+    Body::from_stream(futures::stream::once(gone)).into_response()
+}

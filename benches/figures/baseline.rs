@@ -1,0 +1,59 @@
+//! The yardsticks beside those of the commit that the promises name: a ratio also improves where what it is divided by
+//! gets worse. That commit's own benchmark is run, built from its source with the same compiler.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, ensure};
+
+use crate::costs;
+use crate::h2load::Target;
+use crate::load::{Load, SIZE, TURNS_AT_SATURATION};
+use crate::memory::environment;
+use crate::process::{Process, given};
+use crate::table::{Table, Turns};
+
+/// Names that benchmark's program.
+const FIGURES: &str = "BELAY_BASELINE_FIGURES";
+
+/// Each takes seconds, and is a median itself.
+const TURNS_OF_RANKING: usize = 3;
+
+pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
+    let program = given(FIGURES)?;
+    bare_handler(&program, table)?;
+    let ours = std::env::current_exe()?;
+    let turns = Turns::take(
+        TURNS_OF_RANKING,
+        || ranking(&ours, &[costs::CHILD, &costs::SIZE.pods.to_string()]),
+        || ranking(&program, &["costs"]),
+    )?;
+    let (now, then) = turns.medians();
+    let row = format!("rank everything from nothing: {now:.1} ms; at `78c12ca`: {then:.1} ms");
+    table.at_most(&row, turns.ratio(), 1.0, "times as long");
+    Ok(())
+}
+
+fn bare_handler(program: &Path, table: &mut Table) -> anyhow::Result<()> {
+    let load = Load::start()?;
+    let mut command = Command::new(program);
+    command.args(["serve", &SIZE.pods.to_string()]).envs(environment());
+    let mut server = Process::start(command.stdout(Stdio::piped()))?;
+    let then = Target { port: server.ports()?.1, path: "/bare", body: load.bare.body.clone() };
+    let turns = Turns::take(TURNS_AT_SATURATION, || load.bare.saturated(), || then.saturated())?;
+    let (now, then) = turns.medians();
+    let row = format!("the bare handler at saturation: {now:.0} requests/s; at `78c12ca`: {then:.0}");
+    table.at_least(&row, turns.ratio(), 1.0, "times as many");
+    Ok(())
+}
+
+/// The milliseconds in the row of a program's table that is about ranking from nothing.
+fn ranking(program: &Path, args: &[&str]) -> anyhow::Result<f64> {
+    let output = Command::new(program).args(args).output();
+    let output = output.with_context(|| format!("cannot run {}", program.display()))?;
+    ensure!(output.status.success(), "{} failed: {}", program.display(), String::from_utf8_lossy(&output.stderr));
+    let text = String::from_utf8_lossy(&output.stdout);
+    let row = text.lines().find(|row| row.starts_with("| rank 5000 nodes and 150000 pods from nothing"));
+    let millis = row.and_then(|row| row.split('|').nth(2)?.trim().strip_suffix(" ms")?.parse().ok());
+    millis.with_context(|| format!("{} says nothing of ranking: {text}", program.display()))
+}

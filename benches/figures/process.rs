@@ -1,0 +1,106 @@
+//! The processes and files of a measurement, none of which outlives it.
+
+use std::io::{BufRead as _, BufReader};
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, bail, ensure};
+
+/// What takes longer will not come.
+const PATIENCE: Duration = Duration::from_mins(1);
+
+/// Between two questions whether it has come.
+const PAUSE: Duration = Duration::from_millis(2);
+
+/// A process that ends with this.
+pub(crate) struct Process(Child);
+
+impl Process {
+    /// Its standard input stays open for as long as this process lives: servers end with it.
+    pub(crate) fn start(command: &mut Command) -> anyhow::Result<Self> {
+        let child = command.stdin(Stdio::piped()).spawn();
+        Ok(Self(child.with_context(|| format!("cannot start {}", command.get_program().display()))?))
+    }
+
+    pub(crate) fn id(&self) -> u32 {
+        self.0.id()
+    }
+
+    /// What all its threads have used so far.
+    pub(crate) fn processor_time(&self) -> anyhow::Result<Duration> {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.id()))?;
+        // proc_pid_stat(5): utime and stime, in hundredths of a second, are the twelfth and thirteenth behind the name.
+        let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(2);
+        Ok(Duration::from_millis(10 * fields.map(str::parse::<u64>).sum::<Result<u64, _>>()?))
+    }
+
+    /// The ports that it prints first, one a line.
+    pub(crate) fn ports(&mut self) -> anyhow::Result<(u16, u16)> {
+        let mut lines = BufReader::new(self.0.stdout.take().context("the server has no output")?).lines();
+        let mut port = || -> anyhow::Result<u16> { Ok(lines.next().context("the server ended")??.parse()?) };
+        Ok((port()?, port()?))
+    }
+
+    /// Waits for something of it.
+    pub(crate) fn until<T>(&mut self, what: &str, mut has_come: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
+        let started = Instant::now();
+        loop {
+            if let Some(found) = has_come() {
+                return Ok(found);
+            }
+            if let Some(status) = self.0.try_wait()? {
+                bail!("ended before {what}: {status}");
+            }
+            ensure!(started.elapsed() < PATIENCE, "not so after {PATIENCE:?}: {what}");
+            std::thread::sleep(PAUSE);
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// A folder that goes with this.
+pub(crate) struct Folder(PathBuf);
+
+impl Folder {
+    pub(crate) fn new(purpose: &str) -> anyhow::Result<Self> {
+        let path = std::env::temp_dir().join(format!("belay-figures-{}-{purpose}", std::process::id()));
+        std::fs::create_dir_all(&path).with_context(|| format!("cannot make {}", path.display()))?;
+        Ok(Self(path))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Writes a file there; its path.
+    pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> anyhow::Result<PathBuf> {
+        let path = self.0.join(name);
+        std::fs::write(&path, content).with_context(|| format!("cannot write {}", path.display()))?;
+        Ok(path)
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+/// Where nobody listens now.
+pub(crate) fn free_address() -> anyhow::Result<SocketAddr> {
+    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
+}
+
+/// A program that `cargo xtask bench` has built and names in this variable.
+pub(crate) fn given(variable: &str) -> anyhow::Result<PathBuf> {
+    let path = std::env::var_os(variable).map(PathBuf::from);
+    path.with_context(|| format!("{variable} is not set; run this by `cargo xtask bench`"))
+}

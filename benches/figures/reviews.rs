@@ -1,0 +1,125 @@
+//! What is asked of a webhook under load, and the workload that it is about.
+
+use belay::cluster::clock::Clock;
+use jiff::SignedDuration;
+use serde_json::{Value, json};
+
+use crate::cluster::{Size, node_name, pod_json};
+
+/// An AdmissionReview of a pod of common size.
+pub(crate) const CREATION_BYTES: usize = 8192;
+
+/// The node of the pod whose eviction is held. `tests/go/peer-webhook` names it too.
+const NODE: &str = "node-1";
+
+const SET: &str = "web-d7f965486";
+const HASH: &str = "d7f965486";
+const VICTIM: &str = "web-d7f965486-ppzlz";
+
+/// The Deployment of the recorded eviction, protected and in a handover: the eviction of its pod is held, and its new pod
+/// gets an affinity.
+pub(crate) struct Workload {
+    pub(crate) deployment: Value,
+    pub(crate) set: Value,
+    pub(crate) pod: Value,
+    pub(crate) policy: Value,
+    pub(crate) hold: Value,
+}
+
+impl Workload {
+    pub(crate) fn new() -> Self {
+        let owner = |kind: &str, name: &str, uid: &str| json!([{"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": uid, "controller": true}]);
+        let (asked, deadline) = (Clock::wall(), Clock::wall() + SignedDuration::from_hours(1));
+        let deployment = json!({
+            "metadata": {"namespace": "default", "name": "web", "uid": "d", "generation": 1, "resourceVersion": "1",
+                "annotations": {"deployment.kubernetes.io/revision": "1"}},
+            "spec": {"replicas": 1, "selector": {"matchLabels": {"app": "web"}}},
+            "status": {"observedGeneration": 1, "replicas": 1, "updatedReplicas": 1, "availableReplicas": 1},
+        });
+        let set = json!({
+            "metadata": {"namespace": "default", "name": SET, "uid": "r",
+                "annotations": {"deployment.kubernetes.io/revision": "1"}, "labels": {"pod-template-hash": HASH},
+                "ownerReferences": owner("Deployment", "web", "d")},
+        });
+        let pod = json!({
+            "metadata": {"namespace": "default", "name": VICTIM, "uid": "p", "labels": {"pod-template-hash": HASH},
+                "ownerReferences": owner("ReplicaSet", SET, "r")},
+            "spec": {"nodeName": NODE},
+            "status": {"phase": "Running", "conditions": [
+                {"type": "Ready", "status": "True", "lastTransitionTime": "2026-11-29T23:00:00Z"}]},
+        });
+        let policy = json!({
+            "apiVersion": "belay.dev/v1alpha1", "kind": "HandoverPolicy",
+            "metadata": {"namespace": "default", "name": "web", "uid": "h"}, "spec": {"targetRef": {"name": "web"}},
+        });
+        let hold = json!({
+            "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
+            "metadata": {"namespace": "default", "name": format!("{VICTIM}-p"), "uid": "e"},
+            "spec": {
+                "victim": {"name": VICTIM, "uid": "p", "node": NODE, "templateHash": HASH},
+                "workload": {"kind": "Deployment", "name": "web", "uid": "d"}, "reason": "Handover",
+                "requestedAt": asked, "deadline": deadline},
+        });
+        Self { deployment, set, pod, policy, hold }
+    }
+}
+
+/// The recorded creation of a small pod.
+pub(crate) fn recorded_creation() -> Value {
+    serde_json::from_str(include_str!("../../tests/fixtures/admission-reviews/pod-create-by-replicaset.json"))
+        .unwrap_or_default()
+}
+
+/// The creation of a pod of the workload. It is as large as pods commonly are, and by what makes them so: many small
+/// values, each of which `managedFields` names once more. One long text would be much quicker to pass over.
+pub(crate) fn creation() -> String {
+    let mut review = recorded_creation();
+    let metadata = &mut review["request"]["object"]["metadata"];
+    metadata["generateName"] = format!("{SET}-").into();
+    metadata["labels"] = json!({"app": "web", "app.kubernetes.io/name": "web", "app.kubernetes.io/instance": "shop",
+        "app.kubernetes.io/managed-by": "Helm", "app.kubernetes.io/version": "2.14.1", "pod-template-hash": HASH});
+    metadata["annotations"] = json!({"prometheus.io/scrape": "true", "prometheus.io/port": "9090",
+        "checksum/config": "9f2c".repeat(16)});
+    metadata["ownerReferences"][0]["name"] = SET.into();
+    let (mut variables, mut text) = (Vec::new(), String::new());
+    while text.len() < CREATION_BYTES {
+        let name = format!("SETTING_{}", variables.len());
+        let pod = &mut review["request"]["object"];
+        let managed = &mut pod["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"]["f:containers"];
+        managed[r#"k:{"name":"fake"}"#]["f:env"][format!(r#"k:{{"name":"{name}"}}"#)] =
+            json!({".": {}, "f:name": {}, "f:value": {}});
+        variables.push(json!({"name": name, "value": "https://shop.example/api"}));
+        pod["spec"]["containers"][0]["env"] = json!(variables);
+        text = review.to_string();
+    }
+    text
+}
+
+/// The recorded eviction of the workload's pod.
+pub(crate) fn eviction() -> String {
+    let text = include_str!("../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
+    // As the API server sends it.
+    serde_json::from_str::<Value>(text).unwrap_or_default().to_string()
+}
+
+/// A further pod of a ReplicaSet that is spread over zones, so that it gets a value on whichever node.
+pub(crate) fn unbound_pod(size: Size) -> Value {
+    let mut pod = pod_json(size, 0);
+    pod["metadata"]["name"] = "service-0-6d4cf56db6-unbound".into();
+    pod["metadata"]["uid"] = "unbound".into();
+    pod["spec"] = json!({"priority": 0});
+    pod["status"] = json!({"phase": "Pending"});
+    pod
+}
+
+/// The bind of that pod.
+pub(crate) fn binding(size: Size) -> String {
+    let pod = unbound_pod(size);
+    let [name, namespace, uid] = ["name", "namespace", "uid"].map(|key| &pod["metadata"][key]);
+    let mut review = recorded_creation();
+    let request = &mut review["request"];
+    (request["name"], request["namespace"]) = (name.clone(), namespace.clone());
+    request["object"] = json!({"kind": "Binding", "apiVersion": "v1",
+        "metadata": {"name": name, "namespace": namespace, "uid": uid}, "target": {"kind": "Node", "name": node_name(1)}});
+    review.to_string()
+}
