@@ -97,6 +97,11 @@ impl Occupancy {
         self.hold.is_some()
     }
 
+    /// Budgets let a pod not be evicted.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.blocked.is_some()
+    }
+
     /// The rank that the node has, and how many values of ours on its pods say so. While its values are being written
     /// some still say the old one: then it has that of the most, of as many the highest.
     pub(super) fn current_rank(&self) -> Option<(i32, u32)> {

@@ -63,10 +63,17 @@ impl Candidate {
 }
 
 /// Those that get one of `places`, the ranked ones first and in the order of their ranks.
-pub(super) fn choose(candidates: &[Candidate], places: usize) -> Vec<Candidate> {
-    let (loaded, empty): (Vec<_>, Vec<_>) = candidates.iter().copied().partition(|node| node.pods > 0);
-    let room_for_all = loaded.len() <= places;
-    let (mut chosen, mut others): (Vec<_>, Vec<_>) = loaded.into_iter().partition(|node| node.rank.is_some());
+pub(super) fn choose(candidates: Vec<Candidate>, places: usize) -> Vec<Candidate> {
+    let (mut empty, mut chosen, mut others) = (Vec::new(), Vec::new(), candidates);
+    others.retain(|node| {
+        match node {
+            Candidate { pods: 0, .. } => empty.push(*node),
+            Candidate { rank: Some(_), .. } => chosen.push(*node),
+            _ => return true,
+        }
+        false
+    });
+    let room_for_all = chosen.len() + others.len() <= places;
     chosen.sort_unstable_by_key(Candidate::key);
     chosen.truncate(places);
     // No more than that can get one.
@@ -92,7 +99,6 @@ pub(super) fn choose(candidates: &[Candidate], places: usize) -> Vec<Candidate> 
         chosen.insert(at, node);
     }
     // An empty node costs no write, and what lands there gets its value as it does.
-    let mut empty = empty;
     empty.sort_unstable_by_key(|node| (node.rank.is_none(), node.key()));
     empty.truncate(places - chosen.len());
     chosen.extend(empty);

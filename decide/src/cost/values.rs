@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use super::code::{self, Code};
 use super::nodes::Nodes;
-use super::ranking::{Ranking, Verdict};
+use super::ranking::Ranking;
 use super::spread::{self, Member, Place};
 use super::view::{Constraint, CostPod, LOWEST_PRIORITY, NodeFacts, Options, SetView, SkipReason};
 use super::{BOUND, VICTIM};
@@ -82,7 +82,7 @@ fn is_shrinking(set: &SetView, pods: &[&CostPod]) -> bool {
 pub fn desired(set: &SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> Vec<Option<i32>> {
     // Of pods that are about to be one or none no other gets a value either.
     let nothing = set.replicas < 2 || withheld(set, pods).is_some();
-    let sites: Vec<PlacedPod<'_>> = pods.iter().map(|pod| PlacedPod::of(pod, context)).collect();
+    let sites: Vec<PlacedPod<'_>> = pods.iter().map(|pod| PlacedPod::of(pod, set, context)).collect();
     let mut values: Vec<_> = sites
         .iter()
         .map(|site| match site.place {
@@ -118,7 +118,7 @@ pub fn at_bind(set: &SetView, pods: &[&CostPod], pod: &CostPod, node: &str, cont
 /// A pod where it is.
 struct PlacedPod<'a> {
     pod: &'a CostPod,
-    /// Its node; absent also for one that is not known.
+    /// Its node; absent also for one that is not known, and where the pod gets no value whatever its node says.
     node: Option<&'a NodeFacts>,
     /// When its node ought to empty; absent where it has none.
     place: Option<Place>,
@@ -127,13 +127,12 @@ struct PlacedPod<'a> {
 }
 
 impl<'a> PlacedPod<'a> {
-    fn of(pod: &'a CostPod, context: &ValueContext<'a>) -> Self {
+    fn of(pod: &'a CostPod, set: &SetView, context: &ValueContext<'a>) -> Self {
         let name = pod.node.as_deref();
-        let node = name.and_then(|name| context.nodes.get(name));
-        let place = name.map(|name| match context.ranking.verdict(name) {
-            Some(Verdict::Ranked(ranked)) => Place::Ranked(ranked.rank),
-            Some(Verdict::Protected(_) | Verdict::Waiting { .. }) | None => Place::Unranked,
-        });
+        let place = name.map(|name| context.ranking.rank_of(name).map_or(Place::Unranked, Place::Ranked));
+        let may_be_spread = !set.constraints.is_empty() || context.options.span_zones;
+        let may_have_value = may_be_spread || matches!(place, Some(Place::Ranked(_)));
+        let node = name.filter(|_| may_have_value).and_then(|name| context.nodes.get(name));
         let stood_down = node.is_some_and(|node| node.stood_down);
         let may_be_steered = pod.cost_owner.is_open() && pod.priority >= LOWEST_PRIORITY && !stood_down;
         Self { pod, node, place, may_be_steered }
@@ -173,7 +172,7 @@ fn levels<'a>(set: &'a SetView, sites: &[PlacedPod<'_>], options: &Options) -> V
 /// Over which topology keys removals keep a ReplicaSet level, the first before the others, and how far apart their
 /// domains may be. `pods` are its pods, in any order.
 pub fn spread_over<'a>(set: &'a SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> Vec<(&'a str, i32)> {
-    let sites: Vec<PlacedPod<'_>> = pods.iter().map(|pod| PlacedPod::of(pod, context)).collect();
+    let sites: Vec<PlacedPod<'_>> = pods.iter().map(|pod| PlacedPod::of(pod, set, context)).collect();
     levels(set, &sites, context.options)
 }
 

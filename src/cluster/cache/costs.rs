@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use belay_decide::cost::cluster::{
     Budget, Claim, Cluster, KnownDeployment, KnownPod, KnownSet, PodName, ReconcileOutcome, ReconcileProgress,
 };
-use belay_decide::cost::{NodeFacts, SetKind};
+use belay_decide::cost::{CostPod, NodeFacts, SetKind};
 use jiff::Timestamp;
 use parking_lot::{RwLock, RwLockWriteGuard};
 use tokio::sync::Notify;
@@ -24,8 +24,8 @@ use crate::cluster::watch::{Health, Sink, synced};
 /// What changes together is ranked together. Shorter than a scheduler needs to bind what comes next.
 const GATHER: Duration = Duration::from_millis(100);
 
-/// So many objects of a list are taken in before others have their turn: less than a millisecond.
-const AT_ONCE: usize = 256;
+/// So many objects of a list are taken in before others have their turn: a fraction of what an answer takes.
+const AT_ONCE: usize = 32;
 
 /// The cache. Cheap to clone.
 #[derive(Clone)]
@@ -94,6 +94,8 @@ impl Costs {
 #[derive(Clone)]
 pub struct CostSink(pub Option<Costs>);
 
+type Locked<'a> = RwLockWriteGuard<'a, Cluster>;
+
 /// What a kind of object does to the cache.
 trait Cached: Sized {
     /// By what objects of this kind are told apart.
@@ -102,7 +104,7 @@ trait Cached: Sized {
     fn key(&self) -> Self::Key;
     fn put(self, cluster: &mut Cluster, now: Timestamp);
     fn take(self, cluster: &mut Cluster);
-    fn retain(cluster: &mut Cluster, keys: &HashSet<Self::Key>);
+    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Self::Key>);
 }
 
 impl CostSink {
@@ -155,8 +157,12 @@ impl Cached for KnownPod {
         cluster.remove_pod(&self.pod.namespace, &self.pod.name);
     }
 
-    fn retain(cluster: &mut Cluster, keys: &HashSet<PodName>) {
-        cluster.retain_pods(|pod| keys.contains(&(pod.namespace.clone(), pod.name.clone())));
+    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<PodName>) {
+        let is_there = |pod: &CostPod| keys.contains(&(pod.namespace.clone(), pod.name.clone()));
+        for from in (0..cluster.pod_slots()).step_by(AT_ONCE) {
+            cluster.retain_pods(from..from + AT_ONCE, is_there);
+            RwLockWriteGuard::bump(cluster);
+        }
     }
 }
 
@@ -175,7 +181,7 @@ impl Cached for KnownSet {
         cluster.remove_set(&self.set.uid);
     }
 
-    fn retain(cluster: &mut Cluster, keys: &HashSet<Arc<str>>) {
+    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Arc<str>>) {
         cluster.retain_sets(SetKind::ReplicaSet, keys);
     }
 }
@@ -195,7 +201,7 @@ impl Cached for ReplicationController {
         self.0.take(cluster);
     }
 
-    fn retain(cluster: &mut Cluster, keys: &HashSet<Arc<str>>) {
+    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Arc<str>>) {
         cluster.retain_sets(SetKind::ReplicationController, keys);
     }
 }
@@ -215,7 +221,7 @@ impl Cached for KnownDeployment {
         cluster.remove_deployment(&self.uid);
     }
 
-    fn retain(cluster: &mut Cluster, keys: &HashSet<Box<str>>) {
+    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Box<str>>) {
         cluster.retain_deployments(keys);
     }
 }
@@ -235,7 +241,7 @@ impl Cached for NodeFacts {
         cluster.remove_node(&self.node.name);
     }
 
-    fn retain(cluster: &mut Cluster, keys: &HashSet<Arc<str>>) {
+    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Arc<str>>) {
         cluster.retain_nodes(keys);
     }
 }
@@ -255,7 +261,7 @@ impl Cached for Budget {
         cluster.remove_budget(&self.namespace, &self.name);
     }
 
-    fn retain(cluster: &mut Cluster, keys: &HashSet<PodName>) {
+    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<PodName>) {
         cluster.retain_budgets(keys);
     }
 }
@@ -275,7 +281,7 @@ impl Cached for Claim {
         cluster.remove_claim(&self.name);
     }
 
-    fn retain(cluster: &mut Cluster, keys: &HashSet<Arc<str>>) {
+    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Arc<str>>) {
         cluster.retain_claims(keys);
     }
 }
@@ -295,7 +301,7 @@ impl Cached for Pool {
         cluster.remove_pool(&self.name);
     }
 
-    fn retain(cluster: &mut Cluster, keys: &HashSet<Box<str>>) {
+    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Box<str>>) {
         cluster.retain_pools(keys);
     }
 }
@@ -318,7 +324,7 @@ impl Cached for Option<PlannedNodes> {
         self.map(|_| PlannedNodes::default()).put(cluster, Clock::wall());
     }
 
-    fn retain(cluster: &mut Cluster, keys: &HashSet<bool>) {
+    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<bool>) {
         if !keys.contains(&true) {
             cluster.put_plan(&[], Clock::wall());
         }

@@ -111,6 +111,7 @@ pub struct Cluster {
     assumed: HashMap<Arc<str>, Assumed>,
     occupancies: Occupancies,
     ranking: Ranking,
+    ranked_at: Option<Timestamp>,
     freed: Freed,
     dirty: Dirty,
     /// In which `settle` the last reconcile was.
@@ -124,8 +125,10 @@ pub struct Cluster {
 struct Dirty {
     /// Nodes whose pods changed.
     occupied: HashSet<Arc<str>>,
-    /// A node came, went or changed.
-    nodes: bool,
+    /// Nodes that came, went or changed, or whose [`Occupancy`](super::Occupancy) did.
+    nodes: HashSet<Arc<str>>,
+    /// All nodes are to be judged anew.
+    all_nodes: bool,
     sets: HashSet<Arc<str>>,
     /// Pods to be looked at whatever their value, and those without a ReplicaSet.
     pods: BTreeSet<PodName>,
@@ -154,6 +157,7 @@ impl Cluster {
             assumed: HashMap::new(),
             occupancies: Occupancies::new(),
             ranking: Ranking::default(),
+            ranked_at: None,
             freed: Freed::new(),
             dirty: Dirty::default(),
             last_reconcile_period: None,
@@ -198,7 +202,7 @@ impl Cluster {
             Some(facts) => drop(self.nodes.insert(name.into(), facts)),
             None => drop(self.nodes.remove(name)),
         }
-        self.dirty.nodes = true;
+        self.dirty.nodes.insert(name.into());
         self.dirty.sets.extend(self.pods.on(name).filter_map(|kept| kept.known.pod.set.clone()));
     }
 

@@ -72,6 +72,11 @@ impl Pods {
         self.all.iter().map(|(_, kept)| kept)
     }
 
+    /// All their numbers are below this.
+    pub(super) fn slots(&self) -> usize {
+        self.all.capacity()
+    }
+
     /// All nodes that they are on.
     pub(super) fn nodes(&self) -> impl Iterator<Item = &Arc<str>> {
         self.on_node.keys()

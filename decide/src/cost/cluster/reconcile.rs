@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use super::other_writers::StandDown;
 use super::{Cluster, PodName, Steered, name_of};
 use crate::cost::group::{Occupancy, is_recently_freed};
-use crate::cost::ranking::{Remembered, rank};
+use crate::cost::ranking::{Remembered, rank, rank_changed};
 use crate::cost::values::desired;
 use crate::cost::view::CostPod;
 
@@ -51,12 +51,8 @@ enum Stage {
     /// Sum up the pods of these nodes anew.
     Occupy {
         nodes: Vec<Arc<str>>,
-        /// Something differs by now.
-        differs: bool,
     },
-    Rank {
-        differs: bool,
-    },
+    Rank,
     /// Decide the values of the pods of these ReplicaSets.
     Value {
         sets: Vec<Arc<str>>,
@@ -99,16 +95,18 @@ impl Cluster {
                 self.detect_karpenter();
                 let stand_downs = self.other_writers.expire(self.stand_down, now);
                 self.apply_stand_downs(stand_downs);
-                Stage::Occupy { nodes: mem::take(&mut self.dirty.occupied).into_iter().collect(), differs: false }
+                Stage::Occupy { nodes: mem::take(&mut self.dirty.occupied).into_iter().collect() }
             }
-            Stage::Occupy { mut nodes, mut differs } => {
+            Stage::Occupy { mut nodes } => {
                 for node in nodes.split_off(nodes.len().saturating_sub(NODES_AT_ONCE)) {
-                    differs |= self.update_occupancy(node, now);
+                    if self.update_occupancy(&node, now) && !self.dirty.all_nodes {
+                        self.dirty.nodes.insert(node);
+                    }
                 }
-                if nodes.is_empty() { Stage::Rank { differs } } else { Stage::Occupy { nodes, differs } }
+                if nodes.is_empty() { Stage::Rank } else { Stage::Occupy { nodes } }
             }
-            Stage::Rank { differs } => {
-                if mem::take(&mut self.dirty.nodes) || differs {
+            Stage::Rank => {
+                if self.dirty.all_nodes || !self.dirty.nodes.is_empty() {
                     progress.ranked = Some(self.rank(now));
                 }
                 let sets = mem::take(&mut self.dirty.sets);
@@ -145,26 +143,26 @@ impl Cluster {
         self.settle_plan(now);
         self.dirty.occupied.extend(self.pods.nodes().cloned());
         self.dirty.sets.extend(self.pods.sets().cloned());
-        self.dirty.nodes = true;
+        self.dirty.all_nodes = true;
     }
 
     /// Sums up the pods of a node anew; true where that differs.
-    fn update_occupancy(&mut self, node: Arc<str>, now: Timestamp) -> bool {
-        let occupancy = Occupancy::of(self.pods.on(&node).map(|kept| &kept.known.pod));
+    fn update_occupancy(&mut self, node: &Arc<str>, now: Timestamp) -> bool {
+        let occupancy = Occupancy::of(self.pods.on(node).map(|kept| &kept.known.pod));
         if occupancy.is_held() {
-            self.freed.remove(&node);
-        } else if self.occupancies.get(&node).is_some_and(Occupancy::is_held) {
-            self.freed.insert(Arc::clone(&node), now);
+            self.freed.remove(node);
+        } else if self.occupancies.get(node).is_some_and(Occupancy::is_held) {
+            self.freed.insert(Arc::clone(node), now);
         }
-        if self.pods.ids_on(&node).is_empty() {
-            return self.occupancies.remove(&node).is_some();
+        if self.pods.ids_on(node).is_empty() {
+            return self.occupancies.remove(node).is_some();
         }
-        if let Some(known) = self.occupancies.get_mut(&node) {
+        if let Some(known) = self.occupancies.get_mut(node) {
             let differs = *known != occupancy;
             *known = occupancy;
             return differs;
         }
-        let name = self.nodes.name(&node).map(Arc::clone).unwrap_or(node);
+        let name = Arc::clone(self.nodes.name(node).unwrap_or(node));
         self.occupancies.insert(name, occupancy);
         true
     }
@@ -173,7 +171,13 @@ impl Cluster {
         let (nodes, options) = (&self.nodes, &self.options);
         self.freed.retain(|node, at| nodes.get(node).is_some() && is_recently_freed(*at, options, now));
         let remembered = Remembered { last: Some(&self.ranking), freed: Some(&self.freed) };
-        let ranking = rank(&self.nodes, &self.occupancies, remembered, &self.options, now);
+        let changed = mem::take(&mut self.dirty.nodes);
+        let is_clock_set_back = self.ranked_at.replace(now).is_some_and(|last| now < last);
+        let ranking = if mem::take(&mut self.dirty.all_nodes) || is_clock_set_back {
+            rank(nodes, &self.occupancies, remembered, options, now)
+        } else {
+            rank_changed(&changed, nodes, &self.occupancies, remembered, options, now)
+        };
         let changed = ranking.changed_since(&self.ranking);
         for node in &changed {
             self.dirty.sets.extend(self.pods.on(node).filter_map(|kept| kept.known.pod.set.clone()));

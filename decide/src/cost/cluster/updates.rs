@@ -1,6 +1,7 @@
 //! What a cluster is told: objects that come, change and go.
 
 use std::collections::HashSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -220,10 +221,16 @@ impl Cluster {
         }
     }
 
-    /// Forgets what is not among these: a watch has listed anew.
-    pub fn retain_pods(&mut self, is_there: impl Fn(&CostPod) -> bool) {
+    /// Each pod is kept in a slot with a number below this, and stays there while no pod is put in.
+    pub fn pod_slots(&self) -> usize {
+        self.pods.slots()
+    }
+
+    /// Forgets the pods in these slots that are not there: a watch has listed anew. All at once would keep a bind waiting.
+    pub fn retain_pods(&mut self, slots: Range<usize>, is_there: impl Fn(&CostPod) -> bool) {
         let gone: Vec<PodName> = {
-            let gone = self.pods.all().map(|kept| &kept.known.pod).filter(|pod| !is_there(pod));
+            let gone =
+                slots.filter_map(|id| self.pods.get(id)).map(|kept| &kept.known.pod).filter(|pod| !is_there(pod));
             gone.map(|pod| (pod.namespace.clone(), pod.name.clone())).collect()
         };
         for (namespace, name) in gone {

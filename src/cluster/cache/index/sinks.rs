@@ -1,10 +1,11 @@
 //! How watched objects get into the cache, and whom each change concerns.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use belay_decide::view::hold::{HoldReason, HoldView};
 use belay_decide::view::{DeploymentView, PodView, ReplicaSetView, WorkloadKind};
+use parking_lot::RwLockWriteGuard;
 
 use super::busy::living;
 use super::{Index, PodKey, Policy, State, WorkloadKey, forget, get, insert, remove};
@@ -40,8 +41,8 @@ pub(super) trait Kind: Sized {
     }
 }
 
-/// So many pods of a list are taken in before others have their turn: less than a millisecond.
-const AT_ONCE: usize = 256;
+/// So many pods of a list are taken in before others have their turn: a fraction of what an answer takes.
+const AT_ONCE: usize = 32;
 
 /// Whom a change concerns.
 #[derive(Default)]
@@ -74,7 +75,10 @@ impl Affected {
 impl Index {
     pub(super) fn change<R>(&self, change: impl FnOnce(&mut State, &mut Affected) -> R) -> R {
         let mut touched = Affected::default();
-        let result = change(&mut self.state.write(), &mut touched);
+        let mut state = self.state.write();
+        let result = change(&mut state, &mut touched);
+        // Else the next piece of a list has the lock again before a request that waits for it is awake.
+        RwLockWriteGuard::unlock_fair(state);
         if let Some(dirty) = &self.dirty {
             for key in touched.workloads {
                 dirty.workload(key);
@@ -146,12 +150,15 @@ impl Kind for PodView {
     fn replace_in(index: &Index, all: Vec<Self>) {
         index.change(|state, touched| Self::known(state, touched));
         let names: HashSet<_> = all.iter().map(|pod| (&pod.namespace, &pod.name)).collect();
-        let gone: Vec<(Arc<str>, Arc<str>)> = {
-            let state = index.state.read();
-            let known = state.pods.iter().flat_map(|(namespace, pods)| pods.keys().map(move |name| (namespace, name)));
-            let gone = known.filter(|name| !names.contains(name));
-            gone.map(|(namespace, name)| (Arc::clone(namespace), Arc::clone(name))).collect()
-        };
+        // A long read keeps answers waiting too, behind any write that comes meanwhile.
+        let namespaces: Vec<Arc<str>> = index.state.read().pods.keys().cloned().collect();
+        let mut gone = Vec::new();
+        for namespace in namespaces {
+            let known: Vec<Arc<str>> =
+                index.state.read().pods.get(&namespace).into_iter().flat_map(HashMap::keys).cloned().collect();
+            let missing = known.into_iter().filter(|name| !names.contains(&(&namespace, name)));
+            gone.extend(missing.map(|name| (Arc::clone(&namespace), name)));
+        }
         for part in gone.chunks(AT_ONCE) {
             index.change(|state, touched| {
                 for (namespace, name) in part {

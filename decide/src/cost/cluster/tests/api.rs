@@ -247,7 +247,8 @@ impl Api {
         cluster.retain_pools(&self.pools.keys().cloned().collect());
         cluster.retain_sets(crate::cost::SetKind::ReplicaSet, &self.sets.keys().cloned().collect());
         cluster.retain_budgets(&self.budgets.keys().cloned().collect());
-        cluster.retain_pods(|pod| self.pods.contains_key(&(pod.namespace.clone(), pod.name.clone())));
+        let is_there = |pod: &crate::cost::CostPod| self.pods.contains_key(&(pod.namespace.clone(), pod.name.clone()));
+        cluster.retain_pods(0..cluster.pod_slots(), is_there);
         self.tell_all(cluster);
     }
 
