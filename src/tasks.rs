@@ -8,6 +8,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt as _;
+use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -18,18 +19,26 @@ pub struct Tasks {
     ending: CancellationToken,
     failed: CancellationToken,
     first: Arc<OnceLock<&'static str>>,
+    /// Where they run; absent for the runtime of who starts one.
+    runtime: Option<Handle>,
 }
 
 impl Tasks {
     /// Tasks that may end once `ending` is cancelled.
     pub fn new(ending: CancellationToken) -> Self {
-        Self { ending, failed: CancellationToken::new(), first: Arc::default() }
+        Self { ending, failed: CancellationToken::new(), first: Arc::default(), runtime: None }
+    }
+
+    /// The same, whose tasks run there.
+    #[must_use]
+    pub fn on(self, runtime: Handle) -> Self {
+        Self { runtime: Some(runtime), ..self }
     }
 
     /// Starts a task.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
         let tasks = self.clone();
-        tokio::spawn(async move {
+        self.runtime.clone().unwrap_or_else(Handle::current).spawn(async move {
             // A panic is logged by its hook; here it only matters that the task is no more.
             let _ = AssertUnwindSafe(task).catch_unwind().await;
             if !tasks.ending.is_cancelled() {
@@ -60,6 +69,17 @@ mod tests {
         let tasks = Tasks::new(CancellationToken::new());
         drop(tasks.spawn("ending", async {}));
         assert_eq!(tasks.failed().await, "ending");
+    }
+
+    #[tokio::test]
+    async fn a_task_that_keeps_its_thread_keeps_none_of_another_runtime() {
+        let background = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+        let tasks = Tasks::new(CancellationToken::new()).on(background.handle().clone());
+        let (tell, told) = tokio::sync::oneshot::channel();
+        drop(tasks.spawn("listing", async { tell.send(std::thread::current().id()).unwrap() }));
+        assert_ne!(told.await.unwrap(), std::thread::current().id());
+        assert_eq!(tasks.failed().await, "listing", "it is missed there too");
+        background.shutdown_background();
     }
 
     #[tokio::test]

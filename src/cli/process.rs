@@ -9,6 +9,7 @@ use arc_swap::ArcSwap;
 use belay_decide::busy::Rule;
 use belay_decide::cost::cluster::Cluster;
 use kube::Client;
+use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
@@ -95,12 +96,13 @@ impl Prepared {
 }
 
 impl Process {
-    /// Begins to fill `index`, and everything around it.
+    /// Begins to fill `index`, and everything around it; all its tasks run in the `background`.
     pub(super) async fn start(
         args: &ServerArgs,
         prepared: Prepared,
         index: Index,
         cluster: Option<Cluster>,
+        background: Handle,
     ) -> anyhow::Result<Self> {
         let Prepared { config, selects, .. } = prepared;
         let index = index.controlled_by(config.controller(&args.namespace));
@@ -109,7 +111,7 @@ impl Process {
         let stop = CancellationToken::new();
         let terminate = on_signal().context("cannot listen for signals")?;
         let metrics = Arc::new(Metrics::default());
-        let tasks = Tasks::new(terminate.clone());
+        let tasks = Tasks::new(terminate.clone()).on(background);
         let watches =
             Watches { client: client.clone(), tasks: tasks.clone(), metrics: metrics.clone(), stop: stop.clone() };
         let resources = Resources::default();

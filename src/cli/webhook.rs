@@ -7,6 +7,7 @@ use anyhow::{Context, bail};
 use belay_decide::cost::cluster::Cluster;
 use futures::FutureExt as _;
 use tokio::net::TcpListener;
+use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 use webhook_certs::{CertResolver, Jitter, LeafRequest};
 
@@ -15,6 +16,7 @@ use super::process::{Prepared, Process, conditions, identity};
 use super::{ServerArgs, WebhookArgs};
 use crate::cluster::cache::index::Index;
 use crate::cluster::cache::trust::Trust;
+use crate::cluster::client;
 use crate::cluster::live::pods::LiveReader;
 use crate::cluster::watch::{self, Health};
 use crate::config::{Certs, CertsMode};
@@ -29,12 +31,30 @@ use webhook_server::{Server, Telemetry};
 /// everybody connects at once.
 const FILLING: Duration = Duration::from_secs(10);
 
+/// Threads for watches and all else that no request waits for: one may take in a long list while the other takes in what
+/// changes.
+const BACKGROUND_THREADS: usize = 2;
+
+/// Reviews and probes are answered on other threads than those of the watches. A watch keeps its thread for milliseconds with
+/// each page of a list, and for much longer with the whole; a request that came meanwhile would wait for it, even beside an
+/// idle thread of the same runtime.
 pub(super) async fn run(args: WebhookArgs) -> anyhow::Result<()> {
+    let mut builder = Builder::new_multi_thread();
+    builder.worker_threads(BACKGROUND_THREADS).thread_name("background").enable_all();
+    let background = builder.build().context("cannot start the threads for watches")?;
+    let served = serve(args, background.handle().clone()).await;
+    background.shutdown_background();
+    served
+}
+
+async fn serve(args: WebhookArgs, background: Handle) -> anyhow::Result<()> {
     let server_args = &args.server;
     let mut prepared = Prepared::load(server_args)?;
     let index = Index::new(std::mem::take(&mut prepared.rules));
     let cluster = prepared.cluster().map(Cluster::only_ranks);
-    let process = Process::start(server_args, prepared, index, cluster).await?;
+    let process = Process::start(server_args, prepared, index, cluster, background).await?;
+    // A connection is driven by the threads that made it, so live reads share none with the watches.
+    let live = LiveReader::new(client::connect().await?, process.resources.clone());
     let listener = TcpListener::bind(args.listen)
         .await
         .with_context(|| format!("cannot listen on BELAY_LISTEN {}", args.listen))?;
@@ -71,7 +91,7 @@ pub(super) async fn run(args: WebhookArgs) -> anyhow::Result<()> {
         rule_health: rule_health.clone(),
         selects,
         bind_time: costs.clone().map(|filled| BindTime::new(filled.costs, filled.health, filled.left_out)),
-        live: Some(LiveReader::new(client, resources.clone())),
+        live: Some(live),
         resources,
         replica: identity(server_args.pod_name.as_deref()),
         ..Handlers::new(index, settings, recorder, Arc::clone(&metrics))
