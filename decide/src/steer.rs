@@ -12,9 +12,9 @@
 use std::collections::BTreeSet;
 
 use belay_core::labels::HOSTNAME;
-use json_patch::AddOperation;
-use json_patch::jsonptr::PointerBuf;
-use serde_json::{Map, Value, json};
+use json_patch::jsonptr::Pointer;
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::view::hold::{HoldView, Phase};
 
@@ -29,6 +29,13 @@ pub const ROLLOUT_HASH_LABEL: &str = "rollouts-pod-template-hash";
 const MOST_NODES: usize = 50;
 
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
+
+const AFFINITY: &Pointer = Pointer::from_static("/spec/affinity");
+const NODE_AFFINITY: &Pointer = Pointer::from_static("/spec/affinity/nodeAffinity");
+const TERMS: &Pointer =
+    Pointer::from_static("/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution");
+const NEXT_TERM: &Pointer =
+    Pointer::from_static("/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution/-");
 
 /// The most that the API lets one term weigh.
 const WEIGHT: u64 = 100;
@@ -59,58 +66,86 @@ pub fn avoid(workload: &Replacing<'_>) -> BTreeSet<String> {
     nodes.into_iter().map(str::to_owned).collect()
 }
 
+/// An operation of a JSON Patch. It borrows what it says: a tree of JSON values would be some thirty allocations.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(tag = "op", rename = "add")]
+pub struct Add<'a> {
+    path: &'static Pointer,
+    value: Added<'a>,
+}
+
+/// A term, within what is absent around it.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(untagged, rename_all_fields = "camelCase")]
+enum Added<'a> {
+    Affinity { node_affinity: NodeAffinity<'a> },
+    NodeAffinity(NodeAffinity<'a>),
+    Terms([Term<'a>; 1]),
+    Term(Term<'a>),
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct NodeAffinity<'a> {
+    preferred_during_scheduling_ignored_during_execution: [Term<'a>; 1],
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+struct Term<'a> {
+    weight: u64,
+    preference: Preference<'a>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Preference<'a> {
+    match_expressions: [Requirement<'a>; 1],
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+struct Requirement<'a> {
+    key: &'static str,
+    operator: &'static str,
+    values: &'a BTreeSet<String>,
+}
+
 /// The patch that makes a pod avoid them, given the pod's `spec.affinity` as it stands in the request.
 ///
 /// Only `add` of what is absent, or at the end of a list that is there: such a patch cannot be refused, which
 /// matters because a refused patch blocks the pod's creation even under `failurePolicy: Ignore`. Where the
 /// affinity has a shape that the API would refuse anyway, the pod is left alone.
-pub fn patch(nodes: &BTreeSet<String>, affinity: Option<&Value>) -> Vec<AddOperation> {
+pub fn patch<'a>(nodes: &'a BTreeSet<String>, affinity: Option<&Value>) -> Vec<Add<'a>> {
     if nodes.is_empty() {
         return Vec::new();
     }
-    let term = json!({
-        "weight": WEIGHT,
-        "preference": { "matchExpressions": [{ "key": HOSTNAME, "operator": "NotIn", "values": nodes }] },
-    });
+    let requirement = Requirement { key: HOSTNAME, operator: "NotIn", values: nodes };
+    let term = Term { weight: WEIGHT, preference: Preference { match_expressions: [requirement] } };
     let affinity = affinity.unwrap_or(&Value::Null);
     // The pod's own wishes may all speak for its victim's node: it is said as often as outweighs them.
     let wishes = affinity["nodeAffinity"][PREFERRED].as_array().into_iter().flatten();
     let total: u64 = wishes.filter_map(|wish| wish["weight"].as_u64()).map(|weight| weight.min(WEIGHT)).sum();
     let times = usize::try_from(total / WEIGHT + 1).unwrap_or(1).min(MOST_TERMS);
-    append(affinity, ["nodeAffinity", PREFERRED], term).map_or_else(Vec::new, |add| vec![add; times])
+    append(affinity, term).map_or_else(Vec::new, |add| vec![add; times])
 }
 
-/// Appends to a list two levels below the affinity, creating what is absent.
-fn append(root: &Value, list: [&str; 2], term: Value) -> Option<AddOperation> {
-    let mut path = PointerBuf::from_tokens(["spec", "affinity"]);
-    let mut place = root;
-    for (depth, key) in list.iter().enumerate() {
-        if place.is_null() {
-            let value = list
-                .iter()
-                .skip(depth)
-                .rev()
-                .fold(json!([term]), |inner, key| Value::Object(Map::from_iter([((*key).to_owned(), inner)])));
-            return Some(AddOperation { path, value });
-        }
-        path.push_back(*key);
-        place = place.as_object()?.get(*key).unwrap_or(&Value::Null);
-    }
-    if place.is_null() {
-        let value = json!([term]);
-        return Some(AddOperation { path, value });
-    }
-    let terms = place.as_array()?;
-    if terms.contains(&term) {
+/// Appends to the preferred terms, creating what is absent.
+fn append<'a>(affinity: &Value, term: Term<'a>) -> Option<Add<'a>> {
+    let node_affinity = NodeAffinity { preferred_during_scheduling_ignored_during_execution: [term] };
+    let (path, value) = match (affinity, &affinity["nodeAffinity"], &affinity["nodeAffinity"][PREFERRED]) {
+        (Value::Null, ..) => (AFFINITY, Added::Affinity { node_affinity }),
+        (Value::Object(_), Value::Null, _) => (NODE_AFFINITY, Added::NodeAffinity(node_affinity)),
+        (_, Value::Object(_), Value::Null) => (TERMS, Added::Terms([term])),
         // The API server asks again when a later webhook changed the pod.
-        return None;
-    }
-    path.push_back("-");
-    Some(AddOperation { path, value: term })
+        (.., Value::Array(terms)) if !terms.contains(&json!(term)) => (NEXT_TERM, Added::Term(term)),
+        _ => return None,
+    };
+    Some(Add { path, value })
 }
 
 #[cfg(test)]
 mod tests {
+    use json_patch::{AddOperation, Patch, PatchOperation};
+
     use super::*;
     use crate::testing::hold;
 
@@ -118,6 +153,16 @@ mod tests {
         let mut hold = hold("web-old-1", "old");
         hold.status.phase = phase;
         avoid(&Replacing { holds: &[&hold], going: &going.iter().copied().collect() })
+    }
+
+    /// As who applies it reads it.
+    fn patch(nodes: &BTreeSet<String>, affinity: Option<&Value>) -> Vec<AddOperation> {
+        let Patch(operations) = serde_json::from_value(json!(super::patch(nodes, affinity))).unwrap();
+        let add = |operation| match operation {
+            PatchOperation::Add(add) => add,
+            other => panic!("{other} may be refused"),
+        };
+        operations.into_iter().map(add).collect()
     }
 
     #[test]
@@ -142,6 +187,18 @@ mod tests {
         let names: Vec<_> = (0..500).map(|number| format!("m-{number:03}")).collect();
         let found = avoided(Phase::Active, &names.iter().map(String::as_str).collect::<Vec<_>>());
         assert_eq!((found.len(), found.contains("node-1")), (MOST_NODES, true));
+    }
+
+    #[test]
+    fn whatever_is_absent_around_it_the_pod_ends_with_the_same_term() {
+        let nodes = avoided(Phase::Active, &[]);
+        let whole = patch(&nodes, None).remove(0).value;
+        for affinity in [json!({}), json!({"nodeAffinity": {}}), json!({"nodeAffinity": {PREFERRED: []}})] {
+            let operations: Vec<_> = patch(&nodes, Some(&affinity)).into_iter().map(PatchOperation::Add).collect();
+            let mut pod = json!({"spec": {"affinity": affinity}});
+            json_patch::patch(&mut pod, &operations).unwrap();
+            assert_eq!(pod["spec"]["affinity"], whole);
+        }
     }
 
     #[test]

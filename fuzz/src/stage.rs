@@ -19,6 +19,7 @@ use belay::metrics::Metrics;
 use belay::settings::Settings;
 use belay::tasks::Tasks;
 use belay::webhook::bindings::BindTime;
+use belay::webhook::pods;
 use belay::webhook::recorder::Recorder;
 use belay::webhook::review::Review;
 use belay::webhook::{BINDINGS_PATH, BUSY_PATH, EVICTION_PATH, Handlers, PODS_PATH, router, unserved};
@@ -125,13 +126,16 @@ impl Stage {
     /// each endpoint did.
     pub(crate) fn check(&self, body: &[u8]) -> Vec<String> {
         let readable = Review::parse(body).ok().and_then(|review| Some(review.request?.uid.into_owned()));
+        // Of a pod that is to be created most is passed over unchecked.
+        let readable_pod = Review::<pods::Pod<'_>>::parse_whole(body).and_then(|review| Some(review.request?.uid));
         let webhook = self.webhook();
         let mut kinds = Vec::new();
         for path in [EVICTION_PATH].into_iter().chain(MUTATING) {
             let request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
             let request = request.body(Body::from(body.to_vec())).expect("a request");
             let response = self.runtime.block_on(webhook.clone().oneshot(request)).expect("routers do not fail");
-            let Some(response) = self.judge(readable.as_deref(), response) else { continue };
+            let uid = readable.as_deref().or(readable_pod.as_deref().filter(|_| path == PODS_PATH));
+            let Some(response) = self.judge(uid, response) else { continue };
             let is_allowed = response["allowed"] == true;
             assert!(is_allowed || path == EVICTION_PATH, "{path}: {response}");
             let code = &response["status"]["code"];
@@ -190,8 +194,8 @@ fn serve(request: &Request<kube::client::Body>) -> Response<kube::client::Body> 
 
 /// Nothing refuses the patch, and what was there is there still.
 fn check_patch(body: &[u8], patch: &str) {
-    // What the webhook does not look at may be no text at all.
-    let review: Value = serde_json::from_str(&String::from_utf8_lossy(body)).expect("what is patched was read");
+    // What the webhook does not look at may be no text at all, or no JSON: then there is nothing to apply it to.
+    let Ok(review) = serde_json::from_str::<Value>(&String::from_utf8_lossy(body)) else { return };
     let before = &review["request"]["object"];
     let patch = base64::engine::general_purpose::STANDARD.decode(patch).expect("base64");
     let patch: json_patch::Patch = serde_json::from_slice(&patch).expect("a JSON Patch");

@@ -13,12 +13,13 @@ pub mod memory;
 pub mod pods;
 pub mod recorder;
 pub mod review;
+mod skim;
 #[cfg(test)]
 mod tests;
 mod unseen;
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -28,6 +29,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use belay_decide::lifecycle;
 pub use belay_decide::probe::{CANARY_PATH, EVICTION_PATH};
+use belay_decide::view::GroupKind;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
@@ -126,7 +128,8 @@ impl Handlers {
 
     /// The API server serves what responders respond to, so that a new pod may name one.
     pub fn is_responding(&self) -> bool {
-        self.resources.of(&lifecycle::eviction()).is_some()
+        static EVICTION: LazyLock<GroupKind> = LazyLock::new(lifecycle::eviction);
+        self.resources.has(&EVICTION)
     }
 
     /// It is known which pods busy rules govern.
@@ -213,7 +216,8 @@ async fn respond(handlers: &Handlers, endpoint: Endpoint, is_json: bool, body: &
         Err(error) => return refuse(&format!("the body is not an AdmissionReview: {error}")),
     };
     let Some(request) = &review.request else { return refuse("the AdmissionReview has no request") };
-    let answer = endpoint.answer(handlers, request).await;
+    // Or every request would carry, and copy, the room that the longest way of any endpoint needs.
+    let answer = Box::pin(endpoint.answer(handlers, request)).await;
     took();
     if matches!(endpoint, Endpoint::Standby) && answer.refusal.is_some() {
         tokio::time::sleep(STANDBY_DELAY).await;
@@ -243,7 +247,9 @@ pub fn unserved(unserved: Unserved<'_>) -> Response {
 
 fn reply(answer: &Answer, api_version: Option<&str>, uid: &str) -> Response {
     let bytes = answer.encode(api_version, uid);
-    ([(header::CONTENT_TYPE, "application/json")], bytes).into_response()
+    let mut response = Response::new(bytes.into());
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
 }
 
 fn is_json(content_type: Option<&HeaderValue>) -> bool {

@@ -6,19 +6,18 @@
 //! let through as it is, since a refused patch would block the pod's creation.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use belay_decide::{lifecycle, steer};
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
-use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::Handlers;
-use super::review::{Answer, Request};
+use super::review::{Answer, Request, to_json};
 use crate::cluster::cache::index::workload_named_in;
-use crate::cluster::project::busy::MIRROR_ANNOTATION;
 use crate::settings::Settings;
 
 /// What is read of a pod that is to be created.
@@ -34,11 +33,35 @@ pub struct Pod<'a> {
 #[serde(rename_all = "camelCase")]
 struct Meta<'a> {
     #[serde(borrow, default)]
-    labels: Option<BTreeMap<Cow<'a, str>, Cow<'a, str>>>,
-    #[serde(borrow, default)]
-    annotations: Option<BTreeMap<Cow<'a, str>, Cow<'a, str>>>,
+    labels: Option<Labels<'a>>,
+    #[serde(default)]
+    annotations: Option<Annotations>,
     #[serde(borrow, default)]
     owner_references: Option<Vec<Owner<'a>>>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Labels<'a> {
+    #[serde(borrow, default, rename = "pod-template-hash")]
+    template_hash: Option<Cow<'a, str>>,
+    #[serde(borrow, default, rename = "rollouts-pod-template-hash")]
+    rollout_hash: Option<Cow<'a, str>>,
+}
+
+impl Labels<'_> {
+    fn get(&self, key: &str) -> Option<&str> {
+        match key {
+            steer::TEMPLATE_HASH_LABEL => self.template_hash.as_deref(),
+            steer::ROLLOUT_HASH_LABEL => self.rollout_hash.as_deref(),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Debug, Deserialize)]
+struct Annotations {
+    #[serde(default, rename = "kubernetes.io/config.mirror")]
+    mirror: Option<IgnoredAny>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -71,45 +94,49 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> Answer {
         return Answer::default();
     }
     let Some(pod) = &request.object else { return Answer::default() };
-    let mut adds = steer(handlers, request, pod).unwrap_or_default();
-    if !adds.is_empty() {
-        handlers.metrics.steered();
+    let responder = responder(handlers, &settings, request, pod).map(PatchOperation::Add);
+    if responder.is_some() && request.dry_run != Some(true) {
+        handlers.metrics.given_responder();
     }
-    if let Some(entry) = responder(handlers, &settings, request, pod) {
-        adds.push(entry);
-        if request.dry_run != Some(true) {
-            handlers.metrics.given_responder();
-        }
-    }
-    if adds.is_empty() {
-        return Answer::default();
-    }
-    Answer { patch: encode(adds), ..Answer::default() }
+    let steered = steer(handlers, request, pod, responder.as_ref()).inspect(|_| handlers.metrics.steered());
+    Answer { patch: steered.or_else(|| to_json(&[responder?])), ..Answer::default() }
+}
+
+/// An operation of the patch.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Operation<'a> {
+    Affinity(steer::Add<'a>),
+    Other(&'a PatchOperation),
 }
 
 impl Pod<'_> {
     fn is_mirror(&self) -> bool {
-        self.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(MIRROR_ANNOTATION))
+        self.metadata.annotations.as_ref().is_some_and(|all| all.mirror.is_some())
     }
 
     /// The qualified name of its workload.
     fn workload(&self) -> Option<Cow<'_, str>> {
         let owners = self.metadata.owner_references.as_ref()?;
         let owner = owners.iter().find(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet")?;
-        workload_named_in(&owner.name, |key| self.metadata.labels.as_ref()?.get(key).map(AsRef::as_ref))
+        workload_named_in(&owner.name, |key| self.metadata.labels.as_ref()?.get(key))
     }
 }
 
-fn steer(handlers: &Handlers, request: &Request<'_, Pod<'_>>, pod: &Pod<'_>) -> Option<Vec<AddOperation>> {
+/// The patch that keeps the pod off its victim's node, and does `also`; absent where there is no such node.
+fn steer(
+    handlers: &Handlers,
+    request: &Request<'_, Pod<'_>>,
+    pod: &Pod<'_>,
+    also: Option<&PatchOperation>,
+) -> Option<Vec<u8>> {
     if pod.is_mirror() || pod.spec.node_name.is_some() {
         return None;
     }
-    let avoid = handlers.index.new_pod(request.namespace.as_deref()?, &pod.workload()?, steer::avoid)?;
-    let affinity = match pod.spec.affinity {
-        Some(raw) => Some(serde_json::from_str(raw.get()).ok()?),
-        None => None,
-    };
-    Some(steer::patch(&avoid, affinity.as_ref()))
+    let nodes = handlers.index.new_pod(request.namespace.as_deref()?, &pod.workload()?, steer::avoid)?;
+    let affinity = pod.spec.affinity.map(|raw| serde_json::from_str(raw.get())).transpose().ok()?;
+    let adds = Some(steer::patch(&nodes, affinity.as_ref())).filter(|adds| !adds.is_empty())?;
+    to_json(&adds.into_iter().map(Operation::Affinity).chain(also.map(Operation::Other)).collect::<Vec<_>>())
 }
 
 /// The entry by which a protected pod names Belay as a responder.
@@ -134,10 +161,31 @@ fn responder(
 /// The JSON Patch.
 pub(super) fn encode(adds: Vec<AddOperation>) -> Option<Vec<u8>> {
     let operations: Vec<_> = adds.into_iter().map(PatchOperation::Add).collect();
-    serde_json::to_vec(&operations).ok()
+    to_json(&operations)
 }
 
 /// Adds a value below `metadata`, by these keys.
 pub(super) fn add_to_metadata(keys: &[&str], value: Value) -> AddOperation {
     AddOperation { path: PointerBuf::from_tokens(["metadata"].iter().chain(keys).copied()), value }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::project::busy::MIRROR_ANNOTATION;
+
+    #[test]
+    fn labels_and_annotations_are_read_by_the_keys_that_all_others_use() {
+        let labels = json!({steer::TEMPLATE_HASH_LABEL: "a", steer::ROLLOUT_HASH_LABEL: "b", "other": "c"});
+        let text = json!({"metadata": {"labels": labels, "annotations": {MIRROR_ANNOTATION: ""}}}).to_string();
+        let pod: Pod<'_> = serde_json::from_str(&text).unwrap();
+        let labels = pod.metadata.labels.as_ref().unwrap();
+        assert_eq!(
+            [steer::TEMPLATE_HASH_LABEL, steer::ROLLOUT_HASH_LABEL].map(|key| labels.get(key)),
+            [Some("a"), Some("b")]
+        );
+        assert!(pod.is_mirror());
+    }
 }

@@ -2,12 +2,16 @@
 //!
 //! Only the fields that decisions read are parsed, borrowed from the body: a typed round trip costs five times as
 //! much and drops fields that are newer than the types. Parsing is lenient where servers and clients differ
-//! (policy/v1 and v1beta1 bodies, absent `metadata.namespace`, absent `userInfo`), strict on nothing but JSON.
+//! (policy/v1 and v1beta1 bodies, absent `metadata.namespace`, absent `userInfo`).
 
 use std::borrow::Cow;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+
+use super::skim;
 
 /// A review as it comes in, its object unparsed, or read in the same go where one knows what it has to be.
 #[derive(Debug, Deserialize)]
@@ -98,7 +102,8 @@ pub struct UidPrecondition<'a> {
 impl<'a> Review<'a> {
     /// Reads a body.
     pub fn parse(body: &'a [u8]) -> Result<Self, serde_json::Error> {
-        serde_json::from_slice(body)
+        // Only serde_json says where something is wrong.
+        Self::parse_whole(body).map_or_else(|| serde_json::from_slice(body), Ok)
     }
 }
 
@@ -106,7 +111,7 @@ impl<'a, O: Deserialize<'a>> Review<'a, O> {
     /// Reads a body with its object, which a second time would cost as much again; absent where either is odd.
     pub fn parse_whole(body: &'a [u8]) -> Option<Self> {
         // All of it is text, what is passed over, too: a part of it may be kept.
-        serde_json::from_str(std::str::from_utf8(body).ok()?).ok()
+        skim::from_str(simdutf8::basic::from_utf8(body).ok()?).ok()
     }
 }
 
@@ -172,10 +177,6 @@ struct WireResponse<'a> {
     status: Option<WireStatus<'a>>,
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     warnings: &'a [String],
-    #[serde(skip_serializing_if = "Option::is_none")]
-    patch_type: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    patch: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -226,18 +227,30 @@ impl Answer {
                     },
                 }),
                 warnings: &self.warnings,
-                patch_type: self.patch.as_ref().map(|_| "JSONPatch"),
-                patch: self.patch.as_ref().map(|patch| base64_encode(patch)),
             },
         };
-        // Strings and numbers always serialise.
-        serde_json::to_vec(&wire).unwrap_or_default()
+        let mut json = to_json(&wire).unwrap_or_default();
+        if let Some(patch) = &self.patch {
+            // Base64 has nothing to escape, so it is written into the response as it is made, and not looked through.
+            json.truncate(json.len().saturating_sub("}}".len()));
+            json.extend_from_slice(br#","patchType":"JSONPatch","patch":""#);
+            let start = json.len();
+            json.resize(start + patch.len().div_ceil(3) * 4, 0);
+            // There is room for it.
+            let _ = BASE64_STANDARD.encode_slice(patch, &mut json[start..]);
+            json.extend_from_slice(br#""}}"#);
+        }
+        json
     }
 }
 
-fn base64_encode(bytes: &[u8]) -> String {
-    use base64::Engine;
-    base64::engine::general_purpose::STANDARD.encode(bytes)
+/// Most answers and patches are shorter, and so are written without being moved.
+const USUAL_BYTES: usize = 1024;
+
+/// Strings, numbers and what is made of them always serialise.
+pub(super) fn to_json(value: &impl Serialize) -> Option<Vec<u8>> {
+    let mut json = Vec::with_capacity(USUAL_BYTES);
+    serde_json::to_writer(&mut json, value).ok().map(|()| json)
 }
 
 #[cfg(test)]
@@ -299,6 +312,15 @@ mod tests {
             }},
         });
         assert_eq!(wire, expected);
+    }
+
+    #[test]
+    fn a_patch_of_any_length_arrives_whole() {
+        for length in [0, 1, 2, 3, 4, 5, USUAL_BYTES, 5000] {
+            let answer = Answer { patch: Some(vec![0xfb; length]), ..Answer::default() };
+            let wire: serde_json::Value = serde_json::from_slice(&answer.encode(None, r#"u"}}"#)).unwrap();
+            assert_eq!(BASE64_STANDARD.decode(wire["response"]["patch"].as_str().unwrap()).ok(), answer.patch);
+        }
     }
 
     #[test]

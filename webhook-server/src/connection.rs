@@ -15,7 +15,7 @@ use std::time::Duration;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, interval_at, timeout};
@@ -29,6 +29,9 @@ use super::{Phase, Shared, request};
 
 /// Largest head of an HTTP/1.1 request. An API server's is below 1 KiB; its URL carries only a timeout.
 const MAX_HEAD: usize = 32 << 10;
+
+/// Most reviews are shorter. rustls alone asks its socket for 4 KiB at a time, and each call costs more than the copy.
+const READ_AT_ONCE: usize = 16 << 10;
 
 /// How often an HTTP/2 connection is pinged, and how long its answer may take: what a dead peer costs us.
 const PING: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(20));
@@ -65,8 +68,8 @@ pub(super) async fn live(shared: Arc<Shared>, stream: TcpStream, phase: watch::R
 }
 
 /// A TLS handshake, or why there is none, as a metric's label.
-async fn handshake(tls: &TlsAcceptor, stream: TcpStream) -> Result<TlsStream<TcpStream>, &'static str> {
-    tls.accept(stream).await.map_err(|error| {
+async fn handshake(tls: &TlsAcceptor, stream: TcpStream) -> Result<TlsStream<BufReader<TcpStream>>, &'static str> {
+    tls.accept(BufReader::with_capacity(READ_AT_ONCE, stream)).await.map_err(|error| {
         let reason = handshake_failure(&error);
         tracing::debug!(%error, reason, "TLS handshake failed");
         reason

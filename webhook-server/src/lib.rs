@@ -57,7 +57,7 @@ pub struct Options {
     pub name: &'static str,
     /// Connections at once. Where all are taken, one that is idle makes room for the next, which else waits in the
     /// listener's backlog. An API server keeps 25 idle ones for each
-    /// webhook (client-go, transport/cache.go) and opens more under load; a connection costs some 30 kB.
+    /// webhook (client-go, transport/cache.go) and opens more under load; a connection costs some 45 kB.
     pub max_connections: usize,
     /// How long a connection must have been idle to make room for another. An API server's is not for long while it
     /// has something to ask.

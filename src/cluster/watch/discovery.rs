@@ -93,6 +93,11 @@ impl Resources {
         self.0.read().get(kind).cloned()
     }
 
+    /// Whether it is served.
+    pub fn has(&self, kind: &GroupKind) -> bool {
+        self.0.read().contains_key(kind)
+    }
+
     /// Notes that it is, or is not.
     pub fn set(&self, kind: &GroupKind, served: Option<Served>) {
         let mut all = self.0.write();
