@@ -8,10 +8,12 @@
 pub mod discovery;
 pub mod mounted;
 pub mod subset;
+#[cfg(test)]
+mod tests;
 
 use std::fmt::Debug;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use backon::BackoffBuilder as _;
 use futures::{StreamExt, pin_mut};
@@ -20,6 +22,7 @@ use kube::{Api, Client, Resource};
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::Metrics;
@@ -71,8 +74,8 @@ struct State {
     /// A list is under way, and what is known is from before it.
     is_listing: bool,
     trouble: Option<String>,
-    /// The trouble does not pass by itself.
-    is_final: bool,
+    /// Since when the trouble is of a kind that does not pass by itself.
+    final_since: Option<Instant>,
     /// Since when there is trouble.
     since: Option<Instant>,
 }
@@ -129,10 +132,12 @@ impl Health {
         state.synced && !state.is_listing && state.trouble.is_none()
     }
 
-    /// Why the objects may not be seen.
+    /// Why the objects may not be seen. Of a watch that has worked only where that lasts: an API server that starts denies
+    /// all rights until it has read the roles.
     pub fn refusal(&self) -> Option<String> {
         let state = self.state.lock();
-        state.trouble.as_ref().filter(|_| state.is_final).cloned()
+        let is_believed = state.final_since.is_some_and(|since| !state.synced || since.elapsed() >= LASTING);
+        state.trouble.as_ref().filter(|_| is_believed).cloned()
     }
 
     /// It failed, and has not been seen to work since.
@@ -170,7 +175,8 @@ impl Health {
         let lasts = state.since.get_or_insert_with(Instant::now).elapsed() >= LASTING;
         let news = state.trouble.as_deref() != Some(trouble);
         self.failing.set(1);
-        (state.trouble, state.is_final) = (Some(trouble.to_owned()), is_final);
+        state.trouble = Some(trouble.to_owned());
+        state.final_since = is_final.then(|| state.final_since.unwrap_or_else(Instant::now));
         if is_final || lasts {
             self.known.cancel();
         }
@@ -180,7 +186,7 @@ impl Health {
     fn recovered(&self) -> bool {
         self.failing.set(0);
         let mut state = self.state.lock();
-        state.since = None;
+        (state.since, state.final_since) = (None, None);
         state.trouble.take().is_some()
     }
 }
@@ -403,62 +409,5 @@ fn describe(error: &watcher::Error) -> String {
         }
         Some(source) => crate::cluster::client::describe(source),
         None => error.to_string(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering};
-
-    use k8s_openapi::api::core::v1::ConfigMap;
-    use serde_json::json;
-
-    use super::*;
-    use crate::testing::{ApiServer, Asked, Reply};
-
-    /// Counts the lists that it is given.
-    struct Lists(Arc<AtomicUsize>);
-
-    impl Sink<()> for Lists {
-        fn replace(&mut self, _: Vec<()>) {
-            self.0.fetch_add(1, Ordering::SeqCst);
-        }
-
-        fn apply(&mut self, (): ()) {}
-
-        fn delete(&mut self, (): ()) {}
-    }
-
-    #[tokio::test]
-    async fn a_watch_that_failed_once_and_then_says_nothing_is_not_taken_for_failing_for_ever() {
-        let watches = AtomicUsize::new(0);
-        let api = ApiServer::start(move |asked: &Asked| {
-            let is_watch = asked.query.contains_key("watch");
-            match (is_watch, if is_watch { watches.fetch_add(1, Ordering::SeqCst) } else { 0 }) {
-                (false, _) => Reply::Json(json!({"kind": "ConfigMapList", "apiVersion": "v1",
-                    "metadata": {"resourceVersion": "1"}, "items": []})),
-                (true, 0) => Reply::Status(500, "storage is (re)initializing"),
-                (true, _) => Reply::Silence,
-            }
-        })
-        .await;
-        let (health, stop, lists) = (Health::new("things", Gauge::default()), CancellationToken::new(), Arc::default());
-        let maps: Api<ConfigMap> = Api::all(api.client.clone());
-        let sink = Lists(Arc::clone(&lists));
-        let config = watcher::Config::default();
-        let task = tokio::spawn(run(maps, config, |_| Some(()), sink, health.clone(), stop.clone()));
-        while lists.load(Ordering::SeqCst) < 2 || health.is_failing() {
-            tokio::task::yield_now().await;
-        }
-        assert!(health.is_synced() && health.persistent_error().is_none());
-        stop.cancel();
-        task.await.unwrap();
-    }
-
-    #[test]
-    fn pauses_grow_to_their_bound_and_stay_there() {
-        let pauses: Vec<_> = backoff().take(20).collect();
-        assert!(pauses[0] >= MIN_BACKOFF && pauses[0] <= MIN_BACKOFF * 2, "{pauses:?}");
-        assert!(pauses[10..].iter().all(|pause| (MAX_BACKOFF..=MAX_BACKOFF * 2).contains(pause)), "{pauses:?}");
     }
 }

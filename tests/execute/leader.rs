@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use belay_e2e::admission::Webhook;
 use belay_e2e::karpenter::{Karpenter, Pool};
 use belay_e2e::world::{Belay, Namespace, USERS, test_on};
@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::scene::{PATIENCE, cluster};
 use crate::stage::{
-    ensure_nothing_is_left, install, kill_the_leader, launching, open, singleton, start_node, start_nodes, status,
+    ensure_nothing_is_left, install, kill_the_leader, launching, open, singleton, start_node, start_nodes, status, told,
 };
 
 /// A write of Belay's that waits in the API server, in words; it is made if the sender says so.
@@ -116,7 +116,7 @@ fn a_command_is_completed_or_undone_by_the_next_leader_after_every_single_write(
                     kill_the_leader(ns, &belay).await?;
                     tried.push(write);
                 } else if allow.send(()).is_ok() && passed.insert(write.clone()) && write.contains("Withdrawing to") {
-                    after_the_withdrawal(ns, &belay).await?;
+                    after_the_withdrawal(ns, &belay, &mut asked).await?;
                 }
             }
             anyhow::Ok(())
@@ -133,8 +133,21 @@ fn a_command_is_completed_or_undone_by_the_next_leader_after_every_single_write(
 }
 
 /// The leader that has ended it would leave the node alone for minutes.
-async fn after_the_withdrawal(ns: &Namespace, belay: &Belay) -> anyhow::Result<()> {
-    ns.eventually("nothing is left", PATIENCE, async || ensure_nothing_is_left(ns).await).await?;
+async fn after_the_withdrawal(
+    ns: &Namespace,
+    belay: &Belay,
+    asked: &mut mpsc::UnboundedReceiver<Asked>,
+) -> anyhow::Result<()> {
+    // The last write is asked for again where a plan was published meanwhile.
+    let repeated = async {
+        while let Some((_, allow)) = asked.recv().await {
+            let _ = allow.send(());
+        }
+    };
+    tokio::select! {
+        clean = ns.eventually("nothing is left", PATIENCE, async || ensure_nothing_is_left(ns).await) => clean?,
+        () = repeated => bail!("the webhook has ended"),
+    }
     kill_the_leader(ns, belay).await
 }
 
@@ -177,7 +190,10 @@ fn karpenter_keeps_a_replacement_that_is_still_empty_and_the_command_goes_on_aft
         drop((waiting, asked));
         cluster.control_plane().raise_machine().await?;
 
-        ns.eventually("the node is replaced", 2 * PATIENCE, async || is_replaced(ns, &pool, &old).await).await?;
+        let replaced = ns.eventually("the node is replaced", 2 * PATIENCE, async || is_replaced(ns, &pool, &old).await);
+        let (replaced, withdrawals) = (replaced.await, told(&cluster, "ConsolidationWithdrawn").await?);
+        ensure!(withdrawals.is_empty(), "the command has not gone on: {withdrawals:?}");
+        replaced?;
         drop(webhook);
         web.available(PATIENCE).await?;
         ensure!(web.only_pod().await?.node == new, "the pod is not on the replacement");

@@ -83,6 +83,10 @@ impl ApplyError {
                 // 410: of a list that goes on from a version that the API server does not have any more.
                 409 | 410 => Self::Conflict { object },
                 404 => Self::Gone { object },
+                // Admission, in an API server that starts (`k8s.io/apiserver` `pkg/admission/handler.go`, `WaitForReady`).
+                403 if status.message.contains("not yet ready to handle request") => {
+                    Self::Unreachable { object, message: status.message.clone() }
+                }
                 401 | 403 => Self::Forbidden { object, message: status.message.clone() },
                 // A merge patch whose `metadata.uid` is another object's is answered 422.
                 422 if status.message.contains("metadata.uid") => Self::Gone { object },

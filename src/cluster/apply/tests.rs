@@ -314,6 +314,7 @@ fn what_an_api_server_answers_is_told_apart() {
         (400, "the body cannot be read", "Refused"),
         (401, "Unauthorized", "Forbidden"),
         (403, "pods is forbidden", "Forbidden"),
+        (403, "pods \"w\" is forbidden: not yet ready to handle request", "Unreachable"),
         (429, "too many requests", "Unreachable"),
         (500, "etcdserver: request timed out", "Unreachable"),
         (503, "the server is shutting down", "Unreachable"),

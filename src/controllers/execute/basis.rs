@@ -1,4 +1,4 @@
-//! What a validation counted on, to be held against the API server before anything is done about it.
+//! What a validation counted on, to be held against the API server before anything is done about it, a withdrawal too.
 //!
 //! Each kind comes by a watch of its own, and any of them may be late. Who annotates a node or a pod, or closes a budget, and
 //! has the API server's answer must be able to rely on it.
@@ -19,6 +19,8 @@ use crate::cluster::live::commands::{live_node, live_pods, live_pool, node_view}
 pub(super) struct Basis {
     nodes: Vec<NodeView>,
     pools: Vec<NodePool>,
+    /// Each of the nodes has one, so without any the cache has missed the kind.
+    has_claims: bool,
     /// `karpenter.sh/do-not-disrupt`, by the pods' UIDs.
     pods: BTreeMap<String, Option<String>>,
 }
@@ -34,14 +36,19 @@ impl Basis {
             Object::Pod(pod) if question.nodes.contains(&pod.spec.node_name) => {
                 self.pods.insert(pod.metadata.uid.clone(), pod.metadata.annotation(DO_NOT_DISRUPT).map(str::to_owned));
             }
+            Object::NodeClaim(_) => self.has_claims = true,
             _ => {}
         }
     }
 
     /// The API server says the same now, but for pods that have left.
-    pub(super) async fn is_current(&self, client: &Client) -> Result<bool, ApplyError> {
-        for pool in &self.pools {
-            if live_pool(client, &pool.metadata.name).await?.is_none_or(|live| live.spec != pool.spec) {
+    pub(super) async fn is_current(&self, question: &ValidationRequest, client: &Client) -> Result<bool, ApplyError> {
+        if !self.has_claims {
+            return Ok(false);
+        }
+        for name in &question.node_pools {
+            let simulated = self.pools.iter().find(|pool| pool.metadata.name == *name);
+            if live_pool(client, name).await?.map(|live| live.spec).as_ref() != simulated.map(|pool| &pool.spec) {
                 return Ok(false);
             }
         }

@@ -47,6 +47,12 @@ async fn of_command(
             cached => cached,
         });
     }
+    // An API server that starts may say that it does not serve the kind. That must not pass for nodes that were removed.
+    if command.step == Step::Deleting && seen.claims.is_empty() {
+        for source in &command.sources {
+            seen.claims.extend(live_claim(client, &source.node_claim).await?.map(|(claim, _)| claim));
+        }
+    }
     let Some(replacement) = command.replacement.as_ref().filter(|_| command.step != Step::Tainting) else {
         return Ok(());
     };

@@ -75,18 +75,19 @@ impl Controller {
             true
         };
         let job = move |cluster: &Cluster, _: &mut dyn FnMut() -> bool| match unread_for_commands(cluster) {
-            Some(why) => Err(Reason::NoCandidate.because(why)),
-            None => validate(cluster, &options(), &nodes, &replaced).map_err(withdrawal),
+            // An API server that starts denies all rights for a moment. Where that lasts, the step's time runs out.
+            Some(_) => None,
+            None => Some(validate(cluster, &options(), &nodes, &replaced).map_err(withdrawal)),
         };
-        let needs = match self.planner.on_cluster(edit, job).await {
-            Some(Ok(needs)) => needs,
-            Some(Err(withdrawal)) => return Ok(Some(Err(withdrawal))),
-            None => return Ok(None),
-        };
+        let Some(verdict) = self.planner.on_cluster(edit, job).await.flatten() else { return Ok(None) };
         let basis = std::mem::take(&mut *basis.lock());
-        if !basis.is_current(&self.shared.client).await? {
+        if !basis.is_current(question, &self.shared.client).await? {
             return Ok(None);
         }
+        let needs = match verdict {
+            Ok(needs) => needs,
+            Err(withdrawal) => return Ok(Some(Err(withdrawal))),
+        };
         match launch.zip(needs) {
             Some((replacement, needs)) => self.node_claim(replacement, needs).await.map(Some),
             None => Ok(Some(Ok(None))),

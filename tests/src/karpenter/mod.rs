@@ -6,6 +6,7 @@
 //! only the pods of one test go to. What it decided is read from its own log ([`Decision`]): that names the reason and
 //! counts the pods as Karpenter itself saw them.
 
+mod cloud;
 mod decisions;
 mod pool;
 
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use serde_json::json;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::audit::Write;
 use crate::process::{self, Process};
@@ -49,6 +51,7 @@ pub struct Karpenter {
     process: Process,
     log: PathBuf,
     metrics: SocketAddr,
+    _cloud: AbortOnDropHandle<()>,
     /// Dropped last: nothing of it outlives the cluster.
     _cluster: Cluster,
 }
@@ -87,7 +90,9 @@ impl Karpenter {
             .stdout(file.try_clone().context("cannot copy a file handle")?)
             .stderr(file);
         let process = cluster.control_plane().spawner().spawn(command).await.context("cannot start Karpenter")?;
-        let karpenter = Self { process, log, metrics, _cluster: cluster.clone() };
+        let cloud = cluster.runtime().spawn(cloud::delete_nodes_without_machine(cluster.client()));
+        let karpenter =
+            Self { process, log, metrics, _cloud: AbortOnDropHandle::new(cloud), _cluster: cluster.clone() };
         let ready = eventually("Karpenter to be ready", READY_WITHIN, async || {
             if let Some(status) = karpenter.process.status() {
                 bail!("it ended with {}", process::describe(Some(status)));

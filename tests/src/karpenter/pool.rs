@@ -17,7 +17,7 @@ use crate::world::Namespace;
 pub const ANNOTATION_DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
 
 /// Which pool a node is of.
-const POOL_LABEL: &str = "karpenter.sh/nodepool";
+pub(super) const POOL_LABEL: &str = "karpenter.sh/nodepool";
 
 /// The one class of nodes, which says nothing of them.
 const NODE_CLASS: &str = "default";
