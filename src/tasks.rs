@@ -12,6 +12,17 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+/// Lets the process' other threads go first where they want the core that this one has. On Linux each thread has a niceness of
+/// its own (`setpriority(2)`).
+pub fn lower_thread_priority(niceness: i32) {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::process::nice(niceness) {
+        tracing::debug!(%error, niceness, "a thread keeps its priority");
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = niceness;
+}
+
 /// Starts tasks and tells of the first that ended too early. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Tasks {

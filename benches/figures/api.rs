@@ -10,6 +10,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::Context as _;
 use axum::Router;
@@ -40,6 +41,9 @@ const PAGE: usize = 500;
 
 const PODS: &str = "/api/v1/pods";
 
+/// So many pods of each page change from one list to the next: one in a hundred, in the time in which a watch is lost.
+const CHANGED: usize = 5;
+
 /// Names another build of the program to be measured.
 const PROGRAM: &str = "BELAY_BIN";
 
@@ -62,6 +66,10 @@ pub(crate) struct Api {
 struct Store {
     /// Pages of a list, or a single object, by path.
     pages: BTreeMap<String, Vec<Bytes>>,
+    /// The pages of every other list of pods.
+    changed: Vec<Bytes>,
+    /// How many lists of pods have begun.
+    lists: AtomicUsize,
     /// Ends the watch of pods.
     expire: Notify,
     /// When the last list of pods began, and when the watch behind it: by then the list has been taken in.
@@ -87,7 +95,10 @@ impl Api {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         let now = Clock::wall();
         let ca: CaSecret = plan(None, &[], now).apply(None, "benchmark", now)?.context("no authority was made")?;
-        let store = Arc::new(Store { pages: pages(size, &ca), expire: Notify::new(), listed: Mutex::default() });
+        let pages = pages(size, &ca);
+        let changed = pages[PODS].iter().map(|page| with_unready_pods(page)).collect::<anyhow::Result<_>>()?;
+        let (lists, expire, listed) = (AtomicUsize::new(0), Notify::new(), Mutex::default());
+        let store = Arc::new(Store { pages, changed, lists, expire, listed });
         let router = Router::new().fallback({
             let store = Arc::clone(&store);
             move |request: Request| std::future::ready(answer(&store, &request))
@@ -194,6 +205,13 @@ fn list(objects: impl IntoIterator<Item = Value>) -> Vec<Bytes> {
     pages
 }
 
+/// A page of pods, some of which are not ready any more; none of the last one, which has those that requests are about.
+fn with_unready_pods(page: &[u8]) -> anyhow::Result<Bytes> {
+    let page = std::str::from_utf8(page)?;
+    let count = if page.contains(r#""continue":"""#) { 0 } else { CHANGED };
+    Ok(page.replacen(r#""status":"True""#, r#""status":"False""#, count).into())
+}
+
 /// A pod with all that decisions do not read: most of what comes over the wire.
 fn whole(mut pod: Value, recorded: &Value) -> Value {
     let node = pod["spec"]["nodeName"].take();
@@ -212,9 +230,13 @@ fn answer(store: &Arc<Store>, request: &Request) -> Response {
     let page: usize = asked("continue").and_then(|page| page.parse().ok()).unwrap_or_default();
     if path == PODS && page == 0 {
         *store.listed.lock() = (Some(Clock::wall()), None);
+        store.lists.fetch_add(1, Ordering::Relaxed);
     }
     let body = match (path, store.pages.get(path)) {
         ("/apis", _) => Bytes::from_static(br#"{"kind":"APIGroupList","apiVersion":"v1","groups":[]}"#),
+        (PODS, _) if store.lists.load(Ordering::Relaxed).is_multiple_of(2) => {
+            store.changed.get(page).cloned().unwrap_or_default()
+        }
         (_, Some(pages)) => pages.get(page).cloned().unwrap_or_default(),
         (_, None) => {
             Bytes::from_static(br#"{"kind":"List","apiVersion":"v1","metadata":{"resourceVersion":"1"},"items":[]}"#)

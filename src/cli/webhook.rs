@@ -20,6 +20,7 @@ use crate::cluster::client;
 use crate::cluster::live::pods::LiveReader;
 use crate::cluster::watch::{self, Health};
 use crate::config::{Certs, CertsMode};
+use crate::tasks::lower_thread_priority;
 use crate::webhook::admin::{self, Admin};
 use crate::webhook::bindings::BindTime;
 use crate::webhook::leaf::{ServingLeaf, Source};
@@ -35,12 +36,17 @@ const FILLING: Duration = Duration::from_secs(10);
 /// changes.
 const BACKGROUND_THREADS: usize = 2;
 
+/// A third of the weight of the threads that answer: where no core is free those need not wait until a list has used up its
+/// time slice, and under any load the caches stay current.
+const BACKGROUND_NICENESS: i32 = 5;
+
 /// Reviews and probes are answered on other threads than those of the watches. A watch keeps its thread for milliseconds with
 /// each page of a list, and for much longer with the whole; a request that came meanwhile would wait for it, even beside an
 /// idle thread of the same runtime.
 pub(super) async fn run(args: WebhookArgs) -> anyhow::Result<()> {
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(BACKGROUND_THREADS).thread_name("background").enable_all();
+    builder.on_thread_start(|| lower_thread_priority(BACKGROUND_NICENESS));
     let background = builder.build().context("cannot start the threads for watches")?;
     let served = serve(args, background.handle().clone()).await;
     background.shutdown_background();

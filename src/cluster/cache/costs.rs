@@ -11,21 +11,19 @@ use std::time::{Duration, Instant};
 use belay_decide::cost::cluster::{
     Budget, Claim, Cluster, KnownDeployment, KnownPod, KnownSet, PodName, ReconcileOutcome, ReconcileProgress,
 };
-use belay_decide::cost::{CostPod, NodeFacts, SetKind};
+use belay_decide::cost::{NodeFacts, SetKind};
 use jiff::Timestamp;
 use parking_lot::{RwLock, RwLockWriteGuard};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use super::AT_ONCE;
 use crate::cluster::clock::Clock;
 use crate::cluster::project::cost::{PlannedNodes, Pool, ReplicationController};
 use crate::cluster::watch::{Health, Sink, synced};
 
 /// What changes together is ranked together. Shorter than a scheduler needs to bind what comes next.
 const GATHER: Duration = Duration::from_millis(100);
-
-/// So many objects of a list are taken in before others have their turn: a fraction of what an answer takes.
-const AT_ONCE: usize = 32;
 
 /// The cache. Cheap to clone.
 #[derive(Clone)]
@@ -48,6 +46,17 @@ impl Costs {
     /// Has it note something; nobody is told.
     pub fn write<R>(&self, change: impl FnOnce(&mut Cluster) -> R) -> R {
         change(&mut self.cluster.write())
+    }
+
+    /// The same for each of many, and others have their turn in between.
+    fn write_each<V>(&self, all: Vec<V>, change: impl Fn(&mut Cluster, V)) {
+        let mut cluster = self.cluster.write();
+        for (at, one) in all.into_iter().enumerate() {
+            if at % AT_ONCE == 0 {
+                RwLockWriteGuard::bump(&mut cluster);
+            }
+            change(&mut cluster, one);
+        }
     }
 
     /// Has it look, as [`Cluster::reconcile`] does, but gives way after each step: a bind is answered from the same cache, and
@@ -94,8 +103,6 @@ impl Costs {
 #[derive(Clone)]
 pub struct CostSink(pub Option<Costs>);
 
-type Locked<'a> = RwLockWriteGuard<'a, Cluster>;
-
 /// What a kind of object does to the cache.
 trait Cached: Sized {
     /// By what objects of this kind are told apart.
@@ -104,7 +111,7 @@ trait Cached: Sized {
     fn key(&self) -> Self::Key;
     fn put(self, cluster: &mut Cluster, now: Timestamp);
     fn take(self, cluster: &mut Cluster);
-    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Self::Key>);
+    fn retain(cluster: &mut Cluster, keys: &HashSet<Self::Key>);
 }
 
 impl CostSink {
@@ -119,17 +126,9 @@ impl CostSink {
 impl<V: Cached + Send> Sink<V> for CostSink {
     fn replace(&mut self, objects: Vec<V>) {
         let Some(costs) = &self.0 else { return };
-        let keys = objects.iter().map(Cached::key).collect();
-        let now = Clock::wall();
-        let mut cluster = costs.cluster.write();
-        V::retain(&mut cluster, &keys);
-        for (at, object) in objects.into_iter().enumerate() {
-            if at % AT_ONCE == 0 {
-                RwLockWriteGuard::bump(&mut cluster);
-            }
-            object.put(&mut cluster, now);
-        }
-        drop(cluster);
+        let (keys, now) = (objects.iter().map(Cached::key).collect(), Clock::wall());
+        costs.write(|cluster| V::retain(cluster, &keys));
+        costs.write_each(objects, |cluster, object| object.put(cluster, now));
         costs.changed.notify_one();
     }
 
@@ -142,27 +141,26 @@ impl<V: Cached + Send> Sink<V> for CostSink {
     }
 }
 
-impl Cached for KnownPod {
-    type Key = PodName;
-
-    fn key(&self) -> PodName {
-        (self.pod.namespace.clone(), self.pod.name.clone())
+/// Of pods there are so many that a list of them has the cache written to only for those that have changed.
+impl Sink<KnownPod> for CostSink {
+    fn replace(&mut self, mut pods: Vec<KnownPod>) {
+        let Some(costs) = &self.0 else { return };
+        let listed: HashSet<_> = pods.iter().map(|known| (&known.pod.namespace, &known.pod.name)).collect();
+        let pages = (0..).map_while(|page| costs.read(|cluster| cluster.pod_names(page, AT_ONCE)));
+        let gone = pages.flatten().filter(|(namespace, name)| !listed.contains(&(namespace, name))).collect();
+        costs.write_each(gone, |cluster, (namespace, name): PodName| cluster.remove_pod(&namespace, &name));
+        pods.retain(|known| !costs.read(|cluster| cluster.is_up_to_date(known)));
+        let now = Clock::wall();
+        costs.write_each(pods, |cluster, known| cluster.put_pod(known, now));
+        costs.changed.notify_one();
     }
 
-    fn put(self, cluster: &mut Cluster, now: Timestamp) {
-        cluster.put_pod(self, now);
+    fn apply(&mut self, known: KnownPod) {
+        self.change(|cluster| cluster.put_pod(known, Clock::wall()));
     }
 
-    fn take(self, cluster: &mut Cluster) {
-        cluster.remove_pod(&self.pod.namespace, &self.pod.name);
-    }
-
-    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<PodName>) {
-        let is_there = |pod: &CostPod| keys.contains(&(pod.namespace.clone(), pod.name.clone()));
-        for from in (0..cluster.pod_slots()).step_by(AT_ONCE) {
-            cluster.retain_pods(from..from + AT_ONCE, is_there);
-            RwLockWriteGuard::bump(cluster);
-        }
+    fn delete(&mut self, known: KnownPod) {
+        self.change(|cluster| cluster.remove_pod(&known.pod.namespace, &known.pod.name));
     }
 }
 
@@ -181,7 +179,7 @@ impl Cached for KnownSet {
         cluster.remove_set(&self.set.uid);
     }
 
-    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Arc<str>>) {
+    fn retain(cluster: &mut Cluster, keys: &HashSet<Arc<str>>) {
         cluster.retain_sets(SetKind::ReplicaSet, keys);
     }
 }
@@ -201,7 +199,7 @@ impl Cached for ReplicationController {
         self.0.take(cluster);
     }
 
-    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Arc<str>>) {
+    fn retain(cluster: &mut Cluster, keys: &HashSet<Arc<str>>) {
         cluster.retain_sets(SetKind::ReplicationController, keys);
     }
 }
@@ -221,7 +219,7 @@ impl Cached for KnownDeployment {
         cluster.remove_deployment(&self.uid);
     }
 
-    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Box<str>>) {
+    fn retain(cluster: &mut Cluster, keys: &HashSet<Box<str>>) {
         cluster.retain_deployments(keys);
     }
 }
@@ -241,7 +239,7 @@ impl Cached for NodeFacts {
         cluster.remove_node(&self.node.name);
     }
 
-    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Arc<str>>) {
+    fn retain(cluster: &mut Cluster, keys: &HashSet<Arc<str>>) {
         cluster.retain_nodes(keys);
     }
 }
@@ -261,7 +259,7 @@ impl Cached for Budget {
         cluster.remove_budget(&self.namespace, &self.name);
     }
 
-    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<PodName>) {
+    fn retain(cluster: &mut Cluster, keys: &HashSet<PodName>) {
         cluster.retain_budgets(keys);
     }
 }
@@ -281,7 +279,7 @@ impl Cached for Claim {
         cluster.remove_claim(&self.name);
     }
 
-    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Arc<str>>) {
+    fn retain(cluster: &mut Cluster, keys: &HashSet<Arc<str>>) {
         cluster.retain_claims(keys);
     }
 }
@@ -301,7 +299,7 @@ impl Cached for Pool {
         cluster.remove_pool(&self.name);
     }
 
-    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<Box<str>>) {
+    fn retain(cluster: &mut Cluster, keys: &HashSet<Box<str>>) {
         cluster.retain_pools(keys);
     }
 }
@@ -324,7 +322,7 @@ impl Cached for Option<PlannedNodes> {
         self.map(|_| PlannedNodes::default()).put(cluster, Clock::wall());
     }
 
-    fn retain(cluster: &mut Locked<'_>, keys: &HashSet<bool>) {
+    fn retain(cluster: &mut Cluster, keys: &HashSet<bool>) {
         if !keys.contains(&true) {
             cluster.put_plan(&[], Clock::wall());
         }

@@ -18,10 +18,13 @@ use crate::cluster::lease::Leadership;
 use crate::cluster::watch::{Health, Watches};
 use crate::config::Consolidation;
 use crate::snapshot::Read;
-use crate::tasks::Tasks;
+use crate::tasks::{Tasks, lower_thread_priority};
 
 /// How often is looked whether the cache has become current, or stale: its watches do not tell.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// About a tenth of the weight of the other threads: a plan still ends on a core that is never idle.
+const NICENESS: i32 = 10;
 
 /// The planner. Cheap to clone.
 #[derive(Clone)]
@@ -81,7 +84,7 @@ impl Planner {
         let _cancel_when_dropped = cancelled.clone().drop_guard();
         let work = move || {
             let _turn = turn;
-            lower_thread_priority();
+            lower_thread_priority(NICENESS);
             let mut builder = Builder::default();
             builder.instance_types(types);
             let result = fill(&mut builder, entries, &about, edit).and_then(|()| {
@@ -178,18 +181,6 @@ async fn poll_unwatched_changes(cache: &Cache) {
             drop(cache.cluster_info().await);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Lets the process' other threads go first where they want the core that this one has. On Linux each thread has a niceness of
-/// its own (`setpriority(2)`).
-fn lower_thread_priority() {
-    /// About a tenth of the weight of the others: a plan still ends on a core that is never idle.
-    #[cfg(target_os = "linux")]
-    const NICENESS: i32 = 10;
-    #[cfg(target_os = "linux")]
-    if let Err(error) = rustix::process::nice(NICENESS) {
-        tracing::debug!(%error, "the planner's thread keeps its priority");
     }
 }
 

@@ -30,6 +30,17 @@ pub struct KnownPod {
     pub hold_until: Option<Timestamp>,
 }
 
+impl KnownPod {
+    /// They are the same, but for what a cluster has filled in here.
+    pub(super) fn is_told_as(&self, told: &Self) -> bool {
+        let blocked_since = told.pod.blocked_since;
+        if self.pod.blocked_since == blocked_since {
+            return self == told;
+        }
+        Self { pod: CostPod { blocked_since, ..self.pod.clone() }, ..self.clone() } == *told
+    }
+}
+
 /// A pod, and what it ought to carry.
 #[derive(Clone, Debug)]
 pub(super) struct PodEntry {

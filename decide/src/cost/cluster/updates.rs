@@ -1,7 +1,6 @@
 //! What a cluster is told: objects that come, change and go.
 
 use std::collections::HashSet;
-use std::ops::Range;
 use std::sync::Arc;
 
 use jiff::Timestamp;
@@ -9,7 +8,7 @@ use jiff::Timestamp;
 use super::budgets::{Budget, Selects};
 use super::other_writers::{ForeignWrite, Scope, StandDown};
 use super::pods::KnownPod;
-use super::{Claim, Cluster, KnownSet, PodName, Steered};
+use super::{Claim, Cluster, KnownSet, PodName, Steered, name_of};
 use crate::cost::view::{CostPod, NodeFacts, SetKind, SkipReason};
 use crate::view::cost::CostOwner;
 
@@ -221,24 +220,20 @@ impl Cluster {
         }
     }
 
-    /// Each pod is kept in a slot with a number below this, and stays there while no pod is put in.
-    pub fn pod_slots(&self) -> usize {
-        self.pods.slots()
+    /// The names of all pods, page by page, since all at once would keep a bind waiting; absent behind the last page. A pod
+    /// stays on its page until it is put in anew.
+    pub fn pod_names(&self, page: usize, size: usize) -> Option<Vec<PodName>> {
+        let slots = page * size..(page + 1) * size;
+        (slots.start < self.pods.slots()).then(|| slots.filter_map(|id| self.pods.get(id)).map(name_of).collect())
     }
 
-    /// Forgets the pods in these slots that are not there: a watch has listed anew. All at once would keep a bind waiting.
-    pub fn retain_pods(&mut self, slots: Range<usize>, is_there: impl Fn(&CostPod) -> bool) {
-        let gone: Vec<PodName> = {
-            let gone =
-                slots.filter_map(|id| self.pods.get(id)).map(|kept| &kept.known.pod).filter(|pod| !is_there(pod));
-            gone.map(|pod| (pod.namespace.clone(), pod.name.clone())).collect()
-        };
-        for (namespace, name) in gone {
-            self.remove_pod(&namespace, &name);
-        }
+    /// To [put](Self::put_pod) this pod would change nothing.
+    pub fn is_up_to_date(&self, known: &KnownPod) -> bool {
+        let kept = self.pods.id(&known.pod.namespace, &known.pod.name).and_then(|id| self.pods.get(id));
+        kept.is_some_and(|kept| !kept.has_pending_write() && kept.known.is_told_as(known))
     }
 
-    /// The same for ReplicaSets or ReplicationControllers, by UID.
+    /// Forgets the ReplicaSets or ReplicationControllers that are not there, by UID: a watch has listed anew.
     pub fn retain_sets(&mut self, kind: SetKind, uids: &HashSet<Arc<str>>) {
         let of_kind = self.sets.iter().filter(|(_, known)| known.set.kind == kind);
         let gone: Vec<_> = of_kind.map(|(uid, _)| uid).filter(|uid| !uids.contains(*uid)).cloned().collect();

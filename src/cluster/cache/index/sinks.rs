@@ -9,6 +9,7 @@ use parking_lot::RwLockWriteGuard;
 
 use super::busy::living;
 use super::{Index, PodKey, Policy, State, WorkloadKey, forget, get, insert, remove};
+use crate::cluster::cache::AT_ONCE;
 use crate::cluster::project::rollout::Rollout;
 use crate::cluster::watch::Sink;
 
@@ -40,9 +41,6 @@ pub(super) trait Kind: Sized {
         index.change(|state, touched| Self::replace(all, state, touched));
     }
 }
-
-/// So many pods of a list are taken in before others have their turn: a fraction of what an answer takes.
-const AT_ONCE: usize = 32;
 
 /// Whom a change concerns.
 #[derive(Default)]
@@ -147,7 +145,7 @@ impl Kind for PodView {
     }
 
     /// Piece by piece, as if each came by itself: no answer should wait for a hundred thousand pods.
-    fn replace_in(index: &Index, all: Vec<Self>) {
+    fn replace_in(index: &Index, mut all: Vec<Self>) {
         index.change(|state, touched| Self::known(state, touched));
         let names: HashSet<_> = all.iter().map(|pod| (&pod.namespace, &pod.name)).collect();
         // A long read keeps answers waiting too, behind any write that comes meanwhile.
@@ -166,6 +164,8 @@ impl Kind for PodView {
                 }
             });
         }
+        // Most are as they were. A thread that loses its core while it writes keeps all answers waiting until it has it back.
+        all.retain(|pod| get(&index.state.read().pods, &pod.namespace, &pod.name).is_none_or(|known| **known != *pod));
         let mut all = all.into_iter();
         while all.len() > 0 {
             index.change(|state, touched| all.by_ref().take(AT_ONCE).for_each(|pod| pod.put(state, touched)));

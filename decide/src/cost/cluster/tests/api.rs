@@ -247,9 +247,15 @@ impl Api {
         cluster.retain_pools(&self.pools.keys().cloned().collect());
         cluster.retain_sets(crate::cost::SetKind::ReplicaSet, &self.sets.keys().cloned().collect());
         cluster.retain_budgets(&self.budgets.keys().cloned().collect());
-        let is_there = |pod: &crate::cost::CostPod| self.pods.contains_key(&(pod.namespace.clone(), pod.name.clone()));
-        cluster.retain_pods(0..cluster.pod_slots(), is_there);
-        self.tell_all(cluster);
+        let known: Vec<PodName> = (0..).map_while(|page| cluster.pod_names(page, 3)).flatten().collect();
+        for (namespace, name) in known.iter().filter(|name| !self.pods.contains_key(name)) {
+            cluster.remove_pod(namespace, name);
+        }
+        for object in self.objects() {
+            if !matches!(&object, Object::Pod(name) if cluster.is_up_to_date(&self.told(&self.pods[name]))) {
+                self.tell(cluster, &object);
+            }
+        }
     }
 
     /// A cluster that was told all of this.
