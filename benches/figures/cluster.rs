@@ -128,7 +128,7 @@ fn fill(index: &Index, costs: &Costs, size: Size) {
         let mut seen = SeenNode { view: project::node(&node), at: now() };
         let mut facts = project::cost::node(&node, now());
         interner.node(&mut seen.view);
-        interner.node(&mut facts.node);
+        interner.node_facts(&mut facts);
         (Some(seen), Some(facts))
     });
     both.replace(nodes.collect());

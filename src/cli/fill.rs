@@ -101,8 +101,8 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
         let project = move |node: &NodeSubset| {
             let mut cost = costs.then(|| project::cost::node(node, Clock::wall()));
             let mut seen = holds.then(|| SeenNode { view: project::node(node), at: Clock::wall() });
-            let views = seen.iter_mut().map(|seen| &mut seen.view).chain(cost.iter_mut().map(|facts| &mut facts.node));
-            views.for_each(|view| of_nodes.node(view));
+            seen.iter_mut().for_each(|seen| of_nodes.node(&mut seen.view));
+            cost.iter_mut().for_each(|facts| of_nodes.node_facts(facts));
             Some((seen, cost))
         };
         reading.add(watches.start("nodes", Api::all(client()), config(), project, both()), handovers, costs);

@@ -11,11 +11,15 @@ use slab::Slab;
 
 use super::view::NodeFacts;
 
+/// By the names of nodes, which no tenant chooses. With a hash of a few instructions the processor fetches the nodes of
+/// several pods from memory at once.
+pub(super) type ByNode<V> = HashMap<Arc<str>, V, foldhash::fast::FixedState>;
+
 /// All nodes, by name.
 #[derive(Clone, Default)]
 pub struct Nodes {
     all: Slab<NodeFacts>,
-    found: HashMap<Arc<str>, usize>,
+    found: ByNode<usize>,
     sorted: BTreeMap<Arc<str>, usize>,
 }
 

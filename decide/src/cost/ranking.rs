@@ -2,7 +2,7 @@
 
 mod make;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use jiff::Timestamp;
 pub(super) use self::make::rank_changed;
 pub use self::make::{Remembered, rank};
 use super::group::{Group, Occupancy, Protection};
-use super::nodes::Nodes;
+use super::nodes::{ByNode, Nodes};
 
 /// What the pods of each node mean for it, by the node's name; absent for a node without pods.
 pub type Occupancies = BTreeMap<Arc<str>, Occupancy>;
@@ -24,7 +24,7 @@ pub type Freed = BTreeMap<Arc<str>, Timestamp>;
 #[derive(Default)]
 struct Names {
     sorted: Vec<Arc<str>>,
-    places: HashMap<Arc<str>, u32>,
+    places: ByNode<u32>,
 }
 
 impl Names {
@@ -91,7 +91,7 @@ pub struct Ranking {
     /// The places of the ranked nodes' names, first to empty first.
     order: Vec<u32>,
     /// Their ranks once more: every pod's value asks for its node's, and these few stay in the processor's cache.
-    ranks: HashMap<Arc<str>, i32>,
+    ranks: ByNode<i32>,
     /// The places of the nodes whose verdict may change though they and their pods do not: by time, or by the ranks of
     /// others. In ascending order.
     unsteady: Vec<u32>,

@@ -82,7 +82,7 @@ fn is_shrinking(set: &SetView, pods: &[&CostPod]) -> bool {
 pub fn desired(set: &SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> Vec<Option<i32>> {
     // Of pods that are about to be one or none no other gets a value either.
     let nothing = set.replicas < 2 || withheld(set, pods).is_some();
-    let sites: Vec<PlacedPod<'_>> = pods.iter().map(|pod| PlacedPod::of(pod, set, context)).collect();
+    let (sites, levels) = placed(set, pods, context);
     let mut values: Vec<_> = sites
         .iter()
         .map(|site| match site.place {
@@ -91,8 +91,7 @@ pub fn desired(set: &SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> 
             _ => None,
         })
         .collect();
-    let levels = if nothing { Vec::new() } else { levels(set, &sites, context.options) };
-    if !levels.is_empty() {
+    if !nothing && !levels.is_empty() {
         spread_out(&sites, &levels, context, &mut values);
     }
     if is_shrinking(set, pods) {
@@ -127,10 +126,9 @@ struct PlacedPod<'a> {
 }
 
 impl<'a> PlacedPod<'a> {
-    fn of(pod: &'a CostPod, set: &SetView, context: &ValueContext<'a>) -> Self {
+    fn of(pod: &'a CostPod, may_be_spread: bool, context: &ValueContext<'a>) -> Self {
         let name = pod.node.as_deref();
         let place = name.map(|name| context.ranking.rank_of(name).map_or(Place::Unranked, Place::Ranked));
-        let may_be_spread = !set.constraints.is_empty() || context.options.span_zones;
         let may_have_value = may_be_spread || matches!(place, Some(Place::Ranked(_)));
         let node = name.filter(|_| may_have_value).and_then(|name| context.nodes.get(name));
         let stood_down = node.is_some_and(|node| node.stood_down);
@@ -152,12 +150,23 @@ impl<'a> PlacedPod<'a> {
     }
 }
 
-/// The constraints that removals have to keep, of those whose domains the nodes of the pods know; those over single
-/// nodes last, as the others are to be level first.
+/// The pods where they are, and those of the [`levels`] whose domains their nodes know.
+fn placed<'a, 's>(
+    set: &'s SetView,
+    pods: &[&'a CostPod],
+    context: &ValueContext<'a>,
+) -> (Vec<PlacedPod<'a>>, Vec<(&'s str, i32)>) {
+    let mut levels = levels(set, context.options);
+    let sites: Vec<_> = pods.iter().map(|pod| PlacedPod::of(pod, !levels.is_empty(), context)).collect();
+    levels.retain(|(key, _)| sites.iter().any(|site| site.domain(key).is_some()));
+    (sites, levels)
+}
+
+/// The constraints that removals have to keep; those over single nodes last, as the others are to be level first.
 ///
 /// One that is only wished for (`ScheduleAnyway`) is kept like a hard one, unless its domains are nodes: to keep nodes
 /// level is never to empty one, and the workload allows that.
-fn levels<'a>(set: &'a SetView, sites: &[PlacedPod<'_>], options: &Options) -> Vec<(&'a str, i32)> {
+fn levels<'a>(set: &'a SetView, options: &Options) -> Vec<(&'a str, i32)> {
     let usable = |constraint: &&Constraint| constraint.hard || *constraint.key != *HOSTNAME;
     let constraints = set.constraints.iter().filter(usable);
     let mut levels: Vec<(&str, i32)> = constraints.map(|constraint| (&*constraint.key, constraint.max_skew)).collect();
@@ -165,15 +174,13 @@ fn levels<'a>(set: &'a SetView, sites: &[PlacedPod<'_>], options: &Options) -> V
         levels.push((ZONE, 1));
     }
     levels.sort_by_key(|(key, max_skew)| (*key == HOSTNAME, *key, *max_skew));
-    levels.retain(|(key, _)| sites.iter().any(|site| site.domain(key).is_some()));
     levels
 }
 
 /// Over which topology keys removals keep a ReplicaSet level, the first before the others, and how far apart their
 /// domains may be. `pods` are its pods, in any order.
 pub fn spread_over<'a>(set: &'a SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> Vec<(&'a str, i32)> {
-    let sites: Vec<PlacedPod<'_>> = pods.iter().map(|pod| PlacedPod::of(pod, set, context)).collect();
-    levels(set, &sites, context.options)
+    placed(set, pods, context).1
 }
 
 /// Puts tiers into values.

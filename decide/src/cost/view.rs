@@ -58,8 +58,9 @@ pub struct NodeFacts {
     pub created: Timestamp,
     /// The pool that it belongs to: label `karpenter.sh/nodepool`, or what else names pools in this cluster.
     pub pool: Option<Box<str>>,
-    /// Its labels, as far as topology spread constraints name them, and `topology.kubernetes.io/zone`.
-    pub topology: Arc<BTreeMap<Box<str>, Box<str>>>,
+    /// Its labels, any of which a topology spread constraint may name. Most keys and values are those of other nodes as well,
+    /// so whoever reads nodes had better share them.
+    pub topology: Arc<BTreeMap<Arc<str>, Arc<str>>>,
     /// It is being removed without a taint saying so: the Node or its NodeClaim has a deletion timestamp.
     pub leaving: bool,
     /// Its NodeClaim has the condition `Drifted`.

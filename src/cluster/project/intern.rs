@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::hash::Hash;
 use std::sync::Arc;
 
+use belay_decide::cost::NodeFacts;
 use belay_decide::cost::cluster::{KnownPod, Labels};
 use belay_decide::view::{NodeView, PodView, ReplicaSetView};
 use parking_lot::Mutex;
@@ -91,6 +92,13 @@ impl Interner {
         self.texts.keep_once(&mut view.name);
     }
 
+    /// The same with its labels. The zone of a pod's node is then found by keys that stay in the processor's cache.
+    pub fn node_facts(&self, facts: &mut NodeFacts) {
+        self.node(&mut facts.node);
+        let labels = facts.topology.iter().map(|(key, value)| (self.texts.share(key), self.texts.share(value)));
+        facts.topology = Arc::new(labels.collect());
+    }
+
     /// A ReplicaSet, whose UID and hash its pods say.
     pub fn replica_set(&self, view: &mut ReplicaSetView) {
         self.set(&mut view.uid);
@@ -170,5 +178,20 @@ mod tests {
         for name in [alone.pod.node.as_ref().unwrap(), &node.name] {
             assert!(Arc::ptr_eq(name, one.node.as_ref().unwrap()));
         }
+    }
+
+    #[test]
+    fn the_labels_of_nodes_stay_as_they_are_and_are_kept_once() {
+        let interner = Interner::default();
+        let [one, other] = ["n1", "n2"].map(|name| {
+            let node = serde_json::from_value(json!({"metadata": {"name": name, "labels": {"zone": "a"}}})).unwrap();
+            let projected = project::cost::node(&node, Clock::wall());
+            let mut facts = projected.clone();
+            interner.node_facts(&mut facts);
+            assert_eq!(facts, projected);
+            facts.topology
+        });
+        let ((key, value), (same_key, same_value)) = one.first_key_value().zip(other.first_key_value()).unwrap();
+        assert!(Arc::ptr_eq(key, same_key) && Arc::ptr_eq(value, same_value));
     }
 }

@@ -1,7 +1,7 @@
 //! How a ranking is made: of all nodes, or of the last ranking and the nodes that changed since.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::iter::Peekable;
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use jiff::Timestamp;
 
 use super::{Freed, Names, Occupancies, Ranked, Ranking, Verdict};
 use crate::cost::group::{Occupancy, group};
-use crate::cost::nodes::Nodes;
+use crate::cost::nodes::{ByNode, Nodes};
 use crate::cost::number::number;
 use crate::cost::order::{self, Candidate};
 use crate::cost::view::{MOST_NODES, NodeFacts, Options};
@@ -118,7 +118,7 @@ impl<'a> Draft<'a> {
         let nothing = Occupancy::default();
         let (place, occupancy) = (self.verdicts.len() as u32, occupancy.unwrap_or(&nothing));
         // A node without pods needs no rank that no value says.
-        let kept = || Some((self.last_rank(name).filter(|_| occupancy.pods > 0)?, 0));
+        let kept = || Some((self.remembered.last?.rank_of(name).filter(|_| occupancy.pods > 0)?, 0));
         let current = occupancy.current_rank().or_else(kept);
         let freed = self.remembered.freed.and_then(|freed| freed.get(name)).copied();
         let young = self.now.duration_since(facts.created) < self.options.settle;
@@ -146,22 +146,12 @@ impl<'a> Draft<'a> {
         self.verdicts.extend_from_slice(verdicts);
     }
 
-    /// The rank that the next node had.
-    fn last_rank(&self, name: &str) -> Option<i32> {
-        let last = self.remembered.last?;
-        let is_of_same_nodes = Arc::ptr_eq(&last.names, &self.names);
-        match if is_of_same_nodes { last.verdicts.get(self.verdicts.len()) } else { last.verdict(name) } {
-            Some(Verdict::Ranked(ranked)) => Some(ranked.rank),
-            _ => None,
-        }
-    }
-
     fn finish(self) -> Ranking {
         let Self { names, options, mut verdicts, mut unsteady, eligible, votes, .. } = self;
         let arranged = arrange(eligible, votes, options);
         let row: Vec<_> = arranged.iter().map(|node| node.rank).collect();
         let (numbers, renumbered) = number(&row);
-        let mut ranks = HashMap::with_capacity(numbers.len());
+        let mut ranks = ByNode::default();
         for (node, rank) in arranged.iter().zip(numbers) {
             ranks.extend(names.sorted.get(node.name as usize).map(|name| (Arc::clone(name), rank)));
             if let Some(verdict) = verdicts.get_mut(node.name as usize) {

@@ -320,7 +320,7 @@ proptest! {
                 let (CostOwner::Ours(_), true, Some(node)) = (pod.cost_owner, pod.serves(), pod.node.as_deref()) else {
                     continue;
                 };
-                let Some(domain) = world.nodes.get(node).and_then(|facts| facts.topology.get(&constraint.key)) else {
+                let Some(domain) = world.nodes.get(node).and_then(|facts| facts.topology.get(&*constraint.key)) else {
                     continue;
                 };
                 // Nodes without a rank come last, in any order.
