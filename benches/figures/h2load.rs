@@ -42,6 +42,10 @@ const WARM_UP: Duration = Duration::from_millis(250);
 /// and only turns that follow each other closely compare.
 const TURN: Duration = Duration::from_secs(1);
 
+/// The same at saturation, where a quarter of a second has thousands of answers.
+const SATURATED_WARM_UP: Duration = Duration::from_millis(50);
+const SATURATED_TURN: Duration = Duration::from_millis(250);
+
 /// What it says of itself, and how it is used.
 pub(crate) fn describe() -> anyhow::Result<String> {
     let output = Command::new("h2load").arg("--version").output();
@@ -133,8 +137,9 @@ impl Target {
     /// Answers a second in one turn in which every connection asks as soon as it was answered.
     pub(crate) fn saturated(&self) -> anyhow::Result<f64> {
         let mut h2load = self.h2load();
-        h2load.arg(format!("--warm-up-time={}ms", WARM_UP.as_millis()));
-        let output = h2load.arg(format!("--duration={}ms", TURN.as_millis())).output().context("cannot run h2load")?;
+        h2load.arg(format!("--warm-up-time={}ms", SATURATED_WARM_UP.as_millis()));
+        let output =
+            h2load.arg(format!("--duration={}ms", SATURATED_TURN.as_millis())).output().context("cannot run h2load")?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         let line = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)).map(str::trim);
         let all_good = line("status codes:").is_some_and(|codes| codes.ends_with("0 3xx, 0 4xx, 0 5xx"));

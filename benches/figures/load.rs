@@ -29,9 +29,9 @@ const PEER: &str = "BELAY_PEER_WEBHOOK";
 const TURNS: usize = 11;
 
 /// There a few hundredths are to be told.
-pub(crate) const TURNS_AT_SATURATION: usize = 15;
+pub(crate) const TURNS_AT_SATURATION: usize = 51;
 
-/// The peer in Go is far from any target, and needs fewer.
+/// At the rate the peer in Go has no target, and needs fewer.
 const TURNS_OF_PEER: usize = 3;
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
@@ -107,7 +107,7 @@ impl Load {
         table.at_least(&row, turns.ratio(), 0.9, "times as many");
         let (ours, bare) = both.map(|(_, micros)| *micros).medians();
         table.note("… processor time of the server for each", format!("{ours:.0} and {bare:.0} µs"));
-        let turns = Turns::take(TURNS_OF_PEER, || self.mutate.saturated(), || peer.saturated())?;
+        let turns = Turns::take(TURNS, || self.mutate.saturated(), || peer.saturated())?;
         let (ours, theirs) = turns.medians();
         let row = format!("{what}: {ours:.0} requests/s; controller-runtime: {theirs:.0}");
         table.at_least(&row, turns.ratio(), 3.0, "times as many");

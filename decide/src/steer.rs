@@ -52,18 +52,22 @@ pub struct Replacing<'a> {
     pub going: &'a BTreeSet<&'a str>,
 }
 
-/// The nodes that a new pod of the workload is to avoid: those of victims, and then others that are going.
-pub fn avoid(workload: &Replacing<'_>) -> BTreeSet<String> {
+/// The nodes that a new pod of the workload is to avoid, in ascending order: those of victims, and then others that are going.
+pub fn avoid(workload: &Replacing<'_>) -> Vec<String> {
     let running = workload.holds.iter().filter(|hold| hold.status.phase != Phase::Completed);
-    let mut nodes: BTreeSet<&str> =
-        running.map(|hold| &*hold.spec.victim_node).filter(|node| !node.is_empty()).collect();
+    let victims = running.map(|hold| &*hold.spec.victim_node).filter(|node| !node.is_empty());
+    let mut nodes: Vec<String> = victims.map(str::to_owned).collect();
+    nodes.sort_unstable();
+    nodes.dedup();
     for node in workload.going {
         if nodes.is_empty() || nodes.len() >= MOST_NODES {
             break;
         }
-        nodes.insert(node);
+        if let Err(at) = nodes.binary_search_by_key(node, String::as_str) {
+            nodes.insert(at, (*node).to_owned());
+        }
     }
-    nodes.into_iter().map(str::to_owned).collect()
+    nodes
 }
 
 /// An operation of a JSON Patch. It borrows what it says: a tree of JSON values would be some thirty allocations.
@@ -106,7 +110,7 @@ struct Preference<'a> {
 struct Requirement<'a> {
     key: &'static str,
     operator: &'static str,
-    values: &'a BTreeSet<String>,
+    values: &'a [String],
 }
 
 /// The patch that makes a pod avoid them, given the pod's `spec.affinity` as it stands in the request.
@@ -114,7 +118,7 @@ struct Requirement<'a> {
 /// Only `add` of what is absent, or at the end of a list that is there: such a patch cannot be refused, which
 /// matters because a refused patch blocks the pod's creation even under `failurePolicy: Ignore`. Where the
 /// affinity has a shape that the API would refuse anyway, the pod is left alone.
-pub fn patch<'a>(nodes: &'a BTreeSet<String>, affinity: Option<&Value>) -> Vec<Add<'a>> {
+pub fn patch<'a>(nodes: &'a [String], affinity: Option<&Value>) -> Vec<Add<'a>> {
     if nodes.is_empty() {
         return Vec::new();
     }
@@ -149,14 +153,14 @@ mod tests {
     use super::*;
     use crate::testing::hold;
 
-    fn avoided(phase: Phase, going: &[&str]) -> BTreeSet<String> {
+    fn avoided(phase: Phase, going: &[&str]) -> Vec<String> {
         let mut hold = hold("web-old-1", "old");
         hold.status.phase = phase;
         avoid(&Replacing { holds: &[&hold], going: &going.iter().copied().collect() })
     }
 
     /// As who applies it reads it.
-    fn patch(nodes: &BTreeSet<String>, affinity: Option<&Value>) -> Vec<AddOperation> {
+    fn patch(nodes: &[String], affinity: Option<&Value>) -> Vec<AddOperation> {
         let Patch(operations) = serde_json::from_value(json!(super::patch(nodes, affinity))).unwrap();
         let add = |operation| match operation {
             PatchOperation::Add(add) => add,
@@ -186,7 +190,7 @@ mod tests {
     fn of_many_nodes_that_are_going_that_of_the_victim_is_named_first() {
         let names: Vec<_> = (0..500).map(|number| format!("m-{number:03}")).collect();
         let found = avoided(Phase::Active, &names.iter().map(String::as_str).collect::<Vec<_>>());
-        assert_eq!((found.len(), found.contains("node-1")), (MOST_NODES, true));
+        assert_eq!((found.len(), found.contains(&"node-1".to_owned())), (MOST_NODES, true));
     }
 
     #[test]

@@ -194,7 +194,8 @@ fn serve(request: &Request<kube::client::Body>) -> Response<kube::client::Body> 
 
 /// Nothing refuses the patch, and what was there is there still.
 fn check_patch(body: &[u8], patch: &str) {
-    // What the webhook does not look at may be no text at all, or no JSON: then there is nothing to apply it to.
+    // What the webhook does not look at may be no text at all, no JSON, or more than a `Value` holds (`1e999`, half of a
+    // surrogate pair): then there is nothing to apply it to.
     let Ok(review) = serde_json::from_str::<Value>(&String::from_utf8_lossy(body)) else { return };
     let before = &review["request"]["object"];
     let patch = base64::engine::general_purpose::STANDARD.decode(patch).expect("base64");

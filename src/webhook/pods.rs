@@ -98,8 +98,14 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> Answer {
     if responder.is_some() && request.dry_run != Some(true) {
         handlers.metrics.given_responder();
     }
-    let steered = steer(handlers, request, pod, responder.as_ref()).inspect(|_| handlers.metrics.steered());
-    Answer { patch: steered.or_else(|| to_json(&[responder?])), ..Answer::default() }
+    let nodes = nodes_to_avoid(handlers, request, pod).unwrap_or_default();
+    let affinity = affinity_against(&nodes, pod);
+    if !affinity.is_empty() {
+        handlers.metrics.steered();
+    }
+    let operations = affinity.into_iter().map(Operation::Affinity).chain(responder.map(Operation::Other));
+    let operations = Some(operations.collect::<Vec<_>>()).filter(|operations| !operations.is_empty());
+    Answer { patch: operations.as_ref().and_then(to_json), ..Answer::default() }
 }
 
 /// An operation of the patch.
@@ -107,7 +113,7 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> Answer {
 #[serde(untagged)]
 enum Operation<'a> {
     Affinity(steer::Add<'a>),
-    Other(&'a PatchOperation),
+    Other(PatchOperation),
 }
 
 impl Pod<'_> {
@@ -123,20 +129,18 @@ impl Pod<'_> {
     }
 }
 
-/// The patch that keeps the pod off its victim's node, and does `also`; absent where there is no such node.
-fn steer(
-    handlers: &Handlers,
-    request: &Request<'_, Pod<'_>>,
-    pod: &Pod<'_>,
-    also: Option<&PatchOperation>,
-) -> Option<Vec<u8>> {
+/// The node of the pod's victim, and others that go; absent where no handover runs.
+fn nodes_to_avoid(handlers: &Handlers, request: &Request<'_, Pod<'_>>, pod: &Pod<'_>) -> Option<Vec<String>> {
     if pod.is_mirror() || pod.spec.node_name.is_some() {
         return None;
     }
-    let nodes = handlers.index.new_pod(request.namespace.as_deref()?, &pod.workload()?, steer::avoid)?;
-    let affinity = pod.spec.affinity.map(|raw| serde_json::from_str(raw.get())).transpose().ok()?;
-    let adds = Some(steer::patch(&nodes, affinity.as_ref())).filter(|adds| !adds.is_empty())?;
-    to_json(&adds.into_iter().map(Operation::Affinity).chain(also.map(Operation::Other)).collect::<Vec<_>>())
+    handlers.index.new_pod(request.namespace.as_deref()?, &pod.workload()?, steer::avoid)
+}
+
+/// What keeps the pod off these nodes; nothing where its affinity is no JSON.
+fn affinity_against<'a>(nodes: &'a [String], pod: &Pod<'_>) -> Vec<steer::Add<'a>> {
+    let affinity = pod.spec.affinity.filter(|_| !nodes.is_empty()).map(|raw| serde_json::from_str(raw.get()));
+    affinity.transpose().map_or_else(|_| Vec::new(), |affinity| steer::patch(nodes, affinity.as_ref()))
 }
 
 /// The entry by which a protected pod names Belay as a responder.

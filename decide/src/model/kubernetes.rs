@@ -63,7 +63,7 @@ impl World {
         let hash = set.view.template_hash.as_deref().unwrap_or_default();
         let holds: Vec<_> = self.api.holds.iter().collect();
         let workload = Replacing { holds: &holds, going: &self.api.cordoned };
-        let avoid = steer::avoid(&workload);
+        let avoid = steer::avoid(&workload).into_iter().collect();
         let view = PodView {
             has_busy_hints: false,
             scale_down_mark: ScaleDownMark::Free,

@@ -47,28 +47,26 @@ fn long_string(json: &[u8]) -> Option<(usize, bool)> {
 /// The length of an object or a list: up to where as many brackets of its kind have closed as opened, outside of strings.
 fn container(json: &[u8], open: u8, close: u8) -> Option<usize> {
     let (mut strings, mut depth) = (Strings::default(), 0_usize);
-    let mut end_in = |block: &[u8; BLOCK]| {
+    let mut last = [b' '; BLOCK];
+    for start in (0..json.len()).step_by(BLOCK) {
+        let with_byte_before = start.checked_sub(1).and_then(|before| json[before..].first_chunk());
+        if with_byte_before.is_some_and(|bytes| strings.pass_plain(bytes, open, close)) {
+            continue;
+        }
+        let rest = &json[start..];
+        let block = rest.first_chunk().unwrap_or_else(|| {
+            last[..rest.len()].copy_from_slice(rest);
+            &last
+        });
         let opening = places(block, open);
         let mut brackets = (opening | places(block, close)) & !strings.inside(block);
         while brackets != 0 {
             let at = brackets.trailing_zeros();
             depth = if opening >> at & 1 == 1 { depth + 1 } else { depth.saturating_sub(1) };
             if depth == 0 {
-                return Some(at as usize + 1);
+                return Some(start + at as usize + 1);
             }
             brackets &= brackets - 1;
-        }
-        None
-    };
-    let (blocks, rest) = json.as_chunks::<BLOCK>();
-    let mut last = [b' '; BLOCK];
-    for number in 0..=blocks.len() {
-        let block = blocks.get(number).unwrap_or_else(|| {
-            last[..rest.len()].copy_from_slice(rest);
-            &last
-        });
-        if let Some(end) = end_in(block) {
-            return Some(number * BLOCK + end);
         }
     }
     None
@@ -84,6 +82,26 @@ struct Strings {
 }
 
 impl Strings {
+    /// Passes the next block, which comes with the byte before it, unless it has one of these brackets or two backslashes in a
+    /// row. Most have neither, and of those it only matters whether their quotation marks are an odd number.
+    #[inline]
+    fn pass_plain(&mut self, bytes: &[u8; BLOCK + 1], open: u8, close: u8) -> bool {
+        let is = |lane: &[u8; 16], byte| u8x16::from_array(*lane).simd_eq(u8x16::splat(byte));
+        let (mut is_odd, mut is_not_plain) = (u8x16::ZERO, u8x16::ZERO);
+        for (before, lane) in bytes.as_chunks().0.iter().zip(bytes[1..].as_chunks().0) {
+            let is_escaped = is(before, b'\\');
+            is_odd ^= is(lane, b'"') & !is_escaped;
+            is_not_plain |= is(lane, open) | is(lane, close) | is(lane, b'\\') & is_escaped;
+        }
+        // The byte before may be the second of two backslashes.
+        if is_not_plain.to_bitmask() != 0 || self.is_escaped != u64::from(bytes[0] == b'\\') {
+            return false;
+        }
+        self.is_open ^= u64::from(is_odd.to_bitmask().count_ones() % 2).wrapping_neg();
+        self.is_escaped = u64::from(bytes[BLOCK] == b'\\');
+        true
+    }
+
     /// The bytes of the next block that are inside of strings: those behind an odd number of quotation marks, as in Langdale
     /// and Lemire, "Parsing Gigabytes of JSON per Second", section 3.1.1.
     fn inside(&mut self, block: &[u8; BLOCK]) -> u64 {

@@ -80,8 +80,11 @@ proptest! {
 fn an_escape_may_stand_at_any_place_of_a_block() {
     for before in 0..200 {
         for escape in [r#"\""#, r"\\", r#"\\\""#, r"\\\\"] {
-            let json = format!(r#"["{}{escape}","]"]"#, "x".repeat(before));
-            assert_eq!(skip::value(format!("{json}]").as_bytes()), Some(json.len()), "{json}");
+            // With a bracket in its block, and far from any.
+            for after in [String::new(), format!(r#","{}""#, "x".repeat(200))] {
+                let json = format!(r#"["{}{escape}"{after},"]"]"#, "x".repeat(before));
+                assert_eq!(skip::value(format!("{json}]").as_bytes()), Some(json.len()), "{json}");
+            }
         }
     }
 }
