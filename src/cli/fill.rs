@@ -101,8 +101,12 @@ pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purp
         let project = move |node: &NodeSubset| {
             let mut cost = costs.then(|| project::cost::node(node, Clock::wall()));
             let mut seen = holds.then(|| SeenNode { view: project::node(node), at: Clock::wall() });
-            seen.iter_mut().for_each(|seen| of_nodes.node(&mut seen.view));
-            cost.iter_mut().for_each(|facts| of_nodes.node_facts(facts));
+            if let Some(seen) = &mut seen {
+                of_nodes.node(&mut seen.view);
+            }
+            if let Some(facts) = &mut cost {
+                of_nodes.node_facts(facts);
+            }
             Some((seen, cost))
         };
         reading.add(watches.start("nodes", Api::all(client()), config(), project, both()), handovers, costs);

@@ -16,7 +16,7 @@ pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";
 
 /// A node of Karpenter's that has been there for a day.
 pub(super) fn node(name: &str, zone: &str) -> NodeFacts {
-    let label = |key: &str, value: &str| (Box::from(key), Box::from(value));
+    let label = |key: &str, value: &str| (Arc::from(key), Arc::from(value));
     NodeFacts {
         node: NodeView { name: name.into(), ..NodeView::default() },
         created: START - SignedDuration::from_hours(24),
