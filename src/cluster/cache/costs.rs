@@ -149,7 +149,10 @@ impl Sink<KnownPod> for CostSink {
         let pages = (0..).map_while(|page| costs.read(|cluster| cluster.pod_names(page, AT_ONCE)));
         let gone = pages.flatten().filter(|(namespace, name)| !listed.contains(&(namespace, name))).collect();
         costs.write_each(gone, |cluster, (namespace, name): PodName| cluster.remove_pod(&namespace, &name));
-        pods.retain(|known| !costs.read(|cluster| cluster.is_up_to_date(known)));
+        // Of a pod that is listed twice the last word counts, which may be what is known.
+        if listed.len() == pods.len() {
+            pods.retain(|known| !costs.read(|cluster| cluster.is_up_to_date(known)));
+        }
         let now = Clock::wall();
         costs.write_each(pods, |cluster, known| cluster.put_pod(known, now));
         costs.changed.notify_one();

@@ -174,8 +174,10 @@ fn a_list_brings_what_changed_since_the_last() {
     assert!(is(&|cluster| cluster.set("set1").unwrap().replicas == 9));
     let mut moved = pod(1);
     moved.pod.set = None;
-    sink.replace(vec![moved]);
-    assert!(is(&|cluster| cluster.known_set_of("shop", "web-1") == Some(None)));
+    for list in [vec![moved.clone()], vec![pod(1), moved]] {
+        sink.replace(list);
+        assert!(is(&|cluster| cluster.known_set_of("shop", "web-1") == Some(None)));
+    }
 }
 
 #[test]

@@ -165,7 +165,12 @@ impl Kind for PodView {
             });
         }
         // Most are as they were. A thread that loses its core while it writes keeps all answers waiting until it has it back.
-        all.retain(|pod| get(&index.state.read().pods, &pod.namespace, &pod.name).is_none_or(|known| **known != *pod));
+        // Of a pod that is listed twice the last word counts, which may be what is known.
+        if names.len() == all.len() {
+            all.retain(|pod| {
+                get(&index.state.read().pods, &pod.namespace, &pod.name).is_none_or(|known| **known != *pod)
+            });
+        }
         let mut all = all.into_iter();
         while all.len() > 0 {
             index.change(|state, touched| all.by_ref().take(AT_ONCE).for_each(|pod| pod.put(state, touched)));

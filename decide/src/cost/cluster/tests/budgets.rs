@@ -219,6 +219,8 @@ fn a_hold_that_is_made_longer_lasts_longer() {
 fn a_pod_that_is_listed_as_it_was_is_up_to_date_though_a_budget_blocks_it() {
     let (mut api, mut cluster) = one_node();
     let name = shop("web-001");
+    assert!(!cluster.is_up_to_date(api.pod(&name)), "it has yet to get its value");
+    api.settle(&mut cluster);
     for exhausted_since in [None, Some(after(-900))] {
         api.budgets.insert(shop("web"), Budget { exhausted_since, ..budget("web", ("app", "web")) });
         api.tell_all(&mut cluster);
