@@ -20,6 +20,10 @@ const CUT_OFF: SignedDuration = SignedDuration::from_secs(1);
 /// to the second.
 const WRITTEN_WITHIN: SignedDuration = SignedDuration::from_secs(15);
 
+/// The audit log has the time at which a write of endpoints arrived. Until it is stored and a watch has brought it to the
+/// proxy, up to half a second has been seen to pass on an overloaded machine. Half of the shortest `preStop`.
+const ENDPOINTS_SEEN_WITHIN: SignedDuration = SignedDuration::from_secs(2);
+
 /// What must be 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Law {
@@ -230,8 +234,8 @@ pub(super) fn lost_jobs(writes: &[Write], jobs: &[String]) -> Vec<Finding> {
 }
 
 /// Whether a request that failed at a pod is Kubernetes' loss and not Belay's: the pod had been asked to go, since then
-/// nobody has written the endpoints of its Service, and the control plane that writes them died in the meantime, or was
-/// not back yet: an API server evicts seconds before a controller manager has its lease and its caches again. The
+/// no write of its Service's endpoints can have reached the proxy, and the control plane that writes them died meanwhile, or
+/// was not back yet: an API server evicts seconds before a controller manager has its lease and its caches again. The
 /// pod's replacement serves, which is judged apart, and the client was not told of it.
 pub(super) fn is_of_endpoints(
     writes: &[Write],
@@ -247,7 +251,7 @@ pub(super) fn is_of_endpoints(
     let Some(asked) = asked_to_go.map(|write| write.at).filter(|asked| *asked < failed) else { return false };
     let told = writes.iter().any(|write| {
         let of_service = write.resource == "endpointslices" && write.name.starts_with(&format!("{service}-"));
-        of_service && succeeded(write) && write.at > asked && write.at < failed
+        of_service && succeeded(write) && write.at > asked && write.at + ENDPOINTS_SEEN_WITHIN < failed
     });
     let was_away = |fault: &Window| {
         let of_controllers = |write: &&Write| write.user.starts_with("system:serviceaccount:kube-system:");
