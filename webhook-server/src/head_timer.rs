@@ -14,7 +14,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::SetOnce;
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 /// What goes on on one connection, as its requests tell.
 #[derive(Debug)]
@@ -85,13 +85,15 @@ pub(super) struct HeadTimer<S> {
     limit: Option<Duration>,
     activity: Arc<Activity>,
     heads: usize,
-    /// Runs from a head's first byte to its last.
+    /// By when the head whose first byte has come must be whole.
+    deadline: Option<Instant>,
+    /// Runs only where a head is waited for: most come in one piece.
     running: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> HeadTimer<S> {
     pub(super) fn new(stream: S, limit: Option<Duration>, activity: Arc<Activity>) -> Self {
-        Self { stream, limit, activity, heads: 0, running: None }
+        Self { stream, limit, activity, heads: 0, deadline: None, running: None }
     }
 }
 
@@ -103,19 +105,19 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeadTimer<S> {
         let heads = self.activity.heads();
         if heads != self.heads {
             self.heads = heads;
-            self.running = None;
+            (self.deadline, self.running) = (None, None);
         }
         if self.activity.active() > 0 {
             return read;
         }
         match read {
             Poll::Pending => {
-                let Some(running) = &mut self.running else { return Poll::Pending };
-                ready!(running.as_mut().poll(cx));
+                let Some(deadline) = self.deadline else { return Poll::Pending };
+                ready!(self.running.get_or_insert_with(|| Box::pin(sleep_until(deadline))).as_mut().poll(cx));
                 Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the request's head took too long")))
             }
             Poll::Ready(Ok(())) if buf.filled().len() > before => {
-                self.running.get_or_insert_with(|| Box::pin(sleep(limit)));
+                self.deadline.get_or_insert_with(|| Instant::now() + limit);
                 read
             }
             Poll::Ready(_) => read,

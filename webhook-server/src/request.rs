@@ -1,17 +1,20 @@
 //! One request: its body read within limits, the router called, and an answer made in any case.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt as _;
+use futures::future::poll_immediate;
 use http::header::{CONNECTION, CONTENT_TYPE};
 use http::{HeaderValue, Request, StatusCode, Uri, Version};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use tokio::sync::SemaphorePermit;
+use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
 use tower::ServiceExt as _;
 
@@ -86,9 +89,8 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
     let permit = shared.in_flight.try_acquire();
     let (parts, incoming) = request.into_parts();
     let may_wait = parts.version <= Version::HTTP_11;
-    let read =
-        timeout_at(deadline, read(shared, incoming, permit.is_ok(), may_wait)).await.unwrap_or(Err(Unread::Slow));
-    let (body, _room) = match read {
+    let read = by(deadline, pin!(read(shared, incoming, permit.is_ok(), may_wait))).await;
+    let (body, _room) = match read.unwrap_or(Err(Unread::Slow)) {
         Ok(read) => read,
         Err(unread) => return refuse(shared, &unread),
     };
@@ -106,11 +108,20 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
     }
     let request = Request::from_parts(parts, Body::from(body.clone()));
     let handled = async { shared.router.clone().oneshot(request).await };
-    match timeout_at(deadline, AssertUnwindSafe(handled).catch_unwind()).await {
+    let answered = by(deadline, pin!(AssertUnwindSafe(handled).catch_unwind())).await;
+    match answered {
         Ok(Ok(Ok(response))) => response,
         Ok(Ok(Err(never))) => match never {},
         Ok(Err(_panic)) => fallback_answer(UnservedReason::Panicked),
         Err(_elapsed) => fallback_answer(UnservedReason::TimedOut),
+    }
+}
+
+/// [`timeout_at`], which sets no timer for what is ready at once, as nearly all bodies and answers are.
+async fn by<T>(deadline: Instant, mut work: Pin<&mut impl Future<Output = T>>) -> Result<T, Elapsed> {
+    match poll_immediate(work.as_mut()).await {
+        Some(done) => Ok(done),
+        None => timeout_at(deadline, work).await,
     }
 }
 
