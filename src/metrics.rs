@@ -242,9 +242,9 @@ impl Metrics {
         self.evictions.get_or_create(&Review { decision, reason }).inc();
     }
 
-    /// A review took this long.
-    pub fn review(&self, path: &'static str, seconds: f64) {
-        self.review_seconds.get_or_create(&PathLabel { path }).observe(seconds);
+    /// How long the reviews at this path take.
+    pub fn review_seconds(&self, path: &'static str) -> Histogram {
+        self.review_seconds.get_or_create_owned(&PathLabel { path })
     }
 
     /// A hold was recorded, or not.
@@ -326,7 +326,7 @@ impl Metrics {
     #[cfg(test)]
     pub(crate) fn count_everything(&self) {
         self.eviction("Hold", "AwaitingRestart");
-        self.review("/validate/eviction", 0.000_1);
+        self.review_seconds("/validate/eviction").observe(0.000_1);
         self.record("Created");
         self.write("Deployment", "Ok");
         self.handover("HandedOver");

@@ -16,7 +16,7 @@ use belay::metrics::Metrics;
 use belay::settings::Settings;
 use belay::tasks::Tasks;
 use belay::webhook::recorder::Recorder;
-use belay::webhook::{Handlers, router, unserved};
+use belay::webhook::{Handlers, router, runtime, unserved};
 use bytes::Bytes;
 use http::{HeaderValue, header};
 use rustls::pki_types::pem::PemObject as _;
@@ -42,11 +42,7 @@ pub(crate) const KEY: &str = "tls.key";
 
 /// Serves until its standard input ends. Prints the ports of the program's endpoints and of the bare handler.
 pub(crate) fn child(pods: usize) -> ExitCode {
-    let served = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(anyhow::Error::from)
-        .and_then(|runtime| runtime.block_on(serve(pods)));
+    let served = runtime().map_err(anyhow::Error::from).and_then(|runtime| runtime.block_on(serve(pods)));
     match served {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -11,10 +11,7 @@
 
 use std::collections::BTreeSet;
 
-use belay_core::labels::HOSTNAME;
-use json_patch::jsonptr::Pointer;
-use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::view::hold::{HoldView, Phase};
 
@@ -30,12 +27,21 @@ const MOST_NODES: usize = 50;
 
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
-const AFFINITY: &Pointer = Pointer::from_static("/spec/affinity");
-const NODE_AFFINITY: &Pointer = Pointer::from_static("/spec/affinity/nodeAffinity");
-const TERMS: &Pointer =
-    Pointer::from_static("/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution");
-const NEXT_TERM: &Pointer =
-    Pointer::from_static("/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution/-");
+/// Where the term goes, within what is absent around it: the path, and the JSON before and behind it.
+type Site = [&'static str; 3];
+
+const AFFINITY: Site =
+    ["/spec/affinity", r#"{"nodeAffinity":{"preferredDuringSchedulingIgnoredDuringExecution":["#, "]}}"];
+const NODE_AFFINITY: Site =
+    ["/spec/affinity/nodeAffinity", r#"{"preferredDuringSchedulingIgnoredDuringExecution":["#, "]}"];
+const TERMS: Site = ["/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution", "[", "]"];
+const NEXT_TERM: Site = ["/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution/-", "", ""];
+
+/// The term, before and behind the list of nodes. As text it costs a fifth of what it does to serialise it.
+const TERM: [&str; 2] = [
+    r#"{"weight":100,"preference":{"matchExpressions":[{"key":"kubernetes.io/hostname","operator":"NotIn","values":"#,
+    "}]}}",
+];
 
 /// The most that the API lets one term weigh.
 const WEIGHT: u64 = 100;
@@ -70,47 +76,37 @@ pub fn avoid(workload: &Replacing<'_>) -> Vec<String> {
     nodes
 }
 
-/// An operation of a JSON Patch. It borrows what it says: a tree of JSON values would be some thirty allocations.
-#[derive(Clone, Copy, Debug, Serialize)]
-#[serde(tag = "op", rename = "add")]
-pub struct Add<'a> {
-    path: &'static Pointer,
-    value: Added<'a>,
+/// The operations of a JSON Patch by which a pod avoids nodes: one `add`, so many times.
+#[derive(Clone, Copy, Debug)]
+pub struct Adds<'a> {
+    site: Site,
+    nodes: &'a [String],
+    times: usize,
 }
 
-/// A term, within what is absent around it.
-#[derive(Clone, Copy, Debug, Serialize)]
-#[serde(untagged, rename_all_fields = "camelCase")]
-enum Added<'a> {
-    Affinity { node_affinity: NodeAffinity<'a> },
-    NodeAffinity(NodeAffinity<'a>),
-    Terms([Term<'a>; 1]),
-    Term(Term<'a>),
+impl Adds<'_> {
+    /// Writes them as elements of a JSON list, without its brackets.
+    pub fn write(&self, json: &mut Vec<u8>) {
+        let [path, before, behind] = self.site;
+        for time in 0..self.times {
+            extend(json, [if time == 0 { "" } else { "," }, r#"{"op":"add","path":""#, path, r#"","value":"#, before]);
+            write_term(json, self.nodes);
+            extend(json, [behind, "}"]);
+        }
+    }
 }
 
-#[derive(Clone, Copy, Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct NodeAffinity<'a> {
-    preferred_during_scheduling_ignored_during_execution: [Term<'a>; 1],
+fn write_term(json: &mut Vec<u8>, nodes: &[String]) {
+    extend(json, [TERM[0]]);
+    // Strings always serialise.
+    let _ = serde_json::to_writer(&mut *json, nodes);
+    extend(json, [TERM[1]]);
 }
 
-#[derive(Clone, Copy, Debug, Serialize)]
-struct Term<'a> {
-    weight: u64,
-    preference: Preference<'a>,
-}
-
-#[derive(Clone, Copy, Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Preference<'a> {
-    match_expressions: [Requirement<'a>; 1],
-}
-
-#[derive(Clone, Copy, Debug, Serialize)]
-struct Requirement<'a> {
-    key: &'static str,
-    operator: &'static str,
-    values: &'a [String],
+fn extend<const N: usize>(json: &mut Vec<u8>, texts: [&str; N]) {
+    for text in texts {
+        json.extend_from_slice(text.as_bytes());
+    }
 }
 
 /// The patch that makes a pod avoid them, given the pod's `spec.affinity` as it stands in the request.
@@ -118,37 +114,37 @@ struct Requirement<'a> {
 /// Only `add` of what is absent, or at the end of a list that is there: such a patch cannot be refused, which
 /// matters because a refused patch blocks the pod's creation even under `failurePolicy: Ignore`. Where the
 /// affinity has a shape that the API would refuse anyway, the pod is left alone.
-pub fn patch<'a>(nodes: &'a [String], affinity: Option<&Value>) -> Vec<Add<'a>> {
+pub fn patch<'a>(nodes: &'a [String], affinity: Option<&Value>) -> Option<Adds<'a>> {
     if nodes.is_empty() {
-        return Vec::new();
+        return None;
     }
-    let requirement = Requirement { key: HOSTNAME, operator: "NotIn", values: nodes };
-    let term = Term { weight: WEIGHT, preference: Preference { match_expressions: [requirement] } };
     let affinity = affinity.unwrap_or(&Value::Null);
-    // The pod's own wishes may all speak for its victim's node: it is said as often as outweighs them.
-    let wishes = affinity["nodeAffinity"][PREFERRED].as_array().into_iter().flatten();
-    let total: u64 = wishes.filter_map(|wish| wish["weight"].as_u64()).map(|weight| weight.min(WEIGHT)).sum();
-    let times = usize::try_from(total / WEIGHT + 1).unwrap_or(1).min(MOST_TERMS);
-    append(affinity, term).map_or_else(Vec::new, |add| vec![add; times])
-}
-
-/// Appends to the preferred terms, creating what is absent.
-fn append<'a>(affinity: &Value, term: Term<'a>) -> Option<Add<'a>> {
-    let node_affinity = NodeAffinity { preferred_during_scheduling_ignored_during_execution: [term] };
-    let (path, value) = match (affinity, &affinity["nodeAffinity"], &affinity["nodeAffinity"][PREFERRED]) {
-        (Value::Null, ..) => (AFFINITY, Added::Affinity { node_affinity }),
-        (Value::Object(_), Value::Null, _) => (NODE_AFFINITY, Added::NodeAffinity(node_affinity)),
-        (_, Value::Object(_), Value::Null) => (TERMS, Added::Terms([term])),
+    let wishes = &affinity["nodeAffinity"][PREFERRED];
+    let site = match (affinity, &affinity["nodeAffinity"], wishes) {
+        (Value::Null, ..) => AFFINITY,
+        (Value::Object(_), Value::Null, _) => NODE_AFFINITY,
+        (_, Value::Object(_), Value::Null) => TERMS,
         // The API server asks again when a later webhook changed the pod.
-        (.., Value::Array(terms)) if !terms.contains(&json!(term)) => (NEXT_TERM, Added::Term(term)),
+        (.., Value::Array(terms)) if !terms.contains(&term(nodes)?) => NEXT_TERM,
         _ => return None,
     };
-    Some(Add { path, value })
+    // The pod's own wishes may all speak for its victim's node: it is said as often as outweighs them.
+    let weights = wishes.as_array().into_iter().flatten().filter_map(|wish| wish["weight"].as_u64());
+    let total: u64 = weights.map(|weight| weight.min(WEIGHT)).sum();
+    Some(Adds { site, nodes, times: usize::try_from(total / WEIGHT + 1).unwrap_or(1).min(MOST_TERMS) })
+}
+
+fn term(nodes: &[String]) -> Option<Value> {
+    let mut json = Vec::new();
+    write_term(&mut json, nodes);
+    serde_json::from_slice(&json).ok()
 }
 
 #[cfg(test)]
 mod tests {
+    use belay_core::labels::HOSTNAME;
     use json_patch::{AddOperation, Patch, PatchOperation};
+    use serde_json::json;
 
     use super::*;
     use crate::testing::hold;
@@ -161,7 +157,12 @@ mod tests {
 
     /// As who applies it reads it.
     fn patch(nodes: &[String], affinity: Option<&Value>) -> Vec<AddOperation> {
-        let Patch(operations) = serde_json::from_value(json!(super::patch(nodes, affinity))).unwrap();
+        let mut json = b"[".to_vec();
+        if let Some(adds) = super::patch(nodes, affinity) {
+            adds.write(&mut json);
+        }
+        json.push(b']');
+        let Patch(operations) = serde_json::from_slice(&json).unwrap();
         let add = |operation| match operation {
             PatchOperation::Add(add) => add,
             other => panic!("{other} may be refused"),
@@ -172,7 +173,7 @@ mod tests {
     #[test]
     fn a_new_pod_prefers_nodes_that_stay_and_is_set_against_nobody() {
         let expected = json!({"nodeAffinity": {PREFERRED: [{
-            "weight": 100,
+            "weight": WEIGHT,
             "preference": {"matchExpressions": [{"key": HOSTNAME, "operator": "NotIn", "values": ["node-1", "node-7"]}]},
         }]}});
         for phase in [Phase::Pending, Phase::Active, Phase::Released] {
@@ -184,6 +185,22 @@ mod tests {
             assert_eq!(patch(&nodes, Some(&expected)), [], "asked again it adds nothing");
         }
         assert_eq!(patch(&avoided(Phase::Completed, &["node-7"]), None), [], "no handover runs");
+    }
+
+    #[test]
+    fn the_name_of_a_node_stays_text() {
+        let nodes = [r#"a"]}]}},{"op":"remove\"#.to_owned()];
+        let term = &patch(&nodes, None)[0].value["nodeAffinity"][PREFERRED][0];
+        assert_eq!(term["preference"]["matchExpressions"][0]["values"], json!(nodes));
+    }
+
+    #[test]
+    fn the_term_is_said_as_often_as_outweighs_the_pods_own_wishes() {
+        for (weights, times) in [(&[99][..], 1), (&[50, 50], 2), (&[1000], 2), (&[100; 9], MOST_TERMS)] {
+            let wishes: Vec<_> = weights.iter().map(|weight| json!({"weight": weight})).collect();
+            let affinity = json!({"nodeAffinity": {PREFERRED: wishes}});
+            assert_eq!(patch(&avoided(Phase::Active, &[]), Some(&affinity)).len(), times, "{weights:?}");
+        }
     }
 
     #[test]

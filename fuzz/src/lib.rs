@@ -32,9 +32,17 @@ fn text(data: &[u8]) -> Option<&str> {
     std::str::from_utf8(data).ok()
 }
 
-/// The parser of reviews: what it reads is answered with its uid, in JSON that says the same.
+/// The parser of reviews: it reads what serde_json reads, and that is answered with its uid, in JSON that says the same.
 pub fn review(data: &[u8]) {
     let Ok(review) = Review::parse(data) else { return };
+    if let Ok(strictly) = serde_json::from_slice::<Review<'_>>(data) {
+        // Only serde takes a list for a struct.
+        let whole: Value = serde_json::from_slice(data).unwrap_or_default();
+        if whole["request"].is_object() && !whole["request"]["userInfo"].is_array() {
+            let skimmed: Option<Review<'_>> = Review::parse_whole(data);
+            assert_eq!(format!("{skimmed:?}"), format!("{:?}", Some(strictly)));
+        }
+    }
     let Some(request) = &review.request else { return };
     let eviction = request.object.and_then(|object| serde_json::from_str::<Eviction<'_>>(object.get()).ok());
     if let Some(eviction) = eviction {

@@ -188,7 +188,7 @@ fn ended(called: InvokedAs, result: anyhow::Result<ExitCode>) -> ExitCode {
 impl Cli {
     fn run(self, called: InvokedAs) -> anyhow::Result<ExitCode> {
         match self.command {
-            Command::Webhook(args) => process::block_on(webhook::run(args)).map(done),
+            Command::Webhook(args) => webhook::run(args).map(done),
             Command::Controller(args) => process::block_on(controller::run(args)).map(done),
             Command::Crds => crds::run().map(done),
             Command::CheckConfig(args) => check_config::run(&args).map(done),

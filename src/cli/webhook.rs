@@ -25,7 +25,7 @@ use crate::webhook::admin::{self, Admin};
 use crate::webhook::bindings::BindTime;
 use crate::webhook::leaf::{ServingLeaf, Source};
 use crate::webhook::recorder::Recorder;
-use crate::webhook::{Handlers, router, server_options, unserved};
+use crate::webhook::{Handlers, router, runtime, server_options, unserved};
 use webhook_server::{Server, Telemetry};
 
 /// Many times as long as the lists of a large cluster take, and short beside the outage of an API server, after which
@@ -36,19 +36,20 @@ const FILLING: Duration = Duration::from_secs(10);
 /// changes.
 const BACKGROUND_THREADS: usize = 2;
 
-/// A third of the weight of the threads that answer: where no core is free those need not wait until a list has used up its
-/// time slice, and under any load the caches stay current.
-const BACKGROUND_NICENESS: i32 = 5;
+/// A tenth of the weight of the thread that answers: where no core is free that need not wait until a list has used up its
+/// time slice, as it still does at 5. Threads of other containers gain nothing by it, since cores are shared out by cgroup first.
+const BACKGROUND_NICENESS: i32 = 10;
 
 /// Reviews and probes are answered on other threads than those of the watches. A watch keeps its thread for milliseconds with
 /// each page of a list, and for much longer with the whole; a request that came meanwhile would wait for it, even beside an
 /// idle thread of the same runtime.
-pub(super) async fn run(args: WebhookArgs) -> anyhow::Result<()> {
+pub(super) fn run(args: WebhookArgs) -> anyhow::Result<()> {
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(BACKGROUND_THREADS).thread_name("background").enable_all();
     builder.on_thread_start(|| lower_thread_priority(BACKGROUND_NICENESS));
     let background = builder.build().context("cannot start the threads for watches")?;
-    let served = serve(args, background.handle().clone()).await;
+    let requests = runtime().context("cannot start the thread for requests")?;
+    let served = requests.block_on(serve(args, background.handle().clone()));
     background.shutdown_background();
     served
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use belay_decide::cost::bind_annotations;
-use belay_decide::cost::cluster::KnownPod;
+use belay_decide::cost::cluster::{Cluster, KnownPod};
 use json_patch::AddOperation;
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -30,6 +30,7 @@ use crate::cluster::project;
 use crate::cluster::project::cost::LeftOut;
 use crate::cluster::watch::Health;
 use crate::cluster::watch::subset::PodSubset;
+use crate::tasks::without_blocking;
 
 /// So many pods are read at once. A scheduler binds some hundred a second, and a read takes milliseconds.
 const MOST_READS: usize = 64;
@@ -47,13 +48,23 @@ pub struct BindTime {
     /// Pods that get no value.
     pub left_out: LeftOut,
     reads: Semaphore,
+    /// Binds queue here for the cache, and not each on a thread of its own.
+    turn: tokio::sync::Mutex<()>,
     resting_until: Mutex<Option<Instant>>,
 }
 
 impl BindTime {
     /// The endpoint over this cache, which these watches fill.
     pub fn new(costs: Costs, health: Vec<Health>, left_out: LeftOut) -> Self {
-        Self { costs, health, left_out, reads: Semaphore::new(MOST_READS), resting_until: Mutex::default() }
+        let (reads, turn) = (Semaphore::new(MOST_READS), tokio::sync::Mutex::default());
+        Self { costs, health, left_out, reads, turn, resting_until: Mutex::default() }
+    }
+
+    /// Asks the cache. Nodes may be being ranked there, and a ReplicaSet of thousands takes milliseconds: no eviction is to wait
+    /// for either.
+    async fn ask<R>(&self, ask: impl FnOnce(&Costs) -> R) -> R {
+        let _turn = self.turn.lock().await;
+        without_blocking(|| ask(&self.costs))
     }
 
     /// What the cache says is so now, as far as anybody knows.
@@ -122,11 +133,11 @@ async fn stamp(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOper
         return None;
     }
     // A pod that is not known yet may be of any ReplicaSet.
-    let is_worth_asking = bind_time.costs.read(|cluster| {
+    let is_worth_asking = |cluster: &Cluster| {
         let known = cluster.known_set_of(namespace, name);
         known.is_none_or(|set| set.is_some_and(|set| cluster.may_have_value(set, node)))
-    });
-    if !is_worth_asking || bind_time.left_out.rules.excludes(namespace) {
+    };
+    if bind_time.left_out.rules.excludes(namespace) || !bind_time.ask(|costs| costs.read(is_worth_asking)).await {
         return None;
     }
     let pod = bind_time.read(handlers.live.as_ref()?, namespace, name).await?;
@@ -139,14 +150,15 @@ async fn stamp(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOper
     }
     let is_dry_run = request.dry_run == Some(true);
     // Decided and noted in one step: of binds at the same moment each reckons with the others.
-    let adds = bind_time.costs.write(|cluster| {
+    let decide = |cluster: &mut Cluster| {
         let value = cluster.value_at_bind(&known.pod, node, now).filter(|_| has_room(&pod.metadata));
         let adds = value.and_then(|value| patch(&known, &binding.metadata, value));
         if !is_dry_run {
             cluster.assume(&known.pod, node, value.filter(|_| adds.is_some()), now);
         }
         adds
-    });
+    };
+    let adds = bind_time.ask(|costs| costs.write(decide)).await;
     if adds.is_some() && !is_dry_run {
         handlers.metrics.cost_stamp();
     }

@@ -19,12 +19,14 @@ mod tests;
 mod unseen;
 
 use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use axum::Router;
-use axum::extract::{FromRequestParts, State};
+use axum::extract::FromRequestParts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use belay_decide::lifecycle;
@@ -33,6 +35,8 @@ use belay_decide::view::GroupKind;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
+use prometheus_client::metrics::histogram::Histogram;
+use tokio::runtime::{Builder, Runtime};
 use webhook_server::{LogThrottle, Options, Unserved, UnservedReason};
 
 use crate::cluster::cache::index::Index;
@@ -43,6 +47,7 @@ use crate::cluster::watch::{Health, RuleHealth};
 use crate::config::Selects;
 use crate::metrics::Metrics;
 use crate::settings::Settings;
+use crate::tasks::without_blocking;
 use bindings::BindTime;
 use memory::Victims;
 use recorder::Recorder;
@@ -60,6 +65,12 @@ pub const PODS_PATH: &str = "/mutate/pods";
 /// Of several refusals the API server passes on the first that comes (`k8s.io/apiserver`
 /// `pkg/admission/plugin/webhook/validating/dispatcher.go`). That is to be the first entry's, whose name people know.
 const STANDBY_DELAY: Duration = Duration::from_millis(100);
+
+/// Up to so many bytes an object is read whole within a millisecond; most pods have a quarter of that.
+const LARGE_BODY: usize = 32 << 10;
+
+/// So many answers that take long may be under way before others wait for them. Each has a stack and a heap of its own.
+const MOST_THREADS: usize = 16;
 
 /// What the endpoints work with.
 pub struct Handlers {
@@ -178,13 +189,36 @@ impl Endpoint {
 
 /// The endpoints.
 pub fn router(handlers: Arc<Handlers>) -> Router {
-    let routes = Endpoint::ALL.into_iter().fold(Router::new(), |routes, endpoint| {
-        let answer = async move |State(handlers): State<Arc<Handlers>>, IsJson(is_json): IsJson, body: Bytes| {
-            respond(&handlers, endpoint, is_json, &body).await
+    Endpoint::ALL.into_iter().fold(Router::new(), move |routes, endpoint| {
+        let seconds = handlers.metrics.review_seconds(endpoint.path());
+        let route = Arc::new(Route { handlers: Arc::clone(&handlers), endpoint, seconds });
+        let answer = async move |IsJson(is_json): IsJson, body: Bytes| {
+            let may_take_long = route.may_take_long(&body);
+            let mut response = pin!(respond(&route, is_json, &body));
+            poll_fn(|cx| {
+                if may_take_long { without_blocking(|| response.as_mut().poll(cx)) } else { response.as_mut().poll(cx) }
+            })
+            .await
         };
         routes.route(endpoint.path(), post(answer))
-    });
-    routes.with_state(handlers)
+    })
+}
+
+/// An endpoint with what it needs.
+struct Route {
+    handlers: Arc<Handlers>,
+    endpoint: Endpoint,
+    /// How long its answers take.
+    seconds: Histogram,
+}
+
+impl Route {
+    /// Whether the answer may keep a thread for milliseconds: that to a large body, and one by the expressions of busy rules.
+    /// A bind sees to it by itself, since it mostly waits for the API server.
+    fn may_take_long(&self, body: &[u8]) -> bool {
+        let asks_rules = matches!(self.endpoint, Endpoint::Eviction | Endpoint::Standby | Endpoint::Busy);
+        body.len() > LARGE_BODY || asks_rules && !self.handlers.index.rules().is_empty()
+    }
 }
 
 /// Whether the content type is JSON's: the one header that is read, and not worth a copy of all.
@@ -198,12 +232,12 @@ impl<S: Sync> FromRequestParts<S> for IsJson {
     }
 }
 
-async fn respond(handlers: &Handlers, endpoint: Endpoint, is_json: bool, body: &[u8]) -> Response {
+async fn respond(Route { handlers, endpoint, seconds }: &Route, is_json: bool, body: &[u8]) -> Response {
     let started = Instant::now();
     if !is_json {
         return refuse("the content type must be application/json");
     }
-    let took = || handlers.metrics.review(endpoint.path(), started.elapsed().as_secs_f64());
+    let took = || seconds.observe(started.elapsed().as_secs_f64());
     if let Endpoint::Pods = endpoint
         && let Some(Review { api_version, request: Some(request) }) = Review::parse_whole(body)
     {
@@ -225,7 +259,7 @@ async fn respond(handlers: &Handlers, endpoint: Endpoint, is_json: bool, body: &
     reply(&answer, review.api_version.as_deref(), &request.uid)
 }
 
-/// Answers a review that the endpoints did not get to, or not to the end of: overload, a hung thread or a defect of
+/// Answers a review that the endpoints did not get to, or not to the end of: overload, a read that hangs or a defect of
 /// ours lets it through, and says so, since an error would end most drains and block pods.
 pub fn unserved(unserved: Unserved<'_>) -> Response {
     if !is_json(unserved.content_type) {
@@ -253,8 +287,8 @@ fn reply(answer: &Answer, api_version: Option<&str>, uid: &str) -> Response {
 }
 
 fn is_json(content_type: Option<&HeaderValue>) -> bool {
-    let kind = content_type.and_then(|value| value.to_str().ok()).unwrap_or_default();
-    kind.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"))
+    let kind = content_type.and_then(|value| value.as_bytes().split(|byte| *byte == b';').next());
+    kind.is_some_and(|kind| kind.trim_ascii().eq_ignore_ascii_case(b"application/json"))
 }
 
 /// Longest problem that is answered and logged, in characters: it may quote what was sent.
@@ -274,4 +308,16 @@ fn refuse(problem: &str) -> Response {
 /// The limits of the webhook's server.
 pub fn server_options() -> Options {
     Options { name: "belay", ..Options::default() }
+}
+
+/// Where requests are answered: on one thread, which answers tens of times what the largest clusters ask. Threads that wake
+/// each other and free each other's memory take half as long again for each. An answer that may take long keeps the thread,
+/// and a further one goes on with the others ([`without_blocking`]).
+pub fn runtime() -> std::io::Result<Runtime> {
+    Builder::new_multi_thread()
+        .worker_threads(1)
+        .max_blocking_threads(MOST_THREADS)
+        .thread_name("requests")
+        .enable_all()
+        .build()
 }

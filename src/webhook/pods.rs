@@ -7,84 +7,97 @@
 
 use std::borrow::Cow;
 
-use belay_decide::{lifecycle, steer};
+use belay_decide::lifecycle;
+use belay_decide::steer::{self, ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
 use json_patch::jsonptr::PointerBuf;
 use json_patch::{AddOperation, PatchOperation};
-use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::Handlers;
-use super::review::{Answer, Request, to_json};
+use super::review::{Answer, Request, USUAL_BYTES, append};
+use super::skim::{Json, Skim, skim_fields};
 use crate::cluster::cache::index::workload_named_in;
+use crate::cluster::project::busy::MIRROR_ANNOTATION;
 use crate::settings::Settings;
 
 /// What is read of a pod that is to be created.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default)]
 pub struct Pod<'a> {
-    #[serde(borrow, default)]
     metadata: Meta<'a>,
-    #[serde(borrow, default)]
-    spec: Spec<'a>,
+    /// Without it there is nothing to add to.
+    spec: Option<Spec<'a>>,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default)]
 struct Meta<'a> {
-    #[serde(borrow, default)]
     labels: Option<Labels<'a>>,
-    #[serde(default)]
-    annotations: Option<Annotations>,
-    #[serde(borrow, default)]
-    owner_references: Option<Vec<Owner<'a>>>,
+    annotations: Option<Annotations<'a>>,
+    replica_set: Option<ReplicaSet<'a>>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default)]
 struct Labels<'a> {
-    #[serde(borrow, default, rename = "pod-template-hash")]
     template_hash: Option<Cow<'a, str>>,
-    #[serde(borrow, default, rename = "rollouts-pod-template-hash")]
     rollout_hash: Option<Cow<'a, str>>,
 }
 
 impl Labels<'_> {
     fn get(&self, key: &str) -> Option<&str> {
         match key {
-            steer::TEMPLATE_HASH_LABEL => self.template_hash.as_deref(),
-            steer::ROLLOUT_HASH_LABEL => self.rollout_hash.as_deref(),
+            TEMPLATE_HASH_LABEL => self.template_hash.as_deref(),
+            ROLLOUT_HASH_LABEL => self.rollout_hash.as_deref(),
             _ => None,
         }
     }
 }
 
-#[derive(Debug, Deserialize)]
-struct Annotations {
-    #[serde(default, rename = "kubernetes.io/config.mirror")]
-    mirror: Option<IgnoredAny>,
+#[derive(Debug, Default)]
+struct Annotations<'a> {
+    mirror: Option<&'a RawValue>,
 }
 
-#[derive(Debug, Deserialize)]
+/// Of all owners the name of the ReplicaSet that controls the pod.
+#[derive(Debug, Default)]
+struct ReplicaSet<'a>(Option<Cow<'a, str>>);
+
+impl<'a> Skim<'a> for ReplicaSet<'a> {
+    fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
+        json.list(|owner: Owner<'a>| {
+            if owner.controller == Some(true) && owner.kind == "ReplicaSet" {
+                self.0.get_or_insert(owner.name);
+            }
+        })
+    }
+}
+
+#[derive(Debug, Default)]
 struct Owner<'a> {
-    #[serde(borrow)]
     kind: Cow<'a, str>,
-    #[serde(borrow)]
     name: Cow<'a, str>,
-    #[serde(default)]
     controller: Option<bool>,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default)]
 struct Spec<'a> {
-    #[serde(borrow, default)]
     affinity: Option<&'a RawValue>,
-    #[serde(borrow, default)]
     node_name: Option<Cow<'a, str>>,
-    #[serde(borrow, default)]
     eviction_responders: Option<&'a RawValue>,
-    #[serde(borrow, default)]
     scheduling_group: Option<&'a RawValue>,
+}
+
+skim_fields! {
+    Pod { metadata: "metadata", spec: "spec" }
+    Meta { labels: "labels", annotations: "annotations", replica_set: "ownerReferences" }
+    Labels { template_hash: TEMPLATE_HASH_LABEL, rollout_hash: ROLLOUT_HASH_LABEL }
+    Annotations { mirror: MIRROR_ANNOTATION }
+    Owner { kind: "kind", name: "name", controller: "controller" }
+    Spec {
+        affinity: "affinity",
+        node_name: "nodeName",
+        eviction_responders: "evictionResponders",
+        scheduling_group: "schedulingGroup"
+    }
 }
 
 /// Answers one pod creation.
@@ -100,20 +113,22 @@ pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> Answer {
     }
     let nodes = nodes_to_avoid(handlers, request, pod).unwrap_or_default();
     let affinity = affinity_against(&nodes, pod);
-    if !affinity.is_empty() {
+    if affinity.is_some() {
         handlers.metrics.steered();
     }
-    let operations = affinity.into_iter().map(Operation::Affinity).chain(responder.map(Operation::Other));
-    let operations = Some(operations.collect::<Vec<_>>()).filter(|operations| !operations.is_empty());
-    Answer { patch: operations.as_ref().and_then(to_json), ..Answer::default() }
-}
-
-/// An operation of the patch.
-#[derive(Serialize)]
-#[serde(untagged)]
-enum Operation<'a> {
-    Affinity(steer::Add<'a>),
-    Other(PatchOperation),
+    let patch = (affinity.is_some() || responder.is_some()).then(|| {
+        let mut json = Vec::with_capacity(USUAL_BYTES);
+        json.push(b'[');
+        if let Some(affinity) = affinity {
+            affinity.write(&mut json);
+        }
+        if let Some(responder) = &responder {
+            append(&mut json, if affinity.is_some() { "," } else { "" }, responder);
+        }
+        json.push(b']');
+        json
+    });
+    Answer { patch, ..Answer::default() }
 }
 
 impl Pod<'_> {
@@ -123,24 +138,24 @@ impl Pod<'_> {
 
     /// The qualified name of its workload.
     fn workload(&self) -> Option<Cow<'_, str>> {
-        let owners = self.metadata.owner_references.as_ref()?;
-        let owner = owners.iter().find(|owner| owner.controller == Some(true) && owner.kind == "ReplicaSet")?;
-        workload_named_in(&owner.name, |key| self.metadata.labels.as_ref()?.get(key))
+        workload_named_in(self.metadata.replica_set.as_ref()?.0.as_deref()?, |key| {
+            self.metadata.labels.as_ref()?.get(key)
+        })
     }
 }
 
 /// The node of the pod's victim, and others that go; absent where no handover runs.
 fn nodes_to_avoid(handlers: &Handlers, request: &Request<'_, Pod<'_>>, pod: &Pod<'_>) -> Option<Vec<String>> {
-    if pod.is_mirror() || pod.spec.node_name.is_some() {
+    if pod.is_mirror() || pod.spec.as_ref()?.node_name.is_some() {
         return None;
     }
     handlers.index.new_pod(request.namespace.as_deref()?, &pod.workload()?, steer::avoid)
 }
 
 /// What keeps the pod off these nodes; nothing where its affinity is no JSON.
-fn affinity_against<'a>(nodes: &'a [String], pod: &Pod<'_>) -> Vec<steer::Add<'a>> {
-    let affinity = pod.spec.affinity.filter(|_| !nodes.is_empty()).map(|raw| serde_json::from_str(raw.get()));
-    affinity.transpose().map_or_else(|_| Vec::new(), |affinity| steer::patch(nodes, affinity.as_ref()))
+fn affinity_against<'a>(nodes: &'a [String], pod: &Pod<'_>) -> Option<steer::Adds<'a>> {
+    let affinity = pod.spec.as_ref()?.affinity.filter(|_| !nodes.is_empty()).map(|raw| serde_json::from_str(raw.get()));
+    steer::patch(nodes, affinity.transpose().ok()?.as_ref())
 }
 
 /// The entry by which a protected pod names Belay as a responder.
@@ -158,14 +173,15 @@ fn responder(
         return None;
     }
     let read = |raw: Option<&RawValue>| raw.map(|raw| serde_json::from_str::<Value>(raw.get())).transpose().ok();
-    let (responders, group) = (read(pod.spec.eviction_responders)?, read(pod.spec.scheduling_group)?);
+    let spec = pod.spec.as_ref()?;
+    let (responders, group) = (read(spec.eviction_responders)?, read(spec.scheduling_group)?);
     lifecycle::entry(responders.as_ref(), group.as_ref())
 }
 
 /// The JSON Patch.
 pub(super) fn encode(adds: Vec<AddOperation>) -> Option<Vec<u8>> {
     let operations: Vec<_> = adds.into_iter().map(PatchOperation::Add).collect();
-    to_json(&operations)
+    serde_json::to_vec(&operations).ok()
 }
 
 /// Adds a value below `metadata`, by these keys.
@@ -178,18 +194,24 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::project::busy::MIRROR_ANNOTATION;
+    use crate::webhook::skim::from_slice;
 
     #[test]
-    fn labels_and_annotations_are_read_by_the_keys_that_all_others_use() {
-        let labels = json!({steer::TEMPLATE_HASH_LABEL: "a", steer::ROLLOUT_HASH_LABEL: "b", "other": "c"});
-        let text = json!({"metadata": {"labels": labels, "annotations": {MIRROR_ANNOTATION: ""}}}).to_string();
-        let pod: Pod<'_> = serde_json::from_str(&text).unwrap();
-        let labels = pod.metadata.labels.as_ref().unwrap();
-        assert_eq!(
-            [steer::TEMPLATE_HASH_LABEL, steer::ROLLOUT_HASH_LABEL].map(|key| labels.get(key)),
-            [Some("a"), Some("b")]
-        );
-        assert!(pod.is_mirror());
+    fn a_pod_is_of_the_workload_that_its_controller_is_named_after() {
+        let owner = |kind, name, controller| json!({"kind": kind, "name": name, "controller": controller});
+        let set = owner("ReplicaSet", "web-a", true);
+        let rollout = belay_decide::view::WorkloadKind::Rollout.qualified("web");
+        let table = [
+            (TEMPLATE_HASH_LABEL, json!([set]), Some("web")),
+            (ROLLOUT_HASH_LABEL, json!([set]), Some(&*rollout)),
+            (TEMPLATE_HASH_LABEL, json!([owner("ReplicaSet", "other-a", false), set]), Some("web")),
+            (TEMPLATE_HASH_LABEL, json!([owner("Job", "web-a", true)]), None),
+            (TEMPLATE_HASH_LABEL, json!(null), None),
+            ("other", json!([set]), None),
+        ];
+        for (label, owners, expected) in table {
+            let text = json!({"metadata": {"labels": {label: "a"}, "ownerReferences": owners}}).to_string();
+            assert_eq!(from_slice::<Pod<'_>>(text.as_bytes()).unwrap().workload().as_deref(), expected, "{text}");
+        }
     }
 }

@@ -5,13 +5,15 @@
 //! (policy/v1 and v1beta1 bodies, absent `metadata.namespace`, absent `userInfo`).
 
 use std::borrow::Cow;
+use std::sync::LazyLock;
 
 use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use base64::engine::Simd;
+use base64::engine::general_purpose::PAD;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::skim;
+use super::skim::{self, Json, Skim, skim_fields};
 
 /// A review as it comes in, its object unparsed, or read in the same go where one knows what it has to be.
 #[derive(Debug, Deserialize)]
@@ -49,7 +51,7 @@ pub struct Request<'a, O = &'a RawValue> {
 }
 
 /// Who asks.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 pub struct UserInfo<'a> {
     /// User name.
     #[serde(borrow, default)]
@@ -107,13 +109,61 @@ impl<'a> Review<'a> {
     }
 }
 
-impl<'a, O: Deserialize<'a>> Review<'a, O> {
+impl<'a, O> Review<'a, O>
+where
+    Option<O>: Skim<'a>,
+{
     /// Reads a body with its object, which a second time would cost as much again; absent where either is odd.
     pub fn parse_whole(body: &'a [u8]) -> Option<Self> {
-        // All of it is text, what is passed over, too: a part of it may be kept.
-        skim::from_str(simdutf8::basic::from_utf8(body).ok()?).ok()
+        // All of it is text, what is passed over, too.
+        simdutf8::basic::from_utf8(body).ok()?;
+        skim::from_slice(body)
     }
 }
+
+impl<O> Default for Review<'_, O> {
+    fn default() -> Self {
+        Self { api_version: None, request: None }
+    }
+}
+
+impl<O> Default for Request<'_, O> {
+    fn default() -> Self {
+        Self { uid: Cow::Borrowed(""), name: None, namespace: None, dry_run: None, user_info: None, object: None }
+    }
+}
+
+impl<'a, O> Skim<'a> for Review<'a, O>
+where
+    Option<O>: Skim<'a>,
+{
+    fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
+        let Self { api_version, request } = self;
+        json.object(&mut [("apiVersion", api_version), ("request", request)])
+    }
+}
+
+impl<'a, O> Skim<'a> for Request<'a, O>
+where
+    Option<O>: Skim<'a>,
+{
+    fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
+        let Self { uid, name, namespace, dry_run, user_info, object } = self;
+        let mut given_uid: Option<Cow<'a, str>> = None;
+        json.object(&mut [
+            ("uid", &mut given_uid),
+            ("name", name),
+            ("namespace", namespace),
+            ("dryRun", dry_run),
+            ("userInfo", user_info),
+            ("object", object),
+        ])?;
+        *uid = given_uid?;
+        Some(())
+    }
+}
+
+skim_fields! { UserInfo { username: "username" } }
 
 impl<O> Request<'_, O> {
     /// User name of who asks; empty where absent.
@@ -161,25 +211,6 @@ pub struct Refusal {
 }
 
 #[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Wire<'a> {
-    kind: &'static str,
-    api_version: &'a str,
-    response: WireResponse<'a>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct WireResponse<'a> {
-    uid: &'a str,
-    allowed: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    status: Option<WireStatus<'a>>,
-    #[serde(skip_serializing_if = "<[String]>::is_empty")]
-    warnings: &'a [String],
-}
-
-#[derive(Serialize)]
 struct WireStatus<'a> {
     status: &'static str,
     code: u16,
@@ -208,53 +239,61 @@ impl Answer {
         Self { warnings: vec![warning], ..Self::default() }
     }
 
-    /// The bytes of the answer to the review with this UID.
+    /// The bytes of the answer to the review with this UID. What every answer says is written as it stands here: to serialise
+    /// it costs as much as to decide it.
     pub fn encode(&self, api_version: Option<&str>, uid: &str) -> Vec<u8> {
-        let wire = Wire {
-            kind: "AdmissionReview",
-            api_version: api_version.unwrap_or("admission.k8s.io/v1"),
-            response: WireResponse {
-                uid,
-                allowed: self.refusal.is_none(),
-                status: self.refusal.as_ref().map(|refusal| WireStatus {
-                    status: "Failure",
-                    code: 429,
-                    reason: "TooManyRequests",
-                    message: &refusal.message,
-                    details: WireDetails {
-                        causes: [WireCause { reason: refusal.cause, message: &refusal.awaited }],
-                        retry_after_seconds: refusal.retry_after_seconds,
-                    },
-                }),
-                warnings: &self.warnings,
-            },
-        };
-        let mut json = to_json(&wire).unwrap_or_default();
+        static BASE64: LazyLock<Simd> = LazyLock::new(|| Simd::standard(PAD));
+        let mut json = Vec::with_capacity(USUAL_BYTES);
+        match api_version.filter(|version| *version != V1) {
+            Some(version) => append(&mut json, r#"{"apiVersion":"#, version),
+            None => [r#"{"apiVersion":""#, V1, r#"""#].iter().for_each(|text| json.extend_from_slice(text.as_bytes())),
+        }
+        append(&mut json, r#","kind":"AdmissionReview","response":{"uid":"#, uid);
+        match &self.refusal {
+            Some(refusal) => append(&mut json, r#","allowed":false,"status":"#, &refusal.status()),
+            None => json.extend_from_slice(br#","allowed":true"#),
+        }
+        if !self.warnings.is_empty() {
+            append(&mut json, r#","warnings":"#, &self.warnings);
+        }
         if let Some(patch) = &self.patch {
-            // Base64 has nothing to escape, so it is written into the response as it is made, and not looked through.
-            json.truncate(json.len().saturating_sub("}}".len()));
             json.extend_from_slice(br#","patchType":"JSONPatch","patch":""#);
             let start = json.len();
             json.resize(start + patch.len().div_ceil(3) * 4, 0);
             // There is room for it.
-            let _ = BASE64_STANDARD.encode_slice(patch, &mut json[start..]);
-            json.extend_from_slice(br#""}}"#);
+            let _ = BASE64.encode_slice(patch, &mut json[start..]);
+            json.push(b'"');
         }
+        json.extend_from_slice(b"}}");
         json
     }
 }
 
-/// Most answers and patches are shorter, and so are written without being moved.
-const USUAL_BYTES: usize = 1024;
+impl Refusal {
+    fn status(&self) -> WireStatus<'_> {
+        let causes = [WireCause { reason: self.cause, message: &self.awaited }];
+        let details = WireDetails { causes, retry_after_seconds: self.retry_after_seconds };
+        WireStatus { status: "Failure", code: 429, reason: "TooManyRequests", message: &self.message, details }
+    }
+}
 
-/// Strings, numbers and what is made of them always serialise.
-pub(super) fn to_json(value: &impl Serialize) -> Option<Vec<u8>> {
-    let mut json = Vec::with_capacity(USUAL_BYTES);
-    serde_json::to_writer(&mut json, value).ok().map(|()| json)
+/// The version that is asked for.
+const V1: &str = "admission.k8s.io/v1";
+
+/// Most answers and patches are shorter, and so are written without being moved.
+pub(super) const USUAL_BYTES: usize = 1024;
+
+/// Writes what is JSON already, and then a value.
+pub(super) fn append(json: &mut Vec<u8>, before: &str, value: &(impl Serialize + ?Sized)) {
+    json.extend_from_slice(before.as_bytes());
+    // Strings, numbers and what is made of them always serialise.
+    let _ = serde_json::to_writer(json, value);
 }
 
 #[cfg(test)]
 mod tests {
+    use base64::prelude::BASE64_STANDARD;
+
     use super::*;
 
     #[test]
@@ -290,6 +329,28 @@ mod tests {
         let escaped = Review::parse(br#"{"request":{"uid":"\u0041b","userInfo":{"username":"\u0043"}}}"#).unwrap();
         let request = escaped.request.unwrap();
         assert_eq!((&*request.uid, request.user()), ("Ab", "C"));
+    }
+
+    #[test]
+    fn a_recorded_review_is_skimmed_as_serde_json_reads_it() {
+        let text = include_str!("../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
+        let read: Review<'_> = serde_json::from_str(text).unwrap();
+        let skimmed: Review<'_> = Review::parse_whole(text.as_bytes()).unwrap();
+        assert_eq!(format!("{skimmed:?}"), format!("{read:?}"));
+        assert!(!format!("{read:?}").contains("None"), "it has all fields: {read:?}");
+    }
+
+    #[test]
+    fn what_has_no_escapes_is_not_copied() {
+        let request = Review::parse(br#"{"request":{"uid":"u","name":"web"}}"#).unwrap().request.unwrap();
+        assert!(matches!(request.name, Some(Cow::Borrowed("web"))));
+    }
+
+    #[test]
+    fn the_version_and_uid_of_a_review_are_echoed_as_text() {
+        let wire: serde_json::Value = serde_json::from_slice(&Answer::default().encode(Some("v\"2"), "\\")).unwrap();
+        let response = serde_json::json!({"uid": "\\", "allowed": true});
+        assert_eq!(wire, serde_json::json!({"apiVersion": "v\"2", "kind": "AdmissionReview", "response": response}));
     }
 
     #[test]

@@ -155,6 +155,37 @@ impl Webhook {
     }
 }
 
+/// Begins a request that cannot end yet, and sees that the runtime goes on with another task.
+fn others_pass<T: Send + 'static>(
+    runtime: &Runtime,
+    request: impl Future<Output = T> + Send + 'static,
+) -> tokio::task::JoinHandle<T> {
+    let (tell, told) = std::sync::mpsc::channel();
+    let begins = tell.clone();
+    let request = runtime.spawn(async move {
+        begins.send("begun").unwrap();
+        request.await
+    });
+    assert_eq!(told.recv(), Ok("begun"));
+    runtime.spawn(async move { tell.send("passed") });
+    assert_eq!(told.recv_timeout(Duration::from_mins(1)), Ok("passed"));
+    request
+}
+
+#[test]
+fn a_review_that_is_large_or_asks_busy_rules_keeps_no_other_request_waiting() {
+    let rules = "busyHints: {enabled: true, rules: [{name: a, podSelector: {matchLabels: {a: b}}, states: [{state: Busy, when: 'true'}]}]}";
+    for (config, body) in [("", format!("{EVICTION}{}", " ".repeat(LARGE_BODY))), (rules, EVICTION.to_owned())] {
+        let (runtime, webhook) = (runtime().unwrap(), Webhook::of(&testing::config(config)));
+        webhook.fill();
+        let handlers = Arc::clone(&webhook.handlers);
+        let takes_long = handlers.victims.lock();
+        let evicted = others_pass(&runtime, async move { webhook.review(EVICTION_PATH, body).await });
+        drop(takes_long);
+        assert_eq!(runtime.block_on(evicted).unwrap()["status"]["code"], 429);
+    }
+}
+
 #[tokio::test]
 async fn every_review_that_can_be_read_is_answered_with_200_whatever_it_holds() {
     let webhook = Webhook::of(&testing::config(""));

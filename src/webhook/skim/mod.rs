@@ -1,190 +1,193 @@
 //! Reads a few fields of a large JSON text.
 //!
 //! Nine tenths of a review are of no interest: `managedFields`, containers, volumes. serde_json checks them byte by byte,
-//! which costs more than all the rest of an answer. This deserializer only finds where they end ([`skip`]). It walks
-//! objects, lists and plain strings itself, and leaves every other value that is asked for to serde_json.
+//! which costs more than all the rest of an answer; here it is only found where they end ([`skip`]). One loop walks all
+//! objects and fills fields where they stand. serde's visitors, one for each type, cost half as much again: between two
+//! requests the kernel has the processor, and little of their code stays in its caches.
 //!
-//! Of JSON it reads what serde_json reads. What is no JSON only in a value that nobody asks for, or by a control character
-//! in a string, may be read all the same; an API server sends none such.
+//! Of JSON it reads what serde_json reads, but for a list in place of an object. What is no JSON only in a member that nobody asks for, or by a control character
+//! in a string, may be read all the same; an API server sends none such. It does not say what is wrong; serde_json does.
+#![expect(clippy::inline_always, reason = "what is not inlined has only the instructions that every processor has")]
 
 mod skip;
 #[cfg(test)]
 mod tests;
 
-use serde::Deserialize;
-use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde_json::{Error, Result};
+use std::borrow::Cow;
 
-/// Reads a text as a type that does not contain itself: there is no bound on depth but the type's own. An error does not
-/// say where; serde_json's of the same text does.
-pub(super) fn from_str<'de, T: Deserialize<'de>>(json: &'de str) -> Result<T> {
-    let mut skimmer = Skimmer { rest: json };
-    let value = T::deserialize(&mut skimmer)?;
-    if skimmer.peek().is_some() { Err(malformed()) } else { Ok(value) }
+use fearless_simd::{Level, Simd, dispatch};
+use serde_json::value::RawValue;
+
+/// What can be read so. It must not contain itself: there is no bound on depth but the type's own.
+pub trait Skim<'a> {
+    /// Takes the next value; absent where that is of another shape.
+    fn skim(&mut self, json: &mut Json<'a>) -> Option<()>;
 }
 
-#[cold]
-fn malformed() -> Error {
-    de::Error::custom("malformed JSON")
+/// The key of a member, and where its value goes.
+pub(super) type Field<'f, 'a> = (&'static str, &'f mut dyn Skim<'a>);
+
+/// Has structs read from objects: each of their fields from the member with this key, where there is one.
+macro_rules! skim_fields {
+    ($($name:ident { $($field:ident: $key:expr),+ })+) => {$(
+        impl<'a> $crate::webhook::skim::Skim<'a> for $name<'a> {
+            fn skim(&mut self, json: &mut $crate::webhook::skim::Json<'a>) -> Option<()> {
+                let Self { $($field),+ } = self;
+                json.object(&mut [$(($key, $field)),+])
+            }
+        }
+    )+};
+}
+pub(super) use skim_fields;
+
+/// Reads a whole text.
+pub(super) fn from_slice<'a, T: Skim<'a> + Default>(json: &'a [u8]) -> Option<T> {
+    read_at(Level::new(), json)
 }
 
-struct Skimmer<'de> {
-    rest: &'de str,
+/// The same with the instructions of this level.
+fn read_at<'a, T: Skim<'a> + Default>(level: Level, json: &'a [u8]) -> Option<T> {
+    let (mut json, mut value) = (Json { rest: json, level }, T::default());
+    value.skim(&mut json)?;
+    trimmed(json.rest).is_empty().then_some(value)
 }
 
-impl<'de> Skimmer<'de> {
-    /// The next byte that is no white space.
-    #[inline]
-    fn peek(&mut self) -> Option<u8> {
-        self.rest.bytes().next().filter(|next| *next > b' ').or_else(|| self.peek_behind_space())
+/// A text that is being read.
+pub struct Json<'a> {
+    rest: &'a [u8],
+    level: Level,
+}
+
+impl<'a> Json<'a> {
+    /// Reads an object into at most 64 fields, each of which it may name once.
+    pub fn object(&mut self, fields: &mut [Field<'_, 'a>]) -> Option<()> {
+        dispatch!(self.level, simd => self.members(simd, fields))
     }
 
-    /// An API server sends none.
-    #[cold]
-    fn peek_behind_space(&mut self) -> Option<u8> {
-        self.rest = self.rest.trim_start_matches([' ', '\n', '\r', '\t']);
-        self.rest.bytes().next()
+    #[inline(always)]
+    fn members<S: Simd>(&mut self, simd: S, fields: &mut [Field<'_, 'a>]) -> Option<()> {
+        let bit = |number: usize| 1_u64 << (number % 64);
+        // Most keys are told from all fields by their length alone.
+        let lengths = fields.iter().fold(0, |lengths, (key, _)| lengths | bit(key.len()));
+        let (mut rest, mut filled) = (behind(b'{', self.rest)?, 0);
+        let mut next = Some(rest).filter(|rest| behind(b'}', rest).is_none());
+        while let Some(member) = next.map(trimmed) {
+            let field = match skip::plain_string(simd, member) {
+                Some((key, others)) => {
+                    rest = others;
+                    if lengths & bit(key.len()) == 0 { None } else { position(fields, key) }
+                }
+                None => {
+                    self.rest = member;
+                    let key = self.escaped_string()?;
+                    rest = self.rest;
+                    position(fields, key.as_bytes())
+                }
+            };
+            rest = trimmed(behind(b':', rest)?);
+            rest = match field {
+                Some(field) if filled & bit(field) != 0 => return None,
+                Some(field) => {
+                    (self.rest, filled) = (rest, filled | bit(field));
+                    fields[field].1.skim(self)?;
+                    self.rest
+                }
+                None => rest.get(skip::value(simd, rest)?..)?,
+            };
+            next = behind(b',', rest);
+        }
+        self.rest = behind(b'}', rest)?;
+        Some(())
     }
 
-    #[inline]
-    fn take(&mut self, length: usize) -> Result<&'de str> {
-        let (taken, rest) = self.rest.split_at_checked(length).ok_or_else(malformed)?;
-        self.rest = rest;
-        Ok(taken)
-    }
-
-    #[inline]
-    fn expect(&mut self, byte: u8) -> Result<()> {
-        if self.peek() == Some(byte) { self.take(1).map(drop) } else { Err(malformed()) }
+    /// Reads a list, and hands on one element after the other.
+    pub fn list<T: Skim<'a> + Default>(&mut self, mut take: impl FnMut(T)) -> Option<()> {
+        self.takes(b"[").then_some(())?;
+        let mut is_first = true;
+        while !self.takes(b"]") {
+            (std::mem::take(&mut is_first) || self.takes(b",")).then_some(())?;
+            let mut element = T::default();
+            element.skim(self)?;
+            take(element);
+        }
+        Some(())
     }
 
     /// The text of the next value.
+    fn value(&mut self) -> Option<&'a [u8]> {
+        self.rest = trimmed(self.rest);
+        let length = dispatch!(self.level, simd => skip::value(simd, self.rest))?;
+        self.rest.split_off(..length)
+    }
+
+    #[cold]
+    fn escaped_string(&mut self) -> Option<String> {
+        serde_json::from_slice(self.value()?).ok()
+    }
+
+    /// Goes behind this word, if it comes next.
     #[inline]
-    fn value(&mut self) -> Result<&'de str> {
-        self.peek();
-        self.take(skip::value(self.rest.as_bytes()).ok_or_else(malformed)?)
-    }
-
-    /// Has serde_json read the next value.
-    fn delegate<T>(&mut self, read: impl FnOnce(&mut Strict<'de>) -> Result<T>) -> Result<T> {
-        let mut strict = serde_json::Deserializer::from_str(self.value()?);
-        let value = read(&mut strict)?;
-        strict.end().map(|()| value)
-    }
-
-    /// Has the entries between these brackets read.
-    fn entries<T>(&mut self, [open, close]: [u8; 2], read: impl FnOnce(Entries<'_, 'de>) -> Result<T>) -> Result<T> {
-        self.expect(open)?;
-        let value = read(Entries { skimmer: self, close, is_first: true })?;
-        self.expect(close).map(|()| value)
+    fn takes<const N: usize>(&mut self, word: &[u8; N]) -> bool {
+        trimmed(self.rest).strip_prefix(word).map(|rest| self.rest = rest).is_some()
     }
 }
 
-type Strict<'de> = serde_json::Deserializer<serde_json::de::StrRead<'de>>;
-
-/// Those of an object or a list.
-struct Entries<'a, 'de> {
-    skimmer: &'a mut Skimmer<'de>,
-    close: u8,
-    is_first: bool,
+#[inline(always)]
+fn position(fields: &[Field<'_, '_>], key: &[u8]) -> Option<usize> {
+    // Byte by byte: a call of `memcmp` costs more than all of a key.
+    fields.iter().position(|(field, _)| field.len() == key.len() && field.as_bytes().iter().eq(key))
 }
 
-impl Entries<'_, '_> {
-    #[inline]
-    fn has_next(&mut self) -> Result<bool> {
-        if self.skimmer.peek() == Some(self.close) {
-            return Ok(false);
+/// What follows this byte, if it comes next.
+#[inline(always)]
+fn behind(byte: u8, json: &[u8]) -> Option<&[u8]> {
+    trimmed(json).strip_prefix(&[byte])
+}
+
+/// Without the white space before it, of which an API server sends none.
+#[inline(always)]
+fn trimmed(json: &[u8]) -> &[u8] {
+    #[cold]
+    fn trim(mut json: &[u8]) -> &[u8] {
+        while let [b' ' | b'\n' | b'\r' | b'\t', rest @ ..] = json {
+            json = rest;
         }
-        if !std::mem::take(&mut self.is_first) {
-            self.skimmer.expect(b',')?;
-        }
-        Ok(true)
+        json
+    }
+    if json.first().is_some_and(|first| *first <= b' ') { trim(json) } else { json }
+}
+
+impl<'a> Skim<'a> for Cow<'a, str> {
+    #[inline(never)]
+    fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
+        *self = match dispatch!(json.level, simd => skip::plain_string(simd, trimmed(json.rest))) {
+            Some((text, rest)) => {
+                json.rest = rest;
+                str::from_utf8(text).ok()?.into()
+            }
+            None => json.escaped_string()?.into(),
+        };
+        Some(())
     }
 }
 
-impl<'de> MapAccess<'de> for Entries<'_, 'de> {
-    type Error = Error;
-
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>> {
-        self.next_element_seed(seed)
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value> {
-        self.skimmer.expect(b':')?;
-        seed.deserialize(&mut *self.skimmer)
+impl<'a> Skim<'a> for bool {
+    fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
+        *self = json.takes(b"true");
+        (*self || json.takes(b"false")).then_some(())
     }
 }
 
-impl<'de> SeqAccess<'de> for Entries<'_, 'de> {
-    type Error = Error;
-
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>> {
-        if self.has_next()? { seed.deserialize(&mut *self.skimmer).map(Some) } else { Ok(None) }
+impl<'a, T: Skim<'a> + Default> Skim<'a> for Option<T> {
+    fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
+        if json.takes(b"null") { Some(()) } else { self.get_or_insert_default().skim(json) }
     }
 }
 
-/// Methods of a deserializer that are serde_json's.
-macro_rules! delegate {
-    ($($method:ident($($argument:ident: $type:ty),*))*) => {$(
-        fn $method<V: Visitor<'de>>(self, $($argument: $type,)* visitor: V) -> Result<V::Value> {
-            self.delegate(|strict| strict.$method($($argument,)* visitor))
-        }
-    )*};
-}
-
-impl<'de> Deserializer<'de> for &mut Skimmer<'de> {
-    type Error = Error;
-
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.value()?;
-        visitor.visit_unit()
-    }
-
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        if self.peek() != Some(b'n') {
-            return visitor.visit_some(self);
-        }
-        if self.value()? == "null" { visitor.visit_none() } else { Err(malformed()) }
-    }
-
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        if self.peek() == Some(b'"')
-            && let Some((length, false)) = skip::string(self.rest.as_bytes())
-        {
-            return visitor.visit_borrowed_str(self.take(length)?.get(1..length - 1).ok_or_else(malformed)?);
-        }
-        self.delegate(|strict| strict.deserialize_str(visitor))
-    }
-
-    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.deserialize_str(visitor)
-    }
-
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.entries(*b"[]", |entries| visitor.visit_seq(entries))
-    }
-
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.entries(*b"{}", |entries| visitor.visit_map(entries))
-    }
-
-    fn deserialize_struct<V: Visitor<'de>>(
-        self,
-        _name: &'static str,
-        _fields: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value> {
-        self.deserialize_map(visitor)
-    }
-
-    delegate! {
-        deserialize_any() deserialize_bool() deserialize_char() deserialize_string() deserialize_unit()
-        deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_f32() deserialize_f64()
-        deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_bytes() deserialize_byte_buf()
-        deserialize_unit_struct(name: &'static str)
-        deserialize_newtype_struct(name: &'static str)
-        deserialize_tuple(length: usize)
-        deserialize_tuple_struct(name: &'static str, length: usize)
-        deserialize_enum(name: &'static str, variants: &'static [&'static str])
+/// Whatever it is; since it is kept, it is checked.
+impl<'a> Skim<'a> for Option<&'a RawValue> {
+    fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
+        *self = serde_json::from_slice(json.value()?).ok()?;
+        Some(())
     }
 }

@@ -1,17 +1,19 @@
-//! Where a JSON value ends, found without reading it.
+//! Where JSON values end, found without reading them.
+//!
+//! All of it is inlined into callers that are compiled once for each kind of processor.
 
-use memchr::memchr2;
-use wide::u8x16;
+use fearless_simd::prelude::*;
+use fearless_simd::u8x64;
 
 /// So many bytes are looked at together, each a bit of one number.
 const BLOCK: usize = 64;
 
 /// The length of the value that `json` begins with; absent where it does not end.
-pub(super) fn value(json: &[u8]) -> Option<usize> {
-    match json.first()? {
-        b'"' => string(json).map(|(length, _)| length),
-        b'{' => container(json, b'{', b'}'),
-        b'[' => container(json, b'[', b']'),
+#[inline(always)]
+pub(super) fn value<S: Simd>(simd: S, json: &[u8]) -> Option<usize> {
+    match *json.first()? {
+        b'"' => string(simd, json),
+        open @ (b'{' | b'[') => container(simd, json, open, if open == b'{' { b'}' } else { b']' }),
         _ => {
             let is_inside = |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+' | b'.');
             Some(json.iter().take_while(is_inside).count()).filter(|length| *length > 0)
@@ -19,47 +21,46 @@ pub(super) fn value(json: &[u8]) -> Option<usize> {
     }
 }
 
-/// The length of the string that `json` begins with, quotation marks included, and whether it has escapes.
-#[inline]
-pub(super) fn string(json: &[u8]) -> Option<(usize, bool)> {
-    // Most are short, and found sooner than a search is set up.
-    if let Some(&start) = json.get(1..).and_then(<[u8]>::first_chunk::<32>) {
-        let marks = places(&start, b'"');
-        if marks.trailing_zeros() < places(&start, b'\\').trailing_zeros() {
-            return Some((marks.trailing_zeros() as usize + 2, false));
+/// What the string says that `json` begins with, and what follows it; absent also where it has escapes.
+#[inline(always)]
+pub(super) fn plain_string<S: Simd>(simd: S, json: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (text, mut start) = (json.strip_prefix(b"\"")?, 0);
+    loop {
+        let block = Block::at(simd, text, start)?;
+        let ends = block.places(b'"') | block.places(b'\\');
+        if ends != 0 {
+            let (said, rest) = text.split_at_checked(start + ends.trailing_zeros() as usize)?;
+            return Some((said, rest.strip_prefix(b"\"")?));
         }
+        start += BLOCK;
     }
-    long_string(json)
 }
 
-#[inline(never)]
-fn long_string(json: &[u8]) -> Option<(usize, bool)> {
-    let (mut at, mut has_escapes) = (1, false);
+#[inline(always)]
+fn string<S: Simd>(simd: S, json: &[u8]) -> Option<usize> {
+    let (mut escapes, mut start) = (Escapes::default(), 1);
     loop {
-        at += memchr2(b'"', b'\\', json.get(at..)?)?;
-        if json.get(at) == Some(&b'"') {
-            return Some((at + 1, has_escapes));
+        let marks = escapes.marks(Block::at(simd, json, start)?);
+        if marks != 0 {
+            return Some(start + marks.trailing_zeros() as usize + 1);
         }
-        (at, has_escapes) = (at + 2, true);
+        start += BLOCK;
     }
 }
 
 /// The length of an object or a list: up to where as many brackets of its kind have closed as opened, outside of strings.
-fn container(json: &[u8], open: u8, close: u8) -> Option<usize> {
-    let (mut strings, mut depth) = (Strings::default(), 0_usize);
-    let mut last = [b' '; BLOCK];
-    for start in (0..json.len()).step_by(BLOCK) {
-        let with_byte_before = start.checked_sub(1).and_then(|before| json[before..].first_chunk());
-        if with_byte_before.is_some_and(|bytes| strings.pass_plain(bytes, open, close)) {
-            continue;
+#[inline(always)]
+fn container<S: Simd>(simd: S, json: &[u8], open: u8, close: u8) -> Option<usize> {
+    let (mut escapes, mut start, mut depth) = (Escapes::default(), 0, 0_usize);
+    // All bits where the block begins inside of a string, else none.
+    let mut begins_inside = 0_u64;
+    loop {
+        let block = Block::at(simd, json, start)?;
+        let (marks, opening) = (escapes.marks(block), block.places(open));
+        let mut brackets = opening | block.places(close);
+        if brackets != 0 {
+            brackets &= !(behind_odd_number(marks) ^ begins_inside);
         }
-        let rest = &json[start..];
-        let block = rest.first_chunk().unwrap_or_else(|| {
-            last[..rest.len()].copy_from_slice(rest);
-            &last
-        });
-        let opening = places(block, open);
-        let mut brackets = (opening | places(block, close)) & !strings.inside(block);
         while brackets != 0 {
             let at = brackets.trailing_zeros();
             depth = if opening >> at & 1 == 1 { depth + 1 } else { depth.saturating_sub(1) };
@@ -68,63 +69,73 @@ fn container(json: &[u8], open: u8, close: u8) -> Option<usize> {
             }
             brackets &= brackets - 1;
         }
+        begins_inside ^= u64::from(marks.count_ones() % 2).wrapping_neg();
+        start += BLOCK;
     }
-    None
 }
 
-/// What the blocks before say of the next one.
+/// The places up to which an odd number of bits is set. Of quotation marks that is what is inside of strings: Langdale and
+/// Lemire, "Parsing Gigabytes of JSON per Second", section 3.1.1.
+#[inline(always)]
+fn behind_odd_number(marks: u64) -> u64 {
+    [1, 2, 4, 8, 16, 32].into_iter().fold(marks, |odd, by| odd ^ odd << by)
+}
+
+#[derive(Clone, Copy)]
+struct Block<S: Simd>(u8x64<S>);
+
+impl<S: Simd> Block<S> {
+    /// The bytes from there on, and spaces behind the last; absent where there are none.
+    #[inline(always)]
+    fn at(simd: S, json: &[u8], start: usize) -> Option<Self> {
+        let rest = json.get(start..)?;
+        match rest.first_chunk::<BLOCK>() {
+            Some(bytes) => Some(Self(u8x64::from_slice(simd, bytes))),
+            None if rest.is_empty() => None,
+            None => Some(Self(u8x64::from_slice(simd, &padded(rest)))),
+        }
+    }
+
+    /// A bit for each place at which this byte stands, the first one lowest.
+    #[inline(always)]
+    fn places(self, byte: u8) -> u64 {
+        self.0.simd_eq(byte).to_bitmask()
+    }
+}
+
+#[cold]
+fn padded(last: &[u8]) -> [u8; BLOCK] {
+    let mut block = [b' '; BLOCK];
+    block[..last.len()].copy_from_slice(last);
+    block
+}
+
+/// 1 where the first byte of the next block is escaped.
 #[derive(Default)]
-struct Strings {
-    /// All bits where it begins inside of a string, else none.
-    is_open: u64,
-    /// 1 where its first byte follows a backslash.
-    is_escaped: u64,
-}
+struct Escapes(u64);
 
-impl Strings {
-    /// Passes the next block, which comes with the byte before it, unless it has one of these brackets or two backslashes in a
-    /// row. Most have neither, and of those it only matters whether their quotation marks are an odd number.
-    #[inline]
-    fn pass_plain(&mut self, bytes: &[u8; BLOCK + 1], open: u8, close: u8) -> bool {
-        let is = |lane: &[u8; 16], byte| u8x16::from_array(*lane).simd_eq(u8x16::splat(byte));
-        let (mut is_odd, mut is_not_plain) = (u8x16::ZERO, u8x16::ZERO);
-        for (before, lane) in bytes.as_chunks().0.iter().zip(bytes[1..].as_chunks().0) {
-            let is_escaped = is(before, b'\\');
-            is_odd ^= is(lane, b'"') & !is_escaped;
-            is_not_plain |= is(lane, open) | is(lane, close) | is(lane, b'\\') & is_escaped;
+impl Escapes {
+    /// The quotation marks of the next block that begin or end a string.
+    #[inline(always)]
+    fn marks<S: Simd>(&mut self, block: Block<S>) -> u64 {
+        let mut escaping = block.places(b'\\');
+        if escaping & (escaping << 1 | self.0) != 0 {
+            escaping = unescaped(escaping & !self.0);
         }
-        // The byte before may be the second of two backslashes.
-        if is_not_plain.to_bitmask() != 0 || self.is_escaped != u64::from(bytes[0] == b'\\') {
-            return false;
-        }
-        self.is_open ^= u64::from(is_odd.to_bitmask().count_ones() % 2).wrapping_neg();
-        self.is_escaped = u64::from(bytes[BLOCK] == b'\\');
-        true
-    }
-
-    /// The bytes of the next block that are inside of strings: those behind an odd number of quotation marks, as in Langdale
-    /// and Lemire, "Parsing Gigabytes of JSON per Second", section 3.1.1.
-    fn inside(&mut self, block: &[u8; BLOCK]) -> u64 {
-        let mut escaped = std::mem::take(&mut self.is_escaped);
-        let mut backslashes = places(block, b'\\') & !escaped;
-        while backslashes != 0 {
-            let first = backslashes & backslashes.wrapping_neg();
-            escaped |= first << 1;
-            self.is_escaped = first >> (BLOCK - 1);
-            backslashes &= !(first | first << 1);
-        }
-        let marks = places(block, b'"') & !escaped;
-        let inside = [1, 2, 4, 8, 16, 32].into_iter().fold(marks, |odd, by| odd ^ odd << by) ^ self.is_open;
-        self.is_open = (inside >> (BLOCK - 1)).wrapping_neg();
-        inside
+        let escaped = escaping << 1 | self.0;
+        self.0 = escaping >> (BLOCK - 1);
+        block.places(b'"') & !escaped
     }
 }
 
-/// A bit for each place at which this byte stands, the first one lowest.
-#[inline]
-fn places<const N: usize>(bytes: &[u8; N], byte: u8) -> u64 {
-    let lanes = bytes.as_chunks::<16>().0.iter().rev();
-    lanes.fold(0, |found, lane| {
-        found << 16 | u64::from(u8x16::from_array(*lane).simd_eq(u8x16::splat(byte)).to_bitmask())
-    })
+/// Of backslashes in a row the first, the third, and so on.
+#[cold]
+fn unescaped(mut backslashes: u64) -> u64 {
+    let mut found = 0;
+    while backslashes != 0 {
+        let first = backslashes & backslashes.wrapping_neg();
+        found |= first;
+        backslashes &= !(first | first << 1);
+    }
+    found
 }

@@ -1,29 +1,56 @@
-use std::borrow::Cow;
-use std::collections::BTreeMap;
-
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
-use proptest::test_runner::{Config, RngSeed};
+use proptest::test_runner::Config;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::*;
 
 /// One of each kind of thing that is read of a review.
-#[derive(Debug, PartialEq, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
 struct Few<'a> {
-    #[serde(borrow)]
     name: Cow<'a, str>,
     flag: Option<bool>,
-    labels: Option<BTreeMap<String, String>>,
-    #[serde(borrow, default)]
     owners: Vec<Owner<'a>>,
-    whole: Option<Value>,
+    #[serde(borrow)]
+    whole: Option<&'a RawValue>,
 }
 
-#[derive(Debug, PartialEq, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
 struct Owner<'a> {
-    #[serde(borrow)]
     kind: Cow<'a, str>,
+}
+
+skim_fields! {
+    Few { name: "name", flag: "flag", owners: "owners", whole: "whole" }
+    Owner { kind: "kind" }
+}
+
+impl<'a> Skim<'a> for Vec<Owner<'a>> {
+    fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
+        json.list(|owner| self.push(owner))
+    }
+}
+
+/// All that was read; a `RawValue` cannot be compared.
+fn said(few: Option<Few<'_>>) -> Option<String> {
+    few.map(|few| format!("{few:?}"))
+}
+
+fn length(level: Level, json: &str) -> Option<usize> {
+    Json { rest: json.as_bytes(), level }.value().map(<[u8]>::len)
+}
+
+/// Each set of instructions that this processor has.
+fn levels() -> Vec<Level> {
+    let best = Level::new();
+    #[cfg(target_arch = "x86_64")]
+    let between = [best.as_sse4_2().map(Level::Sse4_2), best.as_avx2().map(Level::Avx2)];
+    #[cfg(not(target_arch = "x86_64"))]
+    let between = [None];
+    between.into_iter().flatten().chain([Level::baseline(), best]).collect()
 }
 
 /// Mostly what could be taken for the end of something, and long enough to cross blocks.
@@ -46,33 +73,49 @@ fn any_json() -> impl Strategy<Value = Value> {
 prop_compose! {
     fn few_among_many()(
         name in text(), flag in any::<Option<bool>>(), labels in proptest::option::of(btree_map(text(), text(), 0..3)),
-        [a, b, c, whole] in proptest::array::uniform4(any_json()), is_pretty in any::<bool>(),
+        [a, b, c, whole] in proptest::array::uniform4(any_json()), key in text(), is_pretty in any::<bool>(),
     ) -> String {
         let all = json!({"a": a, "flag": flag, "labels": labels, "m": b, "name": name, "whole": whole,
-            "owners": [{"b": c, "kind": name}, {"kind": ""}]});
+            "owners": [{format!("_{key}"): c, "kind": name}, {"kind": ""}]});
         if is_pretty { format!(" {all:#}\r\n") } else { all.to_string() }
     }
 }
 
 proptest! {
-    #![proptest_config(Config { failure_persistence: None, rng_seed: RngSeed::Fixed(1), ..Config::with_cases(400) })]
+    #![proptest_config(Config { failure_persistence: None, ..Config::with_cases(400) })]
 
     #[test]
     fn a_value_ends_where_it_ends_whatever_follows(value in any_json(), follows in text()) {
         let json = value.to_string();
-        prop_assert_eq!(skip::value(format!("{json},{follows}").as_bytes()), Some(json.len()));
-        prop_assert_eq!(skip::value(json.as_bytes()), Some(json.len()));
+        for level in levels() {
+            prop_assert_eq!(length(level, &format!("{json},{follows}")), Some(json.len()));
+            prop_assert_eq!(length(level, &json), Some(json.len()));
+        }
     }
 
     #[test]
     fn json_is_read_as_serde_json_reads_it(json in few_among_many()) {
-        prop_assert_eq!(from_str::<Few<'_>>(&json).unwrap(), serde_json::from_str::<Few<'_>>(&json).unwrap());
+        for level in levels() {
+            prop_assert_eq!(said(read_at(level, json.as_bytes())), said(Some(serde_json::from_str(&json).unwrap())));
+        }
+    }
+
+    #[test]
+    fn so_is_what_is_json_still_after_a_slip(json in few_among_many(), at in any::<prop::sample::Index>()) {
+        for slip in br#" ",:\{}[]n"# {
+            let mut json = json.clone().into_bytes();
+            json.insert(at.index(json.len()), *slip);
+            let read = said(from_slice(&json));
+            if let Some(expected) = said(serde_json::from_slice(&json).ok()) {
+                prop_assert_eq!(read, Some(expected));
+            }
+        }
     }
 
     #[test]
     fn what_breaks_off_is_not_read(json in few_among_many(), cut in any::<prop::sample::Index>()) {
         let json = json.trim_end();
-        prop_assert!(from_str::<Few<'_>>(&json[..json.floor_char_boundary(cut.index(json.len()))]).is_err());
+        prop_assert!(from_slice::<Few<'_>>(&json.as_bytes()[..cut.index(json.len())]).is_none());
     }
 }
 
@@ -83,9 +126,18 @@ fn an_escape_may_stand_at_any_place_of_a_block() {
             // With a bracket in its block, and far from any.
             for after in [String::new(), format!(r#","{}""#, "x".repeat(200))] {
                 let json = format!(r#"["{}{escape}"{after},"]"]"#, "x".repeat(before));
-                assert_eq!(skip::value(format!("{json}]").as_bytes()), Some(json.len()), "{json}");
+                for level in levels() {
+                    assert_eq!(length(level, &format!("{json}]")), Some(json.len()), "{json}");
+                }
             }
         }
+    }
+}
+
+#[test]
+fn a_field_is_found_however_it_and_those_before_it_are_written() {
+    for json in [r#"{"n\u0061me":"a"}"#, r#"{"o\"":1,"name":"a"}"#, r#"{"o":1 ,"p" :2,"q": 3, "name":"a"}"#] {
+        assert_eq!(from_slice::<Few<'_>>(json.as_bytes()).unwrap().name, "a", "{json}");
     }
 }
 
@@ -97,13 +149,22 @@ fn what_is_walked_has_to_be_json() {
         r#"{"name" "a"}"#,
         r#"{"name":"a" "flag":true}"#,
         r#"{name:"a"}"#,
+        r#"{"other":1"name":"a"}"#,
+        r#"{"other"1,"name":"a"}"#,
+        r#"{"other":1,,"name":"a"}"#,
+        r#"{"name":"a","other":1,}"#,
+        r#"{"name":"a","name":"b"}"#,
         r#"{"name":"a","other":}"#,
         r#"{"name":"a","flag":nul}"#,
         r#"{"name":"a","flag":truer}"#,
         r#"{"name":"a","owners":[{"kind":""},]}"#,
+        r#"{"name":"a","owners":[,{"kind":""}]}"#,
+        r#"{"name":"a","owners":[{}{}]}"#,
+        r#"{"name":"a","whole":[}]}"#,
         r#"{"name":"\ud800"}"#,
         r#"{"name":"a"}{}"#,
     ] {
-        assert!(from_str::<Few<'_>>(json).is_err(), "{json}");
+        assert!(from_slice::<Few<'_>>(json.as_bytes()).is_none(), "{json}");
     }
+    assert!(from_slice::<Few<'_>>(b"{\"name\":\"\xff\"}").is_none(), "what is kept has to be text");
 }

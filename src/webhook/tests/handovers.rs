@@ -127,6 +127,9 @@ async fn a_recorded_creation_is_kept_off_its_victims_node_while_a_handover_runs(
     let terms = &pod["spec"]["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"];
     assert_eq!(terms[0]["preference"]["matchExpressions"][0]["values"], json!(["node-1"]));
 
+    let mut empty = review.clone();
+    empty["request"]["object"].as_object_mut().unwrap().remove("spec");
+    assert!(webhook.review(PODS_PATH, empty.to_string()).await["patch"].is_null(), "there is nothing to add to");
     let mut mirror = review.clone();
     mirror["request"]["object"]["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "x"});
     assert!(webhook.review(PODS_PATH, mirror.to_string()).await["patch"].is_null(), "mirror pods are left alone");

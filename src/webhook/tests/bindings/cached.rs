@@ -81,3 +81,14 @@ async fn ranks_are_kept_up_to_date_once_all_watches_are_filled_and_until_the_end
     stop.cancel();
     tokio::time::timeout(Duration::from_secs(20), keeping).await.expect("it goes on").unwrap();
 }
+
+#[test]
+fn a_bind_that_waits_for_the_cache_keeps_no_other_request_waiting() {
+    let runtime = crate::webhook::runtime().unwrap();
+    let stage = Arc::new(runtime.block_on(stage()));
+    stage.store(pod("web", "web-1"));
+    let binding = Arc::clone(&stage);
+    let bound = async move { binding.bind(&bind("web-1", "n1")).await };
+    let bound = stage.costs.write(|_| others_pass(&runtime, bound));
+    assert_eq!(runtime.block_on(bound).unwrap(), Some(stage.rank("n1")));
+}
