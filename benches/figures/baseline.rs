@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 
 use crate::costs;
 use crate::h2load::Target;
-use crate::load::{Load, SIZE, TURNS_AT_SATURATION};
+use crate::load::{Load, MANY_TURNS, SIZE};
 use crate::memory::environment;
 use crate::process::{Process, given};
 use crate::table::{Table, Turns};
@@ -40,7 +40,7 @@ fn bare_handler(program: &Path, table: &mut Table) -> anyhow::Result<()> {
     command.args(["serve", &SIZE.pods.to_string()]).envs(environment());
     let mut server = Process::start(command.stdout(Stdio::piped()))?;
     let then = Target { port: server.ports()?.1, path: "/bare", body: load.bare.body.clone() };
-    let turns = Turns::take(TURNS_AT_SATURATION, || load.bare.saturated(), || then.saturated())?;
+    let turns = Turns::take(MANY_TURNS, || load.bare.saturated(), || then.saturated())?;
     let (now, then) = turns.medians();
     let row = format!("the bare handler at saturation: {now:.0} requests/s; at `78c12ca`: {then:.0}");
     table.at_least(&row, turns.ratio(), 1.0, "times as many");

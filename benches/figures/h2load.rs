@@ -36,11 +36,11 @@ const CONNECTIONS: u32 = 20;
 const BETWEEN: u32 = 1000 * CONNECTIONS / RATE;
 
 /// Answers are not counted for so long: connections are being made.
-const WARM_UP: Duration = Duration::from_millis(250);
+const WARM_UP: Duration = Duration::from_millis(150);
 
 /// How long one is measured before another has its turn: a machine that others use as well is now slower and now faster,
 /// and only turns that follow each other closely compare.
-const TURN: Duration = Duration::from_secs(1);
+const TURN: Duration = Duration::from_millis(500);
 
 /// The same at saturation, where a quarter of a second has thousands of answers.
 const SATURATED_WARM_UP: Duration = Duration::from_millis(50);
@@ -81,10 +81,10 @@ impl Answers {
     }
 }
 
-/// Lets a turn pass; from when to when that was.
-pub(crate) fn wait_a_turn() -> Range<Timestamp> {
+/// Lets so many turns pass; from when to when that was.
+pub(crate) fn wait_turns(turns: u32) -> Range<Timestamp> {
     let start = Clock::wall();
-    std::thread::sleep(TURN);
+    std::thread::sleep(TURN * turns);
     start..Clock::wall()
 }
 
@@ -103,7 +103,7 @@ impl Target {
 
     /// How long answers take in one turn at the rate.
     pub(crate) fn at_rate(&self) -> anyhow::Result<Times> {
-        let (answers, turn) = self.at_rate_while(|| Ok(wait_a_turn()))?;
+        let (answers, turn) = self.at_rate_while(|| Ok(wait_turns(1)))?;
         answers.during(&turn)
     }
 

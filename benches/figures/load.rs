@@ -28,8 +28,8 @@ const PEER: &str = "BELAY_PEER_WEBHOOK";
 /// Enough for a median that one bad second does not move.
 const TURNS: usize = 11;
 
-/// There a few hundredths are to be told.
-pub(crate) const TURNS_AT_SATURATION: usize = 51;
+/// Where a few hundredths are to be told, or a quarter between figures that double from one turn to the next.
+pub(crate) const MANY_TURNS: usize = 51;
 
 /// At the rate the peer in Go has no target, and needs fewer.
 const TURNS_OF_PEER: usize = 3;
@@ -100,13 +100,15 @@ impl Load {
     fn at_saturation(&self, table: &mut Table) -> anyhow::Result<()> {
         let what = format!("patch a pod of {} kB at saturation", CREATION_BYTES / 1024);
         let (_peer, peer) = self.start_peer()?;
-        let both = Turns::take(TURNS_AT_SATURATION, || self.saturated(&self.mutate), || self.saturated(&self.bare))?;
+        let both = Turns::take(MANY_TURNS, || self.saturated(&self.mutate), || self.saturated(&self.bare))?;
         let turns = both.map(|(rate, _)| *rate);
         let (ours, bare) = turns.medians();
         let row = format!("{what}: {ours:.0} requests/s; the bare handler: {bare:.0}");
         table.at_least(&row, turns.ratio(), 0.9, "times as many");
-        let (ours, bare) = both.map(|(_, micros)| *micros).medians();
-        table.note("… processor time of the server for each", format!("{ours:.0} and {bare:.0} µs"));
+        let turns = both.map(|(_, micros)| *micros);
+        let (ours, bare) = turns.medians();
+        let row = format!("… processor time of the server for each: {ours:.0} and {bare:.0} µs");
+        table.note(&row, format!("{:.2} times as much", turns.ratio()));
         let turns = Turns::take(TURNS, || self.mutate.saturated(), || peer.saturated())?;
         let (ours, theirs) = turns.medians();
         let row = format!("{what}: {ours:.0} requests/s; controller-runtime: {theirs:.0}");
@@ -122,10 +124,11 @@ impl Load {
     fn at_rate(&self, table: &mut Table) -> anyhow::Result<()> {
         let response = self.evict.ask(self.certificate.der())?;
         ensure!(response["status"]["code"] == 429, "the eviction is not held: {response}");
-        for (what, target, bare, most) in
-            [("patch it", &self.mutate, &self.bare, 1.25), ("hold an eviction", &self.evict, &self.bare_eviction, 1.5)]
-        {
-            let turns = Turns::take(TURNS, || target.at_rate(), || bare.at_rate())?;
+        for (what, target, bare, most, turns) in [
+            ("patch it", &self.mutate, &self.bare, 1.25, MANY_TURNS),
+            ("hold an eviction", &self.evict, &self.bare_eviction, 1.5, MANY_TURNS / 2),
+        ] {
+            let turns = Turns::take(turns, || target.at_rate(), || bare.at_rate())?;
             let (what, usual) = (format!("{what} at {RATE} requests/s"), turns.map(|times| times.percentile(50)));
             let (ours, bare) = usual.medians();
             let row = format!("{what}, median: {ours:.2} ms; the bare handler: {bare:.2} ms");

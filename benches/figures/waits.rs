@@ -6,14 +6,17 @@ use belay::webhook::{BINDINGS_PATH, EVICTION_PATH};
 
 use crate::api::Api;
 use crate::cluster::Size;
-use crate::h2load::{RATE, Target, wait_a_turn};
+use crate::h2load::{RATE, Target, wait_turns};
 use crate::reviews;
 use crate::table::{Table, Times, Turns};
 
 const SIZE: Size = Size { pods: 50_000 };
 
 /// Each takes some seconds.
-const TURNS: usize = 7;
+const TURNS: usize = 9;
+
+/// About as long as a list takes, in turns: the slowest of many requests are slower than those of few.
+const REST: u32 = 4;
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let api = Api::start(SIZE)?;
@@ -25,7 +28,7 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     for (what, target, sign) in [("hold an eviction", &eviction, "status"), ("give a bind its value", &bind, "patch")] {
         let mut turns = Vec::new();
         for _ in 0..TURNS {
-            let (answers, (rest, list)) = target.at_rate_while(|| Ok((wait_a_turn(), api.relist(&mut webhook)?)))?;
+            let (answers, (rest, list)) = target.at_rate_while(|| Ok((wait_turns(REST), api.relist(&mut webhook)?)))?;
             turns.push((answers.during(&list)?, answers.during(&rest)?));
             lists.push(list.end.duration_since(list.start).as_secs_f64());
             let response = target.ask(&api.authority)?;
