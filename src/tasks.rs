@@ -4,8 +4,11 @@
 //! stands still, a leader that leads nowhere. So a task that ends before the process is told to is a failure of the
 //! process, which ends too and is started anew.
 
+use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 
 use futures::FutureExt as _;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -40,18 +43,38 @@ pub struct Tasks {
     first: Arc<OnceLock<&'static str>>,
     /// Where they run; absent for the runtime of who starts one.
     runtime: Option<Handle>,
+    /// Where they run while they have much to do that is not urgent; absent for the same.
+    bulk: Option<Handle>,
 }
 
 impl Tasks {
     /// Tasks that may end once `ending` is cancelled.
     pub fn new(ending: CancellationToken) -> Self {
-        Self { ending, failed: CancellationToken::new(), first: Arc::default(), runtime: None }
+        Self { ending, failed: CancellationToken::new(), first: Arc::default(), runtime: None, bulk: None }
     }
 
-    /// The same, whose tasks run there.
+    /// The same, whose tasks run there, and on `bulk` [while they say so](Self::spawn_with_bulk).
     #[must_use]
-    pub fn on(self, runtime: Handle) -> Self {
-        Self { runtime: Some(runtime), ..self }
+    pub fn on(self, runtime: Handle, bulk: Option<Handle>) -> Self {
+        Self { runtime: Some(runtime), bulk, ..self }
+    }
+
+    /// Starts a task that changes to the runtime for bulk work and back, whenever it waits and `is_bulk` has changed.
+    pub fn spawn_with_bulk(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+        is_bulk: impl Fn() -> bool + Clone + Send + 'static,
+    ) -> JoinHandle<()> {
+        let Some(bulk) = self.bulk.clone() else { return self.spawn(name, task) };
+        self.spawn(name, async move {
+            let mut task = Box::pin(task);
+            while let Some(going_on) = run_until(task, is_bulk.clone()).await {
+                let is_bulk = is_bulk.clone();
+                let Ok(Some(back)) = bulk.spawn(run_until(going_on, move || !is_bulk())).await else { return };
+                task = back;
+            }
+        })
     }
 
     /// Starts a task.
@@ -74,6 +97,16 @@ impl Tasks {
     }
 }
 
+/// Runs a task until it waits while something is so, and gives it back; absent where it has ended.
+async fn run_until<F: Future<Output = ()>>(mut task: Pin<Box<F>>, is_so: impl Fn() -> bool) -> Option<Pin<Box<F>>> {
+    let running = &mut task;
+    let goes_on = poll_fn(move |cx| match running.as_mut().poll(cx) {
+        Poll::Pending if !is_so() => Poll::Pending,
+        polled => Poll::Ready(polled.is_pending()),
+    });
+    goes_on.await.then_some(task)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -93,12 +126,33 @@ mod tests {
     #[tokio::test]
     async fn a_task_that_keeps_its_thread_keeps_none_of_another_runtime() {
         let background = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
-        let tasks = Tasks::new(CancellationToken::new()).on(background.handle().clone());
+        let tasks = Tasks::new(CancellationToken::new()).on(background.handle().clone(), None);
         let (tell, told) = tokio::sync::oneshot::channel();
         drop(tasks.spawn("listing", async { tell.send(std::thread::current().id()).unwrap() }));
         assert_ne!(told.await.unwrap(), std::thread::current().id());
         assert_eq!(tasks.failed().await, "listing", "it is missed there too");
         background.shutdown_background();
+    }
+
+    #[tokio::test]
+    async fn a_task_is_on_the_runtime_for_bulk_work_while_it_says_so_and_is_missed_there_too() {
+        let bulk = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+        let tasks = Tasks::new(CancellationToken::new()).on(Handle::current(), Some(bulk.handle().clone()));
+        let (is_bulk, here) = (Arc::new(parking_lot::Mutex::new(false)), std::thread::current().id());
+        let (tell, told) = std::sync::mpsc::channel();
+        let says = Arc::clone(&is_bulk);
+        let task = async move {
+            for is_bulk in [true, true, false, true] {
+                *says.lock() = is_bulk;
+                tokio::task::yield_now().await;
+                tell.send(std::thread::current().id() != here).unwrap();
+            }
+            panic!("a defect");
+        };
+        drop(tasks.spawn_with_bulk("listing", task, move || *is_bulk.lock()));
+        assert_eq!(tasks.failed().await, "listing");
+        assert_eq!(told.try_iter().collect::<Vec<_>>(), [true, true, false, true]);
+        bulk.shutdown_background();
     }
 
     #[tokio::test]

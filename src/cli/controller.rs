@@ -38,7 +38,7 @@ pub(super) async fn run(
     let mut prepared = Prepared::load(&args)?;
     let (index, dirty) = Index::following(std::mem::take(&mut prepared.rules));
     let cluster = prepared.cluster();
-    let process = Process::start(&args, prepared, index, cluster, tokio::runtime::Handle::current()).await?;
+    let process = Process::start(&args, prepared, index, cluster, tokio::runtime::Handle::current(), None).await?;
     let admin_listener = TcpListener::bind(args.admin_listen)
         .await
         .with_context(|| format!("cannot listen on BELAY_ADMIN_LISTEN {}", args.admin_listen))?;

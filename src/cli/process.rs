@@ -96,13 +96,14 @@ impl Prepared {
 }
 
 impl Process {
-    /// Begins to fill `index`, and everything around it; all its tasks run in the `background`.
+    /// Begins to fill `index`, and everything around it; all its tasks run in the `background`, and what watches list anew on `lists`.
     pub(super) async fn start(
         args: &ServerArgs,
         prepared: Prepared,
         index: Index,
         cluster: Option<Cluster>,
         background: Handle,
+        lists: Option<Handle>,
     ) -> anyhow::Result<Self> {
         let Prepared { config, selects, .. } = prepared;
         let index = index.controlled_by(config.controller(&args.namespace));
@@ -111,7 +112,7 @@ impl Process {
         let stop = CancellationToken::new();
         let terminate = on_signal().context("cannot listen for signals")?;
         let metrics = Arc::new(Metrics::default());
-        let tasks = Tasks::new(terminate.clone()).on(background);
+        let tasks = Tasks::new(terminate.clone()).on(background, lists);
         let watches =
             Watches { client: client.clone(), tasks: tasks.clone(), metrics: metrics.clone(), stop: stop.clone() };
         let resources = Resources::default();

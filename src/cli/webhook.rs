@@ -32,34 +32,41 @@ use webhook_server::{Server, Telemetry};
 /// everybody connects at once.
 const FILLING: Duration = Duration::from_secs(10);
 
-/// Threads for watches and all else that no request waits for: one may take in a long list while the other takes in what
-/// changes.
+/// Threads for watches and all else that no request waits for, and as many for lists: one may take in a long list while the
+/// other takes in the rest.
 const BACKGROUND_THREADS: usize = 2;
 
-/// A tenth of the weight of the thread that answers: where no core is free that need not wait until a list has used up its
-/// time slice, as it still does at 5. Threads of other containers gain nothing by it, since cores are shared out by cgroup first.
-const BACKGROUND_NICENESS: i32 = 10;
+/// A third of the weight of the thread that answers: that goes first, and under any load the caches stay current.
+const BACKGROUND_NICENESS: i32 = 5;
+
+/// A tenth, for what is listed anew. Where no core is free, a request need not wait until a list has used up its time slice, as it
+/// still does at 5. Threads of other containers gain nothing by it, since cores are shared out by cgroup first.
+const LIST_NICENESS: i32 = 10;
 
 /// Reviews and probes are answered on other threads than those of the watches. A watch keeps its thread for milliseconds with
 /// each page of a list, and for much longer with the whole; a request that came meanwhile would wait for it, even beside an
 /// idle thread of the same runtime.
 pub(super) fn run(args: WebhookArgs) -> anyhow::Result<()> {
-    let mut builder = Builder::new_multi_thread();
-    builder.worker_threads(BACKGROUND_THREADS).thread_name("background").enable_all();
-    builder.on_thread_start(|| lower_thread_priority(BACKGROUND_NICENESS));
-    let background = builder.build().context("cannot start the threads for watches")?;
+    let behind = |name: &str, niceness: i32| {
+        let mut builder = Builder::new_multi_thread();
+        builder.worker_threads(BACKGROUND_THREADS).thread_name(name).enable_all();
+        builder.on_thread_start(move || lower_thread_priority(niceness));
+        builder.build().context("cannot start the threads for watches")
+    };
+    let (background, lists) = (behind("background", BACKGROUND_NICENESS)?, behind("lists", LIST_NICENESS)?);
     let requests = runtime().context("cannot start the thread for requests")?;
-    let served = requests.block_on(serve(args, background.handle().clone()));
+    let served = requests.block_on(serve(args, background.handle().clone(), lists.handle().clone()));
     background.shutdown_background();
+    lists.shutdown_background();
     served
 }
 
-async fn serve(args: WebhookArgs, background: Handle) -> anyhow::Result<()> {
+async fn serve(args: WebhookArgs, background: Handle, lists: Handle) -> anyhow::Result<()> {
     let server_args = &args.server;
     let mut prepared = Prepared::load(server_args)?;
     let index = Index::new(std::mem::take(&mut prepared.rules));
     let cluster = prepared.cluster().map(Cluster::only_ranks);
-    let process = Process::start(server_args, prepared, index, cluster, background).await?;
+    let process = Process::start(server_args, prepared, index, cluster, background, Some(lists)).await?;
     // A connection is driven by the threads that made it, so live reads share none with the watches.
     let live = LiveReader::new(client::connect().await?, process.resources.clone());
     let listener = TcpListener::bind(args.listen)

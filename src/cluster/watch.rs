@@ -132,6 +132,12 @@ impl Health {
         state.synced && !state.is_listing && state.trouble.is_none()
     }
 
+    /// All objects come once more, while those from before are still answered from.
+    fn is_listing_anew(&self) -> bool {
+        let state = self.state.lock();
+        state.synced && state.is_listing
+    }
+
     /// Why the objects may not be seen. Of a watch that has worked only where that lasts: an API server that starts denies
     /// all rights until it has read the roles.
     pub fn refusal(&self) -> Option<String> {
@@ -285,7 +291,8 @@ impl Watches {
         V: Send + 'static,
     {
         let health = Health::new(Arc::clone(&what), self.metrics.watch_failing(what));
-        self.tasks.spawn(task, run(api, config, project, sink, health.clone(), self.stop.clone()));
+        let (watching, watched) = (run(api, config, project, sink, health.clone(), self.stop.clone()), health.clone());
+        self.tasks.spawn_with_bulk(task, watching, move || watched.is_listing_anew());
         health
     }
 }

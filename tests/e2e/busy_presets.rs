@@ -77,7 +77,7 @@ async fn ended_passes(ns: &Namespace, pod: &PodInfo, phase: &str) -> anyhow::Res
         Ok(())
     })
     .await?;
-    passes(ns, &pod.name).await
+    ns.eventually("the replicas have seen its end", SOON, async || passes(ns, &pod.name).await).await
 }
 
 #[test]
