@@ -16,6 +16,6 @@ pub mod tasks;
 pub mod webhook;
 
 #[cfg(test)]
-mod docs_test;
-#[cfg(test)]
 mod testing;
+#[cfg(test)]
+mod tests;

@@ -379,5 +379,4 @@ async fn read_configurations(client: &Client, names: &WebhookConfigurations) -> 
 }
 
 #[cfg(test)]
-#[path = "certificates_tests.rs"]
 mod tests;

@@ -228,5 +228,4 @@ impl Keeper {
 }
 
 #[cfg(test)]
-#[path = "leaf_tests.rs"]
 mod tests;

@@ -7,7 +7,7 @@
 mod karpenter;
 #[path = "../oracles/planned.rs"]
 mod planned;
-#[path = "../oracles/snapshots/mod.rs"]
+#[path = "../oracles/snapshots.rs"]
 mod snapshots;
 #[path = "../../benches/figures/table.rs"]
 mod table;

@@ -112,5 +112,4 @@ fn trusted_by_all(live: &[LiveCaBundle], now: Timestamp) -> Vec<Certificate> {
 }
 
 #[cfg(test)]
-#[path = "given_tests.rs"]
 mod tests;

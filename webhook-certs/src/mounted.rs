@@ -65,5 +65,4 @@ impl Mounted {
 }
 
 #[cfg(test)]
-#[path = "mounted_tests.rs"]
 mod tests;

@@ -187,5 +187,4 @@ fn untrusted(error: VerifyError, chain: &[CertificateDer<'static>], files: &File
 }
 
 #[cfg(test)]
-#[path = "pair_tests.rs"]
 pub(crate) mod tests;

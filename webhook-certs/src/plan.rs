@@ -345,5 +345,4 @@ fn retired(mut secret: CaSecret) -> CaSecret {
 }
 
 #[cfg(test)]
-#[path = "plan_tests.rs"]
 mod tests;

@@ -167,5 +167,4 @@ impl Replica {
 }
 
 #[cfg(test)]
-#[path = "replica_tests.rs"]
 mod tests;

@@ -7,7 +7,7 @@
 )]
 
 mod attack;
-#[path = "../../../webhook-server/src/tests/child.rs"]
+#[path = "../../../crates/webhook-server/src/tests/child.rs"]
 mod child;
 mod frames;
 mod hostile;
