@@ -358,16 +358,4 @@ impl Metrics {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn everything_counted_is_served_with_help() {
-        let metrics = Metrics::default();
-        metrics.count_everything();
-        let text = metrics.encode().unwrap();
-        assert!(text.contains(r#"belay_eviction_reviews_total{decision="Hold",reason="AwaitingRestart"} 1"#), "{text}");
-        let helped: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("# HELP ")).collect();
-        assert_eq!(helped.len(), 45, "each metric has its HELP: {text}");
-    }
-}
+mod tests;

@@ -109,28 +109,4 @@ pub async fn follow(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing;
-
-    #[tokio::test(start_paused = true)]
-    async fn the_file_changes_what_holds_read_and_not_whether_nodes_are_ranked() {
-        let text = |hold: bool, cost: bool| {
-            format!("{}evictionHold: {{enabled: {hold}}}\ndeletionCost: {{enabled: {cost}}}\n", testing::NEEDED)
-        };
-        for ranked in [false, true] {
-            let path = std::env::temp_dir().join(format!("belay-settings-{}-{ranked}.yaml", std::process::id()));
-            std::fs::write(&path, text(true, ranked)).unwrap();
-            let config = Config::load(&path).unwrap();
-            let settings = Arc::new(ArcSwap::from_pointee(Settings::of(&config, "belay-system")));
-            assert_eq!((settings.load().hold_enabled, settings.load().costs_are_ranked), (true, ranked));
-            std::fs::write(&path, text(false, !ranked)).unwrap();
-            let stop = CancellationToken::new();
-            let stopping = stop.clone();
-            follow(path.clone(), config, "belay-system".into(), Arc::clone(&settings), move || stopping.cancel(), stop)
-                .await;
-            std::fs::remove_file(&path).unwrap();
-            assert_eq!((settings.load().hold_enabled, settings.load().costs_are_ranked), (false, ranked));
-        }
-    }
-}
+mod tests;

@@ -145,47 +145,4 @@ impl Story {
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    fn pod(name: &str, ready: bool, going: bool) -> Pod {
-        let status = if ready { "True" } else { "False" };
-        let deleted = going.then_some("2026-01-01T00:00:00Z");
-        serde_json::from_value(json!({
-            "metadata": { "name": name, "uid": name, "deletionTimestamp": deleted },
-            "status": { "conditions": [{ "type": "Ready", "status": status }] },
-        }))
-        .unwrap()
-    }
-
-    fn told(events: Vec<Event<Pod>>) -> Story {
-        let mut story = Story::new();
-        for event in events {
-            story.take(event);
-        }
-        story
-    }
-
-    #[test]
-    fn the_least_is_what_it_passed_through_and_not_what_a_list_passes_through() {
-        let listed = || {
-            let pods = ["a", "b"].map(|name| Event::InitApply(pod(name, true, false)));
-            std::iter::once(Event::Init).chain(pods).chain([Event::InitDone]).collect::<Vec<_>>()
-        };
-        let comes = Event::Apply(pod("c", true, false));
-        for (name, events, least, most) in [
-            ("nothing more", vec![], 2, 2),
-            ("one goes", vec![Event::Apply(pod("a", true, true))], 1, 2),
-            ("one is not ready", vec![Event::Apply(pod("a", false, false))], 1, 2),
-            ("one comes before one goes", vec![comes, Event::Delete(pod("a", true, true))], 2, 3),
-            ("another list", listed(), 2, 2),
-            ("an unfinished list", vec![Event::Init, Event::InitApply(pod("a", true, false))], 2, 2),
-        ] {
-            let story = told(listed().into_iter().chain(events).collect());
-            assert_eq!((story.least, story.most), (Some(least), most), "{name}: {}", story.told);
-        }
-        assert_eq!(told(vec![Event::Init, Event::InitApply(pod("a", true, false))]).least, None);
-    }
-}
+mod tests;

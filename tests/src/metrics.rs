@@ -17,23 +17,4 @@ pub fn sum(text: &str, name: &str, labels: &str) -> anyhow::Result<f64> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const TEXT: &str = "# TYPE looks counter\nlooks{kind=\"a\"} 2\nlooks{kind=\"b\"} 3\nlooks_seconds 7\nsize 1.5e3\n";
-
-    #[test]
-    fn series_of_one_metric_are_summed_and_no_others() {
-        for (name, labels, expected) in
-            [("looks", "", 5.0), ("looks", "kind=\"b\"", 3.0), ("size", "", 1500.0), ("look", "", 0.0)]
-        {
-            let found = sum(TEXT, name, labels).unwrap();
-            assert!((found - expected).abs() < f64::EPSILON, "{name} {labels}: {found}");
-        }
-    }
-
-    #[test]
-    fn a_value_that_is_no_number_is_an_error() {
-        assert!(sum("looks many", "looks", "").is_err());
-    }
-}
+mod tests;

@@ -338,34 +338,4 @@ fn seconds(elapsed: Duration) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::process::Command;
-
-    use super::*;
-
-    #[test]
-    fn tests_are_counted_over_all_summaries() {
-        let log =
-            "running 2 tests\ntest result: ok. 2 passed; 0 failed; 0 ignored\n\ntest result: ok. 40 passed; 0 failed";
-        assert_eq!(count_tests(log), "42 tests");
-        assert_eq!(count_tests("Checking belay"), "");
-    }
-
-    #[test]
-    fn a_process_is_found_by_its_mark() {
-        let mark = format!("{RUN}=test-of-{}", std::process::id());
-        let (name, value) = mark.split_once('=').unwrap();
-        assert_eq!(marked_processes(&mark), [] as [String; 0]);
-        let mut child = Command::new("sleep").arg("60").env(name, value).spawn().unwrap();
-        // A process has no environment to be read yet for a moment after its program was replaced.
-        let began = Instant::now();
-        let mut found = marked_processes(&mark);
-        while found.is_empty() && began.elapsed() < GONE_WITHIN {
-            std::thread::yield_now();
-            found = marked_processes(&mark);
-        }
-        child.kill().unwrap();
-        child.wait().unwrap();
-        assert_eq!(found, [format!("{} sleep", child.id())]);
-    }
-}
+mod tests;

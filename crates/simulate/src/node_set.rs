@@ -89,32 +89,4 @@ impl NodeSet {
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::collection::btree_set;
-    use proptest::prelude::*;
-
-    use super::*;
-
-    proptest! {
-        #![proptest_config(crate::testing::runner(256))]
-
-        #[test]
-        fn a_set_is_what_was_put_into_it(nodes in 1_usize..200, one in btree_set(0_u32..200, 0..50), other in btree_set(0_u32..200, 0..50)) {
-            let cut = |set: &std::collections::BTreeSet<u32>| set.iter().copied().filter(|node| (*node as usize) < nodes).collect::<std::collections::BTreeSet<_>>();
-            let (one, other) = (cut(&one), cut(&other));
-            let set = |of: &std::collections::BTreeSet<u32>| NodeSet::of(nodes, |node| of.contains(&(node as u32)));
-            let list = |set: &NodeSet| set.iter().collect::<Vec<_>>();
-            let (first, second) = (set(&one), set(&other));
-            prop_assert_eq!(list(&first), one.iter().copied().collect::<Vec<_>>());
-            let mut both = first.clone();
-            both.keep(&second);
-            prop_assert_eq!(list(&both), one.intersection(&other).copied().collect::<Vec<_>>());
-            let mut all = first.clone();
-            all.add(&second);
-            prop_assert_eq!(list(&all), one.union(&other).copied().collect::<Vec<_>>());
-            all.subtract(&second);
-            prop_assert_eq!(list(&all), one.difference(&other).copied().collect::<Vec<_>>());
-            prop_assert_eq!(NodeSet::all(nodes).iter().count(), nodes);
-        }
-    }
-}
+mod tests;

@@ -144,48 +144,4 @@ impl State {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_runner_with_a_job_cannot_be_deregistered_and_one_without_gets_none_after_it() {
-        let github = GitHub::default();
-        github.online("busy", "1");
-        github.online("idle", "2");
-        let job = github.start_job("busy").unwrap();
-        assert_eq!(github.job("busy").unwrap(), job);
-        assert!(!github.deregister("busy"), "its job runs");
-        assert!(github.deregister("idle"));
-        assert!(github.start_job("idle").is_err(), "it is not registered");
-        assert!(github.start_job("busy").is_err(), "it has a job");
-        github.finish_job("busy", Some("1")).unwrap();
-        assert!(github.deregister("busy"));
-        assert_eq!(github.lost(), Vec::<String>::new());
-    }
-
-    #[test]
-    fn a_job_whose_pod_goes_is_lost_and_a_finished_one_is_not() {
-        let github = GitHub::default();
-        for (runner, pod) in [("evicted", "1"), ("replaced", "2"), ("finished", "3"), ("idle", "4")] {
-            github.online(runner, pod);
-            if runner != "idle" {
-                github.start_job(runner).unwrap();
-            }
-        }
-        github.finish_job("finished", Some("3")).unwrap();
-        github.pod_goes("evicted", "another pod");
-        assert_eq!(github.running(), ["evicted", "replaced"]);
-        for (runner, pod) in [("evicted", "1"), ("finished", "3"), ("idle", "4")] {
-            github.pod_goes(runner, pod);
-        }
-        github.online("replaced", "5");
-        github.start_job("replaced").unwrap();
-        assert!(github.finish_job("replaced", None).is_err());
-        let expected = [
-            "evicted ran job 1001: its pod goes",
-            "replaced ran job 1002: another pod has its name",
-            "replaced ran job 1004: its pod is gone",
-        ];
-        assert_eq!(github.lost(), expected);
-    }
-}
+mod tests;

@@ -188,35 +188,4 @@ async fn renew_once(leases: &Api<Lease>, node: &str, uid: &str) -> kube::Result<
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn node(status: &Value) -> Node {
-        serde_json::from_value(json!({ "metadata": { "name": "n", "uid": "u" }, "status": status })).unwrap()
-    }
-
-    #[test]
-    fn a_whole_status_is_left_alone_and_any_other_made_whole() {
-        let address = Ipv4Addr::new(10, 1, 1, 1);
-        let ready = json!([{ "type": "Ready", "status": "True" }]);
-        let unknown = json!([{ "type": "Ready", "status": "Unknown" }]);
-        let ours = json!([{ "type": "InternalIP", "address": "10.1.1.1" }]);
-        let capacity = json!({ "cpu": "2" });
-        for (why, status, whole) in [
-            ("new", json!({}), false),
-            ("not ready", json!({ "conditions": unknown, "addresses": ours, "capacity": capacity }), false),
-            ("no capacity", json!({ "conditions": ready, "addresses": ours }), false),
-            ("stale address", json!({ "conditions": ready, "capacity": capacity }), false),
-            ("whole", json!({ "conditions": ready, "addresses": ours, "capacity": capacity }), true),
-        ] {
-            assert_eq!(missing_status(&node(&status), address).is_none(), whole, "{why}");
-        }
-    }
-
-    #[test]
-    fn a_given_capacity_is_kept() {
-        let patch = missing_status(&node(&json!({ "capacity": { "cpu": "2" } })), Ipv4Addr::new(10, 1, 1, 1)).unwrap();
-        assert_eq!(patch["status"]["capacity"], json!({ "cpu": "2" }));
-        assert_eq!(patch["status"]["allocatable"], json!({ "cpu": "2" }));
-    }
-}
+mod tests;

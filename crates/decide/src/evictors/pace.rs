@@ -47,23 +47,4 @@ impl Pace {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_who_makes_no_pause_is_told_to() {
-        let hasty = |then: &[u64]| [&[400; 10], then].concat();
-        for (name, user, pauses, expected) in [
-            ("kured, at once", "system:serviceaccount:kube-system:kured", vec![], Some(5)),
-            ("kubectl", "admin", vec![5000; 20], None),
-            ("a back-off", "karpenter", vec![100, 200, 400, 800, 1600], None),
-            ("the drain library", "operator", hasty(&[]), Some(5)),
-            ("while it obeys", "operator", hasty(&[5000, 5000]), Some(5)),
-            ("the same user, later", "operator", hasty(&[60_000]), None),
-        ] {
-            let again = |pace: Pace, pause| Pace::after(Some(pace), pace.last + Duration::from_millis(pause));
-            let pace = pauses.into_iter().fold(Pace::after(None, Duration::ZERO), again);
-            assert_eq!(pace.retry_after_seconds(user), expected, "{name}");
-        }
-    }
-}
+mod tests;

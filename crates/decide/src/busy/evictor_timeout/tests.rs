@@ -1,0 +1,11 @@
+use super::*;
+
+#[test]
+fn only_a_known_limit_that_is_shorter_is_told() {
+    let autoscaler = "system:serviceaccount:kube-system:cluster-autoscaler";
+    let told =
+        evictor_timeout_warning(autoscaler, SignedDuration::from_hours(6)).expect("it gives up after two minutes");
+    assert!(told.starts_with("Cluster Autoscaler waits up to 2 min"), "{told}");
+    assert_eq!(evictor_timeout_warning(autoscaler, SignedDuration::from_secs(30)), None);
+    assert_eq!(evictor_timeout_warning("kubernetes-admin", SignedDuration::from_hours(6)), None);
+}

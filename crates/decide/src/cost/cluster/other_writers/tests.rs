@@ -1,0 +1,163 @@
+use super::*;
+use crate::testing::{START, after};
+
+const PERIOD: SignedDuration = SignedDuration::from_mins(10);
+
+fn sign<'a>(pod: &'a str, set: &'a str) -> ForeignWrite<'a> {
+    ForeignWrite { pod, node: Some("n1"), set, replaced_ours: true }
+}
+
+fn note(other_writers: &mut OtherWriters, signs: &[ForeignWrite<'_>], seconds: i64) -> Vec<Scope> {
+    let stood = signs.iter().flat_map(|sign| other_writers.note(*sign, PERIOD, after(seconds)));
+    stood.map(|standing| standing.scope).collect()
+}
+
+/// The last of the signs comes a while after the others.
+fn come(other_writers: &mut OtherWriters, signs: &[ForeignWrite<'_>], seconds: i64) -> Vec<Scope> {
+    let (last, first) = signs.split_last().expect("there are signs");
+    assert_eq!(note(other_writers, first, seconds - 20), []);
+    note(other_writers, std::slice::from_ref(last), seconds)
+}
+
+#[test]
+fn what_comes_in_one_go_is_an_edit_however_many_pods_it_concerns() {
+    let names: Vec<String> = (0..300).map(|at| format!("pod-{at}")).collect();
+    // Seconds between two signs; after how many of them a controller is seen at work.
+    let minutes = SignedDuration::from_mins(10);
+    let table = [
+        (minutes, 0.0, None),
+        (minutes, 0.2, None),
+        (minutes, 1.0, Some(61)),
+        (minutes, 9.0, Some(8)),
+        (minutes, 10.0, Some(3)),
+        (minutes, 60.0, Some(3)),
+        (SignedDuration::from_secs(1), 0.25, Some(3)),
+        (SignedDuration::from_secs(1), 0.001, None),
+    ];
+    for (period, pause, expected) in table {
+        let mut other_writers = OtherWriters::default();
+        let stood = names.iter().enumerate().position(|(at, pod)| {
+            let now = START + SignedDuration::from_secs_f64(at as f64 * pause);
+            other_writers.expire(period, now);
+            !other_writers.note(sign(pod, "web"), period, now).is_empty()
+        });
+        assert_eq!(stood.map(|at| at + 1), expected, "{period:?}, {pause}");
+    }
+}
+
+#[test]
+fn what_concerns_several_workloads_of_a_node_is_no_edit_even_in_one_go() {
+    let signs = [sign("a", "web"), sign("b", "web"), sign("c", "api")];
+    assert_eq!(note(&mut OtherWriters::default(), &signs, 0), [Scope::Node("n1".into())]);
+}
+
+#[test]
+fn a_second_value_of_theirs_says_that_they_are_at_it_again() {
+    let three = [sign("a", "web"), sign("b", "web"), sign("c", "web")];
+    let again = |pod| ForeignWrite { replaced_ours: false, ..sign(pod, "web") };
+    let mut other_writers = OtherWriters::default();
+    assert_eq!(note(&mut other_writers, &three, 0), []);
+    assert_eq!(note(&mut other_writers, &[again("a")], 9), [], "the same moment");
+    assert_eq!(note(&mut other_writers, &[again("a")], 60), [Scope::Set("web".into())]);
+    // An edit that was long ago, and another.
+    let mut other_writers = OtherWriters::default();
+    assert_eq!(note(&mut other_writers, &three, 0), []);
+    other_writers.expire(PERIOD, after(600));
+    assert_eq!(note(&mut other_writers, &[again("a")], 600), []);
+    assert!(other_writers.signs.is_empty());
+}
+
+#[test]
+fn a_clock_that_is_set_back_makes_nothing_last_longer() {
+    let mut other_writers = OtherWriters::default();
+    let three = [sign("a", "web"), sign("b", "web"), sign("c", "web")];
+    assert_eq!(come(&mut other_writers, &three, 50_000).len(), 1);
+    assert_eq!(other_writers.expire(PERIOD, after(0)), []);
+    assert_eq!(other_writers.next(), Some(after(600)));
+    assert_eq!(other_writers.expire(PERIOD, after(600)).len(), 1);
+    // What is over is forgotten no later either.
+    other_writers.expire(PERIOD, after(-50_000));
+    other_writers.expire(PERIOD, after(-50_000 + 1200));
+    assert!(other_writers.scopes.is_empty());
+    // Nor do signs that are far ahead count, while those of another thread do.
+    for (ahead, expected) in [(50_000, 0), (1, 1)] {
+        let mut other_writers = OtherWriters::default();
+        assert_eq!(note(&mut other_writers, &three[..2], ahead), []);
+        assert_eq!(other_writers.expire(PERIOD, after(0)), []);
+        assert_eq!(note(&mut other_writers, &three[2..], 0), []);
+        assert_eq!(note(&mut other_writers, &three[2..], 60).len(), expected, "{ahead}");
+    }
+}
+
+#[test]
+fn three_pods_are_another_controller_and_two_are_an_edit() {
+    let node = Scope::Node("n1".into());
+    let table: &[(&str, &[ForeignWrite<'_>], Vec<Scope>)] = &[
+        ("two pods", &[sign("a", "web"), sign("b", "api")], vec![]),
+        ("one pod often", &[sign("a", "web"); 5], vec![]),
+        (
+            "three of one set are the set's matter",
+            &[sign("a", "web"), sign("b", "web"), sign("c", "web")],
+            vec![Scope::Set("web".into())],
+        ),
+        ("three of several sets", &[sign("a", "web"), sign("b", "web"), sign("c", "api")], vec![node.clone()]),
+        (
+            "values of theirs that never were ours",
+            &[
+                ForeignWrite { replaced_ours: false, ..sign("a", "web") },
+                ForeignWrite { replaced_ours: false, ..sign("b", "web") },
+                ForeignWrite { replaced_ours: false, ..sign("c", "api") },
+            ],
+            vec![],
+        ),
+    ];
+    for (name, signs, expected) in table {
+        assert_eq!(come(&mut OtherWriters::default(), signs, 0), *expected, "{name}");
+    }
+}
+
+#[test]
+fn edits_far_apart_do_not_add_up() {
+    let mut other_writers = OtherWriters::default();
+    for (at, pod) in ["a", "b", "c", "d"].into_iter().enumerate() {
+        assert!(note(&mut other_writers, &[sign(pod, "web")], at as i64 * 400).is_empty(), "{pod}");
+    }
+}
+
+#[test]
+fn it_comes_back_a_while_after_the_last_sign_and_waits_longer_each_time() {
+    let mut other_writers = OtherWriters::default();
+    let web = Scope::Set("web".into());
+    let three = [sign("a", "web"), sign("b", "web"), sign("c", "web")];
+    assert_eq!(come(&mut other_writers, &three, 0), std::slice::from_ref(&web));
+    assert_eq!(other_writers.count(), (0, 1));
+    // Another value of theirs, no longer against ours.
+    note(&mut other_writers, &[ForeignWrite { replaced_ours: false, ..sign("d", "web") }], 300);
+    assert!(other_writers.expire(PERIOD, after(600)).is_empty());
+    assert_eq!(other_writers.next(), Some(after(900)));
+    assert_eq!(other_writers.expire(PERIOD, after(900)), [StandDown { scope: web.clone(), until: None }]);
+    assert!(!other_writers.has(&web) && other_writers.expire(PERIOD, after(901)).is_empty(), "told once");
+    // It was wrong: twice as long.
+    assert_eq!(come(&mut other_writers, &three, 1000), std::slice::from_ref(&web));
+    assert!(other_writers.expire(PERIOD, after(2199)).is_empty());
+    assert_eq!(other_writers.expire(PERIOD, after(2200)).len(), 1);
+    // Quiet for as long as the next would have been: as if it never was.
+    other_writers.expire(PERIOD, after(2200 + 2400));
+    assert!(other_writers.scopes.is_empty() && other_writers.signs.is_empty());
+}
+
+#[test]
+fn a_while_never_grows_beyond_hours() {
+    let mut other_writers = OtherWriters::default();
+    let mut now = START;
+    for _ in 0..20 {
+        for pod in ["a", "b", "c"] {
+            now += PAUSE;
+            other_writers.note(sign(pod, "web"), PERIOD, now);
+        }
+        let until = other_writers.next().expect("it stands down");
+        assert!(until.duration_since(now) <= SignedDuration::from_hours(11));
+        now = until;
+        assert_eq!(other_writers.expire(PERIOD, now).len(), 1);
+    }
+}

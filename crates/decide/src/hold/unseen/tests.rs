@@ -1,0 +1,79 @@
+use super::*;
+use crate::testing;
+
+fn at(seconds: u64) -> Moment {
+    let wall = Timestamp::UNIX_EPOCH + SignedDuration::from_secs(1_000_000 + seconds as i64);
+    Moment { wall, uptime: Duration::from_secs(seconds) }
+}
+
+/// A pod that serves.
+fn serving() -> PodView {
+    PodView { ready_since: Some(at(0).wall), ..testing::pod("web-1", "hash", "node-1") }
+}
+
+fn request() -> Request<'static> {
+    Request { namespace: "shop", name: "web-1", uid: None, dry_run: false, evictor: "drainer" }
+}
+
+#[test]
+fn an_answer_is_doubtful_where_time_would_change_it() {
+    let (young, old) = (at(20).wall, at(40).wall);
+    for (answer, now, expected) in [
+        (Answer::Allow(Allowed::UnknownPod), old, true),
+        (Answer::Allow(Allowed::Terminating), old, true),
+        (Answer::Allow(Allowed::Pending), old, true),
+        (Answer::Allow(Allowed::NotReady), old, true),
+        (Answer::Allow(Allowed::NotProtected), young, true),
+        (Answer::Allow(Allowed::NotProtected), old, false),
+        (Answer::Allow(Allowed::Released), young, false),
+        (Answer::Allow(Allowed::Idle), young, false),
+        (Answer::Allow(Allowed::NotSynced), young, false),
+        (Answer::Hold(Held::unseen(&serving(), old, young)), young, false),
+    ] {
+        assert_eq!(may_be_stale(&answer, Some(&serving()), now), expected, "{answer:?}");
+    }
+    let waiting = PodView { phase: PodPhase::Pending, ..serving() };
+    assert!(may_be_stale(&Answer::Allow(Allowed::Idle), Some(&waiting), old), "it may have started");
+    assert!(may_be_stale(&Answer::Allow(Allowed::NotProtected), None, old), "what is not known may be young");
+}
+
+#[test]
+fn a_pod_that_got_further_than_the_cache_is_held_for_half_a_minute_where_somebody_is_concerned() {
+    let (rule, policy) = (
+        PodProtection { rule: true, policy: false, unready: false },
+        PodProtection { rule: false, policy: true, unready: false },
+    );
+    let nobody = PodProtection { rule: false, policy: false, unready: false };
+    let unready = PodView { ready_since: None, ..serving() };
+    let waiting = PodView { phase: PodPhase::Pending, ..unready.clone() };
+    let unbound = PodView { node: None, ..waiting.clone() };
+    let going = PodView { terminating: true, ..serving() };
+    let ended = PodView { phase: PodPhase::Succeeded, ..serving() };
+    let rules = Rules { ignore_evictors: vec!["harmless".into()], ignore_restarters: true, ..Rules::default() };
+    let drainer = request();
+    let harmless = Request { evictor: "harmless", ..request() };
+    let another = Request { uid: Some("other"), ..request() };
+    let resizer = Request { evictor: "system:serviceaccount:kube-system:vpa-updater", ..request() };
+    for (name, request, live, concern, seconds, expected) in [
+        ("protected", drainer, serving(), policy, 0, true),
+        ("governed", drainer, serving(), rule, 0, true),
+        ("of nobody's concern", drainer, serving(), nobody, 0, false),
+        ("governed and not ready", drainer, unready.clone(), rule, 0, true),
+        ("of Recreate and not ready", drainer, unready.clone(), PodProtection { unready: true, ..policy }, 0, true),
+        ("protected and not ready", drainer, unready, policy, 0, false),
+        ("not started", drainer, waiting, rule, 0, false),
+        ("not bound", drainer, unbound, rule, 0, false),
+        ("going", drainer, going, rule, 0, false),
+        ("ended", drainer, ended, rule, 0, false),
+        ("another pod is meant", another, serving(), rule, 0, false),
+        ("the last moment", drainer, serving(), policy, 29, true),
+        ("too long", drainer, serving(), policy, 30, false),
+        ("an evictor that is ignored", harmless, serving(), rule, 0, false),
+        ("one that restarts pods, of a protected one", resizer, serving(), policy, 0, false),
+        ("one that restarts pods, of a busy one", resizer, serving(), rule, 0, true),
+    ] {
+        let held = hold(&request, &rules, &live, concern, at(0), at(seconds));
+        assert_eq!(held.is_some(), expected, "{name}");
+        assert!(held.is_none_or(|held| held.deadline == at(30).wall), "{name}");
+    }
+}

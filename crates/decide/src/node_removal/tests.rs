@@ -1,0 +1,127 @@
+use super::*;
+use crate::testing::{START, after};
+
+fn node(unschedulable: bool, taints: &[&str], conditions: &[&str]) -> NodeView {
+    let boxed = |words: &[&str]| words.iter().map(|word| (*word).into()).collect();
+    NodeView {
+        name: "n".into(),
+        unschedulable,
+        taints: boxed(taints),
+        conditions: boxed(conditions),
+        ..NodeView::default()
+    }
+}
+
+#[test]
+fn a_node_is_judged_by_its_hardest_and_most_urgent_signal() {
+    let seconds = |seconds| Some(SignedDuration::from_secs(seconds));
+    let own = Signals {
+        taints: vec![
+            ("example.com/going".into(), seconds(60)),
+            ("cloud.google.com/impending-node-termination".into(), seconds(3000)),
+            ("DeletionCandidateOfClusterAutoscaler".into(), None),
+        ],
+        conditions: vec!["KernelDeadlock".into()],
+    };
+    let none = Signals::default();
+    let soft = "DeletionCandidateOfClusterAutoscaler";
+    let spot = "aws-node-termination-handler/spot-itn";
+    let table = [
+        ("nothing", node(false, &[], &["Ready"]), &none, None),
+        ("other taints", node(false, &["dedicated", "node.kubernetes.io/not-ready"], &[]), &none, None),
+        ("a cordon", node(true, &[], &[]), &none, Some(("cordoned", false, None))),
+        ("a taint", node(false, &["x", "karpenter.sh/disrupted"], &[]), &none, Some(("Karpenter", false, None))),
+        ("a soft taint", node(false, &[soft], &[]), &none, Some(("Cluster Autoscaler", true, None))),
+        ("a cordon beside a soft one", node(true, &[soft], &[]), &none, Some(("cordoned", false, None))),
+        ("a notice beside a cordon", node(true, &[spot], &[]), &none, Some((NTH, false, seconds(90)))),
+        ("a condition", node(false, &[], &["PreemptionScheduled"]), &none, Some(("AKS", false, seconds(20)))),
+        ("a condition of no known remover", node(false, &[], &["KernelDeadlock"]), &none, None),
+        (
+            "a configured condition",
+            node(false, &[], &["KernelDeadlock"]),
+            &own,
+            Some(("condition KernelDeadlock", false, None)),
+        ),
+        (
+            "a configured taint",
+            node(true, &["example.com/going"], &[]),
+            &own,
+            Some(("taint example.com/going", false, seconds(60))),
+        ),
+        (
+            "a configured notice in place of the table's",
+            node(false, &["cloud.google.com/impending-node-termination"], &[]),
+            &own,
+            Some(("taint cloud.google.com/impending-node-termination", false, seconds(3000))),
+        ),
+        (
+            "a soft taint that the platform takes for hard",
+            node(false, &[soft], &[]),
+            &own,
+            Some(("taint DeletionCandidateOfClusterAutoscaler", false, None)),
+        ),
+    ];
+    for (name, node, signals, expected) in table {
+        let judged = evaluate_signals(&node, signals);
+        let judged = judged.as_ref().map(|judged| (judged.by.as_ref(), judged.soft, judged.notice));
+        assert_eq!(judged, expected, "{name}");
+    }
+    assert_eq!(reason(&node(false, &[soft], &[])), None, "a soft signal removes no node");
+    assert_eq!(reason(&node(true, &[], &[])).as_deref(), Some("cordoned"));
+}
+
+#[test]
+fn the_message_of_aks_tells_an_advisory_from_a_notice_and_when_that_ends() {
+    for (message, soft, until) in [
+        ("SpotRebalanceRecommendation Advisory: . For more information, see", true, None),
+        ("Preempt Scheduled: Mon, 30 Nov 2026 14:01:00 GMT. For more information, see", false, Some(50)),
+        ("Preempt Scheduled:  Tue, 1 Dec 2026 14:00:10 GMT", false, Some(86_400)),
+        ("Preempt Scheduled: Mon, 30 Nov 2026 13:59:00 GMT.", false, Some(-70)),
+        ("Preempt Scheduled: tomorrow", false, Some(20)),
+        ("Preempt Started: . EventId: 1", false, Some(20)),
+        ("", false, Some(20)),
+    ] {
+        let preemption = Some(Preemption::read(message));
+        let node = NodeView { preemption, ..node(false, &[], &[PREEMPTION_SCHEDULED]) };
+        let leaving = NodeRemoval::seen(None, evaluate_signals(&node, &Signals::default()).unwrap(), START);
+        assert_eq!((leaving.soft, leaving.until()), (soft, until.map(after)), "{message}");
+        assert_eq!(reason(&node).is_none(), soft, "{message}");
+    }
+}
+
+#[test]
+fn a_cordon_is_alone_unless_a_hard_signal_stands_beside_it() {
+    for (taint, alone) in [("x", true), ("DeletionCandidateOfClusterAutoscaler", true), (taints::TO_BE_DELETED, false)]
+    {
+        assert_eq!(
+            evaluate_signals(&node(true, &[taint], &[]), &Signals::default()).unwrap().only_cordoned,
+            alone,
+            "{taint}"
+        );
+    }
+}
+
+#[test]
+fn a_signal_goes_on_while_nothing_new_is_said() {
+    let hard = || SignalSummary { by: "cordoned".into(), ..SignalSummary::default() };
+    let soft = || SignalSummary { soft: true, ..hard() };
+    let noticed = || SignalSummary { notice: Some(SignedDuration::from_secs(90)), ..hard() };
+    let first = NodeRemoval::seen(None, hard(), START);
+    assert_eq!((first.since, first.until()), (START, None));
+    let other = SignalSummary { by: "Karpenter".into(), ..hard() };
+    let next = NodeRemoval::seen(Some(&first), other, after(9));
+    assert_eq!((next.since, &*next.by), (START, "Karpenter"), "who says it may change");
+    let urgent = NodeRemoval::seen(Some(&next), noticed(), after(20));
+    assert_eq!(urgent.until(), Some(after(110)), "a notice counts from when it is seen");
+    assert_eq!(NodeRemoval::seen(Some(&urgent), noticed(), after(30)).until(), Some(after(110)));
+    let weak = NodeRemoval::seen(None, soft(), START);
+    assert_eq!(NodeRemoval::seen(Some(&weak), hard(), after(40)).since, after(40), "it was only soft before");
+}
+
+#[test]
+fn each_signal_stands_once_and_names_its_remover_and_its_source() {
+    for (at, signal) in SIGNALS.iter().enumerate() {
+        assert!(!signal.by.is_empty() && !signal.source.is_empty(), "{}", signal.key);
+        assert!(SIGNALS[at + 1..].iter().all(|other| other.key != signal.key), "{} stands twice", signal.key);
+    }
+}

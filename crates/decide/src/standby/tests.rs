@@ -1,0 +1,32 @@
+use super::*;
+
+/// Each word is a replica: its revision, its group or `-`, and `!` where it is going.
+fn assigned(replicas: &str) -> String {
+    let replica = |(number, word): (usize, &str)| Replica {
+        pod: ObjectRef { name: number.to_string(), ..crate::testing::hold("", "").object() },
+        revision: word[..1].to_owned(),
+        group: Some(word[1..2].to_owned()).filter(|group| group != "-"),
+        active: !word.ends_with('!'),
+    };
+    let replicas: Vec<_> = replicas.split(' ').enumerate().map(replica).collect();
+    let word = |action| {
+        let Action::PatchPod { pod, changes } = action else { panic!("{action:?}") };
+        format!("{}{}", pod.name, changes[&Key::label(STANDBY_LABEL)].as_ref().unwrap())
+    };
+    assign(replicas.iter().rev()).into_iter().map(word).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn both_groups_have_a_replica_wherever_there_are_two() {
+    for (name, replicas, expected) in [
+        ("new ones", "x- x- x-", "0a 1b 2a"),
+        ("at rest", "xa xb xb xb", ""),
+        ("alone", "xb", ""),
+        ("one is replaced", "xa xb! x-", "2b"),
+        ("scaled down to one group", "xa xa", "0b"),
+        ("a rollout", "xb ya y-", "2b"),
+        ("a label of somebody's", "xa xq", "1b"),
+    ] {
+        assert_eq!(assigned(replicas), expected, "{name}");
+    }
+}

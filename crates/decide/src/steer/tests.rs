@@ -1,0 +1,97 @@
+use belay_core::labels::HOSTNAME;
+use json_patch::{AddOperation, Patch, PatchOperation};
+use serde_json::json;
+
+use super::*;
+use crate::testing::hold;
+
+fn avoided(phase: Phase, going: &[&str]) -> Vec<String> {
+    let mut hold = hold("web-old-1", "old");
+    hold.status.phase = phase;
+    avoid(&Replacing { holds: &[&hold], going: &going.iter().copied().collect() })
+}
+
+/// As who applies it reads it.
+fn patch(nodes: &[String], affinity: Option<&Value>) -> Vec<AddOperation> {
+    let mut json = b"[".to_vec();
+    if let Some(adds) = super::patch(nodes, affinity) {
+        adds.write(&mut json);
+    }
+    json.push(b']');
+    let Patch(operations) = serde_json::from_slice(&json).unwrap();
+    let add = |operation| match operation {
+        PatchOperation::Add(add) => add,
+        other => panic!("{other} may be refused"),
+    };
+    operations.into_iter().map(add).collect()
+}
+
+#[test]
+fn a_new_pod_prefers_nodes_that_stay_and_is_set_against_nobody() {
+    let expected = json!({"nodeAffinity": {PREFERRED: [{
+        "weight": WEIGHT,
+        "preference": {"matchExpressions": [{"key": HOSTNAME, "operator": "NotIn", "values": ["node-1", "node-7"]}]},
+    }]}});
+    for phase in [Phase::Pending, Phase::Active, Phase::Released] {
+        let nodes = avoided(phase, &["node-7"]);
+        assert_eq!(
+            patch(&nodes, None),
+            [AddOperation { path: "/spec/affinity".parse().unwrap(), value: expected.clone() }]
+        );
+        assert_eq!(patch(&nodes, Some(&expected)), [], "asked again it adds nothing");
+    }
+    assert_eq!(patch(&avoided(Phase::Completed, &["node-7"]), None), [], "no handover runs");
+}
+
+#[test]
+fn the_name_of_a_node_stays_text() {
+    let nodes = [r#"a"]}]}},{"op":"remove\"#.to_owned()];
+    let term = &patch(&nodes, None)[0].value["nodeAffinity"][PREFERRED][0];
+    assert_eq!(term["preference"]["matchExpressions"][0]["values"], json!(nodes));
+}
+
+#[test]
+fn the_term_is_said_as_often_as_outweighs_the_pods_own_wishes() {
+    for (weights, times) in [(&[99][..], 1), (&[50, 50], 2), (&[1000], 2), (&[100; 9], MOST_TERMS)] {
+        let wishes: Vec<_> = weights.iter().map(|weight| json!({"weight": weight})).collect();
+        let affinity = json!({"nodeAffinity": {PREFERRED: wishes}});
+        assert_eq!(patch(&avoided(Phase::Active, &[]), Some(&affinity)).len(), times, "{weights:?}");
+    }
+}
+
+#[test]
+fn of_many_nodes_that_are_going_that_of_the_victim_is_named_first() {
+    let names: Vec<_> = (0..500).map(|number| format!("m-{number:03}")).collect();
+    let found = avoided(Phase::Active, &names.iter().map(String::as_str).collect::<Vec<_>>());
+    assert_eq!((found.len(), found.contains(&"node-1".to_owned())), (MOST_NODES, true));
+}
+
+#[test]
+fn whatever_is_absent_around_it_the_pod_ends_with_the_same_term() {
+    let nodes = avoided(Phase::Active, &[]);
+    let whole = patch(&nodes, None).remove(0).value;
+    for affinity in [json!({}), json!({"nodeAffinity": {}}), json!({"nodeAffinity": {PREFERRED: []}})] {
+        let operations: Vec<_> = patch(&nodes, Some(&affinity)).into_iter().map(PatchOperation::Add).collect();
+        let mut pod = json!({"spec": {"affinity": affinity}});
+        json_patch::patch(&mut pod, &operations).unwrap();
+        assert_eq!(pod["spec"]["affinity"], whole);
+    }
+}
+
+#[test]
+fn the_patch_adds_only_what_is_absent() {
+    let list = format!("/spec/affinity/nodeAffinity/{PREFERRED}");
+    let end = format!("{list}/-");
+    let table = [
+        ("null affinity", Value::Null, Some("/spec/affinity")),
+        ("another kind", json!({"podAntiAffinity": {}}), Some("/spec/affinity/nodeAffinity")),
+        ("an empty kind", json!({"nodeAffinity": {}}), Some(&*list)),
+        ("terms of the user's", json!({"nodeAffinity": {PREFERRED: [{"weight": 1}]}}), Some(&*end)),
+        ("a shape that the API refuses", json!({"nodeAffinity": "x"}), None),
+        ("a shape that the API refuses, deeper", json!({"nodeAffinity": {PREFERRED: {}}}), None),
+    ];
+    for (name, affinity, expected) in table {
+        let path = patch(&avoided(Phase::Active, &[]), Some(&affinity)).pop().map(|add| add.path.to_string());
+        assert_eq!(path.as_deref(), expected, "{name}");
+    }
+}

@@ -1,0 +1,47 @@
+use super::*;
+
+fn record(victim: &str) -> HandoverRecord {
+    HandoverRecord {
+        victim: victim.into(),
+        requested_at: Timestamp::UNIX_EPOCH,
+        deadline: Timestamp::UNIX_EPOCH,
+        restarted_at: Timestamp::UNIX_EPOCH,
+        from: None,
+        to: "a".into(),
+        revision: None,
+        second_try: false,
+        rolled_back: false,
+    }
+}
+
+#[test]
+fn slots_alternate_between_two_values() {
+    let mut slot = None;
+    let mut seen = Vec::new();
+    for _ in 0..4 {
+        slot = Some(next_slot(slot));
+        seen.extend(slot);
+    }
+    assert_eq!(seen, ["a", "b", "a", "b"]);
+    assert_eq!(next_slot(Some("written by hand")), "a");
+}
+
+#[test]
+fn records_survive_the_annotation_and_a_damaged_one_reads_as_empty() {
+    let records = vec![record("one"), HandoverRecord { rolled_back: true, from: Some("b".into()), ..record("two") }];
+    assert_eq!(parse(Some(&render(&records))), records);
+    assert_eq!(parse(Some("{not json")), []);
+    assert_eq!(parse(None), []);
+}
+
+#[test]
+fn a_victim_has_one_record_and_only_the_newest_are_kept() {
+    let mut records = Vec::new();
+    for number in 0..25 {
+        records = with(&records, record(&format!("victim-{number}")));
+        records = with(&records, record(&format!("victim-{number}")));
+    }
+    assert_eq!(records.len(), MAX_RECORDS);
+    assert_eq!(records.first().map(|record| record.victim.as_str()), Some("victim-15"));
+    assert_eq!(records.last().map(|record| record.victim.as_str()), Some("victim-24"));
+}

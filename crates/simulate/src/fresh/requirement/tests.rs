@@ -1,0 +1,61 @@
+use super::*;
+
+fn expression(names: &mut Names, text: &str) -> Expression {
+    let mut words = text.split(' ');
+    let (key, operator) = (words.next().unwrap(), words.next().unwrap());
+    Expression::new(names, key, operator, &words.map(str::to_owned).collect::<Vec<_>>())
+}
+
+#[test]
+fn two_requirements_meet_where_a_value_fulfils_both() {
+    let table = [
+        ("a In x y", "a In y z", true, "a In y"),
+        ("a In x", "a In z", false, "a DoesNotExist"),
+        ("a In x y", "a NotIn x", true, "a In y"),
+        ("a NotIn x", "a NotIn y", true, "a NotIn x y"),
+        ("a Exists", "a DoesNotExist", false, "a DoesNotExist"),
+        ("a Gt 4", "a In 4 5 six", true, "a In 5"),
+        ("a Gt 4", "a Lt 6", true, ""),
+        ("a Gt 4", "a Lt 5", false, "a DoesNotExist"),
+        ("a Gte 4", "a Lte 4", true, ""),
+        ("a Gt 4", "a Exists", true, "a Gt 4"),
+    ];
+    for (one, other, meets, both) in table {
+        let mut names = Names::default();
+        let [first, second] = [one, other].map(|text| Requirement::of(&expression(&mut names, text)));
+        assert_eq!(first.meets(&names, &second), meets, "{one} and {other}");
+        assert_eq!(second.meets(&names, &first), meets, "{other} and {one}");
+        if !both.is_empty() {
+            let both = Requirement::of(&expression(&mut names, both));
+            assert_eq!(first.and(&names, &second), both, "{one} and {other}");
+            assert_eq!(second.and(&names, &first), both, "{other} and {one}");
+        }
+    }
+}
+
+#[test]
+fn a_label_that_nobody_puts_on_a_node_is_not_there() {
+    let table = [
+        (&["zone In a b"][..], &["zone In b"][..], true),
+        (&[], &["zone In b"], true),
+        (&[], &["team In x"], false),
+        (&[], &["team NotIn x"], true),
+        (&[], &["team DoesNotExist"], true),
+        (&["team In x y"], &["team In y"], true),
+        (&["team NotIn x"], &["team DoesNotExist"], true),
+        (&["team In x"], &["team DoesNotExist"], false),
+    ];
+    for (node, pod, allowed) in table {
+        let mut names = Names::default();
+        let [node_has, pod_asks] = [node, pod].map(|texts| {
+            let expressions: Vec<_> = texts.iter().map(|text| expression(&mut names, text)).collect();
+            let mut all = Requirements::default();
+            for one in &expressions {
+                all.add(&names, one.key, &Requirement::of(one));
+            }
+            all
+        });
+        let zone = names.intern("zone");
+        assert_eq!(node_has.allow(&names, &pod_asks, |key| key == zone), allowed, "{node:?} for {pod:?}");
+    }
+}

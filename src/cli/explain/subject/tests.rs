@@ -1,0 +1,60 @@
+use super::*;
+
+#[test]
+fn every_spelling_of_kubectls_names_the_type() {
+    let table: [(&[&str], Kind); 3] = [
+        (&["pod", "pods", "po", "Pod", "PODS"], Kind::Pod),
+        (&["node", "nodes", "no", "Node"], Kind::Node),
+        (
+            &[
+                "workload",
+                "deployment",
+                "deployments",
+                "deploy",
+                "Deployment",
+                "deployments.apps",
+                "deployments.v1.apps",
+            ],
+            Kind::Workload,
+        ),
+    ];
+    for (names, kind) in table {
+        for name in names {
+            assert_eq!(Subject::parse(name), Some(Subject { kind, name: None }), "{name}");
+            let with_name = Subject { kind, name: Some("x".to_owned()) };
+            assert_eq!(Subject::parse(&format!("{name}/x")), Some(with_name), "{name}");
+        }
+    }
+    for name in ["", "statefulset", "pods.v1", "p", "/x"] {
+        assert_eq!(Subject::parse(name), None, "{name}");
+    }
+}
+
+#[test]
+fn a_name_may_stand_behind_the_type_or_after_it_with_its_namespace_or_without() {
+    let table = [
+        ("pod", Some("w"), None, Ok((None, "w"))),
+        ("pod/w", None, None, Ok((None, "w"))),
+        ("pod", Some("w"), Some("ci"), Ok((Some("ci"), "w"))),
+        ("pod", Some("ci/w"), None, Ok((Some("ci"), "w"))),
+        ("pod/ci/w", None, Some("ci"), Ok((Some("ci"), "w"))),
+        ("node", Some("n"), Some("ci"), Ok((Some("ci"), "n"))),
+        ("pod", Some("ci/w"), Some("other"), Err("not in the namespace \"other\"")),
+        ("pod", None, None, Err("which pod?")),
+        ("pod/w", Some("w"), None, Err("two names")),
+        ("pod/", None, None, Err("names no pod")),
+        ("pod", Some("/w"), None, Err("names no pod")),
+        ("deploy", Some("a/b/c"), None, Err("names no workload")),
+        ("node", Some("ci/n"), None, Err("names no node")),
+    ];
+    for (subject, name, namespace, expected) in table {
+        let parsed = Subject::parse(subject).unwrap();
+        match (parsed.named(name, namespace), expected) {
+            (Ok(object), Ok((namespace, name))) => {
+                assert_eq!(object, Object { namespace, name }, "{subject} {name}");
+            }
+            (Err(error), Err(words)) => assert!(error.to_string().contains(words), "{error}"),
+            (found, _) => panic!("{subject} {name:?}: {found:?}"),
+        }
+    }
+}

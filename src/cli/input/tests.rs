@@ -1,0 +1,22 @@
+use clap::Parser;
+
+use super::*;
+
+#[derive(Parser)]
+struct Program {
+    #[command(flatten)]
+    input: InputArgs,
+}
+
+#[test]
+fn only_gates_that_change_nothing_are_warned_of() {
+    let table = [
+        ("SpotToSpotConsolidation=true,DRAAdminAccess=false", None),
+        ("DRAAdminAccess=true,DRAAdminAcess=true,NodeRepair=false", Some("on DRAAdminAcess, NodeRepair, only on")),
+    ];
+    for (gates, words) in table {
+        let warning = Program::parse_from(["belay", "--feature-gates", gates]).input.idle_gates();
+        assert_eq!(warning.is_some(), words.is_some(), "{warning:?}");
+        assert!(warning.unwrap_or_default().contains(words.unwrap_or_default()), "{gates}");
+    }
+}

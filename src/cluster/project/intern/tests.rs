@@ -1,0 +1,81 @@
+use serde_json::json;
+
+use super::*;
+use crate::cluster::clock::Clock;
+use crate::cluster::project;
+use crate::cluster::project::cost::LeftOut;
+use crate::cluster::watch::subset::PodSubset;
+
+#[test]
+fn alike_values_are_one_and_those_that_nobody_has_go() {
+    let pool = InternSet::default();
+    let one = pool.share(&Arc::new(1));
+    assert!(Arc::ptr_eq(&one, &pool.share(&Arc::new(1))));
+    for other in 2..=3 * FEW {
+        pool.share(&Arc::new(other));
+    }
+    assert!(pool.0.lock().all.len() <= FEW);
+    assert!(Arc::ptr_eq(&one, &pool.share(&Arc::new(1))));
+}
+
+#[test]
+fn two_pods_and_both_caches_have_their_texts_in_common() {
+    let interner = Interner::default();
+    let see = |name: &str| {
+        let pod: PodSubset = serde_json::from_value(json!({
+            "metadata": {"namespace": "shop", "name": name, "uid": name, "labels": {"pod-template-hash": "abc"},
+                "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-abc", "uid": "set",
+                    "controller": true}]},
+            "spec": {"nodeName": "n1"},
+        }))
+        .unwrap();
+        let mut view = project::pod(&pod, true);
+        let mut known = project::cost::pod(&pod, &LeftOut::default(), Clock::wall());
+        let before = (view.clone(), known.clone());
+        interner.pod(Some(&mut view), Some(&mut known));
+        assert_eq!((&view, &known), (&before.0, &before.1), "nothing is said otherwise");
+        (view, known)
+    };
+    let ((one, of_one), (other, of_other)) = (see("web-1"), see("web-2"));
+    let texts = |view: &PodView| [view.node.clone(), view.replica_set.clone(), view.template_hash.clone()];
+    let pairs = texts(&one).into_iter().zip(texts(&other)).map(|(one, other)| one.zip(other).unwrap());
+    for (one, other) in pairs.chain([(one.namespace.clone(), other.namespace.clone())]) {
+        assert!(Arc::ptr_eq(&one, &other), "{one}");
+    }
+    let pod = &of_one.pod;
+    let pairs = [
+        (&one.namespace, &pod.namespace),
+        (&one.name, &pod.name),
+        (&one.uid, &pod.uid),
+        (one.node.as_ref().unwrap(), pod.node.as_ref().unwrap()),
+        (one.replica_set.as_ref().unwrap(), pod.set.as_ref().unwrap()),
+    ];
+    for (view, known) in pairs {
+        assert!(Arc::ptr_eq(view, known), "{view}");
+    }
+    assert!(Arc::ptr_eq(&of_one.labels, &of_other.labels));
+    // One that only the deletion costs see, and a node.
+    let mut alone = of_other.clone();
+    alone.pod.node = Some("n1".into());
+    interner.pod(None, Some(&mut alone));
+    let mut node = NodeView { name: "n1".into(), ..NodeView::default() };
+    interner.node(&mut node);
+    for name in [alone.pod.node.as_ref().unwrap(), &node.name] {
+        assert!(Arc::ptr_eq(name, one.node.as_ref().unwrap()));
+    }
+}
+
+#[test]
+fn the_labels_of_nodes_stay_as_they_are_and_are_kept_once() {
+    let interner = Interner::default();
+    let [one, other] = ["n1", "n2"].map(|name| {
+        let node = serde_json::from_value(json!({"metadata": {"name": name, "labels": {"zone": "a"}}})).unwrap();
+        let projected = project::cost::node(&node, Clock::wall());
+        let mut facts = projected.clone();
+        interner.node_facts(&mut facts);
+        assert_eq!(facts, projected);
+        facts.topology
+    });
+    let ((key, value), (same_key, same_value)) = one.first_key_value().zip(other.first_key_value()).unwrap();
+    assert!(Arc::ptr_eq(key, same_key) && Arc::ptr_eq(value, same_value));
+}

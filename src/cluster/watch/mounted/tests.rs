@@ -1,0 +1,78 @@
+use std::os::unix::fs::symlink;
+
+use super::*;
+
+/// A folder as a kubelet keeps it (kubernetes, `pkg/volume/util/atomic_writer.go`).
+struct Volume(PathBuf);
+
+impl Volume {
+    fn new(name: &str) -> Self {
+        let folder = std::env::temp_dir().join(format!("belay-mounted-{}-{name}", std::process::id()));
+        std::fs::create_dir_all(&folder).unwrap();
+        Self(folder)
+    }
+
+    fn swap(&self, version: &str, files: &[(&str, &str)]) {
+        let data = format!("..{version}");
+        std::fs::create_dir(self.0.join(&data)).unwrap();
+        for (name, text) in files {
+            std::fs::write(self.0.join(&data).join(name), text).unwrap();
+            let _ = symlink(format!("..data/{name}"), self.0.join(name));
+        }
+        symlink(&data, self.0.join("..data_tmp")).unwrap();
+        std::fs::rename(self.0.join("..data_tmp"), self.0.join("..data")).unwrap();
+    }
+}
+
+impl Drop for Volume {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+fn pair(version: &str) -> [(&str, &str); 2] {
+    [("tls.crt", version), ("tls.key", version)]
+}
+
+#[test]
+fn files_of_one_version_are_read_with_and_without_an_authority() {
+    let volume = Volume::new("versions");
+    volume.swap("1", &pair("one"));
+    let read = files(&volume.0).unwrap();
+    assert_eq!(read, Files { certificate: b"one".to_vec(), key: b"one".to_vec(), authorities: Vec::new() });
+    let error = authorities(&volume.0).unwrap_err().to_string();
+    assert!(error.contains("ca.crt"), "{error}");
+    volume.swap("2", &[&pair("two")[..], &[("ca.crt", "trust")]].concat());
+    assert_eq!(files(&volume.0).unwrap().authorities, b"trust");
+    assert_eq!(authorities(&volume.0).unwrap(), b"trust");
+}
+
+#[test]
+fn a_swap_between_two_files_is_read_again_and_an_endless_one_given_up() {
+    let volume = Volume::new("swap");
+    volume.swap("1", &pair("one"));
+    let mut swapped = false;
+    let read = agreed(&volume.0, || {
+        let certificate = read(&volume.0, "tls.crt")?;
+        if !std::mem::replace(&mut swapped, true) {
+            volume.swap("2", &pair("two"));
+        }
+        Ok((certificate, read(&volume.0, "tls.key")?))
+    });
+    assert_eq!(read.unwrap(), (b"two".to_vec(), b"two".to_vec()));
+
+    let mut count = 0;
+    let endless = agreed(&volume.0, || {
+        count += 1;
+        Ok(count)
+    });
+    assert!(matches!(endless, Err(ReadError::Changing { .. })));
+}
+
+#[test]
+fn a_missing_file_is_told_by_its_path() {
+    let volume = Volume::new("missing");
+    volume.swap("1", &[("tls.crt", "one")]);
+    let error = files(&volume.0).unwrap_err().to_string();
+    assert!(error.contains("tls.key") && error.contains("mount the Secret"), "{error}");
+}

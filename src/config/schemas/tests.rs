@@ -1,0 +1,49 @@
+use k8s_openapi::api::{apps, batch, core};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use schemars::{JsonSchema, SchemaGenerator};
+
+use super::*;
+
+fn kind<K: JsonSchema + k8s_openapi::Resource>(generator: &mut SchemaGenerator) -> (String, Value) {
+    (GroupKind::new(K::GROUP, K::KIND).to_string(), json!(generator.subschema_for::<K>()))
+}
+
+/// Without what no check reads.
+fn lean(schema: &Value) -> Value {
+    let Some(schema) = schema.as_object() else { return schema.clone() };
+    let kept = schema.iter().filter_map(|(key, value)| match key.as_str() {
+        "properties" => Some((key, value.as_object()?.iter().map(|(name, field)| (name, lean(field))).collect())),
+        "type" | "$ref" | "items" | "additionalProperties" => Some((key, lean(value))),
+        _ => None,
+    });
+    let mut kept: Value = kept.collect();
+    kept.sort_all_objects();
+    kept
+}
+
+#[test]
+fn the_built_in_schemas_are_those_of_the_api_types() {
+    let generator = &mut SchemaGenerator::default();
+    let metadata = generator.subschema_for::<ObjectMeta>();
+    let mut all = BTreeMap::from([
+        (
+            ANY_KIND.to_owned(),
+            json!({"type": "object", "properties": {"metadata": metadata}, "additionalProperties": true}),
+        ),
+        kind::<core::v1::Pod>(generator),
+        kind::<core::v1::ReplicationController>(generator),
+        kind::<apps::v1::DaemonSet>(generator),
+        kind::<apps::v1::Deployment>(generator),
+        kind::<apps::v1::ReplicaSet>(generator),
+        kind::<apps::v1::StatefulSet>(generator),
+        kind::<batch::v1::CronJob>(generator),
+        kind::<batch::v1::Job>(generator),
+    ]);
+    all.extend(generator.definitions().clone());
+    let lines: Vec<_> = all.iter().map(|(name, schema)| format!("{}: {}", json!(name), lean(schema))).collect();
+    let expected = format!("{{\n{}\n}}\n", lines.join(",\n"));
+    if std::env::var_os("UPDATE_GOLDEN").is_some() {
+        return std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/src/config/schemas.json"), expected).unwrap();
+    }
+    assert!(BUILT_IN == expected, "src/config/schemas.json is out of date: run this test with UPDATE_GOLDEN=1");
+}

@@ -1,0 +1,62 @@
+use belay_simulate::objects::Expression;
+
+use super::*;
+use crate::testing::Folder;
+
+const FILE: &str = r#"[{
+        "name": "m5.large",
+        "offerings": [
+            {"Price": 0.096, "Available": true, "Requirements": [{"key": "zone", "operator": "In", "values": ["a"]}]},
+            {"price": 0.03, "available": false}
+        ],
+        "architecture": "amd64", "operatingSystems": ["linux"],
+        "resources": {"cpu": "2", "memory": "8Gi"}, "allocatable": {"cpu": "1930m"},
+        "resourceSlices": [{"driver": "gpu.example.com", "devices": [{"name": "gpu-0"}]}]
+    }, {"name": "m5.xlarge", "resources": {"pods": "58"}, "offerings": [{"Price": 0.192}]}]"#;
+
+#[test]
+fn types_have_what_the_kwok_provider_reads() {
+    let folder = Folder::new();
+    let types = load(&folder.write("types.json", FILE)).unwrap();
+    let [large, xlarge] = types.as_slice() else { panic!("{types:?}") };
+    assert_eq!((&*large.name, &*large.architecture), ("m5.large", "amd64"));
+    let zone = Expression { key: "zone".into(), operator: "In".into(), values: vec!["a".into()] };
+    let [sold, sold_out] = large.offerings.as_slice() else { panic!("{large:?}") };
+    assert_eq!((sold.price, sold.available, &sold.requirements), (Some(0.096), true, &vec![zone]));
+    assert_eq!((sold_out.price, sold_out.available), (Some(0.03), false));
+    assert_eq!(large.resources["memory"], Quantity::from_units(8 << 30));
+    assert_eq!(large.allocatable.as_ref().unwrap()["cpu"], Quantity::from_milli(1930));
+    assert_eq!(
+        (large.resources["pods"], xlarge.resources["pods"]),
+        (Quantity::from_units(110), Quantity::from_units(58))
+    );
+    let slices = belay_simulate::InstanceType::from(large.clone()).resource_slices;
+    assert_eq!((&*slices[0].driver, &*slices[0].devices[0].name), ("gpu.example.com", "gpu-0"));
+}
+
+#[test]
+fn a_file_of_no_use_is_refused() {
+    let table = [
+        ("", "it is empty"),
+        ("[]", "there is no instance type in it"),
+        (r#"{"name": "a"}"#, "line 1: invalid type: map, expected a sequence"),
+        ("[{\"name\": \"a\"},\n{\"name\": 1}]", "line 2: invalid type: integer `1`, expected a string"),
+        (r#"[{"offerings": []}]"#, "line 1: missing field `name`"),
+        (r#"[{"name": "a", "offerings": [{"Price": -1}]}]"#, "instance type \"a\" has a price below 0"),
+        (r#"[{"name": "a", "offerings": [{"Prise": 1}]}]"#, "instance type \"a\" has an offering without a Price"),
+        (r#"[{"name": "a", "offering": [{"Price": 1}]}]"#, "instance type \"a\" has no offerings"),
+        (
+            r#"[{"name": "a", "offerings": [{"Price": 1, "Requirements": [{"key": "b", "operator": "NotIn"}]}]}]"#,
+            "with the operator \"NotIn\", and not In",
+        ),
+        (
+            r#"[{"name": "a", "offerings": [{"Price": 1}], "resourceSlices": [{"driver": "b", "devices": [{}]}]}]"#,
+            "instance type \"a\" has a device without a name",
+        ),
+        (r#"[{"name": "a", "resourceSlices": [{"spec": {"driver": "b"}}]}]"#, "line 1: missing field `driver`"),
+    ];
+    for (text, words) in table {
+        let error = load(&Folder::new().write("types.json", text)).unwrap_err().to_string();
+        assert!(error.contains(words), "{error}");
+    }
+}

@@ -1,0 +1,101 @@
+use base64::prelude::BASE64_STANDARD;
+
+use super::*;
+
+#[test]
+fn bodies_of_every_client_are_read() {
+    let table = [
+        (
+            "kubectl drain --dry-run=server says it in the body alone",
+            r#"{"deleteOptions":{"dryRun":["All"]}}"#,
+            true,
+            None,
+        ),
+        (
+            "policy/v1beta1 without a namespace",
+            r#"{"apiVersion":"policy/v1beta1","metadata":{"name":"x"}}"#,
+            false,
+            None,
+        ),
+        ("Karpenter sends the UID", r#"{"deleteOptions":{"preconditions":{"uid":"u-1"}}}"#, false, Some("u-1")),
+        ("an empty list is no dry run", r#"{"deleteOptions":{"dryRun":[]}}"#, false, None),
+        ("nulls", r#"{"metadata":null,"deleteOptions":null}"#, false, None),
+    ];
+    for (name, body, dry_run, uid) in table {
+        let eviction: Eviction<'_> = serde_json::from_str(body).expect(name);
+        assert_eq!((eviction.is_dry_run(), eviction.uid()), (dry_run, uid), "{name}");
+    }
+}
+
+#[test]
+fn a_request_needs_nothing_but_its_uid() {
+    let review = Review::parse(br#"{"request":{"uid":"u","escaped":"\u0041"}}"#).unwrap();
+    let request = review.request.unwrap();
+    assert_eq!((&*request.uid, request.user(), request.dry_run), ("u", "", None));
+    let escaped = Review::parse(br#"{"request":{"uid":"\u0041b","userInfo":{"username":"\u0043"}}}"#).unwrap();
+    let request = escaped.request.unwrap();
+    assert_eq!((&*request.uid, request.user()), ("Ab", "C"));
+}
+
+#[test]
+fn a_recorded_review_is_skimmed_as_serde_json_reads_it() {
+    let text = include_str!("../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
+    let read: Review<'_> = serde_json::from_str(text).unwrap();
+    let skimmed: Review<'_> = Review::parse_whole(text.as_bytes()).unwrap();
+    assert_eq!(format!("{skimmed:?}"), format!("{read:?}"));
+    assert!(!format!("{read:?}").contains("None"), "it has all fields: {read:?}");
+}
+
+#[test]
+fn what_has_no_escapes_is_not_copied() {
+    let request = Review::parse(br#"{"request":{"uid":"u","name":"web"}}"#).unwrap().request.unwrap();
+    assert!(matches!(request.name, Some(Cow::Borrowed("web"))));
+}
+
+#[test]
+fn the_version_and_uid_of_a_review_are_echoed_as_text() {
+    let wire: serde_json::Value = serde_json::from_slice(&Answer::default().encode(Some("v\"2"), "\\")).unwrap();
+    let response = serde_json::json!({"uid": "\\", "allowed": true});
+    assert_eq!(wire, serde_json::json!({"apiVersion": "v\"2", "kind": "AdmissionReview", "response": response}));
+}
+
+#[test]
+fn a_refusal_looks_like_a_disruption_budgets() {
+    let answer = Answer {
+        refusal: Some(Refusal {
+            message: "belay: holding web".into(),
+            cause: "ReplacementStarting",
+            awaited: "replacement web-2 is starting".into(),
+            retry_after_seconds: None,
+        }),
+        ..Answer::default()
+    };
+    let wire: serde_json::Value = serde_json::from_slice(&answer.encode(None, "u")).unwrap();
+    let expected = serde_json::json!({
+        "kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1",
+        "response": {"uid": "u", "allowed": false, "status": {
+            "status": "Failure", "code": 429, "reason": "TooManyRequests", "message": "belay: holding web",
+            "details": {"causes": [{"reason": "ReplacementStarting", "message": "replacement web-2 is starting"}]},
+        }},
+    });
+    assert_eq!(wire, expected);
+}
+
+#[test]
+fn a_patch_of_any_length_arrives_whole() {
+    for length in [0, 1, 2, 3, 4, 5, USUAL_BYTES, 5000] {
+        let answer = Answer { patch: Some(vec![0xfb; length]), ..Answer::default() };
+        let wire: serde_json::Value = serde_json::from_slice(&answer.encode(None, r#"u"}}"#)).unwrap();
+        assert_eq!(BASE64_STANDARD.decode(wire["response"]["patch"].as_str().unwrap()).ok(), answer.patch);
+    }
+}
+
+#[test]
+fn an_allowed_answer_carries_warnings_and_patch() {
+    let answer = Answer { patch: Some(b"[]".to_vec()), ..Answer::allow_with("belay: look".into()) };
+    let wire: serde_json::Value = serde_json::from_slice(&answer.encode(Some("admission.k8s.io/v1"), "u")).unwrap();
+    assert_eq!(
+        wire["response"],
+        serde_json::json!({"uid": "u", "allowed": true, "warnings": ["belay: look"], "patchType": "JSONPatch", "patch": "W10="})
+    );
+}

@@ -1,0 +1,34 @@
+use super::*;
+
+#[test]
+fn reads_the_whole_lines_of_the_wanted_user() {
+    let folder = std::env::temp_dir().join(format!("belay-audit-{}", std::process::id()));
+    let line = |user: &str, sub: &str| {
+        format!(
+            r#"{{"verb":"create","user":{{"username":"{user}"}},"userAgent":"kubectl","requestReceivedTimestamp":"2026-01-01T00:00:00.5Z","requestURI":"/api/v1/x?dryRun=All","requestObject":{{"a":1}},"annotations":{{"failed-open.validating.webhook.admission.k8s.io/round_0_index_0":"eviction.hold.belay.dev"}},"objectRef":{{"resource":"pods","subresource":"{sub}","namespace":"ns","name":"web"}},"responseStatus":{{"code":429,"message":"no"}}}}"#
+        )
+    };
+    let text = [line("alice", "eviction"), line("bob", ""), r#"{"verb":"cre"#.to_owned()].join("\n");
+    std::fs::write(&folder, text).unwrap();
+    let read = writes(&folder, "ali");
+    let (of_bob, end) = writes_since(&folder, line("alice", "eviction").len() as u64 + 1, "").unwrap();
+    let later = writes_since(&folder, end, "").unwrap();
+    std::fs::remove_file(&folder).unwrap();
+    assert_eq!(of_bob.iter().map(|write| write.user.as_str()).collect::<Vec<_>>(), ["bob"]);
+    assert_eq!(later, (Vec::new(), end), "the line that is not whole is left for the next time");
+    let expected = Write {
+        at: "2026-01-01T00:00:00.5Z".parse().unwrap(),
+        user: "alice".into(),
+        agent: "kubectl".into(),
+        verb: "create".into(),
+        resource: "pods/eviction".into(),
+        namespace: "ns".into(),
+        name: "web".into(),
+        code: 429,
+        message: "no".into(),
+        dry_run: true,
+        failed_open: 1,
+        body: serde_json::json!({ "a": 1 }),
+    };
+    assert_eq!(read.unwrap(), [expected]);
+}

@@ -1,0 +1,48 @@
+use super::*;
+use serde_json::json;
+
+fn slice(conditions: &[serde_json::Value]) -> EndpointSlice {
+    let endpoints: Vec<_> = conditions
+        .iter()
+        .enumerate()
+        .map(|(index, conditions)| {
+            json!({ "addresses": [format!("10.1.1.{index}")], "conditions": conditions,
+                    "targetRef": { "kind": "Pod", "name": format!("pod-{index}") } })
+        })
+        .collect();
+    serde_json::from_value(json!({
+        "metadata": {}, "addressType": "IPv4", "endpoints": endpoints,
+        "ports": [{ "name": "http", "port": 8080 }],
+    }))
+    .unwrap()
+}
+
+#[test]
+fn ready_ones_come_first_then_those_that_serve_while_they_terminate() {
+    let ready = json!({ "ready": true, "serving": true, "terminating": false });
+    let unready = json!({ "ready": false, "serving": false, "terminating": false });
+    let going = json!({ "ready": false, "serving": true, "terminating": true });
+    let dead = json!({ "ready": false, "serving": false, "terminating": true });
+    for (why, conditions, expected) in [
+        ("nothing there", vec![], vec![]),
+        ("only unready ones", vec![unready.clone(), dead.clone()], vec![]),
+        ("a ready one", vec![going.clone(), ready.clone(), unready.clone()], vec!["pod-1"]),
+        ("none ready, one going", vec![unready, going, dead], vec!["pod-1"]),
+        ("no conditions mean ready", vec![json!({}), ready], vec!["pod-0", "pod-1"]),
+    ] {
+        let slices = [slice(&conditions)];
+        let endpoints = of_slices(slices.iter(), "http");
+        let mut chosen: Vec<&str> =
+            (0..4).filter_map(|turn| choose(&endpoints, turn)).map(|endpoint| endpoint.pod.as_str()).collect();
+        chosen.sort_unstable();
+        chosen.dedup();
+        assert_eq!(chosen, expected, "{why}");
+    }
+}
+
+#[test]
+fn a_port_is_known_by_its_name() {
+    let slices = [slice(&[json!({})])];
+    assert_eq!(of_slices(slices.iter(), "http")[0].port, 8080);
+    assert_eq!(of_slices(slices.iter(), "metrics"), []);
+}

@@ -1,0 +1,39 @@
+use super::*;
+
+#[test]
+fn the_longest_gap_lies_between_good_answers_or_after_the_last() {
+    let began = Instant::now();
+    let at = |millis: u64| began + Duration::from_millis(millis);
+    let mut count = Count { served: Served::default(), began, last_ok: None };
+    assert_eq!(count.until(at(900)).longest_gap, Duration::ZERO, "nothing was served yet");
+    for millis in [1000, 1100, 1900, 2000] {
+        count.ok(at(millis));
+    }
+    assert_eq!(count.until(at(2100)).longest_gap, Duration::from_millis(800));
+    assert_eq!(count.until(at(5000)).longest_gap, Duration::from_secs(3));
+    count.ok(at(1950));
+    assert_eq!(count.until(at(2100)).longest_gap, Duration::from_millis(800), "answers may come out of order");
+}
+
+#[test]
+fn every_failure_is_counted_under_its_reason() {
+    let mut served = Served::default();
+    let kinds = [
+        Failure::NoEndpoint,
+        Failure::Refused,
+        Failure::Refused,
+        Failure::Reset,
+        Failure::TimedOut,
+        Failure::BadStatus,
+    ];
+    for (second, what) in kinds.into_iter().enumerate() {
+        served.count(Failed { at: Duration::from_secs(second as u64), what, pod: "p".into() });
+    }
+    assert_eq!(served.failed(), 6);
+    assert_eq!(served.refused, 2);
+    assert_eq!(
+        served.to_string(),
+        "0 requests answered, 6 failed (1 without an endpoint, 2 refused, 1 cut off, 1 timed out, 1 with a bad \
+         status), between 0.0 s and 5.0 s; longest time without an answer 0.00 s"
+    );
+}

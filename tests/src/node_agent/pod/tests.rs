@@ -1,0 +1,19 @@
+use super::*;
+
+#[test]
+fn a_grace_period_can_only_be_shortened() {
+    let now = Instant::now();
+    let in_seconds = |seconds| Some(now + Duration::from_secs(seconds));
+    for (why, known, deadline, expected) in [
+        ("not asked to go", None, None, None),
+        ("asked to go", None, in_seconds(30), in_seconds(30)),
+        ("asked again, sooner", in_seconds(30), in_seconds(5), in_seconds(5)),
+        ("an update later on", in_seconds(5), in_seconds(6), in_seconds(5)),
+        ("an older state", in_seconds(5), None, in_seconds(5)),
+    ] {
+        let mut value = known;
+        let changed = shorten(&mut value, deadline);
+        assert_eq!(value, expected, "{why}");
+        assert_eq!(changed, known != expected, "{why}");
+    }
+}

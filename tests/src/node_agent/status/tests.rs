@@ -1,0 +1,68 @@
+use super::*;
+
+fn time(second: i64) -> Time {
+    Time(jiff::Timestamp::from_second(second).unwrap())
+}
+
+fn ended(exit_code: i32) -> ContainerState {
+    ContainerState {
+        phase: Phase::Terminated(Run { started: time(1), finished: time(2), ended: Ended::with_code(exit_code) }),
+        ..ContainerState::default()
+    }
+}
+
+fn running(ready: bool) -> ContainerState {
+    ContainerState { phase: Phase::Running { started: time(1) }, ready, ..ContainerState::default() }
+}
+
+#[test]
+fn the_phase_follows_the_containers() {
+    let waiting = ContainerState::default();
+    let crashed = ContainerState {
+        last: Some(Run { started: time(1), finished: time(2), ended: Ended::with_code(137) }),
+        ..waiting.clone()
+    };
+    for (why, states, over, expected) in [
+        ("nothing has started", vec![waiting.clone(), waiting.clone()], false, "Pending"),
+        ("one has started", vec![waiting, running(false)], false, "Running"),
+        ("waiting for its restart", vec![crashed], false, "Running"),
+        ("ended, to be started again", vec![ended(1)], false, "Running"),
+        ("all ended well", vec![ended(0), ended(0)], true, "Succeeded"),
+        ("one failed", vec![ended(0), ended(3)], true, "Failed"),
+    ] {
+        assert_eq!(phase(&states, over), expected, "{why}");
+    }
+}
+
+#[test]
+fn only_a_ready_condition_that_says_otherwise_contradicts() {
+    for (why, conditions, ready, expected) in [
+        ("nothing said", json!([]), true, false),
+        ("the same", json!([{ "type": "Ready", "status": "True" }]), true, false),
+        ("set to False by another", json!([{ "type": "Ready", "status": "False" }]), true, true),
+        ("set to True by another", json!([{ "type": "Ready", "status": "True" }]), false, true),
+        ("another condition", json!([{ "type": "PodScheduled", "status": "False" }]), true, false),
+    ] {
+        let pod: Pod = serde_json::from_value(json!({ "status": { "conditions": conditions } })).unwrap();
+        assert_eq!(is_contradicted(&pod, &[running(ready)]), expected, "{why}");
+    }
+}
+
+#[test]
+fn a_transition_time_changes_only_with_the_value() {
+    let pod = Pod::default();
+    let place = Place { pod: Ipv4Addr::new(10, 1, 1, 1), node: Ipv4Addr::new(10, 1, 1, 2) };
+    let mut transitions = Transitions::default();
+    let mut ready_since = |ready: bool, now: i64| {
+        let states = [running(ready)];
+        let patch = patch(&pod, place, &states, false, &time(0), &mut transitions, &time(now));
+        let conditions = patch["status"]["conditions"].as_array().unwrap().clone();
+        let ready = conditions.into_iter().find(|condition| condition["type"] == "Ready").unwrap();
+        (ready["status"].clone(), ready["lastTransitionTime"].clone())
+    };
+    let at = |second: i64| json!(time(second));
+    assert_eq!(ready_since(false, 10), (json!("False"), at(10)));
+    assert_eq!(ready_since(false, 11), (json!("False"), at(10)));
+    assert_eq!(ready_since(true, 12), (json!("True"), at(12)));
+    assert_eq!(ready_since(true, 13), (json!("True"), at(12)));
+}

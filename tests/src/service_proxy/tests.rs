@@ -1,0 +1,51 @@
+use super::*;
+use serde_json::json;
+
+fn routes() -> Routes {
+    let service = json!({
+        "metadata": { "namespace": "ns", "name": "hook" },
+        "spec": { "clusterIP": "10.251.0.9", "ports": [{ "name": "https", "port": 443 }, { "name": "x", "port": 80 }] },
+    });
+    let slice = |namespace: &str, address: &str| {
+        json!({
+            "metadata": { "namespace": namespace, "name": address, "labels": { SERVICE_NAME: "hook" } },
+            "addressType": "IPv4", "ports": [{ "name": "https", "port": 8443 }],
+            "endpoints": [{ "addresses": [address], "conditions": { "ready": true } }],
+        })
+    };
+    let routes = Routes::new(Arc::new(Network::new(7)));
+    {
+        let mut tables = routes.tables.lock();
+        note(&mut tables.services, Change::Applied(serde_json::from_value(service).unwrap()));
+        for (namespace, address) in [("ns", "10.7.1.1"), ("ns", "10.7.1.2"), ("other", "10.7.1.3")] {
+            let slice = serde_json::from_value(slice(namespace, address)).unwrap();
+            note(&mut tables.slices, Change::Applied(slice));
+        }
+    }
+    routes
+}
+
+#[test]
+fn a_service_leads_to_its_own_endpoints_in_turn() {
+    let routes = routes();
+    let mut reached: Vec<String> = (0..4).map(|_| routes.route("10.251.0.9:443").unwrap().to_string()).collect();
+    reached.sort();
+    reached.dedup();
+    assert_eq!(reached, ["127.7.1.1:8443", "127.7.1.2:8443"]);
+    assert_eq!(routes.opened.lock().get(&("ns".to_owned(), "hook".to_owned())), Some(&4));
+}
+
+#[test]
+fn what_is_no_service_is_reached_itself_and_what_has_no_endpoints_not_at_all() {
+    let routes = routes();
+    for (target, expected) in [
+        ("10.7.3.4:80", Ok("127.7.3.4:80")),
+        ("127.0.0.1:9", Ok("127.0.0.1:9")),
+        ("10.251.0.9:80", Err("no ready endpoints of Service ns/hook")),
+        ("hook.ns.svc:443", Err("hook.ns.svc:443 is no IPv4 address with a port")),
+    ] {
+        let reached = routes.route(target).map(|address| address.to_string());
+        let reached = reached.map_err(|unroutable| unroutable.to_string());
+        assert_eq!(reached.as_deref().map_err(String::as_str), expected, "{target}");
+    }
+}

@@ -1,0 +1,47 @@
+use super::*;
+
+fn block_on<T>(future: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(future)
+}
+
+#[test]
+fn waits_until_it_holds() {
+    let mut asked = 0;
+    let value = block_on(eventually("three", Duration::from_secs(1), async || {
+        asked += 1;
+        anyhow::ensure!(asked >= 3, "only {asked}");
+        Ok(asked)
+    }));
+    assert_eq!(value.unwrap(), 3);
+}
+
+#[test]
+fn a_timeout_names_what_was_awaited_and_the_last_reason() {
+    let never: anyhow::Result<()> =
+        block_on(eventually("rain", Duration::from_secs(1), async || anyhow::bail!("the sky is blue")));
+    assert_eq!(format!("{:#}", never.unwrap_err()), "not within 1s: rain: the sky is blue");
+}
+
+#[test]
+fn an_answer_that_never_comes_does_not_outlast_the_deadline() {
+    let mut first = true;
+    let never: anyhow::Result<()> = block_on(eventually("rain", Duration::from_secs(1), async || {
+        if std::mem::take(&mut first) {
+            anyhow::bail!("the sky is blue");
+        }
+        std::future::pending().await
+    }));
+    assert_eq!(format!("{:#}", never.unwrap_err()), "not within 1s: rain: the sky is blue");
+}
+
+#[test]
+fn what_should_stay_is_told_when_it_goes() {
+    let mut left = 5;
+    let gone = block_on(throughout("the light", Duration::from_secs(10), async || {
+        left -= 1;
+        anyhow::ensure!(left > 0, "the bulb broke");
+        Ok(())
+    }));
+    assert_eq!(format!("{:#}", gone.unwrap_err()), "no longer after 0.2 s: the light: the bulb broke");
+    block_on(throughout("the sun", Duration::from_secs(10), async || Ok(()))).unwrap();
+}

@@ -1,0 +1,92 @@
+use super::*;
+use crate::verify::verify;
+
+fn day_one() -> Timestamp {
+    "2026-03-01T10:00:00Z".parse().unwrap()
+}
+
+fn request() -> LeafRequest {
+    LeafRequest {
+        dns_names: vec!["w.ns.svc".into(), "w.ns.svc.cluster.local".into()],
+        ips: vec!["127.0.0.1".parse().unwrap(), "::1".parse().unwrap()],
+        jitter: Jitter::NONE,
+    }
+}
+
+#[test]
+fn a_leaf_is_valid_from_an_hour_ago_for_a_week_and_renewed_after_two_thirds() {
+    let ca = Ca::generate("belay", day_one()).unwrap();
+    let leaf = Leaf::sign(&ca, &request(), day_one()).unwrap();
+    assert_eq!(leaf.validity().not_before, "2026-03-01T09:00:00Z".parse().unwrap());
+    assert_eq!(leaf.validity().not_after, "2026-03-08T10:00:00Z".parse().unwrap());
+    assert_eq!(leaf.renew_at(), "2026-03-06T01:40:00Z".parse().unwrap());
+}
+
+#[test]
+fn every_name_and_address_asked_for_is_accepted_and_no_other() {
+    let ca = Ca::generate("belay", day_one()).unwrap();
+    let leaf = Leaf::sign(&ca, &request(), day_one()).unwrap();
+    let bundle = ca.certificate().to_pem();
+    for name in ["w.ns.svc", "w.ns.svc.cluster.local", "127.0.0.1", "::1"] {
+        verify(leaf.chain(), bundle.as_bytes(), name, day_one()).unwrap();
+    }
+    for name in ["other.ns.svc", "127.0.0.2"] {
+        verify(leaf.chain(), bundle.as_bytes(), name, day_one()).unwrap_err();
+    }
+}
+
+#[test]
+fn a_leaf_never_outlives_its_authority_and_an_expired_authority_signs_nothing() {
+    let ca = Ca::generate("belay", day_one()).unwrap();
+    let end = ca.certificate().validity.not_after;
+    let near = end.checked_sub(SignedDuration::from_hours(24)).unwrap();
+    let leaf = Leaf::sign(&ca, &request(), near).unwrap();
+    assert_eq!(leaf.validity().not_after, end);
+    assert!(leaf.renew_at() > near && leaf.renew_at() < end);
+
+    let past = end.checked_add(SignedDuration::from_secs(1)).unwrap();
+    let error = Leaf::sign(&ca, &request(), past).unwrap_err();
+    assert!(matches!(error, LeafError::SignerNotValid { .. }), "{error}");
+}
+
+#[test]
+fn jitter_only_brings_a_renewal_forward_by_less_than_a_tenth_and_is_the_same_every_time() {
+    let ca = Ca::generate("belay", day_one()).unwrap();
+    let plain = Leaf::sign(&ca, &request(), day_one()).unwrap();
+    let tenth = plain.validity().not_after.duration_since(plain.validity().not_before) / 10;
+    let mut places = std::collections::BTreeSet::new();
+    for pod in 0..50 {
+        let jitter = Jitter::of(&format!("belay-webhook-7d9f8b6c5-{pod:05x}"));
+        assert_eq!(jitter, Jitter::of(&format!("belay-webhook-7d9f8b6c5-{pod:05x}")));
+        let leaf = Leaf::sign(&ca, &LeafRequest { jitter, ..request() }, day_one()).unwrap();
+        let early = plain.renew_at().duration_since(leaf.renew_at());
+        assert!(early >= SignedDuration::ZERO && early < tenth, "{early}");
+        places.insert(jitter.0);
+    }
+    assert!(places.len() > 25, "50 pods share {} places", places.len());
+}
+
+#[test]
+fn names_that_no_caller_could_use_are_refused_by_name() {
+    let ca = Ca::generate("belay", day_one()).unwrap();
+    let with = |dns_names: &[&str]| LeafRequest {
+        dns_names: dns_names.iter().map(ToString::to_string).collect(),
+        ips: vec![],
+        jitter: Jitter::NONE,
+    };
+    for bad in ["", "w ns svc", "http://w.ns.svc", "w.ns.svc:443"] {
+        let error = Leaf::sign(&ca, &with(&["w.ns.svc", bad]), day_one()).unwrap_err();
+        assert!(error.to_string().starts_with(&format!("{bad:?} is not a DNS name")), "{error}");
+    }
+    let error = Leaf::sign(&ca, &with(&[]), day_one()).unwrap_err();
+    assert!(matches!(error, LeafError::NoNames), "{error}");
+}
+
+#[test]
+fn a_long_name_is_served_without_a_common_name() {
+    let ca = Ca::generate("belay", day_one()).unwrap();
+    let long = format!("{}.{}.svc", "w".repeat(60), "n".repeat(60));
+    let request = LeafRequest { dns_names: vec![long.clone()], ips: vec![], jitter: Jitter::NONE };
+    let leaf = Leaf::sign(&ca, &request, day_one()).unwrap();
+    verify(leaf.chain(), ca.certificate().to_pem().as_bytes(), &long, day_one()).unwrap();
+}

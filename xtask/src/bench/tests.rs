@@ -1,0 +1,17 @@
+use super::*;
+
+#[test]
+fn the_page_has_a_place_for_figures() {
+    let page = fs::read_to_string(workspace::folder().join("docs/measurements.md")).unwrap();
+    assert!(put(&page, "| a |\n").is_some());
+}
+
+#[test]
+fn a_table_takes_the_place_of_the_one_before() {
+    let [begin, end] = MARKS;
+    let text = format!("one\n\n{begin}{end}\n\ntwo\n");
+    let once = put(&text, "| a |\n").unwrap();
+    assert_eq!(once, format!("one\n\n{begin}\n| a |\n\n{end}\n\ntwo\n"));
+    assert_eq!(put(&once, "| a |\n").unwrap(), once);
+    assert_eq!(put("one", "| a |\n"), None);
+}

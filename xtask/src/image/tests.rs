@@ -1,0 +1,106 @@
+use super::*;
+
+#[test]
+fn the_last_stage_is_the_dockerfiles_own() {
+    let stage = last_stage(&dockerfile().unwrap()).unwrap();
+    assert!(stage.starts_with("FROM scratch\n") && stage.contains("\nCOPY rootfs /\n"), "{stage}");
+    assert!(stage.contains("\nUSER 65532:65532\n"), "{stage}");
+}
+
+#[test]
+fn a_dockerfile_that_goes_another_way_is_refused() {
+    let own = dockerfile().unwrap();
+    let copy = "COPY --from=build /rootfs /\n";
+    let others = [
+        own.replace("image/rootfs.sh", "cp"),
+        own.replace("$(image/build.sh)", "target/release/belay"),
+        own.replace(copy, "COPY --from=build /src /\n"),
+        own.replace(copy, &format!("{copy}COPY --from=busybox /bin/sh /bin/sh\n")),
+        format!("FROM scratch\n{copy}"),
+    ];
+    for other in others {
+        assert!(last_stage(&other).is_err(), "{other}");
+    }
+}
+
+/// What buildah says of an image as it has to be, but for one field of its configuration.
+fn image_but(field: &str, value: Value) -> Value {
+    let mut image = json!({ "OCIv1": { "config": {
+        "User": "65532:65532",
+        "ExposedPorts": { "8080/tcp": {}, "8443/tcp": {} },
+        "Entrypoint": ["/usr/local/bin/belay"],
+        "Env": ["PATH=/usr/local/bin", "MIMALLOC_PURGE_DELAY=0"],
+        "Labels": { "org.opencontainers.image.licenses": "Apache-2.0" },
+    }}});
+    image["OCIv1"]["config"][field] = value;
+    image
+}
+
+#[test]
+fn an_image_is_refused_for_each_field_that_is_another() {
+    check_config(&image_but("User", json!("65532:65532"))).unwrap();
+    let others = [
+        ("User", Value::Null),
+        ("User", json!("0")),
+        ("User", json!("belay")),
+        ("Entrypoint", json!(["/bin/sh", "-c", "belay"])),
+        ("ExposedPorts", json!({ "8443/tcp": {} })),
+        ("Cmd", json!(["webhook"])),
+        ("Volumes", json!({ "/tmp": {} })),
+        ("Env", Value::Null),
+        ("Labels", json!({})),
+    ];
+    for (field, value) in others {
+        assert!(check_config(&image_but(field, value.clone())).is_err(), "{field}: {value}");
+    }
+}
+
+/// A folder with the image's files, the program of this size, in bytes.
+struct Layout(PathBuf);
+
+impl Layout {
+    fn new(name: &str, program: u64) -> Self {
+        let layout = Self(std::env::temp_dir().join(format!("belay-image-{name}-{}", std::process::id())));
+        for (file, mode) in FILES {
+            layout.file(file, mode);
+        }
+        fs::File::options().write(true).open(layout.0.join(FILES[1].0)).unwrap().set_len(program).unwrap();
+        layout
+    }
+
+    fn file(&self, name: &str, mode: u32) {
+        let path = self.0.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, "").unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
+    }
+}
+
+impl Drop for Layout {
+    fn drop(&mut self) {
+        fs::remove_dir_all(&self.0).unwrap();
+    }
+}
+
+#[test]
+fn the_files_are_these_and_no_others() {
+    let layout = Layout::new("files", 7);
+    assert_eq!(check_files(&layout.0).unwrap(), 7);
+    layout.file("bin/sh", 0o755);
+    let refused = check_files(&layout.0).unwrap_err().to_string();
+    assert!(refused.contains("755 bin/sh"), "{refused}");
+    fs::remove_file(layout.0.join("bin/sh")).unwrap();
+    std::os::unix::fs::symlink("belay", layout.0.join("usr/local/bin/kubectl-belay")).unwrap();
+    assert!(check_files(&layout.0).is_err());
+    fs::remove_file(layout.0.join("usr/local/bin/kubectl-belay")).unwrap();
+    layout.file(FILES[1].0, 0o4755);
+    assert!(check_files(&layout.0).is_err());
+    fs::remove_file(layout.0.join(FILES[0].0)).unwrap();
+    assert!(check_files(&layout.0).is_err());
+}
+
+#[test]
+fn an_image_that_is_too_large_is_refused() {
+    assert_eq!(check_files(&Layout::new("most", MOST_BYTES).0).unwrap(), MOST_BYTES);
+    assert!(check_files(&Layout::new("more", MOST_BYTES + 1).0).is_err());
+}
