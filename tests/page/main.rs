@@ -1,6 +1,6 @@
 //! The page of a plan in a real browser: what people see there, can do, and are safe from.
 //!
-//! The pages are those that the program's own tests compare with what it would write (`src/cli/plan/html/tests.rs`):
+//! The pages are those that the program's own tests compare with what it would write (`crates/report/src/html/tests.rs`):
 //! `usual.html` shows one of everything, and `hostile.html` the same with markup before every text.
 
 #![expect(clippy::unwrap_used, reason = "what fails here fails the test")]

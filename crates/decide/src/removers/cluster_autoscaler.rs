@@ -2,7 +2,7 @@
 //!
 //! Source: kubernetes/autoscaler, branch cluster-autoscaler-release-1.37, `simulator/drainability/rules/rules.go`
 //! (`Default`) with the rules beside it, `utils/drain/drain.go`, `utils/pod/pod.go`. Left out, since one pod does not
-//! tell: whether it fits elsewhere. Its own answers for 590 pods are a test (`src/cli/explain/tests/autoscaler.rs`).
+//! tell: whether it fits elsewhere. Its own answers for 590 pods are a test (`src/explain/tests/autoscaler.rs`).
 
 use belay_core::annotations::{EXPENDABLE_BELOW, SAFE_TO_EVICT, SafeToEvict};
 use jiff::{SignedDuration, Timestamp};

@@ -39,7 +39,7 @@ fn a_request_needs_nothing_but_its_uid() {
 
 #[test]
 fn a_recorded_review_is_skimmed_as_serde_json_reads_it() {
-    let text = include_str!("../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
+    let text = include_str!("../../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
     let read: Review<'_> = serde_json::from_str(text).unwrap();
     let skimmed: Review<'_> = Review::parse_whole(text.as_bytes()).unwrap();
     assert_eq!(format!("{skimmed:?}"), format!("{read:?}"));

@@ -29,10 +29,10 @@ use crate::config::Config;
 use crate::testing;
 
 pub(super) const EVICTION: &str =
-    include_str!("../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
+    include_str!("../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
 const DRY_RUN: &str =
-    include_str!("../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain-dryrun-server.json");
-const CREATION: &str = include_str!("../../tests/fixtures/admission-reviews/pod-create-by-replicaset.json");
+    include_str!("../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain-dryrun-server.json");
+const CREATION: &str = include_str!("../../../tests/fixtures/admission-reviews/pod-create-by-replicaset.json");
 
 /// A webhook, and what it would record.
 pub(super) struct Webhook {

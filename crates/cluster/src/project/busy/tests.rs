@@ -16,7 +16,7 @@ fn object(json: Value) -> DynamicObject {
 
 /// The rule that the chart's preset has for runners of the Actions Runner Controller.
 fn runner_rule() -> Rule {
-    testing::rules(include_str!("../../../../charts/belay/files/presets/arc.yaml")).0.remove(0)
+    testing::rules(include_str!("../../../../../charts/belay/files/presets/arc.yaml")).0.remove(0)
 }
 
 /// A runner as its controllers leave it: each writes fields of its own, at times of its own.

@@ -7,7 +7,7 @@
 )]
 
 mod attack;
-#[path = "../../../crates/webhook-server/src/tests/child.rs"]
+#[path = "../../../webhook-server/src/tests/child.rs"]
 mod child;
 mod frames;
 mod hostile;

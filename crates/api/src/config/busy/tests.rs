@@ -50,12 +50,12 @@ busyHints:
 ";
 
 const PRESETS: [(&str, &str); 6] = [
-    ("agones", include_str!("../../../charts/belay/files/presets/agones.yaml")),
-    ("arc", include_str!("../../../charts/belay/files/presets/arc.yaml")),
-    ("argo-workflows", include_str!("../../../charts/belay/files/presets/argo-workflows.yaml")),
-    ("buildkite", include_str!("../../../charts/belay/files/presets/buildkite.yaml")),
-    ("gitlab-runner", include_str!("../../../charts/belay/files/presets/gitlab-runner.yaml")),
-    ("tekton", include_str!("../../../charts/belay/files/presets/tekton.yaml")),
+    ("agones", include_str!("../../../../../charts/belay/files/presets/agones.yaml")),
+    ("arc", include_str!("../../../../../charts/belay/files/presets/arc.yaml")),
+    ("argo-workflows", include_str!("../../../../../charts/belay/files/presets/argo-workflows.yaml")),
+    ("buildkite", include_str!("../../../../../charts/belay/files/presets/buildkite.yaml")),
+    ("gitlab-runner", include_str!("../../../../../charts/belay/files/presets/gitlab-runner.yaml")),
+    ("tekton", include_str!("../../../../../charts/belay/files/presets/tekton.yaml")),
 ];
 
 fn parse(extra: &str) -> Result<Config, ConfigError> {
