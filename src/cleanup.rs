@@ -19,7 +19,6 @@ use belay_decide::busy::hints;
 use belay_decide::cost::{COST_ANNOTATION, VICTIM};
 use belay_decide::ownership::{Key, MANAGED_ANNOTATION, Record, release};
 use belay_decide::view::cost::parse_cost;
-use clap::Args;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::ListParams;
@@ -27,12 +26,10 @@ use kube::{Api, Client};
 
 use self::report::Cleaned;
 pub(crate) use self::report::Report;
-use self::stop::Release;
-use super::LogArgs;
-use super::connect::{BelayNamespace, ConnectArgs};
-use super::output::OutputArgs;
-use crate::cluster::apply::{ApplyError, object_ref, patch_pod, with_timeout};
-use crate::rate::TokenBucket;
+pub(crate) use self::stop::Release;
+use belay_cluster::apply::{ApplyError, patch_pod, with_timeout};
+use belay_cluster::project::object_ref;
+use belay_cluster::rate::TokenBucket;
 
 /// Passes over all pods. The second finds what a webhook call in flight stamped meanwhile; a pod that changed under our
 /// hands is met again.
@@ -44,69 +41,25 @@ const PAGE: u32 = 500;
 /// Writes a second: more than the controller makes, since somebody waits for the uninstall.
 const WRITES_PER_SECOND: u32 = 50;
 
-pub(super) const HELP: &str = "Examples:
-  belay cleanup --dry-run
-  belay cleanup --dry-run -o json --context production
-  belay cleanup --stop-controller
-
-It cleans all namespaces. The chart runs it where that is needed.
-
-Exit codes: 0 nothing of Belay's is left, or the dry run is told;
-1 something could not be read or cleaned; 2 the command line is not understood.";
-
-#[derive(Debug, Args)]
+/// How to clean up. The flags of `belay cleanup` describe the fields.
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
-pub(super) struct CleanupArgs {
-    /// Before that, delete the webhook configurations and scale the controller to zero, so that nothing is held or
-    /// written again: for an uninstall.
-    #[arg(long)]
-    stop_controller: bool,
-    /// With --stop-controller, do nothing unless Helm or Argo CD has installed Belay: other tools run the chart's Job at
-    /// the installation.
-    #[arg(long, env = "BELAY_AS_HOOK")]
-    as_hook: bool,
-    /// The controller's Deployment.
-    #[arg(long, env = "BELAY_CONTROLLER", default_value = "belay-controller")]
-    controller: String,
-    /// The MutatingWebhookConfiguration.
-    #[arg(long, env = "BELAY_MUTATING_CONFIGURATION", default_value = "belay")]
-    mutating_configuration: String,
-    /// The ValidatingWebhookConfiguration, where its name is another than the mutating one's.
-    #[arg(long)]
-    validating_configuration: Option<String>,
-    #[command(flatten)]
-    keep: Keep,
-    /// Leave EvictionHolds alone, as --keep-handovers does: the eviction hold is on, and only Scale is off.
-    #[arg(long, conflicts_with = "stop_controller")]
-    keep_holds: bool,
-    /// Leave the taints and the NodeClaim of a consolidation alone: consolidation.mode is Execute.
-    #[arg(long, conflicts_with = "stop_controller")]
-    keep_consolidation: bool,
-    /// Say what would be taken away, and change nothing.
-    #[arg(long, conflicts_with = "stop_controller")]
-    dry_run: bool,
-    #[command(flatten)]
-    output: OutputArgs,
-    #[command(flatten)]
-    connect: ConnectArgs,
-    #[command(flatten)]
-    belay: BelayNamespace,
-    #[command(flatten)]
-    pub(super) log: LogArgs,
+pub(crate) struct Options<'a> {
+    pub(crate) stop_controller: bool,
+    pub(crate) as_hook: bool,
+    pub(crate) keep: Keep,
+    pub(crate) keep_holds: bool,
+    pub(crate) keep_consolidation: bool,
+    pub(crate) dry_run: bool,
+    /// Receives the report. A cleanup that fails for some objects still reports the others.
+    pub(crate) report: &'a dyn Fn(&Report) -> anyhow::Result<()>,
 }
 
-/// What is left alone, since a capability that is on looks after it.
-#[derive(Args, Clone, Copy, Debug, Default)]
-struct Keep {
-    /// Leave busy hints alone, deletion costs among them: busy rules are on.
-    #[arg(long = "keep-busy-hints", conflicts_with = "stop_controller")]
-    busy_hints: bool,
-    /// Leave deletion costs alone: nodes are ranked.
-    #[arg(long = "keep-deletion-costs", conflicts_with = "stop_controller")]
-    deletion_costs: bool,
-    /// Leave added replicas alone, and the deletion costs of the pods that are handed over: the eviction hold is on.
-    #[arg(long = "keep-handovers", conflicts_with = "stop_controller")]
-    handovers: bool,
+/// The annotations that are not removed, because an enabled capability maintains them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Keep {
+    pub(crate) busy_hints: bool,
+    pub(crate) deletion_costs: bool,
+    pub(crate) handovers: bool,
 }
 
 impl Keep {
@@ -126,17 +79,11 @@ impl Keep {
 const UNFINISHED: &str = "its uninstallation is not complete. To end it, run it again, or leave the rest where it is \
                           (helm uninstall --no-hooks); to have Belay back, helm rollback";
 
-pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
-    let client = args.connect.connect().await?;
-    let release = Release {
-        client: &client,
-        namespace: &args.belay.belay_namespace,
-        controller: &args.controller,
-        validating: args.validating_configuration.as_ref().unwrap_or(&args.mutating_configuration),
-        mutating: &args.mutating_configuration,
-    };
-    if args.stop_controller {
-        let is_still_asked = match if args.as_hook { release.runs_hooks().await? } else { Some(true) } {
+/// Removes what Belay wrote, or only reports it in a dry run.
+pub(crate) async fn run(release: &Release<'_>, options: &Options<'_>) -> anyhow::Result<()> {
+    let client = release.client;
+    if options.stop_controller {
+        let is_still_asked = match if options.as_hook { release.runs_hooks().await? } else { Some(true) } {
             Some(true) => release.stop().await?,
             Some(false) => {
                 tracing::info!(
@@ -152,52 +99,52 @@ pub(super) async fn run(args: CleanupArgs) -> anyhow::Result<()> {
         } else {
             "holds nothing".to_owned()
         };
-        return clean(&client, &args).await.with_context(|| format!("Belay is stopped and {holds}, but {UNFINISHED}"));
+        return clean(client, options).await.with_context(|| format!("Belay is stopped and {holds}, but {UNFINISHED}"));
     }
     // Most clusters have nothing to be cleaned after an upgrade, and should not wait for anything.
-    let found = Passes::run(&client, None, args.keep).await?;
-    let holds = holds(&client, None, &args).await?;
-    let command = if args.keep_consolidation { Ok(None) } else { commands::left(&client).await };
+    let found = Passes::run(client, None, options.keep).await?;
+    let holds = holds(client, None, options).await?;
+    let command = if options.keep_consolidation { Ok(None) } else { commands::left(client).await };
     // A hook may look only where the leader before may have been carrying commands out, and that one may still begin one.
-    let may_have_command = matches!(&command, Ok(Some(left)) if args.as_hook || !left.is_empty());
-    if args.dry_run || (found.found() + holds.found == 0 && !may_have_command) {
+    let may_have_command = matches!(&command, Ok(Some(left)) if options.as_hook || !left.is_empty());
+    if options.dry_run || (found.found() + holds.found == 0 && !may_have_command) {
         let left = command.as_ref().ok().cloned().flatten().unwrap_or_default();
         let objects = [found.surges.objects, found.pods.objects, holds.objects, left].concat();
-        return args.output.print(&Report::of(args.dry_run, objects)).and(command.map(drop));
+        return (options.report)(&Report::of(options.dry_run, objects)).and(command.map(drop));
     }
     release.await_rollout().await?;
-    let cleaned = clean(&client, &args).await;
-    if args.as_hook {
+    let cleaned = clean(client, options).await;
+    if options.as_hook {
         cleaned.context("the upgrade is done but for this; with cleanup.onUpgrade=false it leaves the rest where it is")
     } else {
         cleaned
     }
 }
 
-async fn holds(client: &Client, rate: Option<&TokenBucket>, args: &CleanupArgs) -> anyhow::Result<Pass> {
-    if args.keep_holds || args.keep.handovers { Ok(Pass::default()) } else { holds::pass(client, rate).await }
+async fn holds(client: &Client, rate: Option<&TokenBucket>, options: &Options<'_>) -> anyhow::Result<Pass> {
+    if options.keep_holds || options.keep.handovers { Ok(Pass::default()) } else { holds::pass(client, rate).await }
 }
 
 /// Takes everything away, and says what that was.
-async fn clean(client: &Client, args: &CleanupArgs) -> anyhow::Result<()> {
+async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
     let rate = TokenBucket::new(WRITES_PER_SECOND);
     // First, since a taint costs a node; and a failure here keeps no pod from being cleaned.
     let mut undone = Vec::new();
-    let command = if args.keep_consolidation { Ok(()) } else { commands::undo(client, &rate, &mut undone).await };
+    let command = if options.keep_consolidation { Ok(()) } else { commands::undo(client, &rate, &mut undone).await };
     let mut done = Report::of(false, undone);
     for _ in 0..PASSES {
-        let passes = Passes::run(client, Some(&rate), args.keep).await?;
+        let passes = Passes::run(client, Some(&rate), options.keep).await?;
         let is_over = passes.found() == 0 && passes.pods.is_whole && passes.surges.is_whole;
         done.add(passes.surges.objects.into_iter().chain(passes.pods.objects));
         if is_over {
             // Once, and last: a webhook that still runs records them again for as long as somebody drains.
-            done.add(holds(client, Some(&rate), args).await?.objects);
-            return args.output.print(&done).and(command);
+            done.add(holds(client, Some(&rate), options).await?.objects);
+            return (options.report)(&done).and(command);
         }
         // What is refused now is so in the next pass.
         let refused: Vec<_> = passes.surges.refused.iter().chain(&passes.pods.refused).collect();
         if let Some(refusal) = refused.first() {
-            args.output.print(&done)?;
+            (options.report)(&done)?;
             bail!(
                 "{} objects cannot be cleaned, the first because: {refusal}; mend that and run it again",
                 refused.len()

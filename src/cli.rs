@@ -1,37 +1,33 @@
-//! The command line: one file a subcommand.
+//! The command line. Each subcommand has a module that parses its arguments and prints its result.
 
 mod called;
 mod check_config;
 mod cleanup;
 mod completions;
 mod connect;
-mod controller;
 mod crds;
 mod explain;
-mod fill;
 mod fit;
 mod input;
+mod logging;
 mod output;
-mod page;
 mod plan;
 mod probe;
-mod process;
+mod server;
 mod snapshot;
 mod source;
 mod template;
-mod webhook;
-mod words;
 
 use std::ffi::OsString;
-use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Args, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use anyhow::Context as _;
+use clap::{FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 use thiserror::Error;
 
 use called::InvokedAs;
+use logging::LogArgs;
 
 /// It could not be done, or what was asked about is wrong.
 const FAILED: u8 = 1;
@@ -56,9 +52,9 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Serve the admission webhooks.
-    Webhook(WebhookArgs),
+    Webhook(server::WebhookArgs),
     /// Run the controller: hand workloads over, keep statuses and certificates. One of its replicas leads.
-    Controller(ControllerArgs),
+    Controller(server::ControllerArgs),
     /// Print the CustomResourceDefinitions, for `kubectl apply -f -`.
     #[command(after_help = crds::HELP)]
     Crds,
@@ -94,69 +90,6 @@ enum Command {
     },
 }
 
-#[derive(Debug, Args)]
-struct WebhookArgs {
-    /// Where the API server calls, over HTTPS.
-    #[arg(long, env = "BELAY_LISTEN", default_value = "0.0.0.0:8443")]
-    listen: SocketAddr,
-    #[command(flatten)]
-    server: ServerArgs,
-}
-
-#[derive(Debug, Args)]
-struct ServerArgs {
-    /// The configuration file.
-    #[arg(long, env = "BELAY_CONFIG", default_value = "/etc/belay/config.yaml")]
-    config: PathBuf,
-    /// The folder of tls.crt, tls.key and ca.crt, where certs.mode is certManager or existingSecret.
-    #[arg(long, env = "BELAY_CERTS", default_value = "/etc/belay-certs")]
-    certs: PathBuf,
-    /// Where /livez, /readyz and /metrics are served, over plain HTTP.
-    #[arg(long, env = "BELAY_ADMIN_LISTEN", default_value = "0.0.0.0:8080")]
-    admin_listen: SocketAddr,
-    /// The namespace that Belay runs in.
-    #[arg(long, env = "POD_NAMESPACE", default_value = "belay-system")]
-    namespace: String,
-    /// The name of the pod that Belay runs in: its identity in leader election and Events.
-    #[arg(long, env = "POD_NAME")]
-    pod_name: Option<String>,
-    /// The UID of that pod, so that `kubectl describe` shows its Events.
-    #[arg(long, env = "POD_UID")]
-    pod_uid: Option<String>,
-    #[command(flatten)]
-    log: LogArgs,
-}
-
-#[derive(Debug, Args)]
-struct ControllerArgs {
-    /// Label selector of the webhook's pods, where these are to be parted among the standby entries.
-    #[arg(long, env = "BELAY_STANDBY_PODS", value_name = "SELECTOR")]
-    standby_pods: Option<String>,
-    /// A ClusterRole that is made the owner of the ConsolidationPlan, so that the plan goes with it.
-    #[arg(long, env = "BELAY_PLAN_OWNER", value_name = "NAME")]
-    plan_owner: Option<String>,
-    #[command(flatten)]
-    server: ServerArgs,
-}
-
-#[derive(Debug, Args)]
-struct LogArgs {
-    /// What is logged, as in "info,belay=debug": a filter as in RUST_LOG, which is read where this is not set; else info.
-    #[arg(long, env = "BELAY_LOG", value_name = "FILTER", help_heading = "Log")]
-    log: Option<String>,
-    /// How it is logged.
-    #[arg(long, env = "BELAY_LOG_FORMAT", value_name = "FORMAT", default_value = "text", help_heading = "Log")]
-    log_format: LogFormat,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum LogFormat {
-    /// Lines for people.
-    Text,
-    /// One JSON object a line.
-    Json,
-}
-
 /// Does what was asked for, by arguments of which the first is the program's name. Errors are told on standard error,
 /// one line a cause.
 pub fn run(args: Vec<OsString>) -> ExitCode {
@@ -188,34 +121,29 @@ fn ended(called: InvokedAs, result: anyhow::Result<ExitCode>) -> ExitCode {
 impl Cli {
     fn run(self, called: InvokedAs) -> anyhow::Result<ExitCode> {
         match self.command {
-            Command::Webhook(args) => webhook::run(args).map(done),
-            Command::Controller(args) => process::block_on(controller::run(args)).map(done),
+            Command::Webhook(args) => server::webhook(args).map(done),
+            Command::Controller(args) => server::controller(args).map(done),
             Command::Crds => crds::run().map(done),
             Command::CheckConfig(args) => check_config::run(&args).map(done),
-            Command::Explain(args) => {
-                process::start_logging(&args.log).and_then(|()| process::block_on(explain::run(args))).map(done)
-            }
-            Command::Plan(args) => {
-                process::start_logging(&args.log).and_then(|()| process::block_on(plan::run(args))).map(done)
-            }
-            Command::Fit(args) => {
-                process::start_logging(&args.log).and_then(|()| process::block_on(fit::run(args))).map(done)
-            }
-            Command::Template(args) => {
-                process::start_logging(&args.log).and_then(|()| process::block_on(template::run(args))).map(done)
-            }
-            Command::Probe(args) => {
-                process::start_logging(&args.log).and_then(|()| process::block_on(probe::run(args)))
-            }
-            Command::Snapshot(args) => {
-                process::start_logging(&args.log).and_then(|()| process::block_on(snapshot::run(args))).map(done)
-            }
-            Command::Cleanup(args) => {
-                process::start_logging(&args.log).and_then(|()| process::block_on(cleanup::run(args))).map(done)
-            }
+            Command::Explain(args) => logging::start(&args.log).and_then(|()| block_on(explain::run(args))).map(done),
+            Command::Plan(args) => logging::start(&args.log).and_then(|()| block_on(plan::run(args))).map(done),
+            Command::Fit(args) => logging::start(&args.log).and_then(|()| block_on(fit::run(args))).map(done),
+            Command::Template(args) => logging::start(&args.log).and_then(|()| block_on(template::run(args))).map(done),
+            Command::Probe(args) => logging::start(&args.log).and_then(|()| block_on(probe::run(args))),
+            Command::Snapshot(args) => logging::start(&args.log).and_then(|()| block_on(snapshot::run(args))).map(done),
+            Command::Cleanup(args) => logging::start(&args.log).and_then(|()| block_on(cleanup::run(args))).map(done),
             Command::Completions { shell } => completions::run(shell, called).map(done),
         }
     }
+}
+
+/// Runs a command to its end.
+fn block_on<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .context("cannot start the asynchronous runtime")?
+        .block_on(command)
 }
 
 /// What most commands say where they have not failed.
@@ -233,8 +161,8 @@ pub(crate) fn command() -> clap::Command {
 #[cfg(test)]
 pub(crate) mod reports {
     pub(crate) use super::check_config::Report as Checked;
-    pub(crate) use super::cleanup::Report as Cleanup;
-    pub(crate) use super::explain::{Node, Pod, Workload};
     pub(crate) use super::plan::Report as Plan;
     pub(crate) use super::probe::Report as Probe;
+    pub(crate) use crate::cleanup::Report as Cleanup;
+    pub(crate) use crate::explain::{node::Report as Node, pod::Report as Pod, workload::Report as Workload};
 }

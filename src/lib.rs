@@ -1,21 +1,13 @@
 //! Belay holds a pod in place until it is safe to leave.
 //!
-//! This package is the program: input and output. What it decides is in `belay-decide`, what it predicts in
-//! `belay-simulate`, how it makes certificates in `webhook-certs`, and how it serves HTTPS in `webhook-server`. Calls go one way: `cli` → `webhook`, `controllers` → `cluster` → `decide`.
+//! This crate is the `belay` binary. [`cli`] parses arguments and prints results. The other modules assemble the library
+//! crates into the servers and the commands. See `docs/architecture.md`.
 
-pub mod api;
+mod advice;
+mod cleanup;
 pub mod cli;
-pub mod cluster;
-pub mod config;
-pub mod controllers;
-pub mod metrics;
-pub mod rate;
-pub mod settings;
-pub mod snapshot;
-pub mod tasks;
-pub mod webhook;
-
-#[cfg(test)]
-mod testing;
+mod explain;
+mod input;
+mod server;
 #[cfg(test)]
 mod tests;

@@ -1,3 +1,5 @@
 //! Tests of the repository as a whole.
 
 mod docs;
+mod layers;
+mod sources;

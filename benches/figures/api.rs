@@ -20,7 +20,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::serve::ListenerExt as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use belay::cluster::clock::Clock;
+use belay_cluster::clock::Clock;
 use bytes::Bytes;
 use http::{HeaderValue, header};
 use jiff::Timestamp;

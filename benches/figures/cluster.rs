@@ -1,12 +1,12 @@
 //! A large cluster, as the API server would tell it: objects as JSON, read and projected as the program does.
 
-use belay::cluster::cache::costs::{CostSink, Costs, Pair};
-use belay::cluster::cache::index::{Index, IndexSink, SeenNode};
-use belay::cluster::project;
-use belay::cluster::project::cost::LeftOut;
-use belay::cluster::project::intern::Interner;
-use belay::cluster::watch::Sink as _;
-use belay::cluster::watch::subset::{NodeSubset, PodSubset, ReplicaSetSubset};
+use belay_cluster::cache::costs::{CostSink, Costs, Pair};
+use belay_cluster::cache::index::{Index, IndexSink, SeenNode};
+use belay_cluster::project;
+use belay_cluster::project::cost::LeftOut;
+use belay_cluster::project::intern::Interner;
+use belay_cluster::watch::Sink as _;
+use belay_cluster::watch::subset::{NodeSubset, PodSubset, ReplicaSetSubset};
 use belay_decide::cost::Options;
 use belay_decide::cost::cluster::{Cluster, KnownPod};
 use belay_decide::view::PodView;

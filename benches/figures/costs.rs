@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
-use belay::cluster::cache::costs::Costs;
+use belay_cluster::cache::costs::Costs;
 use belay_decide::cost::cluster::{Cluster, KnownPod, PodName};
 use belay_decide::cost::{COST_ANNOTATION, CostOwner, PodHold};
 use jiff::SignedDuration;

@@ -8,7 +8,7 @@ use std::time::Instant;
 use anyhow::{Context as _, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use belay::webhook::{EVICTION_PATH, PODS_PATH};
+use belay_webhook::{EVICTION_PATH, PODS_PATH};
 use serde_json::Value;
 
 use crate::cluster::Size;

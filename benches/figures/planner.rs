@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use belay::cluster::cache::objects::Objects;
-use belay::cluster::watch::Sink as _;
+use belay_cluster::cache::objects::Objects;
+use belay_cluster::watch::Sink as _;
 use belay_simulate::objects::{Kind, Node, Pod};
 use belay_simulate::plan::{PlanOptions, plan};
 use belay_simulate::{Builder, Options};

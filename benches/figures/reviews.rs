@@ -1,6 +1,6 @@
 //! What is asked of a webhook under load, and the workload that it is about.
 
-use belay::cluster::clock::Clock;
+use belay_cluster::clock::Clock;
 use jiff::SignedDuration;
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 //! `belay webhook`, whose watch of pods is told again and again that its version is gone.
 
 use anyhow::ensure;
-use belay::webhook::{BINDINGS_PATH, EVICTION_PATH};
+use belay_webhook::{BINDINGS_PATH, EVICTION_PATH};
 
 use crate::api::Api;
 use crate::cluster::Size;

@@ -1,13 +1,13 @@
 //! What the cache of the webhook holds: of each kind of pod that answers differ for, one.
 
-use belay::cluster::cache::costs::Costs;
-use belay::cluster::cache::index::{BusyPodSink, Index, IndexSink, OwnerSink, Policy, SeenNode, Target};
-use belay::cluster::clock::Clock;
-use belay::cluster::project;
-use belay::cluster::project::busy::OwnerFields;
-use belay::cluster::watch::Sink as _;
-use belay::cluster::watch::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
-use belay::config::DeletionCost;
+use belay_api::config::DeletionCost;
+use belay_cluster::cache::costs::Costs;
+use belay_cluster::cache::index::{BusyPodSink, Index, IndexSink, OwnerSink, Policy, SeenNode, Target};
+use belay_cluster::clock::Clock;
+use belay_cluster::project;
+use belay_cluster::project::busy::OwnerFields;
+use belay_cluster::watch::Sink as _;
+use belay_cluster::watch::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
 use belay_decide::cost::cluster::Cluster;
 use belay_decide::view::GroupKind;
 use belay_decide::view::handover::RECORDS_ANNOTATION;
@@ -70,7 +70,7 @@ pub(crate) fn index(index: &Index) {
     sink.apply(project::replica_set(&read::<ReplicaSetSubset>(set)));
     let victim = pod("web-d7f965486", "d7f965486", "web-d7f965486-ppzlz", &json!({ "app": "web" }));
     sink.apply(project::pod(&read::<PodSubset>(victim), false));
-    let policy: belay::api::HandoverPolicy = read(json!({
+    let policy: belay_api::HandoverPolicy = read(json!({
         "apiVersion": "belay.dev/v1alpha1", "kind": "HandoverPolicy",
         "metadata": { "namespace": NAMESPACE, "name": "web", "uid": "h" }, "spec": { "targetRef": { "name": "web" } },
     }));
@@ -78,7 +78,7 @@ pub(crate) fn index(index: &Index) {
     let (resource_version, uid) = ("1".into(), "h".into());
     let target = Target::of(Some("web"), None);
     sink.apply(Policy { view, target, generation: 1, resource_version, uid, status: None });
-    let hold: belay::api::EvictionHold = read(json!({
+    let hold: belay_api::EvictionHold = read(json!({
         "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
         "metadata": { "namespace": NAMESPACE, "name": "web-d7f965486-ppzlz", "uid": "e" },
         "spec": {

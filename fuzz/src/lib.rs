@@ -17,11 +17,11 @@ mod stage;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use belay::config::Config;
-use belay::settings::Settings;
-use belay::snapshot::{Cluster, Manifests};
-use belay::webhook::review::{Answer, Eviction, Review};
+use belay_api::config::Config;
+use belay_cluster::settings::Settings;
 use belay_decide::busy::expression::{Expression, Inputs};
+use belay_snapshot::{Cluster, Manifests};
+use belay_webhook::review::{Answer, Eviction, Review};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -75,7 +75,7 @@ pub fn config(data: &[u8]) {
             assert_eq!(rules.len(), selects.len());
             let settings = Settings::of(&config, "belay-system");
             assert!(settings.rules.excludes("belay-system") && settings.rules.excludes("kube-system"));
-            assert!(config.timing().renew_deadline < config.timing().lease_duration);
+            assert!(config.leader_election.renew_deadline < config.leader_election.lease_duration);
             assert_eq!(Config::parse(Path::new("config.yaml"), text).expect("it was accepted"), config);
         }
         Err(error) => assert!(error.to_string().contains("config.yaml"), "{error}"),

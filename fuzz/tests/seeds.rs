@@ -49,7 +49,7 @@ fn every_target_holds_on_its_seeds_and_on_parts_of_them() {
 fn seeds_are_what_they_are_meant_to_be() {
     for (name, seed) in seeds(repository(), "config").unwrap() {
         let text = String::from_utf8(seed).unwrap();
-        let config = belay::config::Config::parse(name.as_ref(), &text).unwrap();
+        let config = belay_api::config::Config::parse(name.as_ref(), &text).unwrap();
         assert_eq!(config.busy_hints.enabled, name != "default.yaml", "{name}");
     }
     for (name, seed) in seeds(repository(), "expression").unwrap() {

@@ -11,15 +11,14 @@ use parking_lot::Mutex;
 
 use super::report::Cleaned;
 use super::{PAGE, PASSES, unreadable};
-use crate::api::ConsolidationPlan;
-use crate::api::consolidation_plan::{NAME, OBJECT};
-use crate::cluster::apply::commands::{in_order, perform, target};
-use crate::cluster::apply::{ApplyError, with_timeout};
-use crate::cluster::clock::Clock;
-use crate::cluster::live::commands::{
-    check_replacement_pods, claim_view, node_claims, node_view, nodes, read, recorded,
-};
-use crate::rate::TokenBucket;
+use belay_api::ConsolidationPlan;
+use belay_api::consolidation_plan::{NAME, OBJECT};
+use belay_cluster::apply::commands::{in_order, perform, target};
+use belay_cluster::apply::{ApplyError, with_timeout};
+use belay_cluster::client::{node_claims, nodes};
+use belay_cluster::clock::Clock;
+use belay_cluster::live::commands::{check_replacement_pods, claim_view, node_view, read, recorded};
+use belay_cluster::rate::TokenBucket;
 
 /// What would be taken away. Absent where there is no Karpenter, or no right to look.
 pub(super) async fn left(client: &Client) -> anyhow::Result<Option<Vec<Cleaned>>> {

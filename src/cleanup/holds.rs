@@ -6,9 +6,9 @@ use kube::{Api, Client};
 
 use super::report::Cleaned;
 use super::{Pass, unreadable};
-use crate::cli::fill;
-use crate::cluster::apply::{ApplyError, holds, with_timeout};
-use crate::rate::TokenBucket;
+use belay_cluster::apply::{ApplyError, holds, with_timeout};
+use belay_cluster::fill;
+use belay_cluster::rate::TokenBucket;
 
 /// Looks at every hold once; without a rate it only notes what it finds.
 pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow::Result<Pass> {

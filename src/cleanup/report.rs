@@ -5,7 +5,7 @@ use std::fmt;
 use belay_decide::view::ObjectRef;
 use serde::Serialize;
 
-use crate::cli::page::{HumanReadable, Page};
+use belay_report::page::{HumanReadable, Page};
 
 /// An object from which something was taken, or would be.
 #[derive(Clone, Debug, Serialize)]

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::unreadable;
-use crate::cluster::apply::{ApplyError, belay_patch_params, with_timeout};
+use belay_cluster::apply::{ApplyError, belay_patch_params, with_timeout};
 
 /// How long the controller may take to stop, or to roll out: its own termination takes 30 s at most, a rollout pulls an
 /// image.
@@ -33,12 +33,12 @@ const RUNS_HOOKS: [&str; 2] = ["meta.helm.sh/release-name", "argocd.argoproj.io/
 const ARGO_CD: &str = "argocd-controller";
 
 /// The objects of a release that act.
-pub(super) struct Release<'a> {
-    pub(super) client: &'a Client,
-    pub(super) namespace: &'a str,
-    pub(super) controller: &'a str,
-    pub(super) validating: &'a str,
-    pub(super) mutating: &'a str,
+pub(crate) struct Release<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) namespace: &'a str,
+    pub(crate) controller: &'a str,
+    pub(crate) validating: &'a str,
+    pub(crate) mutating: &'a str,
 }
 
 impl Release<'_> {

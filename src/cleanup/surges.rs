@@ -11,13 +11,14 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::report::Cleaned;
 use super::{PAGE, Pass, unreadable};
-use crate::cli::connect::with_advice;
-use crate::cluster::apply::{ApplyError, governor_kind, object_ref, scaled_object, with_timeout, write_surge};
-use crate::cluster::clock::Clock;
-use crate::cluster::project;
-use crate::cluster::project::autoscaler::is_of_scaled_object;
-use crate::cluster::watch::discovery::{Resources, Served, look_up};
-use crate::rate::TokenBucket;
+use crate::advice::with_advice;
+use belay_cluster::apply::{ApplyError, governor_kind, scaled_object, with_timeout, write_surge};
+use belay_cluster::clock::Clock;
+use belay_cluster::project;
+use belay_cluster::project::autoscaler::is_of_scaled_object;
+use belay_cluster::project::object_ref;
+use belay_cluster::rate::TokenBucket;
+use belay_cluster::watch::discovery::{Resources, Served, look_up};
 
 /// What a surge may stand on. Autoscalers first: replicas that came down before their minimum would be raised again.
 const GOVERNORS: [ScalerKind; 4] =

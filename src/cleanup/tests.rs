@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::testing::{ApiServer, Asked, Reply};
+use belay_cluster::testing::{ApiServer, Asked, Reply};
 
 const RECORD: &str = r#"{"karpenter.sh/do-not-disrupt":"true","label:belay.dev/busy":"true"}"#;
 

@@ -29,7 +29,8 @@ pub(super) enum InvokedAs {
 impl InvokedAs {
     /// By the first argument, as the system gives it.
     pub(super) fn by(program: Option<&OsStr>) -> Self {
-        match program.and_then(|program| Path::new(program).file_name()?.to_str()) {
+        let file = program.and_then(|program| Path::new(program).file_name()?.to_str());
+        match file.map(|file| file.strip_suffix(".exe").unwrap_or(file)) {
             Some(PLUGIN) => Self::Plugin,
             Some(COMPLETER) => Self::Completer,
             _ => Self::Program,

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueHint};
 use serde::Serialize;
 
+use super::block_on;
 use super::connect::ConnectArgs;
 use super::output::{OutputArgs, write_err};
-use super::page::{HumanReadable, Page, Tone};
-use super::process::block_on;
-use crate::cluster::live::schemas;
-use crate::config::{Config, ConfigError, Mistake, Schemas};
+use belay_api::config::{Config, ConfigError, Mistake, Schemas};
+use belay_cluster::live::schemas;
+use belay_report::page::{HumanReadable, Page, Tone};
 
 pub(super) const HELP: &str = "Examples:
   belay check-config config.yaml

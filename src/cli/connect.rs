@@ -8,8 +8,8 @@ use clap::{Args, ValueHint};
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Client, Config};
 
-use crate::cluster::client::{self, ClientError, describe};
-use crate::config::parse_duration;
+use belay_api::config::parse_duration;
+use belay_cluster::client::{self, ClientError};
 
 /// Under which head `--help` lists these flags.
 const HEADING: &str = "Cluster";
@@ -50,7 +50,7 @@ impl BelayNamespace {
     /// The same; but instead of the usual one that of the cluster's only Belay, for who may see its webhook configuration.
     pub(super) async fn found(&self, client: &Client) -> String {
         if self.belay_namespace == USUAL_NAMESPACE
-            && let Ok([(namespace, _)]) = crate::cluster::live::probe::find(client).await.as_deref()
+            && let Ok([(namespace, _)]) = belay_cluster::live::probe::find(client).await.as_deref()
         {
             return namespace.clone();
         }
@@ -120,22 +120,6 @@ async fn named(file: Option<&Path>, context: Option<&str>) -> anyhow::Result<Con
 /// kubectl's spelling: a duration with its unit, or a plain 0.
 fn timeout(text: &str) -> Result<Duration, String> {
     if text == "0" { Ok(Duration::ZERO) } else { parse_duration(text) }
-}
-
-/// An error of a request, with what the person who made it can do about it. The API server's own words name the right
-/// that is missing: verb, resource and namespace.
-pub(super) fn with_advice(error: &kube::Error) -> anyhow::Error {
-    let what = describe(error);
-    match error {
-        kube::Error::Api(status) if status.code == 403 => {
-            anyhow!("{what}; ask for that right, or act as somebody who has it (--context, --as)")
-        }
-        kube::Error::Api(status) if status.code == 401 => {
-            anyhow!("the API server does not know who asks ({what}); log in again, or choose another --context")
-        }
-        kube::Error::Api(_) => anyhow!(what),
-        _ => anyhow!("{what}; is it the right cluster (--context)?"),
-    }
 }
 
 #[cfg(test)]

@@ -1,19 +1,9 @@
-//! `belay explain`: what Belay sees of an object, what it makes of it, and what that means for everybody else.
-//!
-//! It asks the cluster itself, with the rights of who runs it, and decides with the same functions as the servers; it
-//! changes nothing.
+//! `belay explain`: arguments and output.
 
-mod fetch;
-mod node;
-mod pod;
 mod subject;
-#[cfg(test)]
-mod tests;
-mod workload;
 
 use std::path::PathBuf;
 
-use anyhow::Context as _;
 use belay_decide::view::WorkloadKind;
 use clap::{Args, ValueHint};
 
@@ -21,10 +11,7 @@ use self::subject::{Kind, Subject};
 use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::output::OutputArgs;
-use crate::cluster::clock::Clock;
-
-#[cfg(test)]
-pub(crate) use self::{node::Report as Node, pod::Report as Pod, workload::Report as Workload};
+use crate::explain::Explainer;
 
 pub(super) const HELP: &str = "Types:
   pod (pods, po)
@@ -76,33 +63,14 @@ pub(super) struct ExplainArgs {
 pub(super) async fn run(args: ExplainArgs) -> anyhow::Result<()> {
     let object = args.subject.named(args.name.as_deref(), args.namespace.as_deref())?;
     let client = args.connect.connect().await?;
-    let belay_namespace = &args.belay.found(&client).await;
-    let config = fetch::config(&client, args.config.as_deref(), belay_namespace).await?;
+    let belay_namespace = args.belay.found(&client).await;
+    let explainer = Explainer::new(&client, args.config.as_deref(), &belay_namespace).await?;
     let namespace = object.namespace.unwrap_or_else(|| client.default_namespace());
     let name = object.name;
     match args.subject.kind {
-        Kind::Pod => {
-            let seen = fetch::pod(&client, &config, belay_namespace, namespace, name).await?;
-            let mut report = pod::explain(&seen, Clock::wall());
-            report.add_fit(&seen, &client, belay_namespace).await;
-            args.output.print(&report)
-        }
-        Kind::Node => {
-            let now = Clock::wall();
-            let seen = fetch::cluster(&client, &config, belay_namespace, now).await?;
-            let report = node::explain(&seen, name, now);
-            args.output.print(&report.with_context(|| format!("there is no node {name}"))?)
-        }
-        Kind::Workload | Kind::Rollout => {
-            let kind =
-                if args.subject.kind == Kind::Rollout { WorkloadKind::Rollout } else { WorkloadKind::Deployment };
-            let seen = fetch::workload(&client, &config, belay_namespace, namespace).await;
-            let report = workload::explain(&seen, namespace, &kind.qualified(name), Clock::wall());
-            let report = report.with_context(|| match &seen.hidden_by {
-                Some(problem) => format!("cannot read the {} {namespace}/{name}: {problem}", kind.as_str()),
-                None => format!("there is no {} {namespace}/{name}", kind.as_str()),
-            })?;
-            args.output.print(&report)
-        }
+        Kind::Pod => args.output.print(&explainer.pod(namespace, name).await?),
+        Kind::Node => args.output.print(&explainer.node(name).await?),
+        Kind::Workload => args.output.print(&explainer.workload(WorkloadKind::Deployment, namespace, name).await?),
+        Kind::Rollout => args.output.print(&explainer.workload(WorkloadKind::Rollout, namespace, name).await?),
     }
 }

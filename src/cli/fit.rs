@@ -4,21 +4,19 @@
 
 #[cfg(test)]
 mod tests;
-mod text;
 
 use std::path::{Path, PathBuf};
 
-use belay_core::PodPhase;
-use belay_simulate::fit::{FitQuery, FitReport, fit};
-use belay_simulate::objects::{Object, Pod};
+use belay_simulate::fit::{FitQuery, FitReport};
+use belay_simulate::objects::Object;
 use clap::{Args, ValueHint};
-use kube::Client;
 
 use super::connect::{BelayNamespace, ConnectArgs};
-use super::input::{Input, InputArgs, WITHOUT_TYPES};
+use super::input::InputArgs;
 use super::output::{OutputArgs, write_err};
-use super::{LogArgs, UsageError, source};
-use crate::snapshot::{Applied, Manifests, Source};
+use super::{LogArgs, UsageError};
+use crate::input::{answer_fit, is_pending};
+use belay_snapshot::{Applied, Manifests, Source};
 
 pub(super) const HELP: &str = "Examples:
   belay fit
@@ -95,33 +93,8 @@ impl FitArgs {
         }
         // A namespace without pending pods is no question about those of all others.
         let has_manifests = !sources.is_empty() || is_about_namespace && named.is_empty();
-        ask(input, FitQuery { named, pods, daemon_sets, has_manifests })
+        answer_fit(input, FitQuery { named, pods, daemon_sets, has_manifests })
     }
-}
-
-/// What `belay fit` says of this pod of the cluster.
-pub(super) async fn of_pod(
-    client: &Client,
-    belay_namespace: &str,
-    namespace: &str,
-    name: &str,
-) -> anyhow::Result<FitReport> {
-    let mut cluster = source::live(client, belay_namespace).await?;
-    cluster.scrape_karpenter(client).await;
-    let named = vec![(namespace.to_owned(), name.to_owned())];
-    ask(Input::of(cluster, &mut |_| {})?, FitQuery { named, ..FitQuery::default() })
-}
-
-fn ask(Input { builder, now, options, about }: Input, question: FitQuery) -> anyhow::Result<FitReport> {
-    let mut report = fit(builder, now, options, question)?;
-    about.add_unread_reasons(&[WITHOUT_TYPES], &mut report.unread);
-    Ok(report)
-}
-
-/// It waits for a node.
-pub(super) fn is_pending(pod: &Pod) -> bool {
-    let is_over = pod.metadata.deletion_timestamp.is_some() || PodPhase::parse(Some(&pod.status.phase)).is_finished();
-    pod.spec.node_name.is_empty() && !is_over
 }
 
 /// The namespace and the name of a pod.

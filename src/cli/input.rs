@@ -5,16 +5,16 @@ use std::path::PathBuf;
 
 use belay_simulate::devices::Features;
 use belay_simulate::objects::Object;
-use belay_simulate::{Builder, KubernetesVersion, Options};
+use belay_simulate::{KubernetesVersion, Options};
 use clap::{Args, ValueHint};
 use jiff::Timestamp;
 
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::output::write_err;
 use super::source::SourceArgs;
-use crate::cluster::clock::Clock;
-use crate::config::PreferencesConfig;
-use crate::snapshot::{Cluster, Read, instance_types, karpenter_metrics};
+use crate::input::Input;
+use belay_api::config::PreferencesConfig;
+use belay_snapshot::instance_types;
 
 /// Karpenter's feature gate by which it replaces spot nodes by others.
 const SPOT_TO_SPOT: &str = "SpotToSpotConsolidation";
@@ -49,14 +49,6 @@ fn gate(text: &str) -> Result<(String, bool), String> {
     let (name, value) = text.split_once('=').ok_or_else(|| format!("write it like {SPOT_TO_SPOT}=true"))?;
     let is_on = value.trim().to_lowercase().parse().map_err(|_| format!("{value:?} is neither true nor false"))?;
     Ok((name.trim().to_owned(), is_on))
-}
-
-/// A cluster that is ready to be simulated.
-pub(super) struct Input {
-    pub(super) builder: Builder,
-    pub(super) now: Timestamp,
-    pub(super) options: Options,
-    pub(super) about: Read,
 }
 
 impl InputArgs {
@@ -104,25 +96,6 @@ impl InputArgs {
         })
     }
 }
-
-impl Input {
-    /// A cluster at its own time and by its own release's rules. `see` is shown each object.
-    pub(super) fn of(cluster: Cluster, see: &mut dyn FnMut(&Object)) -> anyhow::Result<Self> {
-        let about = cluster.about.clone();
-        let mut builder = Builder::default();
-        cluster.give(&mut |object| {
-            see(&object);
-            builder.take(object);
-        })?;
-        let options = about.configure_builder(&mut builder);
-        let now = about.header.as_ref().and_then(|header| header.taken_at).unwrap_or_else(Clock::wall);
-        Ok(Self { builder, now, options, about })
-    }
-}
-
-/// What cannot be told of fresh nodes without Karpenter's metrics.
-pub(super) const WITHOUT_TYPES: (&str, &str) =
-    (karpenter_metrics::KIND, "Karpenter's instance types and prices are not known, unless --instance-types has them");
 
 #[cfg(test)]
 mod tests;

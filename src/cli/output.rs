@@ -8,7 +8,7 @@ use clap::{Args, ColorChoice, ValueEnum};
 use serde::Serialize;
 use terminal_size::{Width, terminal_size_of};
 
-use super::page::{HumanReadable, Page, plain};
+use belay_report::page::{HumanReadable, Page, plain};
 
 /// Narrower terminals are written on as if they were so wide: below, a table is a column of broken words.
 const NARROWEST: usize = 40;

@@ -5,21 +5,22 @@
 mod args;
 mod configuration;
 mod execution;
-mod html;
-mod text;
 
 use std::time::{Duration, Instant};
 
+use belay_report::html;
+use belay_report::page::{HumanReadable, Page};
+use belay_report::plan::{write_details, write_summary};
 use belay_simulate::plan::{Plan, plan};
 use serde::Serialize;
 
-use super::input::Input;
 use super::output::{OutputArgs, write_out};
-use crate::api::ConsolidationPlanStatus;
-use crate::api::execution::{Execution, Refused};
-use crate::snapshot::karpenter_metrics;
+use crate::input::Input;
 use args::Form;
 pub(super) use args::PlanArgs;
+use belay_api::ConsolidationPlanStatus;
+use belay_api::execution::{Execution, Refused};
+use belay_snapshot::karpenter_metrics;
 
 /// What is read for a plan besides objects, and what cannot be told without it.
 const BESIDES: [(&str, &str); 2] = [
@@ -61,6 +62,14 @@ struct Status<'a> {
     execution: Option<Execution>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     refused: Vec<Refused>,
+}
+
+impl HumanReadable for Report<'_> {
+    fn write(&self, page: &mut Page) {
+        write_summary(page, self.status.plan);
+        execution::write(page, &self.status);
+        write_details(page, self.status.plan);
+    }
 }
 
 pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {

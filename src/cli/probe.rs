@@ -14,11 +14,12 @@ use clap::Args;
 use kube::Client;
 use serde::Serialize;
 
-use super::connect::{ConnectArgs, with_advice};
+use super::connect::ConnectArgs;
 use super::output::OutputArgs;
-use super::page::{HumanReadable, Page, Tone};
 use super::{FAILED, LogArgs};
-use crate::cluster::live::probe::{Found, Prober, find};
+use crate::advice::with_advice;
+use belay_cluster::live::probe::{Found, Prober, find};
+use belay_report::page::{HumanReadable, Page, Tone};
 
 /// The exit code where the API server does not reach the webhook. That it could not be asked is a failure like any
 /// other; and a command line that is not understood must not be taken for an outage by a hook, so it is not clap's 2.

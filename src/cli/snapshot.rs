@@ -13,7 +13,7 @@ use flate2::write::GzEncoder;
 use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
 use super::source::SourceArgs;
-use crate::snapshot::Cluster;
+use belay_snapshot::Cluster;
 
 pub(super) const HELP: &str = "Examples:
   belay snapshot --file cluster.json.gz

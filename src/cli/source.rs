@@ -2,13 +2,12 @@
 
 use std::path::PathBuf;
 
-use anyhow::Context as _;
+use belay_cluster::live::snapshot::add_karpenter_metrics;
 use clap::{Args, ValueHint};
-use kube::Client;
 
-use super::connect::{BelayNamespace, ConnectArgs, with_advice};
-use crate::cluster::clock::Clock;
-use crate::snapshot::{Cluster, Source, karpenter_metrics};
+use super::connect::{BelayNamespace, ConnectArgs};
+use crate::input::live;
+use belay_snapshot::{Cluster, Source, karpenter_metrics};
 
 #[derive(Debug, Args)]
 pub(super) struct SourceArgs {
@@ -29,7 +28,7 @@ impl SourceArgs {
             let client = connect.connect().await?;
             let mut cluster = live(&client, &belay.belay_namespace).await?;
             if metrics.is_none() {
-                cluster.scrape_karpenter(&client).await;
+                add_karpenter_metrics(&mut cluster, &client).await;
             }
             cluster
         } else {
@@ -51,14 +50,4 @@ impl SourceArgs {
     pub(super) fn reads_stdin(&self) -> bool {
         self.from.iter().any(|path| Source::from(path.clone()) == Source::Stdin)
     }
-}
-
-/// The cluster itself, of which at least the nodes and the pods can be read.
-pub(super) async fn live(client: &Client, belay_namespace: &str) -> anyhow::Result<Cluster> {
-    let read = Cluster::live(client, belay_namespace, Clock::wall()).await;
-    let cluster = read.map_err(|error| with_advice(&error)).context("cannot read the cluster")?;
-    if let Some(why) = ["Node", "Pod"].iter().find_map(|kind| cluster.about.why_unread(kind)) {
-        anyhow::bail!("nothing can be told without the nodes and the pods of all namespaces: {why}");
-    }
-    Ok(cluster)
 }

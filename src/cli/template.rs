@@ -2,17 +2,14 @@
 //!
 //! It reads the cluster, or what others wrote of it, and changes nothing.
 
-#[cfg(test)]
-mod tests;
-mod text;
-
 use belay_simulate::template::templates;
 use clap::Args;
 
 use super::LogArgs;
 use super::connect::{BelayNamespace, ConnectArgs};
-use super::input::{Input, InputArgs, WITHOUT_TYPES};
+use super::input::InputArgs;
 use super::output::OutputArgs;
+use crate::input::{Input, WITHOUT_TYPES};
 
 pub(super) const HELP: &str = "Examples:
   belay template

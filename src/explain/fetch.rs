@@ -18,23 +18,23 @@ use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 
 use super::node::FetchedCluster;
-use crate::api::{EvictionHold, HandoverPolicy};
-use crate::cli::connect::with_advice;
-use crate::cli::fill;
-use crate::cluster::apply::scaled_object;
-use crate::cluster::cache::index::{AutoscalerSink, Index, IndexSink, SeenNode, WorkloadKey, is_ignored};
-use crate::cluster::client::describe;
-use crate::cluster::clock::Clock;
-use crate::cluster::live::pods::{LiveFacts, LiveReader};
-use crate::cluster::project;
-use crate::cluster::project::cost::{LeftOut, Pool};
-use crate::cluster::watch::Sink;
-use crate::cluster::watch::discovery::{Resources, look_up};
-use crate::cluster::watch::subset::{
+use crate::advice::with_advice;
+use belay_api::config::Config;
+use belay_api::{EvictionHold, HandoverPolicy};
+use belay_cluster::apply::scaled_object;
+use belay_cluster::cache::index::{AutoscalerSink, Index, IndexSink, SeenNode, WorkloadKey, is_ignored};
+use belay_cluster::client::describe;
+use belay_cluster::clock::Clock;
+use belay_cluster::fill;
+use belay_cluster::live::pods::{LiveFacts, LiveReader};
+use belay_cluster::project;
+use belay_cluster::project::cost::{LeftOut, Pool};
+use belay_cluster::settings::Settings;
+use belay_cluster::watch::Sink;
+use belay_cluster::watch::discovery::{Resources, look_up};
+use belay_cluster::watch::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
 };
-use crate::config::Config;
-use crate::settings::Settings;
 
 /// By which the chart's objects are found, whatever the release is called.
 const PART_OF_LABEL: &str = "app.kubernetes.io/part-of=belay";
@@ -120,11 +120,11 @@ pub(super) async fn workload(
     namespace: &str,
 ) -> FetchedWorkloads {
     let mut reading = Fetcher { client, namespace, unread: Vec::new() };
-    let index = Index::new(Vec::new()).controlled_by(config.controller(belay_namespace));
+    let index = Index::new(Vec::new()).controlled_by(WorkloadKey::of_controller(config, belay_namespace));
     reading.fill(&index, true).await;
     let hidden_by = reading.unread.first().cloned();
     let settings = reading.settings(config, belay_namespace).await;
-    reading.fill_controller(&index, config.controller(belay_namespace)).await;
+    reading.fill_controller(&index, WorkloadKey::of_controller(config, belay_namespace)).await;
     FetchedWorkloads { settings, index, hidden_by, unread: reading.unread }
 }
 
@@ -148,11 +148,11 @@ pub(super) async fn pod(
     let labels = object.labels();
     let excluded = settings.rules.excludes(namespace);
     let number = selects.iter().position(|selects| !excluded && selects.matches(namespace, labels));
-    let index = Index::new(rules).controlled_by(config.controller(belay_namespace));
+    let index = Index::new(rules).controlled_by(WorkloadKey::of_controller(config, belay_namespace));
 
     let mut holds = reading.fill(&index, config.eviction_hold.enabled).await;
     if config.eviction_hold.enabled {
-        reading.fill_controller(&index, config.controller(belay_namespace)).await;
+        reading.fill_controller(&index, WorkloadKey::of_controller(config, belay_namespace)).await;
     }
     let governed = match number.and_then(|number| Some((number, index.rules().get(number)?))) {
         Some((number, rule)) => {
@@ -233,7 +233,7 @@ pub(super) async fn cluster(
         }
         Err(problem) => unread.push(format!("NodePools: {problem}")),
     }
-    if config.consolidation.mode != crate::config::ConsolidationMode::Off {
+    if config.consolidation.mode != belay_api::config::ConsolidationMode::Off {
         let kind = kube::core::GroupVersionKind::gvk("belay.dev", "v1alpha1", "ConsolidationPlan");
         match pages(&Api::all_with(client.clone(), &kube::core::ApiResource::from_gvk(&kind))).await {
             Ok(plans) => plans.iter().filter_map(project::cost::plan).for_each(|nodes| cluster.put_plan(&nodes.0, now)),

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::pod::write_unread;
-use crate::cli::page::{HumanReadable, Page, Row};
+use belay_report::page::{HumanReadable, Page, Row};
 
 /// How many of the next removals of a workload are told.
 const NEXT: usize = 5;

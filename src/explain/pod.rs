@@ -23,10 +23,10 @@ use serde_json::Value;
 
 use super::fetch::FetchedPod;
 use super::node::why_it_stays;
-use crate::cli::fit;
-use crate::cli::page::{HumanReadable, Page, Row, Tone};
-use crate::cluster::live::busy_rule::facts;
-use crate::cluster::project;
+use crate::input;
+use belay_cluster::live::busy_rule::facts;
+use belay_cluster::project;
+use belay_report::page::{HumanReadable, Page, Row, Tone};
 
 /// What there is to say about a pod.
 #[derive(Debug, Serialize)]
@@ -135,9 +135,9 @@ impl Report {
     /// Adds what `belay fit` says of a pod that is pending, or why that cannot be told.
     pub(super) async fn add_fit(&mut self, pod: &FetchedPod, client: &Client, belay_namespace: &str) {
         let is_pending =
-            serde_json::to_value(&pod.object).and_then(serde_json::from_value).is_ok_and(|pod| fit::is_pending(&pod));
+            serde_json::to_value(&pod.object).and_then(serde_json::from_value).is_ok_and(|pod| input::is_pending(&pod));
         if is_pending {
-            match fit::of_pod(client, belay_namespace, &self.namespace, &self.name).await {
+            match input::fit_pod(client, belay_namespace, &self.namespace, &self.name).await {
                 Ok(report) => self.fit = Some(report),
                 Err(error) => self.unread.push(format!("where the pod would fit: {error:#}")),
             }

@@ -11,9 +11,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cli::page::{HumanReadable, Page};
-use crate::config::Config;
-use crate::testing::{self, ApiServer, Reply};
+use belay_cluster::testing::{self, ApiServer, Reply};
+use belay_report::page::{HumanReadable, Page};
 
 const RULES: &str = "
 - name: runner

@@ -12,8 +12,8 @@ use serde::Serialize;
 
 use super::fetch::FetchedWorkloads;
 use super::pod::{EvictionReport, HoldReport, write_unread};
-use crate::cli::page::{HumanReadable, Page, Row};
-use crate::cluster::cache::index::{Selected, WorkloadKey};
+use belay_cluster::cache::index::{Selected, WorkloadKey};
+use belay_report::page::{HumanReadable, Page, Row};
 
 /// What there is to say about a Deployment.
 #[derive(Debug, Serialize)]

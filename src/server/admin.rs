@@ -15,22 +15,22 @@ use http::{StatusCode, header};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::metrics::Metrics;
+use belay_cluster::metrics::Metrics;
 use webhook_server::{Options, Server};
 
 /// What `prometheus_client` writes.
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// A condition of readiness: its name, and what tells why it is not met. Called for each probe; cheap.
-pub type Condition = (&'static str, Arc<dyn Fn() -> Result<(), String> + Send + Sync>);
+pub(super) type Condition = (&'static str, Arc<dyn Fn() -> Result<(), String> + Send + Sync>);
 
 /// What is served.
 #[derive(Clone)]
-pub struct Admin {
+pub(super) struct Admin {
     /// All that has to hold for `/readyz` to be 200. Names may repeat.
-    pub conditions: Arc<Vec<Condition>>,
+    pub(super) conditions: Arc<Vec<Condition>>,
     /// What `/metrics` shows.
-    pub metrics: Arc<Metrics>,
+    pub(super) metrics: Arc<Metrics>,
 }
 
 /// A few clients with small requests, and nobody whose request must not be lost.
@@ -45,7 +45,7 @@ fn options() -> Options {
         request_timeout: Duration::from_secs(4),
         linger: Duration::ZERO,
         drain: Duration::from_secs(1),
-        ..super::server_options()
+        ..belay_webhook::server_options()
     }
 }
 
@@ -54,7 +54,7 @@ fn options() -> Options {
 ///
 /// # Errors
 /// None: sockets that fail are tried again.
-pub async fn serve(listener: TcpListener, admin: Admin, stop: CancellationToken) -> std::io::Result<()> {
+pub(super) async fn serve(listener: TcpListener, admin: Admin, stop: CancellationToken) -> std::io::Result<()> {
     Server::http(router(admin)).options(options()).serve(listener, stop).await;
     Ok(())
 }

@@ -10,38 +10,40 @@ use kube::Client;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::fill::fill_requests;
+use super::Options;
+use super::admin::{self, Admin};
 use super::process::{CostCache, Prepared, Process, conditions, identity};
-use super::{ControllerArgs, ServerArgs};
-use crate::cluster::apply::Applier;
-use crate::cluster::cache::index::Index;
-use crate::cluster::cache::trust::Trust;
-use crate::cluster::lease::{self, Leadership};
-use crate::cluster::live::pods::LiveReader;
-use crate::cluster::live::probe::Prober;
-use crate::cluster::project::cost::LeftOut;
-use crate::cluster::watch::discovery::Resources;
-use crate::cluster::watch::{Health, RuleHealth, Watches, settled, synced};
-use crate::config::{CertsMode, Config, Selects};
-use crate::controllers::queue::Written;
-use crate::controllers::{
+use belay_api::config::{CertsMode, Config, Selects};
+use belay_cluster::apply::Applier;
+use belay_cluster::cache::index::Index;
+use belay_cluster::cache::trust::Trust;
+use belay_cluster::fill::fill_requests;
+use belay_cluster::lease::{self, Leadership};
+use belay_cluster::live::pods::LiveReader;
+use belay_cluster::live::probe::Prober;
+use belay_cluster::metrics::Metrics;
+use belay_cluster::project::cost::LeftOut;
+use belay_cluster::rate::TokenBucket;
+use belay_cluster::tasks::Tasks;
+use belay_cluster::watch::discovery::Resources;
+use belay_cluster::watch::{Health, RuleHealth, Watches, settled, synced};
+use belay_controllers::queue::Written;
+use belay_controllers::{
     OwnPod, Shared, busy, certificates, costs, eviction_requests, handover, mistakes, policies, probe, standby,
 };
-use crate::metrics::Metrics;
-use crate::rate::TokenBucket;
-use crate::tasks::Tasks;
-use crate::webhook::admin::{self, Admin};
 
-pub(super) async fn run(
-    ControllerArgs { server: args, standby_pods, plan_owner }: ControllerArgs,
+pub(crate) async fn run(
+    options: Options,
+    standby_pods: Option<String>,
+    plan_owner: Option<String>,
 ) -> anyhow::Result<()> {
-    let mut prepared = Prepared::load(&args)?;
+    let mut prepared = Prepared::load(&options)?;
     let (index, dirty) = Index::following(std::mem::take(&mut prepared.rules));
     let cluster = prepared.cluster();
-    let process = Process::start(&args, prepared, index, cluster, tokio::runtime::Handle::current(), None).await?;
-    let admin_listener = TcpListener::bind(args.admin_listen)
+    let process = Process::start(&options, prepared, index, cluster, tokio::runtime::Handle::current(), None).await?;
+    let admin_listener = TcpListener::bind(options.admin_listen)
         .await
-        .with_context(|| format!("cannot listen on BELAY_ADMIN_LISTEN {}", args.admin_listen))?;
+        .with_context(|| format!("cannot listen on BELAY_ADMIN_LISTEN {}", options.admin_listen))?;
     let Process {
         client,
         config,
@@ -64,12 +66,12 @@ pub(super) async fn run(
     // The lead is given up when the loops have ended, so that two never write at once.
     let resign = CancellationToken::new();
     let election = tasks.spawn("leader election", {
-        let (client, namespace) = (client.clone(), args.namespace.clone());
-        let identity = identity(args.pod_name.as_deref());
+        let (client, namespace) = (client.clone(), options.namespace.clone());
+        let identity = identity(options.pod_name.as_deref());
         let seen = (health.clone(), costs.iter().flat_map(|filled| filled.health.clone()).collect());
         elect(client, namespace, identity, config.clone(), Arc::clone(&leadership), resign.clone(), seen)
     });
-    let applier = applier(&args, &config, &watches, &leadership, &resources);
+    let applier = applier(&options, &config, &watches, &leadership, &resources);
     let shared = Shared {
         client: client.clone(),
         index,
@@ -80,29 +82,36 @@ pub(super) async fn run(
         metrics: Arc::clone(&metrics),
         health: health.clone(),
     };
-    let left_out = LeftOut::of(config.rules(&args.namespace), &selects, shared.index.rules());
+    let left_out = LeftOut::of(config.rules(&options.namespace), &selects, shared.index.rules());
     let handover = handover::Controller::new(shared.clone(), left_out);
-    let busy = busy_controller(&args, &shared, selects, &rule_health);
-    let plans =
-        plans::start(&config.consolidation, (&args.namespace, plan_owner), &shared, &watches, &rule_health, &terminate);
+    let busy = busy_controller(&options, &shared, selects, &rule_health);
+    let plans = plans::start(
+        &config.consolidation,
+        (&options.namespace, plan_owner),
+        &shared,
+        &watches,
+        &rule_health,
+        &terminate,
+    );
     let cost_writes = config.deletion_cost.writes_per_second;
     let ranking = costs.clone().map(|CostCache { costs, health, .. }| {
-        costs::Controller::new(shared.clone(), costs, health, own_pod(&args), cost_writes)
+        costs::Controller::new(shared.clone(), costs, health, own_pod(&options), cost_writes)
     });
     let responding = config.holds().then(|| eviction_requests_controller(&watches, &shared, &rule_health, &resources));
     let requests = responding.as_ref().map(|responding| responding.evictions.clone());
-    let probe = config.probes().then(|| probe_controller(&args, &config, &shared));
-    let certificates = certificates(&args, &config, &watches, (leadership, applier, Arc::clone(&metrics)));
+    let probe = config.probes().then(|| probe_controller(&options, &config, &shared));
+    let certificates = certificates(&options, &config, &watches, (leadership, applier, Arc::clone(&metrics)));
     let certificates = certificates.map(|keep| tasks.spawn("certificates", keep.run(terminate.clone())));
     let ranking = ranking.map(|costs| tasks.spawn("deletion costs", costs.run(terminate.clone())));
     let responding = responding.map(|requests| tasks.spawn("eviction requests", requests.run(terminate.clone())));
     let probing = probe.map(|probe| tasks.spawn("probe", probe.run(terminate.clone())));
-    let standby = standby_pods.map(|pods| standby::Controller::new(shared.clone(), &watches, &args.namespace, &pods));
+    let standby =
+        standby_pods.map(|pods| standby::Controller::new(shared.clone(), &watches, &options.namespace, &pods));
     let standby = standby.map(|standby| tasks.spawn("standby", standby.run(terminate.clone())));
     let loops = [
         tasks.spawn("handovers", handover.run(terminate.clone())),
         tasks.spawn("busy pods", busy.run(terminate.clone())),
-        tasks.spawn("mistakes", mistakes::run(shared.clone(), config, own_pod(&args), terminate.clone())),
+        tasks.spawn("mistakes", mistakes::run(shared.clone(), config, own_pod(&options), terminate.clone())),
         tasks.spawn("policies", policies::Controller { shared }.run(terminate.clone())),
     ];
     let conditions = conditions(&terminate, health, &rule_health, costs.as_ref(), requests.as_ref());
@@ -126,13 +135,13 @@ pub(super) async fn run(
 
 /// Starts the one writer.
 fn applier(
-    args: &ServerArgs,
+    options: &Options,
     config: &Config,
     Watches { client, tasks, metrics, .. }: &Watches,
     leadership: &Arc<Leadership>,
     resources: &Resources,
 ) -> Arc<Applier> {
-    let (rate, pod_name) = (Arc::new(TokenBucket::new(config.writes_per_second)), args.pod_name.clone());
+    let (rate, pod_name) = (Arc::new(TokenBucket::new(config.writes_per_second)), options.pod_name.clone());
     Applier::start(
         client.clone(),
         Arc::clone(leadership),
@@ -146,7 +155,7 @@ fn applier(
 
 /// The loop that keeps the hints of busy pods.
 fn busy_controller(
-    args: &ServerArgs,
+    options: &Options,
     shared: &Shared,
     selects: Arc<Vec<Selects>>,
     rule_health: &RuleHealth,
@@ -155,7 +164,7 @@ fn busy_controller(
         shared: shared.clone(),
         selects,
         rule_health: rule_health.clone(),
-        own_pod: own_pod(args),
+        own_pod: own_pod(options),
         written: Written::default(),
         remembered: busy::ControllerState::default(),
     }
@@ -163,7 +172,7 @@ fn busy_controller(
 
 /// The loop that keeps what is trusted; none where cert-manager's cainjector does, and nothing of it may be read.
 fn certificates(
-    args: &ServerArgs,
+    options: &Options,
     config: &Config,
     watches: &Watches,
     (leadership, applier, metrics): (Arc<Leadership>, Arc<Applier>, Arc<Metrics>),
@@ -171,13 +180,13 @@ fn certificates(
     let source = match config.certs.mode {
         CertsMode::CertManager if config.certs.ca_injector => return None,
         CertsMode::Auto => certificates::Source::Own(config.certs.secret_name.clone()),
-        CertsMode::CertManager | CertsMode::ExistingSecret => certificates::Source::files(args.certs.clone()),
+        CertsMode::CertManager | CertsMode::ExistingSecret => certificates::Source::files(options.certs.clone()),
     };
     Some(certificates::Controller {
         client: watches.client.clone(),
-        trust: Trust::watch(watches, &args.namespace, config),
-        namespace: args.namespace.clone(),
-        pod_name: args.pod_name.clone(),
+        trust: Trust::watch(watches, &options.namespace, config),
+        namespace: options.namespace.clone(),
+        pod_name: options.pod_name.clone(),
         source,
         configurations: config.webhook_configurations.clone(),
         leadership,
@@ -203,12 +212,12 @@ fn eviction_requests_controller(
 }
 
 /// What asks whether evictions come to the webhook.
-fn probe_controller(args: &ServerArgs, config: &Config, shared: &Shared) -> probe::Controller {
+fn probe_controller(options: &Options, config: &Config, shared: &Shared) -> probe::Controller {
     let (client, configuration) = (shared.client.clone(), config.webhook_configurations.validating.clone());
     probe::Controller {
-        prober: Prober::new(client, args.namespace.clone(), configuration),
+        prober: Prober::new(client, options.namespace.clone(), configuration),
         interval: config.probe.interval,
-        own_pod: own_pod(args),
+        own_pod: own_pod(options),
         leadership: Arc::clone(&shared.leadership),
         applier: Arc::clone(&shared.applier),
         metrics: Arc::clone(&shared.metrics),
@@ -229,16 +238,16 @@ async fn elect(
     (health, costs): (Vec<Health>, Vec<Health>),
 ) {
     if synced(&health, &resign).await && settled(costs.iter(), &resign).await {
-        let timing = config.timing();
+        let timing = lease::Timing::from(&config.leader_election);
         lease::run(client, namespace, config.leader_election.lease_name, identity, timing, leadership, resign).await;
     }
 }
 
-fn own_pod(args: &ServerArgs) -> OwnPod {
+fn own_pod(options: &Options) -> OwnPod {
     OwnPod {
-        namespace: args.namespace.clone(),
-        name: args.pod_name.clone().unwrap_or_default(),
-        uid: args.pod_uid.clone().unwrap_or_default(),
+        namespace: options.namespace.clone(),
+        name: options.pod_name.clone().unwrap_or_default(),
+        uid: options.pod_uid.clone().unwrap_or_default(),
     }
 }
 

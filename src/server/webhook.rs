@@ -1,5 +1,6 @@
 //! `belay webhook`: serves the admission webhooks.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,21 +12,21 @@ use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 use webhook_certs::{CertResolver, Jitter, LeafRequest};
 
-use super::fill::detect_eviction_requests;
+use super::Options;
+use super::admin::{self, Admin};
 use super::process::{Prepared, Process, conditions, identity};
-use super::{ServerArgs, WebhookArgs};
-use crate::cluster::cache::index::Index;
-use crate::cluster::cache::trust::Trust;
-use crate::cluster::client;
-use crate::cluster::live::pods::LiveReader;
-use crate::cluster::watch::{self, Health};
-use crate::config::{Certs, CertsMode};
-use crate::tasks::lower_thread_priority;
-use crate::webhook::admin::{self, Admin};
-use crate::webhook::bindings::BindTime;
-use crate::webhook::leaf::{ServingLeaf, Source};
-use crate::webhook::recorder::Recorder;
-use crate::webhook::{Handlers, router, runtime, server_options, unserved};
+use belay_api::config::{Certs, CertsMode};
+use belay_cluster::cache::index::Index;
+use belay_cluster::cache::trust::Trust;
+use belay_cluster::client;
+use belay_cluster::fill::detect_eviction_requests;
+use belay_cluster::live::pods::LiveReader;
+use belay_cluster::tasks::lower_thread_priority;
+use belay_cluster::watch::{self, Health};
+use belay_webhook::bindings::BindTime;
+use belay_webhook::leaf::{ServingLeaf, Source};
+use belay_webhook::recorder::Recorder;
+use belay_webhook::{Handlers, router, runtime, server_options, unserved};
 use webhook_server::{Server, Telemetry};
 
 /// Many times as long as the lists of a large cluster take, and short beside the outage of an API server, after which
@@ -46,7 +47,7 @@ const LIST_NICENESS: i32 = 10;
 /// Reviews and probes are answered on other threads than those of the watches. A watch keeps its thread for milliseconds with
 /// each page of a list, and for much longer with the whole; a request that came meanwhile would wait for it, even beside an
 /// idle thread of the same runtime.
-pub(super) fn run(args: WebhookArgs) -> anyhow::Result<()> {
+pub(crate) fn run(options: &Options, listen: SocketAddr) -> anyhow::Result<()> {
     let behind = |name: &str, niceness: i32| {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(BACKGROUND_THREADS).thread_name(name).enable_all();
@@ -55,26 +56,24 @@ pub(super) fn run(args: WebhookArgs) -> anyhow::Result<()> {
     };
     let (background, lists) = (behind("background", BACKGROUND_NICENESS)?, behind("lists", LIST_NICENESS)?);
     let requests = runtime().context("cannot start the thread for requests")?;
-    let served = requests.block_on(serve(args, background.handle().clone(), lists.handle().clone()));
+    let served = requests.block_on(serve(options, listen, background.handle().clone(), lists.handle().clone()));
     background.shutdown_background();
     lists.shutdown_background();
     served
 }
 
-async fn serve(args: WebhookArgs, background: Handle, lists: Handle) -> anyhow::Result<()> {
-    let server_args = &args.server;
-    let mut prepared = Prepared::load(server_args)?;
+async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists: Handle) -> anyhow::Result<()> {
+    let mut prepared = Prepared::load(options)?;
     let index = Index::new(std::mem::take(&mut prepared.rules));
     let cluster = prepared.cluster().map(Cluster::only_ranks);
-    let process = Process::start(server_args, prepared, index, cluster, background, Some(lists)).await?;
+    let process = Process::start(options, prepared, index, cluster, background, Some(lists)).await?;
     // A connection is driven by the threads that made it, so live reads share none with the watches.
     let live = LiveReader::new(client::connect().await?, process.resources.clone());
-    let listener = TcpListener::bind(args.listen)
+    let listener =
+        TcpListener::bind(listen).await.with_context(|| format!("cannot listen on BELAY_LISTEN {listen}"))?;
+    let admin_listener = TcpListener::bind(options.admin_listen)
         .await
-        .with_context(|| format!("cannot listen on BELAY_LISTEN {}", args.listen))?;
-    let admin_listener = TcpListener::bind(server_args.admin_listen)
-        .await
-        .with_context(|| format!("cannot listen on BELAY_ADMIN_LISTEN {}", server_args.admin_listen))?;
+        .with_context(|| format!("cannot listen on BELAY_ADMIN_LISTEN {}", options.admin_listen))?;
     let Process {
         client,
         config,
@@ -93,9 +92,9 @@ async fn serve(args: WebhookArgs, background: Handle, lists: Handle) -> anyhow::
     } = process;
 
     let requests = config.holds().then(|| detect_eviction_requests(&watches, &resources));
-    let trust = Trust::watch(&watches, &server_args.namespace, &config);
+    let trust = Trust::watch(&watches, &options.namespace, &config);
     let resolver = CertResolver::new();
-    let source = source(&config.certs, server_args);
+    let source = source(&config.certs, options);
     let leaf = ServingLeaf::keep(trust, source, Arc::clone(&resolver), Arc::clone(&metrics), &tasks, stop.clone());
     let tls = resolver.server_config().context("cannot set up TLS")?;
 
@@ -107,7 +106,7 @@ async fn serve(args: WebhookArgs, background: Handle, lists: Handle) -> anyhow::
         bind_time: costs.clone().map(|filled| BindTime::new(filled.costs, filled.health, filled.left_out)),
         live: Some(live),
         resources,
-        replica: identity(server_args.pod_name.as_deref()),
+        replica: identity(options.pod_name.as_deref()),
         ..Handlers::new(index, settings, recorder, Arc::clone(&metrics))
     });
     tasks.spawn(
@@ -124,7 +123,7 @@ async fn serve(args: WebhookArgs, background: Handle, lists: Handle) -> anyhow::
     let admin = Admin { conditions: Arc::new(conditions), metrics };
     let serving = tokio::spawn(admin::serve(admin_listener, admin, stop.clone()));
 
-    tracing::info!(listen = %args.listen, admin = %server_args.admin_listen, "serving");
+    tracing::info!(%listen, admin = %options.admin_listen, "serving");
     // A defect of ours ends the process as SIGTERM does: the API server is served until it has turned to the others.
     let failing = tokio::spawn({
         let (tasks, terminate) = (tasks.clone(), terminate.clone());
@@ -159,15 +158,15 @@ async fn filled(settling: &[Health], terminate: &CancellationToken) {
 }
 
 /// Where the serving certificate comes from.
-fn source(certs: &Certs, args: &ServerArgs) -> Source {
+fn source(certs: &Certs, options: &Options) -> Source {
     match certs.mode {
         CertsMode::Auto => Source::Own(LeafRequest {
             dns_names: certs.dns_names.clone(),
             ips: Vec::new(),
-            jitter: args.pod_name.as_deref().map_or(Jitter::NONE, Jitter::of),
+            jitter: options.pod_name.as_deref().map_or(Jitter::NONE, Jitter::of),
         }),
         CertsMode::CertManager | CertsMode::ExistingSecret => {
-            Source::Files(args.certs.clone(), certs.dns_names.clone())
+            Source::Files(options.certs.clone(), certs.dns_names.clone())
         }
     }
 }

@@ -8,7 +8,6 @@ mod busy;
 mod certs;
 mod cli;
 mod costs;
-mod house;
 mod plan;
 mod probe;
 mod reference;
@@ -28,12 +27,14 @@ use belay_decide::view::hold::{Outcome, Phase};
 use belay_decide::view::{DeploymentStatus, DeploymentView, IntOrPercent, PodPhase, PodView, ScaleDownMark, Strategy};
 use jiff::Timestamp;
 
-use crate::api;
-use crate::metrics::Metrics;
+use super::sources::{product_crates, sources};
+use belay_api as api;
+use belay_cluster::metrics::Metrics;
 use webhook_server::Telemetry;
 
 const HOLD_PAGE: &str = "docs/eviction-hold.md";
 const OPERATIONS_PAGE: &str = "docs/operations.md";
+const INVARIANTS_PAGE: &str = "docs/invariants.md";
 const ARCHITECTURE_PAGE: &str = "docs/architecture.md";
 
 fn root() -> &'static Path {
@@ -326,20 +327,6 @@ fn labels_in(row: &str) -> BTreeSet<String> {
     outside.collect::<String>().split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
-/// Rust files below a folder, but for tests.
-fn sources(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).expect("a folder").filter_map(|entry| Some(entry.ok()?.path()));
-    let mut files = Vec::new();
-    for path in entries.filter(|path| !path.ends_with("tests")) {
-        if path.is_dir() {
-            files.extend(sources(&path));
-        } else if path.extension().is_some_and(|kind| kind == "rs") {
-            files.push(path);
-        }
-    }
-    files
-}
-
 /// The message of a call of a `tracing` macro, given the text behind its opening parenthesis: its last string.
 fn message(call: &str) -> Option<&str> {
     let (mut depth, mut is_string, mut end) = (1, false, None);
@@ -360,9 +347,9 @@ fn message(call: &str) -> Option<&str> {
 
 #[test]
 fn every_line_of_the_log_is_explained() {
-    let texts: Vec<_> = ["src", "webhook-server/src"]
+    let texts: Vec<_> = product_crates()
         .iter()
-        .flat_map(|folder| sources(&root().join(folder)))
+        .flat_map(|directory| sources(&directory.join("src")))
         .map(|file| std::fs::read_to_string(file).expect("a file"))
         .collect();
     let messages: BTreeSet<_> = ["info", "warn", "error"]
@@ -387,17 +374,35 @@ fn every_line_of_the_log_is_explained() {
 
 #[test]
 fn every_test_that_is_named_exists() {
-    let page = read(ARCHITECTURE_PAGE);
+    let page = read(INVARIANTS_PAGE);
     let mut named = 0;
     for line in page.lines() {
         let Some((file, tests)) = line.strip_prefix("- `").and_then(|line| line.split_once("`: `")) else { continue };
         let source = read(file);
         for test in tests.trim_end_matches('`').split("`, `") {
-            assert!(source.contains(&format!("fn {test}(")), "{ARCHITECTURE_PAGE}: {file} has no test {test}");
+            assert!(source.contains(&format!("fn {test}(")), "{INVARIANTS_PAGE}: {file} has no test {test}");
             named += 1;
         }
     }
     assert!(named > 20, "only {named} tests are named; were they found?");
+}
+
+#[test]
+fn every_path_and_function_in_the_architecture_page_exists() {
+    let page = read(ARCHITECTURE_PAGE);
+    let files: Vec<_> = product_crates().iter().flat_map(|directory| sources(&directory.join("src"))).collect();
+    for word in page.split('`').skip(1).step_by(2) {
+        let (file, function) = word.split_once("::").unwrap_or((word, ""));
+        if Path::new(file).extension().is_some_and(|kind| kind == "rs") {
+            let name = function.rsplit("::").next().unwrap_or_default();
+            let defines =
+                |text: String| ["fn", "struct", "enum"].iter().any(|item| text.contains(&format!("{item} {name}")));
+            let has_it = |path| word == file || defines(std::fs::read_to_string(path).expect("a file"));
+            assert!(files.iter().any(|path| path.ends_with(file) && has_it(path)), "there is no {word}");
+        } else if word.ends_with('/') {
+            assert!(root().join(word).is_dir() || root().join("crates").join(word).is_dir(), "there is no {word}");
+        }
+    }
 }
 
 /// The pages, by their path from the root.
@@ -425,14 +430,11 @@ fn every_link_leads_somewhere() {
     for page in pages() {
         let text = std::fs::read_to_string(&page).expect("a page");
         for link in text.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(link, _)| link) {
-            // The chart's page is read outside the repository too.
-            let own = link.strip_prefix("https://github.com/belay-dev/belay/blob/main/");
-            if own.is_none() && link.starts_with("http") {
+            if link.starts_with("http") {
                 continue;
             }
-            let (link, from) = own.map_or((link, page.clone()), |own| (own, root().join("README.md")));
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() { from } else { from.with_file_name(file) };
+            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
             let leads = target.exists()
                 && (anchor.is_empty()
                     || anchors(&std::fs::read_to_string(&target).unwrap_or_default()).contains(anchor));

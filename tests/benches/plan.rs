@@ -7,8 +7,11 @@
 mod karpenter;
 #[path = "../oracles/planned.rs"]
 mod planned;
-#[path = "../oracles/snapshots.rs"]
-mod snapshots;
+#[path = "../oracles"]
+mod oracles {
+    pub(crate) mod snapshots;
+}
+use oracles::snapshots;
 #[path = "../../benches/figures/table.rs"]
 mod table;
 #[path = "../oracles/upstream.rs"]
@@ -59,7 +62,7 @@ fn most_memory() -> f64 {
 
 /// Reads a cluster as `belay plan --from` does, and plans: milliseconds, sets, and MiB.
 fn from_file(file: &std::path::Path) -> (f64, usize, f64) {
-    let read = belay::snapshot::Cluster::read(&[file.to_owned().into()]).expect("a file of our own");
+    let read = belay_snapshot::Cluster::read(&[file.to_owned().into()]).expect("a file of our own");
     let mut builder = planned::builder(&grid(1, 1, 1));
     read.give(&mut |object| builder.take(object)).expect("objects that were read once already");
     let cluster = builder.finish(grid(1, 1, 1).now.parse().expect("a time"), Options::default());

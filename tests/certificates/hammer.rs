@@ -33,7 +33,7 @@ use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::time::MissedTickBehavior;
 use tokio_util::task::AbortOnDropHandle;
-use webhook_certs::resolver::provider;
+use webhook_certs::crypto::provider;
 
 use crate::stage::{NAME, SYSTEM};
 use crate::support::SOON;

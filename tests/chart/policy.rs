@@ -288,7 +288,7 @@ fn environment_variables_are_set_once() {
 }
 
 fn is_standby(hook: &Value) -> bool {
-    hook["clientConfig"]["service"]["path"] == belay::webhook::STANDBY_PATH
+    hook["clientConfig"]["service"]["path"] == belay_webhook::STANDBY_PATH
 }
 
 #[test]

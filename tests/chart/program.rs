@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use belay::config::{Config, Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, Schemas};
+use belay_api::config::{Config, Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, Schemas};
 use serde_json::{Value, json};
 
 use crate::busy;

@@ -1,7 +1,7 @@
 //! Generated clusters on their way through `belay snapshot`.
 
-use belay::snapshot::Cluster;
 use belay_simulate::plan::{Coverage, PlanOptions, plan};
+use belay_snapshot::Cluster;
 use serde_json::{Value, json};
 
 use crate::chance::chance;

@@ -1,8 +1,8 @@
 //! A snapshot as Belay's planner takes it.
 
-use belay::snapshot::instance_types::InstanceType;
 use belay_simulate::objects::Kind;
 use belay_simulate::{Builder, Cluster, Options, Preferences};
+use belay_snapshot::instance_types::InstanceType;
 use serde::de::DeserializeSeed as _;
 
 use crate::snapshots::Snapshot;

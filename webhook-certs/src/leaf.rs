@@ -19,7 +19,7 @@ use rustls_pki_types::{CertificateDer, DnsName, PrivateKeyDer, PrivatePkcs8KeyDe
 
 use crate::ca::{Ca, MakeError, set_validity};
 use crate::cert::{Certificate, Validity};
-use crate::resolver::provider;
+use crate::crypto::provider;
 
 /// How long a leaf lives, and therefore how long an authority that stopped signing stays trusted.
 pub const LEAF_LIFETIME: SignedDuration = SignedDuration::from_hours(7 * 24);

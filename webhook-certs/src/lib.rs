@@ -17,10 +17,11 @@
 //!
 //! There is no clock, no I/O and no async here: `now` is a parameter, and randomness is used only
 //! to generate keys. That is why a year of rotations with crashes and late readers runs as a
-//! property test in seconds (`tests/rotation.rs`).
+//! property test in seconds (`tests/rotation`).
 
 pub mod ca;
 pub mod cert;
+pub mod crypto;
 pub mod given;
 pub mod leaf;
 pub mod mounted;

@@ -14,7 +14,7 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 
 use crate::cert::{Certificate, Validity};
-use crate::resolver::provider;
+use crate::crypto::provider;
 use crate::verify::{VerifyError, verify};
 
 /// The files of a `kubernetes.io/tls` Secret, as they were read at one moment.

@@ -8,29 +8,10 @@ use jiff::Timestamp;
 
 use crate::ca::Ca;
 use crate::leaf::{Leaf, LeafError, LeafRequest};
-use crate::plan::{Entry, LiveCaBundle};
+use crate::plan::LiveCaBundle;
 use crate::secret::CaSecret;
+pub use crate::switchover::NotReady;
 use crate::switchover::{Callers, SwitchDelay};
-use crate::verify::VerifyError;
-
-/// Why a replica is not ready to serve. Prints as one line.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NotReady {
-    /// There is no leaf: the CA Secret was not seen yet, or cannot be used.
-    #[error("no serving certificate yet; it needs the CA Secret, which the controller creates")]
-    NoLeaf,
-    /// There is no pair: the files were not read yet, or were never good.
-    #[error("no serving certificate yet; it needs a good tls.crt and tls.key in the mounted Secret")]
-    NoPair,
-    /// A live configuration does not accept the leaf.
-    #[error("{entry}: {reason}")]
-    NotAccepted {
-        /// The first entry that does not.
-        entry: Entry,
-        /// Why.
-        reason: VerifyError,
-    },
-}
 
 /// What a tick of a [`Replica`] or of a [`Mounted`](crate::Mounted) did.
 #[derive(Debug)]

@@ -5,28 +5,19 @@
 //! are open go on, and session resumption survives.
 
 use std::fmt;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use rustls::ServerConfig;
-use rustls::crypto::CryptoProvider;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
+use crate::crypto::provider;
 use crate::leaf::Leaf;
 
 /// The protocols offered, best first. API servers call webhooks over HTTP/1.1 and may use HTTP/2
 /// on loopback (kubernetes/kubernetes#75791).
 const ALPN: [&[u8]; 2] = [b"h2", b"http/1.1"];
-
-static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-
-/// The cryptography used everywhere in this package, named rather than taken from the process
-/// default: that default panics where two providers are linked and none was installed.
-pub fn provider() -> &'static Arc<CryptoProvider> {
-    &PROVIDER
-}
 
 /// Hands the current certificate to each handshake. While none is set, handshakes are refused.
 #[derive(Default)]

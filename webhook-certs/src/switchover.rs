@@ -9,9 +9,27 @@ use jiff::Timestamp;
 use rustls_pki_types::CertificateDer;
 
 use crate::cert::{Validity, later};
-use crate::plan::{LiveCaBundle, SETTLE};
-use crate::replica::NotReady;
-use crate::verify::verify;
+use crate::plan::{Entry, LiveCaBundle, SETTLE};
+use crate::verify::{VerifyError, verify};
+
+/// Why a replica is not ready to serve. Prints as one line.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NotReady {
+    /// There is no leaf: the CA Secret was not seen yet, or cannot be used.
+    #[error("no serving certificate yet; it needs the CA Secret, which the controller creates")]
+    NoLeaf,
+    /// There is no pair: the files were not read yet, or were never good.
+    #[error("no serving certificate yet; it needs a good tls.crt and tls.key in the mounted Secret")]
+    NoPair,
+    /// A live configuration does not accept the leaf.
+    #[error("{entry}: {reason}")]
+    NotAccepted {
+        /// The first entry that does not.
+        entry: Entry,
+        /// Why.
+        reason: VerifyError,
+    },
+}
 
 /// Who asks for a certificate by which name, and what they trust.
 #[derive(Clone, Copy)]

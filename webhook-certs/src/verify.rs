@@ -18,7 +18,7 @@ use rustls::{CertificateError, RootCertStore};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::cert::Certificate;
-use crate::resolver::provider;
+use crate::crypto::provider;
 
 /// Why a caller would not accept the certificate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

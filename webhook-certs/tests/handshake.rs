@@ -12,8 +12,8 @@ use rustls::client::Resumption;
 use rustls::{ClientConfig, ClientConnection, ProtocolVersion, RootCertStore, ServerConnection, StreamOwned};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, ServerName};
+use webhook_certs::crypto::provider;
 use webhook_certs::plan::BundleStatus;
-use webhook_certs::resolver::provider;
 use webhook_certs::{CaSecret, CertResolver, Jitter, Leaf, LeafRequest, Step};
 
 const NAME: &str = "belay-webhook.belay-system.svc";

@@ -24,8 +24,6 @@ use belay_decide::policy::DefaultPolicy;
 use serde::{Deserialize, Deserializer};
 use thiserror::Error;
 
-use crate::cluster::cache::index::WorkloadKey;
-use crate::cluster::lease::Timing;
 pub use busy::{BusyHints, Selects};
 pub use certs::{Certs, CertsMode};
 pub use consolidation::{
@@ -282,24 +280,9 @@ impl Config {
         }
     }
 
-    /// The controller's Deployment, which is called like its Lease.
-    pub fn controller(&self, own_namespace: &str) -> WorkloadKey {
-        WorkloadKey::new(own_namespace, &self.leader_election.lease_name)
-    }
-
     /// The platform's default.
     pub fn default_policy(&self) -> DefaultPolicy {
         self.eviction_hold.default_policy.policy(&self.eviction_hold.scale)
-    }
-
-    /// How the election is timed.
-    pub fn timing(&self) -> Timing {
-        let election = &self.leader_election;
-        Timing {
-            lease_duration: election.lease_duration,
-            renew_deadline: election.renew_deadline,
-            retry_period: election.retry_period,
-        }
     }
 }
 

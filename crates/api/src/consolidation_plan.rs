@@ -10,8 +10,6 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::{ClusterResourceScope, Metadata, Resource};
-use kube::api::PostParams;
-use kube::{Api, Client};
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use schemars::{JsonSchema, Schema};
@@ -19,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::execution::{Execution, Refused};
-use crate::cluster::apply::{Applier, ApplyError, FIELD_MANAGER, with_timeout};
 
 /// The name of the one object.
 pub const NAME: &str = "cluster";
@@ -141,6 +138,16 @@ impl Metadata for ConsolidationPlan {
 }
 
 impl ConsolidationPlan {
+    /// Returns the object as it is created, before the first plan.
+    pub fn empty() -> Self {
+        Self {
+            api_version: Self::API_VERSION.to_owned(),
+            kind: Self::KIND.to_owned(),
+            metadata: ObjectMeta { name: Some(NAME.to_owned()), ..ObjectMeta::default() },
+            status: ConsolidationPlanStatus::default(),
+        }
+    }
+
     /// Its definition.
     pub fn crd() -> CustomResourceDefinition {
         let columns = COLUMNS.iter().map(|&(name, type_, path, is_wide)| CustomResourceColumnDefinition {
@@ -198,23 +205,4 @@ fn schema() -> Option<JSONSchemaProps> {
     status.remove("required");
     status.remove("title");
     serde_json::from_value(json!({"description": DESCRIPTION, "type": "object", "properties": {"status": status}})).ok()
-}
-
-/// The object as it is now; it is created where it is missing.
-pub async fn ensure(client: &Client, applier: &Applier) -> Result<ConsolidationPlan, ApplyError> {
-    let api: Api<ConsolidationPlan> = Api::all(client.clone());
-    if let Some(found) = with_timeout(OBJECT.to_owned(), api.get_opt(NAME)).await? {
-        return Ok(found);
-    }
-    let new = ConsolidationPlan {
-        api_version: ConsolidationPlan::API_VERSION.to_owned(),
-        kind: ConsolidationPlan::KIND.to_owned(),
-        metadata: ObjectMeta { name: Some(NAME.to_owned()), ..ObjectMeta::default() },
-        status: ConsolidationPlanStatus::default(),
-    };
-    let params = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
-    match applier.write(ConsolidationPlan::KIND, OBJECT.to_owned(), api.create(&params, &new)).await {
-        Err(ApplyError::Conflict { .. }) => with_timeout(OBJECT.to_owned(), api.get(NAME)).await,
-        created => created,
-    }
 }

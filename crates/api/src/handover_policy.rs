@@ -1,5 +1,6 @@
 //! `HandoverPolicy`: which workloads are handed over before their pods are evicted, and how.
 
+use belay_decide::policy;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, LabelSelector, Time};
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
@@ -180,4 +181,22 @@ pub struct LastHandover {
     pub message: Option<String>,
     /// When the victim was released.
     pub released_at: Time,
+}
+
+impl From<HandoverMode> for policy::Mode {
+    fn from(mode: HandoverMode) -> Self {
+        match mode {
+            HandoverMode::Restart => Self::Restart,
+            HandoverMode::Scale => Self::Scale,
+        }
+    }
+}
+
+impl From<Trigger> for policy::Trigger {
+    fn from(trigger: Trigger) -> Self {
+        match trigger {
+            Trigger::OnEviction => Self::OnEviction,
+            Trigger::OnDoom => Self::OnNodeRemoval,
+        }
+    }
 }

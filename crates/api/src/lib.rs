@@ -1,8 +1,11 @@
-//! The objects that Belay serves in the API: `HandoverPolicy` (what people write), `EvictionHold` (what Belay
-//! writes, so that `kubectl get evictionholds` answers "why does my drain wait?") and `ConsolidationPlan`.
+//! The types that users write and read: Belay's custom resources and its configuration file.
+//!
+//! Users write a `HandoverPolicy`. Belay writes `EvictionHold`s, which show why a drain waits, and the
+//! `ConsolidationPlan`.
 //!
 //! The CRDs in the chart are printed from these types (`belay crds`); a test compares them.
 
+pub mod config;
 pub mod consolidation_plan;
 #[allow(
     clippy::duplicated_attributes,
@@ -13,6 +16,8 @@ pub mod eviction_hold;
 pub mod execution;
 #[allow(clippy::duplicated_attributes, unreachable_pub, reason = "as above")]
 pub mod handover_policy;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 
 pub use consolidation_plan::{ConsolidationPlan, ConsolidationPlanStatus};
 pub use eviction_hold::{

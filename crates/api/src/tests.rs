@@ -1,10 +1,8 @@
-use std::path::Path;
-
 use super::*;
 
 #[test]
 fn the_chart_carries_the_crds_of_these_types() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("charts/belay/files/crds");
+    let folder = belay_testing::repository().join("charts/belay/files/crds");
     for crd in crds() {
         let file = folder.join(format!("{}.yaml", crd.spec.names.plural));
         let expected = crd_yaml(&crd).unwrap();

@@ -10,6 +10,7 @@ mod error;
 mod events;
 pub mod holds;
 mod patches;
+pub mod plans;
 mod surges;
 #[cfg(test)]
 mod tests;
@@ -34,7 +35,7 @@ use super::watch::discovery::{Resources, Served};
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 use crate::tasks::Tasks;
-pub use call::{FIELD_MANAGER, belay_patch_params, object_ref, with_timeout, within};
+pub use call::{FIELD_MANAGER, belay_patch_params, with_timeout, within};
 use call::{delete_params_if_unchanged, patch_params_for};
 pub use error::ApplyError;
 use events::{EVENT_QUEUE, QueuedEvent, publish_all};

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use kube::{Client, Config};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
+use kube::{Api, Client, Config};
 use thiserror::Error;
 
 /// Connecting takes milliseconds inside a cluster; an API server that does not answer in this time is away, and
@@ -67,4 +68,24 @@ pub async fn connect() -> Result<Client, ClientError> {
 pub fn of(mut config: Config) -> Result<Client, ClientError> {
     config.default_retry = false;
     Ok(Client::try_from(config)?)
+}
+
+/// Karpenter's NodeClaims.
+pub fn node_claims(client: &Client) -> Api<DynamicObject> {
+    of_karpenter(client, "NodeClaim", "nodeclaims")
+}
+
+/// Karpenter's NodePools.
+pub fn node_pools(client: &Client) -> Api<DynamicObject> {
+    of_karpenter(client, "NodePool", "nodepools")
+}
+
+/// Nodes, with whatever fields they have.
+pub fn nodes(client: &Client) -> Api<DynamicObject> {
+    Api::all_with(client.clone(), &ApiResource::erase::<k8s_openapi::api::core::v1::Node>(&()))
+}
+
+fn of_karpenter(client: &Client, kind: &str, plural: &str) -> Api<DynamicObject> {
+    let kind = GroupVersionKind::gvk("karpenter.sh", "v1", kind);
+    Api::all_with(client.clone(), &ApiResource::from_gvk_with_plural(&kind, plural))
 }

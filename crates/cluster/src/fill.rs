@@ -18,38 +18,39 @@ use kube::core::{ApiResource, DeserializeGuard};
 use kube::runtime::watcher;
 use kube::{Api, ResourceExt as _};
 
-use crate::api::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
-use crate::cluster::apply::scaled_object;
-use crate::cluster::cache::costs::{CostSink, Costs, Pair};
-use crate::cluster::cache::index::{
+use crate::apply::scaled_object;
+use crate::cache::costs::{CostSink, Costs, Pair};
+use crate::cache::index::{
     AutoscalerSink, BusyPodSink, IGNORED, IgnoredNamespace, Index, IndexSink, LinkedSink, OwnerSink, Policy, SeenNode,
     Target,
 };
-use crate::cluster::clock::Clock;
-use crate::cluster::project;
-use crate::cluster::project::cost::LeftOut;
-use crate::cluster::project::intern::Interner;
-use crate::cluster::watch::discovery::{self, Followed, Resources};
-use crate::cluster::watch::subset::{
+use crate::clock::Clock;
+use crate::project;
+use crate::project::cost::LeftOut;
+use crate::project::intern::Interner;
+use crate::watch::discovery::{self, Followed, Resources};
+use crate::watch::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
 };
-use crate::cluster::watch::{Health, RuleHealth, Watches};
-use crate::config::{Config, ConsolidationMode, Selects};
+use crate::watch::{Health, RuleHealth, Watches};
+use belay_api::config::{Config, ConsolidationMode, Selects};
+use belay_api::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
 
 /// What the watches of a server are for.
-pub(super) struct Purpose {
+pub struct Purpose {
     /// Evictions are held for handovers.
-    pub(super) handovers: bool,
+    pub handovers: bool,
     /// Evictions are held, for handovers or for busy pods.
-    pub(super) holds: bool,
+    pub holds: bool,
     /// Where nodes are ranked, the cache for that.
-    pub(super) costs: Option<Costs>,
+    pub costs: Option<Costs>,
     /// Pods that ranks give no value.
-    pub(super) left_out: LeftOut,
+    pub left_out: LeftOut,
 }
 
 impl Purpose {
-    pub(super) fn of(config: &Config, costs: Option<Costs>, left_out: LeftOut) -> Self {
+    /// Derives from the configuration what has to be watched.
+    pub fn of(config: &Config, costs: Option<Costs>, left_out: LeftOut) -> Self {
         let busy = config.busy_hints.enabled;
         let plans = config.consolidation.mode != ConsolidationMode::Off;
         // With every capability off the webhook still answers, and is ready.
@@ -60,11 +61,11 @@ impl Purpose {
 
 /// The watches of what several capabilities read, by who does.
 #[derive(Default)]
-pub(super) struct WatchHealth {
+pub struct WatchHealth {
     /// What decisions about evictions read: nothing is decided before these have been complete.
-    pub(super) holds: Vec<Health>,
+    pub holds: Vec<Health>,
     /// What deletion costs are made of: the rest goes on without.
-    pub(super) costs: Vec<Health>,
+    pub costs: Vec<Health>,
 }
 
 impl WatchHealth {
@@ -76,7 +77,7 @@ impl WatchHealth {
 
 /// Watches everything that decisions about evictions read, for handovers or for busy pods alone, and the pods, nodes and
 /// ReplicaSets that deletion costs are made of: each kind once, whoever reads it.
-pub(super) fn fill(watches: &Watches, index: &Index, resources: &Resources, purpose: &Purpose) -> WatchHealth {
+pub fn fill(watches: &Watches, index: &Index, resources: &Resources, purpose: &Purpose) -> WatchHealth {
     let client = || watches.client.clone();
     let autoscalers = |scaler_kind| AutoscalerSink { index: index.clone(), scaler_kind };
     let index = || IndexSink(index.clone());
@@ -188,17 +189,17 @@ fn evictions() -> Followed {
 }
 
 /// Watches what EvictionRequests ask, where the API server serves them.
-pub(super) fn fill_requests(watches: &Watches, index: &Index, resources: &Resources) -> Health {
+pub fn fill_requests(watches: &Watches, index: &Index, resources: &Resources) -> Health {
     discovery::follow(watches, resources.clone(), evictions(), project::lifecycle::eviction, IndexSink(index.clone()))
 }
 
 /// Keeps known whether there may be EvictionRequests, for new pods.
-pub(super) fn detect_eviction_requests(watches: &Watches, resources: &Resources) -> Health {
+pub fn detect_eviction_requests(watches: &Watches, resources: &Resources) -> Health {
     discovery::track_served(watches, resources.clone(), evictions())
 }
 
 /// Watches what deletion costs read besides: budgets, and what Karpenter says where it is installed.
-pub(super) fn fill_costs(watches: &Watches, resources: &Resources, costs: &Costs) -> Vec<Health> {
+pub fn fill_costs(watches: &Watches, resources: &Resources, costs: &Costs) -> Vec<Health> {
     let sink = || CostSink(Some(costs.clone()));
     let budget = |budget: &PodDisruptionBudget| Some(project::cost::budget(budget, Clock::wall()));
     let budgets: Api<PodDisruptionBudget> = Api::all(watches.client.clone());
@@ -211,13 +212,13 @@ pub(super) fn fill_costs(watches: &Watches, resources: &Resources, costs: &Costs
 }
 
 /// Watches the plan that deletion costs follow. Each process does, so that all come to the same ranks.
-pub(super) fn fill_planned(watches: &Watches, resources: &Resources, costs: &Costs) -> Health {
+pub fn fill_planned(watches: &Watches, resources: &Resources, costs: &Costs) -> Health {
     let kind = GroupKind::new("belay.dev", "ConsolidationPlan");
     discovery::follow(watches, resources.clone(), kind, project::cost::plan, CostSink(Some(costs.clone())))
 }
 
 /// Watches what busy rules read: the pods that each selects, whole; the kinds of their owners; linked pods.
-pub(super) fn fill_busy(
+pub fn fill_busy(
     watches: &Watches,
     index: &Index,
     resources: &Resources,
@@ -283,7 +284,7 @@ fn watch_linked(watches: &Watches, index: &Index, pods: &Api<DynamicObject>, lab
 
 /// A policy that a newer version wrote may hold words that this one does not know: it selects nothing and says why,
 /// and the others are read all the same.
-pub(super) fn policy(policy: &DeserializeGuard<HandoverPolicy>) -> Policy {
+pub fn policy(policy: &DeserializeGuard<HandoverPolicy>) -> Policy {
     let (readable, problem) = match &policy.0 {
         Ok(policy) => (policy.clone(), None),
         Err(invalid) => {
@@ -309,7 +310,7 @@ pub(super) fn policy(policy: &DeserializeGuard<HandoverPolicy>) -> Policy {
 }
 
 /// A hold that a newer version wrote, and that this one cannot read, is passed over.
-pub(super) fn hold(hold: &DeserializeGuard<EvictionHold>) -> Option<HoldView> {
+pub fn hold(hold: &DeserializeGuard<EvictionHold>) -> Option<HoldView> {
     match &hold.0 {
         Ok(hold) => Some(project::hold(hold)),
         Err(invalid) => {

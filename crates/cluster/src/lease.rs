@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use belay_api::config::LeaderElection;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use kube::api::PostParams;
@@ -28,6 +29,13 @@ pub struct Timing {
     pub renew_deadline: Duration,
     /// How often the Lease is looked at and renewed.
     pub retry_period: Duration,
+}
+
+impl From<&LeaderElection> for Timing {
+    fn from(election: &LeaderElection) -> Self {
+        let LeaderElection { lease_duration, renew_deadline, retry_period, .. } = *election;
+        Self { lease_duration, renew_deadline, retry_period }
+    }
 }
 
 /// Whether this process may write. Read before each write.
@@ -76,20 +84,20 @@ impl Leadership {
     }
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl Leadership {
     /// Leads for longer than any test lasts.
-    pub(crate) fn win(&self) {
+    pub fn win(&self) {
         self.lead(Instant::now(), Duration::from_hours(1));
     }
 
     /// Leads until now.
-    pub(crate) fn expire(&self) {
+    pub fn expire(&self) {
         self.lead(Instant::now(), Duration::ZERO);
     }
 
     /// Leads no more.
-    pub(crate) fn lose(&self) {
+    pub fn lose(&self) {
         self.follow();
     }
 }

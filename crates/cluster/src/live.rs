@@ -2,6 +2,8 @@
 
 pub mod busy_rule;
 pub mod commands;
+pub mod karpenter_metrics;
 pub mod pods;
 pub mod probe;
 pub mod schemas;
+pub mod snapshot;

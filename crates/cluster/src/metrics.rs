@@ -323,8 +323,8 @@ impl Metrics {
     }
 
     /// Counts one of each kind, so that each kind is served.
-    #[cfg(test)]
-    pub(crate) fn count_everything(&self) {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn count_everything(&self) {
         self.eviction("Hold", "AwaitingRestart");
         self.review_seconds("/validate/eviction").observe(0.000_1);
         self.record("Created");

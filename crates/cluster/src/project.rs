@@ -17,10 +17,9 @@ use belay_decide::busy::hints;
 use belay_decide::cost::COST_ANNOTATION;
 use belay_decide::node_removal::PREEMPTION_SCHEDULED;
 use belay_decide::ownership::{MANAGED_ANNOTATION, Record};
-use belay_decide::policy::{
-    HANDOVER_ANNOTATION, Mode, OnFailure, PolicyView, Settings, Trigger, opted_in_stateful_set,
-};
+use belay_decide::policy::{HANDOVER_ANNOTATION, OnFailure, PolicyView, Settings, opted_in_stateful_set};
 use belay_decide::steer::{ROLLOUT_HASH_LABEL, TEMPLATE_HASH_LABEL};
+use belay_decide::view::ObjectRef;
 use belay_decide::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef};
 use belay_decide::view::surge::{self, RaisedField, SURGE_LABEL, SurgeRecord};
 use belay_decide::view::{
@@ -33,13 +32,43 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::Selector;
 
 use self::removers::tolerates_disruption;
-use super::cache::index::{Claim, StatefulSet};
 use super::clock::Clock;
 use super::watch::subset::{
     ClaimSubset, Condition, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, StatefulSetSubset,
     WordedCondition,
 };
-use crate::api;
+use belay_api as api;
+
+/// A PersistentVolumeClaim.
+#[derive(Clone, Debug)]
+pub struct Claim {
+    /// Its namespace.
+    pub namespace: Box<str>,
+    /// Its name.
+    pub name: Box<str>,
+    /// Only one node can mount it.
+    pub is_exclusive: bool,
+}
+
+/// A StatefulSet.
+#[derive(Clone, Debug)]
+pub struct StatefulSet {
+    /// Which one.
+    pub object: ObjectRef,
+    /// What to tell who has opted it in; absent where nobody has.
+    pub mistake: Option<String>,
+}
+
+/// An object as its metadata tells it.
+pub fn object_ref(meta: &ObjectMeta) -> ObjectRef {
+    let text = |value: &Option<String>| value.clone().unwrap_or_default();
+    ObjectRef {
+        namespace: text(&meta.namespace),
+        name: text(&meta.name),
+        uid: text(&meta.uid),
+        resource_version: text(&meta.resource_version),
+    }
+}
 
 /// Annotation by which the Deployment controller numbers revisions, on Deployments and ReplicaSets.
 pub(super) const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
@@ -201,7 +230,7 @@ pub fn claim(claim: &ClaimSubset) -> Claim {
 
 /// Projects a StatefulSet.
 pub fn stateful_set(set: &StatefulSetSubset) -> StatefulSet {
-    let object = super::apply::object_ref(&set.metadata);
+    let object = object_ref(&set.metadata);
     let mistake =
         annotation(&set.metadata, HANDOVER_ANNOTATION).and_then(|value| opted_in_stateful_set(&object.name, value));
     StatefulSet { object, mistake }
@@ -270,20 +299,6 @@ pub fn deployment(deployment: &DeploymentSubset) -> DeploymentView {
     }
 }
 
-pub(crate) fn mode(mode: api::HandoverMode) -> Mode {
-    match mode {
-        api::HandoverMode::Restart => Mode::Restart,
-        api::HandoverMode::Scale => Mode::Scale,
-    }
-}
-
-pub(crate) fn trigger(trigger: api::Trigger) -> Trigger {
-    match trigger {
-        api::Trigger::OnEviction => Trigger::OnEviction,
-        api::Trigger::OnDoom => Trigger::OnNodeRemoval,
-    }
-}
-
 /// Projects a HandoverPolicy.
 pub fn policy(policy: &api::HandoverPolicy) -> PolicyView {
     let meta = &policy.metadata;
@@ -294,8 +309,8 @@ pub fn policy(policy: &api::HandoverPolicy) -> PolicyView {
         created: meta.creation_timestamp.as_ref().map_or(i64::MAX, |time| time.0.as_second()),
         by_name: spec.target_ref.is_some(),
         settings: Settings {
-            mode: mode(spec.handover),
-            trigger: trigger(spec.trigger),
+            mode: spec.handover.into(),
+            trigger: spec.trigger.into(),
             surge_replicas: spec.surge_replicas,
             readiness_deadline_seconds: u32::try_from(spec.readiness_deadline_seconds).unwrap_or(1),
             on_failure: match spec.on_failure {

@@ -13,7 +13,7 @@ use belay_decide::policy::DefaultPolicy;
 use jiff::SignedDuration;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Config;
+use belay_api::config::Config;
 
 /// How often the file is read. The kubelet takes up to a minute to bring a changed ConfigMap into the pod, so
 /// reading more often gains nothing; comparing contents also sees changes that file notifications miss.

@@ -414,7 +414,7 @@ fn describe(error: &watcher::Error) -> String {
                 status.message
             )
         }
-        Some(source) => crate::cluster::client::describe(source),
+        Some(source) => crate::client::describe(source),
         None => error.to_string(),
     }
 }

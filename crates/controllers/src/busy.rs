@@ -20,12 +20,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::queue::{self, RETRY, Reconciler, Written};
 use super::{OwnPod, Shared};
-use crate::cluster::apply::{ApplyError, object_ref, with_timeout};
-use crate::cluster::cache::index::{BusyFacts, PodKey};
-use crate::cluster::clock::Clock;
-use crate::cluster::project;
-use crate::cluster::watch::{RuleHealth, settled, synced};
-use crate::config::Selects;
+use belay_api::config::Selects;
+use belay_cluster::apply::{ApplyError, with_timeout};
+use belay_cluster::cache::index::{BusyFacts, PodKey};
+use belay_cluster::clock::Clock;
+use belay_cluster::project;
+use belay_cluster::project::object_ref;
+use belay_cluster::watch::{RuleHealth, settled, synced};
 
 /// How soon a pod is looked at again whose rule cannot see what it asks: the watch tries every few seconds, and touches
 /// the pod when it sees.

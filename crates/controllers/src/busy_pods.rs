@@ -1,8 +1,8 @@
 //! Which pods keep their nodes out of a plan because a busy rule finds them at work.
 
-use crate::cluster::cache::index::Index;
-use crate::cluster::clock::Clock;
-use crate::cluster::watch::RuleHealth;
+use belay_cluster::cache::index::Index;
+use belay_cluster::clock::Clock;
+use belay_cluster::watch::RuleHealth;
 
 /// Tells them. Cheap to clone.
 #[derive(Clone)]

@@ -24,13 +24,13 @@ use webhook_certs::cert::Certificate;
 use webhook_certs::plan::WaitReason;
 use webhook_certs::{CaSecret, ConfigKind, Entry, ExternalCa, LiveCaBundle, Step, given, plan};
 
-use crate::cluster::apply::{Applier, ApplyError, FIELD_MANAGER, belay_patch_params, with_timeout};
-use crate::cluster::cache::trust::{Trust, mutating_bundles, parse_secret, validating_bundles};
-use crate::cluster::clock::Clock;
-use crate::cluster::lease::Leadership;
-use crate::cluster::watch::mounted;
-use crate::config::WebhookConfigurations;
-use crate::metrics::{Metrics, Role};
+use belay_api::config::WebhookConfigurations;
+use belay_cluster::apply::{Applier, ApplyError, FIELD_MANAGER, belay_patch_params, with_timeout};
+use belay_cluster::cache::trust::{Trust, mutating_bundles, parse_secret, validating_bundles};
+use belay_cluster::clock::Clock;
+use belay_cluster::lease::Leadership;
+use belay_cluster::metrics::{Metrics, Role};
+use belay_cluster::watch::mounted;
 
 /// How often is planned where nothing changes: the planner's own bound.
 const TICK: Duration = Duration::from_mins(1);

@@ -24,12 +24,12 @@ use events::groups;
 
 use super::queue::{self, Failures, RETRY, Reconciler, Written};
 use super::{OwnPod, Shared};
-use crate::cluster::apply::ApplyError;
-use crate::cluster::cache::costs::Costs;
-use crate::cluster::cache::index::PodKey;
-use crate::cluster::clock::Clock;
-use crate::cluster::watch::{Health, synced};
-use crate::rate::TokenBucket;
+use belay_cluster::apply::ApplyError;
+use belay_cluster::cache::costs::Costs;
+use belay_cluster::cache::index::PodKey;
+use belay_cluster::clock::Clock;
+use belay_cluster::rate::TokenBucket;
+use belay_cluster::watch::{Health, synced};
 
 /// What changes together is decided together: a scale-up binds its pods within moments of each other. No look at the
 /// nodes is sooner than this after another, whatever wakes the loop: each write does so twice, when it is answered and

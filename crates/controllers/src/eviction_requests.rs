@@ -23,12 +23,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::Shared;
 use super::queue::{self, RETRY, Reconciler, Written};
-use crate::cluster::apply::ApplyError;
-use crate::cluster::cache::index::{PodKey, Requested};
-use crate::cluster::clock::Clock;
-use crate::cluster::live::busy_rule::BusyRuleCheck;
-use crate::cluster::live::pods::LiveReader;
-use crate::cluster::watch::{Health, RuleHealth, settled};
+use belay_cluster::apply::ApplyError;
+use belay_cluster::cache::index::{PodKey, Requested};
+use belay_cluster::clock::Clock;
+use belay_cluster::live::busy_rule::BusyRuleCheck;
+use belay_cluster::live::pods::LiveReader;
+use belay_cluster::watch::{Health, RuleHealth, settled};
 
 /// What the loop works with.
 pub struct Controller {

@@ -19,12 +19,13 @@ use tokio_util::sync::CancellationToken;
 use super::Shared;
 use super::busy_pods::BusyPods;
 use super::plan::Planner;
-use crate::api::ConsolidationPlan;
-use crate::api::consolidation_plan::{NAME, OBJECT, ensure};
-use crate::api::execution::Refused;
-use crate::cluster::apply::{ApplyError, belay_patch_params, commands};
-use crate::cluster::clock::Clock;
-use crate::config::{Consolidation, ConsolidationMode};
+use belay_api::ConsolidationPlan;
+use belay_api::config::{Consolidation, ConsolidationMode};
+use belay_api::consolidation_plan::{NAME, OBJECT};
+use belay_api::execution::Refused;
+use belay_cluster::apply::plans::ensure;
+use belay_cluster::apply::{ApplyError, belay_patch_params, commands};
+use belay_cluster::clock::Clock;
 
 /// How often a command that is under way is looked at. A look is a few reads of single objects.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -153,7 +154,7 @@ impl Controller {
         if plan.status.refused != refused {
             plan = self.publish(&refused).await?;
         }
-        let seen = crate::cluster::live::commands::recorded(Some(&plan));
+        let seen = belay_cluster::live::commands::recorded(Some(&plan));
         let Some(command) = command else {
             let pause = IDLE.max(begun.elapsed() * SHARE).min(UNCHANGED);
             return Ok(if self.executes { Requeue::AtAChange(pause) } else { Requeue::AtTheNextLead });

@@ -26,12 +26,12 @@ use self::copies::Copies;
 use self::refusals::Refusals;
 use super::Shared;
 use super::queue::{self, RETRY, Reconciler, Written};
-use crate::cluster::apply::{ApplyError, with_timeout};
-use crate::cluster::cache::index::WorkloadKey;
-use crate::cluster::clock::Clock;
-use crate::cluster::project;
-use crate::cluster::project::cost::LeftOut;
-use crate::cluster::watch::subset::PodSubset;
+use belay_cluster::apply::{ApplyError, with_timeout};
+use belay_cluster::cache::index::WorkloadKey;
+use belay_cluster::clock::Clock;
+use belay_cluster::project;
+use belay_cluster::project::cost::LeftOut;
+use belay_cluster::watch::subset::PodSubset;
 
 /// What the loop works with.
 pub struct Controller {

@@ -20,12 +20,12 @@ use arc_swap::ArcSwap;
 use belay_decide::action::{Event, Reference};
 use kube::Client;
 
-use crate::cluster::apply::Applier;
-use crate::cluster::cache::index::{Dirty, Index};
-use crate::cluster::lease::Leadership;
-use crate::cluster::watch::Health;
-use crate::metrics::Metrics;
-use crate::settings::Settings;
+use belay_cluster::apply::Applier;
+use belay_cluster::cache::index::{Dirty, Index};
+use belay_cluster::lease::Leadership;
+use belay_cluster::metrics::Metrics;
+use belay_cluster::settings::Settings;
+use belay_cluster::watch::Health;
 
 /// What the loops over workloads, policies and pods work with.
 #[derive(Clone)]

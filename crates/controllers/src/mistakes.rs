@@ -3,8 +3,8 @@
 use tokio_util::sync::CancellationToken;
 
 use super::{OwnPod, Shared};
-use crate::cluster::live::schemas;
-use crate::config::Config;
+use belay_api::config::Config;
+use belay_cluster::live::schemas;
 
 /// Runs until `stop`.
 pub async fn run(shared: Shared, config: Config, own_pod: OwnPod, stop: CancellationToken) {

@@ -23,14 +23,14 @@ use tokio_util::sync::CancellationToken;
 use self::planner::Done;
 pub use self::planner::Planner;
 pub use self::publish::Publisher;
-use crate::api::ConsolidationPlan;
-use crate::api::consolidation_plan::{NAME, Published};
-use crate::cluster::clock::Clock;
-use crate::cluster::lease::Leadership;
-use crate::cluster::watch::{self as watches, Health, Sink};
-use crate::config::Consolidation;
-use crate::metrics::Metrics;
-use crate::snapshot::karpenter_metrics;
+use belay_api::ConsolidationPlan;
+use belay_api::config::Consolidation;
+use belay_api::consolidation_plan::{NAME, Published};
+use belay_cluster::clock::Clock;
+use belay_cluster::lease::Leadership;
+use belay_cluster::metrics::Metrics;
+use belay_cluster::watch::{self as watches, Health, Sink};
+use belay_snapshot::karpenter_metrics;
 
 /// The pause after a plan that could not be made or written: a few requests in so long trouble no API server.
 const RETRY: Duration = Duration::from_secs(5);

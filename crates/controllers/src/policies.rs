@@ -15,11 +15,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
-use crate::api;
-use crate::cluster::apply::{ApplyError, belay_patch_params};
-use crate::cluster::cache::index::{PolicyState, Target};
-use crate::cluster::clock::Clock;
-use crate::cluster::watch::synced;
+use belay_api as api;
+use belay_cluster::apply::{ApplyError, belay_patch_params};
+use belay_cluster::cache::index::{PolicyState, Target};
+use belay_cluster::clock::Clock;
+use belay_cluster::watch::synced;
 
 /// Deployments change many times during one rollout; their policies are looked at once it is quiet for this long.
 const DEBOUNCE: Duration = Duration::from_millis(250);

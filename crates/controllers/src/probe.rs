@@ -11,11 +11,11 @@ use belay_decide::probe::{Memory, Transition, Verdict};
 use tokio_util::sync::CancellationToken;
 
 use super::OwnPod;
-use crate::cluster::apply::Applier;
-use crate::cluster::clock::Clock;
-use crate::cluster::lease::Leadership;
-use crate::cluster::live::probe::{Found, Prober};
-use crate::metrics::Metrics;
+use belay_cluster::apply::Applier;
+use belay_cluster::clock::Clock;
+use belay_cluster::lease::Leadership;
+use belay_cluster::live::probe::{Found, Prober};
+use belay_cluster::metrics::Metrics;
 
 /// How soon is asked again after a probe that was not answered, where the interval is longer: an outage is known for
 /// one, and over, soon after it is.

@@ -17,11 +17,11 @@ use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::apply::{ApplyError, Superseded};
-use crate::cluster::cache::index::PodKey;
-use crate::cluster::clock::Clock;
-use crate::cluster::lease::Leadership;
-use crate::cluster::watch::{Health, synced};
+use belay_cluster::apply::{ApplyError, Superseded};
+use belay_cluster::cache::index::PodKey;
+use belay_cluster::clock::Clock;
+use belay_cluster::lease::Leadership;
+use belay_cluster::watch::{Health, synced};
 
 /// How many objects are written at once. Each waits mostly for the API server; the token bucket sets the rate.
 const CONCURRENCY: usize = 16;

@@ -10,10 +10,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;
-use crate::cluster::apply::object_ref;
-use crate::cluster::project;
-use crate::cluster::watch::subset::PodSubset;
-use crate::cluster::watch::{Sink, Watches};
+use belay_cluster::project;
+use belay_cluster::project::object_ref;
+use belay_cluster::watch::subset::PodSubset;
+use belay_cluster::watch::{Sink, Watches};
 
 /// Pause after a failed write: a missing right does not come back sooner, and a changed pod wakes the loop by itself.
 const RETRY: Duration = Duration::from_secs(15);

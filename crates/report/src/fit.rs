@@ -5,8 +5,8 @@ use std::collections::HashMap;
 
 use belay_simulate::fit::{Because, FitReport, FreshNodes, PodFit};
 
-use crate::cli::page::{HumanReadable, Page, Row, Tone};
-use crate::cli::words::{self, ROWS, counted, few, first_of, grouped, more, without_name};
+use crate::page::{HumanReadable, Page, Row, Tone};
+use crate::words::{self, ROWS, counted, few, first_of, grouped, more, without_name};
 
 /// So many groups of pods are told with their reasons, each of which takes some lines.
 const GROUPS: usize = 8;
@@ -167,3 +167,6 @@ fn workload(pod: &str) -> &str {
     let stem = pod.rsplit_once('-').filter(|(_, last)| !last.contains('/')).map_or(pod, |(stem, _)| stem);
     stem.rsplit_once('-').filter(|(_, index)| index.parse::<u32>().is_ok()).map_or(stem, |(stem, _)| stem)
 }
+
+#[cfg(test)]
+mod tests;

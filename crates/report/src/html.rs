@@ -25,7 +25,7 @@ use stage::Stage;
 use text::Html;
 
 /// The page of a plan for a cluster with these nodes.
-pub(super) fn page(plan: &Plan, nodes: &[NodePicture]) -> String {
+pub fn page(plan: &Plan, nodes: &[NodePicture]) -> String {
     let style = format!("{}{}", include_str!("html/style.css"), bar::widths());
     let commands: Vec<&CommandReport> = plan.command.iter().chain(&plan.further).collect();
     let mut main = Html::default();

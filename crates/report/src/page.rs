@@ -4,17 +4,17 @@
 //! lines of its own. Anywhere else each row is one line, for grep. Widths are counted in characters, which for names of
 //! Kubernetes are the columns.
 
-use clap::builder::styling::{AnsiColor, Style};
+use anstyle::{AnsiColor, Style};
 
 /// Something that is told to people.
-pub(super) trait HumanReadable {
+pub trait HumanReadable {
     /// Writes it.
     fn write(&self, page: &mut Page);
 }
 
 /// What a text is about, by which it has its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tone {
+pub enum Tone {
     /// What begins a part.
     Head,
     /// It may go.
@@ -38,7 +38,7 @@ impl Tone {
 
 /// A row of a table.
 #[derive(Debug, Default)]
-pub(super) struct Row {
+pub struct Row {
     cells: Vec<String>,
     tone: Option<(usize, Tone)>,
     note: String,
@@ -46,24 +46,26 @@ pub(super) struct Row {
 
 impl Row {
     /// With these in its columns.
-    pub(super) fn of(cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
+    pub fn of(cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self { cells: cells.into_iter().map(|cell| plain(&cell.into())).collect(), ..Self::default() }
     }
 
     /// With this in the last column, which may be long.
-    pub(super) fn note(self, note: impl Into<String>) -> Self {
+    #[must_use]
+    pub fn note(self, note: impl Into<String>) -> Self {
         Self { note: plain(&note.into()), ..self }
     }
 
     /// With the column of this number in a tone.
-    pub(super) fn toned(self, column: usize, tone: Tone) -> Self {
+    #[must_use]
+    pub fn toned(self, column: usize, tone: Tone) -> Self {
         Self { tone: Some((column, tone)), ..self }
     }
 }
 
 /// What is written so far.
 #[derive(Debug)]
-pub(super) struct Page {
+pub struct Page {
     /// Of the terminal; absent where there is none.
     width: Option<usize>,
     is_coloured: bool,
@@ -71,44 +73,46 @@ pub(super) struct Page {
 }
 
 impl Page {
-    pub(super) fn new(width: Option<usize>, is_coloured: bool) -> Self {
+    /// Creates an empty page. Without a width, lines are not wrapped.
+    pub fn new(width: Option<usize>, is_coloured: bool) -> Self {
         Self { width, is_coloured, text: String::new() }
     }
 
-    pub(super) fn text(&self) -> &str {
+    /// Returns everything written so far.
+    pub fn text(&self) -> &str {
         &self.text
     }
 
     /// An empty line, before another part.
-    pub(super) fn gap(&mut self) {
+    pub fn gap(&mut self) {
         self.text.push('\n');
     }
 
     /// A title, and what stands behind it.
-    pub(super) fn heading(&mut self, title: &str, rest: &str) {
+    pub fn heading(&mut self, title: &str, rest: &str) {
         let title = self.painted(&plain(title), Some(Tone::Head));
         self.push(&format!("{title}{}", plain(rest)));
     }
 
     /// A title, and what stands behind it in a tone.
-    pub(super) fn verdict(&mut self, title: &str, verdict: &str, tone: Tone, rest: &str) {
+    pub fn verdict(&mut self, title: &str, verdict: &str, tone: Tone, rest: &str) {
         let title = self.painted(&plain(title), Some(Tone::Head));
         let verdict = self.painted(&plain(verdict), Some(tone));
         self.push(&format!("{title} {verdict}{}", plain(rest)));
     }
 
     /// A line, this far from the left.
-    pub(super) fn line(&mut self, indent: usize, text: &str) {
+    pub fn line(&mut self, indent: usize, text: &str) {
         self.wrapped(indent, text, None);
     }
 
     /// A line about what is wrong.
-    pub(super) fn problem(&mut self, text: &str) {
+    pub fn problem(&mut self, text: &str) {
         self.wrapped(0, text, Some(Tone::Bad));
     }
 
     /// A table, two columns from the left. `note` is the head of the last column.
-    pub(super) fn table(&mut self, head: &[&str], note: &str, rows: &[Row]) {
+    pub fn table(&mut self, head: &[&str], note: &str, rows: &[Row]) {
         const INDENT: usize = 2;
         if rows.is_empty() {
             return;
@@ -176,7 +180,7 @@ impl Page {
 
 /// A text whose control characters are shown instead of obeyed: values of annotations and the like are their owners',
 /// and the terminal is an administrator's (kubectl had CVE-2021-25743 for it).
-pub(super) fn plain(text: &str) -> String {
+pub fn plain(text: &str) -> String {
     let shown = |letter: char| match letter {
         _ if is_invisible(letter) => letter.escape_default().collect(),
         _ => String::from(letter),
@@ -186,7 +190,7 @@ pub(super) fn plain(text: &str) -> String {
 
 /// Control characters, line separators, and those of Unicode's format characters that reorder text or take no room
 /// (`DerivedCoreProperties.txt`, `Default_Ignorable_Code_Point`, without the selectors of variants).
-pub(super) fn is_invisible(letter: char) -> bool {
+pub fn is_invisible(letter: char) -> bool {
     letter.is_control()
         || matches!(letter,
             '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180e}'

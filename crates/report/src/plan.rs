@@ -5,31 +5,31 @@ use std::collections::BTreeMap;
 use belay_simulate::Reason;
 use belay_simulate::plan::{CommandReport, Excluded, LaneReport, LaneResult, Plan};
 
-use super::Report;
-use crate::cli::page::{HumanReadable, Page, Row, Tone};
-use crate::cli::words::{counted, few, unread};
+use crate::page::{Page, Row, Tone};
+use crate::words::{counted, few, unread};
 
 /// So many obstacles of a lane are told; the first are those of the smallest sets.
 const OBSTACLES: usize = 5;
 
-impl HumanReadable for Report<'_> {
-    fn write(&self, page: &mut Page) {
-        let plan = self.status.plan;
-        match &plan.command {
-            Some(command) => winner(page, command, &plan.further),
-            None => page.verdict("Nothing can go", "now", Tone::Waiting, ""),
-        }
-        for line in &plan.diagnosis {
-            page.line(2, line);
-        }
-        super::execution::write(page, &self.status);
-        for (step, command) in (1..).zip(plan.command.iter().chain(&plan.further)) {
-            moves(page, &if plan.further.is_empty() { String::new() } else { format!("{step}. ") }, command);
-        }
-        lanes(page, plan);
-        excluded(page, &plan.excluded);
-        unread(page, &plan.unread);
+/// Writes the verdict and the diagnosis.
+pub fn write_summary(page: &mut Page, plan: &Plan) {
+    match &plan.command {
+        Some(command) => winner(page, command, &plan.further),
+        None => page.verdict("Nothing can go", "now", Tone::Waiting, ""),
     }
+    for line in &plan.diagnosis {
+        page.line(2, line);
+    }
+}
+
+/// Writes the pod moves, the lanes, the excluded nodes and the kinds that were not read.
+pub fn write_details(page: &mut Page, plan: &Plan) {
+    for (step, command) in (1..).zip(plan.command.iter().chain(&plan.further)) {
+        moves(page, &if plan.further.is_empty() { String::new() } else { format!("{step}. ") }, command);
+    }
+    lanes(page, plan);
+    excluded(page, &plan.excluded);
+    unread(page, &plan.unread);
 }
 
 fn nodes(count: usize) -> String {

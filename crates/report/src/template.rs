@@ -2,8 +2,8 @@
 
 use belay_simulate::template::{NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint};
 
-use crate::cli::page::{HumanReadable, Page, Row, Tone};
-use crate::cli::words::{self, ROWS, counted, few, grouped, more};
+use crate::page::{HumanReadable, Page, Row, Tone};
+use crate::words::{self, ROWS, counted, few, grouped, more};
 
 impl HumanReadable for TemplateReport {
     fn write(&self, page: &mut Page) {
@@ -115,3 +115,6 @@ fn state(device: &TemplateDevice) -> String {
     let parts = parts.into_iter().filter(|(_, words)| !words.is_empty());
     parts.map(|(what, words)| format!("{what} {words}")).collect::<Vec<_>>().join("; ")
 }
+
+#[cfg(test)]
+mod tests;

@@ -15,15 +15,15 @@ const NAMED: usize = 3;
 const NAMES_WIDTH: usize = 48;
 
 /// Of a longer list so many rows are shown: about what one screen holds.
-pub(super) const ROWS: usize = 20;
+pub const ROWS: usize = 20;
 
 /// `1 node`, `2 nodes`.
-pub(super) fn counted(count: usize, what: &str) -> String {
+pub fn counted(count: usize, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
 /// The first names, and how many more there are.
-pub(super) fn few(mut names: Vec<&str>) -> String {
+pub fn few(mut names: Vec<&str>) -> String {
     let shown = (NAMES_WIDTH / names.first().map_or(1, |name| name.len().max(1))).clamp(1, NAMED);
     let more = names.len().saturating_sub(shown);
     names.truncate(shown);
@@ -32,10 +32,7 @@ pub(super) fn few(mut names: Vec<&str>) -> String {
 }
 
 /// Things that have the same key together, with that key, in the order of each group's first.
-pub(super) fn grouped<T, K: Clone + Eq + Hash>(
-    all: impl IntoIterator<Item = T>,
-    key: impl Fn(&T) -> K,
-) -> Vec<(K, Vec<T>)> {
+pub fn grouped<T, K: Clone + Eq + Hash>(all: impl IntoIterator<Item = T>, key: impl Fn(&T) -> K) -> Vec<(K, Vec<T>)> {
     let (mut groups, mut places) = (Vec::new(), HashMap::new());
     for one in all {
         let place = *places.entry(key(&one)).or_insert_with_key(|key| {
@@ -51,7 +48,7 @@ pub(super) fn grouped<T, K: Clone + Eq + Hash>(
 
 /// A message about a pod, in which it cannot be told from others like it: without its name, and without the ordinals in
 /// those of its claims.
-pub(super) fn without_name(message: &str, pod: &str) -> String {
+pub fn without_name(message: &str, pod: &str) -> String {
     let name = pod.rsplit('/').next().unwrap_or(pod);
     let is_digit = |letter: char| letter.is_ascii_digit();
     let without_ordinals = |text: &str| {
@@ -63,14 +60,14 @@ pub(super) fn without_name(message: &str, pod: &str) -> String {
 }
 
 /// Says that there are so many more of something, if there are any.
-pub(super) fn more(page: &mut Page, count: usize, what: &str) {
+pub fn more(page: &mut Page, count: usize, what: &str) {
     if count > 0 {
         page.line(2, &format!("and {} (see -o json)", counted(count, &format!("more {what}"))));
     }
 }
 
 /// The devices of a pod, claim by claim.
-pub(super) fn devices(all: &[AllocatedDevice]) -> String {
+pub fn devices(all: &[AllocatedDevice]) -> String {
     let claims = grouped(all, |one| (&one.claim, one.admin_access)).into_iter().map(|((claim, is_admin), devices)| {
         let names = few(devices.iter().map(|one| &*one.device).collect());
         format!("claim {claim}: {names}{}", if is_admin { " (admin access)" } else { "" })
@@ -79,7 +76,7 @@ pub(super) fn devices(all: &[AllocatedDevice]) -> String {
 }
 
 /// What cannot be told of fresh nodes.
-pub(super) fn unpredictable(page: &mut Page, all: &[Unpredictable]) {
+pub fn unpredictable(page: &mut Page, all: &[Unpredictable]) {
     if all.is_empty() {
         return;
     }
@@ -101,12 +98,12 @@ pub(super) fn unpredictable(page: &mut Page, all: &[Unpredictable]) {
 }
 
 /// The first of so many names.
-pub(super) fn first_of(name: &str, count: usize) -> String {
+pub fn first_of(name: &str, count: usize) -> String {
     if count > 1 { format!("{name} and {} more", count - 1) } else { name.to_owned() }
 }
 
 /// What is not in the input.
-pub(super) fn unread(page: &mut Page, unread: &[Unread]) {
+pub fn unread(page: &mut Page, unread: &[Unread]) {
     if !unread.is_empty() {
         page.gap();
         page.heading("Not in the input", "");

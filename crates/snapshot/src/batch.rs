@@ -4,11 +4,12 @@ use std::num::NonZero;
 use std::panic::resume_unwind;
 use std::thread;
 
-use super::decode::{Syntax, decode};
+use super::decode::decode;
 use super::error::LineError;
 use super::kinds::ReadAs;
-use super::manifests::Manifest;
 use super::store::Entry;
+use super::syntax::Syntax;
+use super::workload::Manifest;
 use super::{Configuration, Header};
 
 /// Bytes of text after which they are read. Below the thousandth part of it, starting threads would take longer.

@@ -6,33 +6,24 @@ use std::fmt;
 use belay_simulate::objects::{Meta, Object};
 use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use serde_json::error::Category;
 
-use super::error::Cause;
+use super::error::{Cause, Malformed};
 use super::full_yaml;
 use super::header::{FORMAT, Header};
 use super::kinds::{ReadAs, TypeMeta};
-use super::manifests::{Manifest, Workload};
 use super::plain;
+use super::syntax::{Syntax, read};
+use super::workload::{Manifest, Workload};
 
 /// Of Events those count by which Karpenter says where a pod will go (`pkg/controllers/provisioning/scheduling/events.go` of
 /// Karpenter 1.15).
-pub(super) const NOMINATED: &str = "Nominated";
+pub const NOMINATED: &str = "Nominated";
 
 /// By which the chart's objects are found, whatever the release is called.
-pub(super) const PART_OF_LABEL: (&str, &str) = ("app.kubernetes.io/part-of", "belay");
+pub const PART_OF_LABEL: (&str, &str) = ("app.kubernetes.io/part-of", "belay");
 
 /// The configuration's key in its ConfigMap.
 pub(super) const CONFIG_KEY: &str = "config.yaml";
-
-/// How a text is written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Syntax {
-    /// As JSON, or as YAML with its braces.
-    Flow,
-    /// As YAML by indentation.
-    Block,
-}
 
 /// What an object is.
 #[derive(Debug)]
@@ -56,14 +47,6 @@ pub struct Configuration {
     pub name: String,
     /// The file's text.
     pub text: String,
-}
-
-/// What is wrong with a text, in which of its lines.
-#[derive(Debug)]
-pub(super) struct Malformed {
-    /// From 1.
-    pub(super) line: u64,
-    pub(super) message: String,
 }
 
 /// The type that an object says it has.
@@ -155,26 +138,6 @@ fn configuration(text: &str, syntax: Syntax) -> Result<Option<Configuration>, Ma
 /// Reads any type.
 fn of_type<T>() -> std::marker::PhantomData<T> {
     std::marker::PhantomData
-}
-
-/// Reads quickly what is written as programs write it, and slowly all else.
-pub(super) fn read<'de, S: DeserializeSeed<'de> + Copy>(
-    text: &'de str,
-    syntax: Syntax,
-    seed: S,
-) -> Result<S::Value, Malformed> {
-    if syntax == Syntax::Block {
-        return plain::read(text, seed).or_else(|_| full_yaml::read(text, seed));
-    }
-    seed.deserialize(&mut serde_json::Deserializer::from_str(text)).or_else(|error| {
-        let wrong = || {
-            let message = error.to_string();
-            let message = message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message);
-            Malformed { line: error.line().max(1) as u64, message: message.to_owned() }
-        };
-        // It may be YAML with braces, as `kubectl get -o kyaml` writes it.
-        if error.classify() == Category::Data { Err(wrong()) } else { full_yaml::read(text, seed).map_err(|_| wrong()) }
-    })
 }
 
 /// Reads `apiVersion` and `kind`, and nothing behind them.

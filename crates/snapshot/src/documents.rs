@@ -1,18 +1,24 @@
 //! What stands in a text one after the other: YAML documents, JSON values, and the logs of pods between them.
 
+mod block;
+mod collector;
+mod flow;
+
 use memchr::memmem;
 
-use super::collector::{Collector, List};
-use super::decode::{Syntax, type_of};
+pub(crate) use self::collector::Collector;
+use self::collector::List;
+use super::decode::type_of;
 use super::error::{Cause, LineError};
 use super::full_yaml::{self, Part};
 use super::kinds::TypeMeta;
+use super::stray_lines;
+use super::syntax::Syntax;
 use super::text::Text;
-use super::{block, flow, stray_lines};
 
 /// What `kubectl cluster-info dump` writes before a container's log where all goes into one file
 /// (`pkg/cmd/clusterinfo/clusterinfo_dump.go` of kubectl). Behind the log stands the same with `END`.
-pub(super) const LOG: &[u8] = b"==== START logs for container ";
+const LOG: &[u8] = b"==== START logs for container ";
 
 /// Reads all of a text.
 pub(super) fn read(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {

@@ -144,3 +144,11 @@ impl From<Cause> for LineError {
         Self { line: None, cause }
     }
 }
+
+/// What is wrong with a text, in which of its lines.
+#[derive(Debug)]
+pub(super) struct Malformed {
+    /// From 1.
+    pub(super) line: u64,
+    pub(super) message: String,
+}

@@ -1,14 +1,15 @@
 //! All of YAML, read by a whole parser: for what is not written as programs write it.
 
 use std::fmt;
+use std::marker::PhantomData;
 
-use serde::de::{DeserializeSeed, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserializer, Serialize};
 use serde_saphyr::budget::BudgetBreach;
 use serde_saphyr::options::{DuplicateKeyPolicy, NonFiniteFloatPolicy};
 use serde_saphyr::{Error, MessageFormatter as _, Options, UserMessageFormatter, budget, options};
 
-use super::decode::Malformed;
+use super::error::Malformed;
 use super::limits;
 use super::stray_lines::TAB;
 
@@ -79,9 +80,46 @@ fn strange_blank(text: &str, line: u64) -> Option<&'static str> {
 }
 
 /// Reads a text that holds no alias: what one stands for may be elsewhere, and as long as you like.
+///
+/// The parser is compiled again for every struct in `S`, which takes about 50 kB each. Use [`read_erased`] for objects.
 pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Malformed> {
     serde_saphyr::with_deserializer_from_str_with_options(text, how(0), |deserializer| seed.deserialize(deserializer))
         .map_err(|error| wrong(&error, text))
+}
+
+/// Like [`read`], but calls the parser through a trait object, so that it is compiled only once for all types.
+pub(super) fn read_erased<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Malformed> {
+    serde_saphyr::with_deserializer_from_str_with_options(text, how(0), |deserializer| {
+        let mut erased = <dyn erased_serde::Deserializer<'de>>::erase(deserializer);
+        let erased: &mut dyn erased_serde::Deserializer<'de> = &mut erased;
+        seed.deserialize(erased).map_err(serde::de::Error::custom)
+    })
+    .map_err(|error| recover(&error.to_string(), text))
+}
+
+/// Recovers the cause of an error that the trait object has turned into a string.
+fn recover(error: &str, text: &str) -> Malformed {
+    // Each level of nesting can append its own location. The first one is the location of the cause.
+    let (mut message, mut line) = (error.lines().next().unwrap_or_default(), None);
+    while let Some((before, at)) = split_location(message) {
+        (message, line) = (before, Some(at));
+    }
+    // Syntax errors and exceeded limits do not depend on the type, so parsing again finds them with their cause.
+    match read(text, PhantomData::<IgnoredAny>) {
+        Err(syntax) if line.is_none_or(|line| syntax.line <= line) => syntax,
+        _ => {
+            let line = line.unwrap_or(1);
+            Malformed { line, message: strange_blank(text, line).unwrap_or(message).to_owned() }
+        }
+    }
+}
+
+/// Splits ` at line 3, column 5` from the end of a message, and returns the rest and the line.
+fn split_location(message: &str) -> Option<(&str, u64)> {
+    let (before, location) = message.rsplit_once(" at line ")?;
+    let (line, column) = location.split_once(", column ")?;
+    column.parse::<u64>().ok()?;
+    Some((before, line.parse().ok()?))
 }
 
 /// Reads a document as a whole, and gives the items of its list one by one, as JSON; then what remains of it, which without
@@ -279,3 +317,6 @@ impl<'de> Visitor<'de> for Json<'_> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -7,8 +7,8 @@ use belay_simulate::Quantity;
 use belay_simulate::objects::{Expression, Requirement, ResourceSliceSpec, Resources};
 use serde::Deserialize;
 
-use super::decode::{Syntax, read};
 use super::error::{Cause, LineError, ReadError};
+use super::syntax::{Syntax, read};
 
 /// How many pods a machine takes where its type does not say it (`kwok/cloudprovider/helpers.go` of Karpenter 1.15).
 const PODS: i64 = 110;

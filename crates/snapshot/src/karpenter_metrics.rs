@@ -3,7 +3,6 @@
 //! Their names are those of `pkg/controllers/disruption/metrics.go` of Karpenter 1.15, and of
 //! `pkg/controllers/metrics/metrics.go` and `pkg/providers/instancetype/metrics.go` of aws/karpenter-provider-aws.
 
-mod scrape;
 #[cfg(test)]
 mod tests;
 
@@ -11,14 +10,14 @@ use std::path::Path;
 
 use belay_simulate::{KarpenterMetrics, ReportedOffering, ReportedType};
 
-pub(crate) use self::scrape::scrape;
 use super::error::{Cause, LineError, ReadError};
 use super::source::Source;
 
 /// What `unread` calls them.
 pub const KIND: &str = "KarpenterMetrics";
 
-const NONE: &str = "no metric of Karpenter's is in it; it has to hold what Karpenter answers at /metrics";
+/// The error for text that contains no Karpenter metric.
+pub const NONE: &str = "no metric of Karpenter's is in it; it has to hold what Karpenter answers at /metrics";
 
 /// Reads a file with what Karpenter answered at `/metrics`.
 ///
@@ -40,13 +39,19 @@ pub fn load(path: &Path) -> Result<KarpenterMetrics, ReadError> {
 
 /// What lines in Prometheus' text format have told; absent until one of them is Karpenter's.
 #[derive(Default)]
-struct Samples(Option<KarpenterMetrics>);
+pub struct Samples(Option<KarpenterMetrics>);
 
 /// Notes a sample; absent where it lacks a label.
 type Note = fn(&mut KarpenterMetrics, &Sample<'_>) -> Option<()>;
 
 impl Samples {
-    fn take(&mut self, line: &[u8]) -> Result<(), String> {
+    /// Returns the metrics, or `None` if no line was a Karpenter metric.
+    pub fn finish(self) -> Option<KarpenterMetrics> {
+        self.0
+    }
+
+    /// Reads one line, including its line feed.
+    pub fn take(&mut self, line: &[u8]) -> Result<(), String> {
         let is_whole = line.ends_with(b"\n");
         let Some(line) = line.trim_ascii().strip_prefix(b"karpenter_") else { return Ok(()) };
         let metrics = self.0.get_or_insert_default();

@@ -3,7 +3,7 @@
 use belay_simulate::objects::{Kind, Object};
 
 use super::header;
-use super::manifests::WorkloadKind;
+use super::workload::WorkloadKind;
 
 /// `apiVersion` and `kind`; what is not said is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

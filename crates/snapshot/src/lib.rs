@@ -1,4 +1,4 @@
-//! A cluster for the planner: out of files as people have them, or out of the cluster itself.
+//! Reads dumps, snapshots, manifests and list responses into the objects that the simulation needs.
 //!
 //! [`read`] takes what `kubectl` writes, dumps of whole clusters, and snapshots, and gives the objects that the planner
 //! reads, each once, by kind, namespace and name, whatever the order of the files. Text is read object
@@ -6,28 +6,27 @@
 
 mod anonymise;
 mod batch;
-mod block;
-mod collector;
 mod decode;
 mod documents;
 mod error;
-mod flow;
 mod full_yaml;
 mod header;
 pub mod instance_types;
 pub mod karpenter_metrics;
 mod kinds;
 mod limits;
-mod live;
+mod lists;
 mod manifests;
 mod plain;
 mod source;
 mod store;
 mod stray_lines;
+mod syntax;
 #[cfg(test)]
 mod tests;
 mod text;
 mod unread;
+mod workload;
 mod write;
 
 use std::collections::BTreeSet;
@@ -37,14 +36,15 @@ use std::path::Path;
 use belay_simulate::KarpenterMetrics;
 use belay_simulate::objects::{Kind, Object};
 
-pub use self::decode::Configuration;
+pub use self::decode::{Configuration, NOMINATED, PART_OF_LABEL};
 pub use self::error::{Cause, ReadError};
 pub use self::header::{FORMAT, Header, Unread};
+pub use self::lists::{List, Lists};
 pub use self::manifests::{Applied, LimitExceeded, Manifests, NewObjects};
 pub use self::source::Source;
 pub use self::store::Contradiction;
 
-use self::collector::Collector;
+use self::documents::Collector;
 use self::error::LineError;
 use self::store::Store;
 use self::text::Text;

@@ -6,7 +6,6 @@
 mod replicas;
 #[cfg(test)]
 mod tests;
-mod workload;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -14,9 +13,9 @@ use belay_simulate::objects::{DaemonSet, Kind, Object, Pod};
 use thiserror::Error;
 
 use self::replicas::ReplicaBuilder;
-pub(super) use self::workload::{Workload, WorkloadKind};
-use super::collector::Collector;
+use super::documents::Collector;
 use super::error::LineError;
+use super::workload::{Manifest, Workload, WorkloadKind};
 use super::{ReadError, Source, limits, read_text, source};
 
 /// The label by which the API server tells a namespace's name to selectors.
@@ -32,15 +31,6 @@ const NAMESPACED: [Kind; 7] = [
     Kind::ResourceClaim,
     Kind::ResourceClaimTemplate,
 ];
-
-/// An object of a manifest.
-#[derive(Debug)]
-pub(super) enum Manifest {
-    /// A pod, or what makes some number of them.
-    Workload(Box<Workload>),
-    /// Another one that the planner reads.
-    Object(Object),
-}
 
 /// Manifests that were read.
 #[derive(Debug)]

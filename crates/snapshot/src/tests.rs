@@ -9,7 +9,7 @@ use std::path::Path;
 use belay_simulate::objects::Object;
 
 use super::*;
-use crate::testing::Folder;
+use belay_testing::Folder;
 
 /// Reads what is at these paths.
 fn read_paths(paths: &[&Path]) -> Result<(Vec<Object>, Read), String> {

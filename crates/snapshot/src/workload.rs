@@ -3,15 +3,25 @@
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
-use belay_simulate::objects::{Annotations, PersistentVolumeClaim, PersistentVolumeClaimSpec, PodSpec};
+use belay_simulate::objects::{Annotations, Object, PersistentVolumeClaim, PersistentVolumeClaimSpec, PodSpec};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::snapshot::decode::{Malformed, Syntax, read};
+use crate::error::Malformed;
+use crate::syntax::{Syntax, read};
+
+/// An object of a manifest.
+#[derive(Debug)]
+pub(super) enum Manifest {
+    /// A pod, or what makes some number of them.
+    Workload(Box<Workload>),
+    /// Another one that the planner reads.
+    Object(Object),
+}
 
 /// A kind of objects that are pods, or make some number of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(in crate::snapshot) enum WorkloadKind {
+pub(super) enum WorkloadKind {
     Pod,
     Deployment,
     ReplicaSet,
@@ -24,7 +34,7 @@ pub(in crate::snapshot) enum WorkloadKind {
 
 impl WorkloadKind {
     /// The kind of this name in this API group.
-    pub(in crate::snapshot) fn of(group: &str, kind: &str) -> Option<Self> {
+    pub(super) fn of(group: &str, kind: &str) -> Option<Self> {
         Some(match (group, kind) {
             ("", "Pod") => Self::Pod,
             ("", "ReplicationController") => Self::ReplicationController,
@@ -41,7 +51,7 @@ impl WorkloadKind {
 
 /// A pod, or what makes some.
 #[derive(Clone, Debug)]
-pub(in crate::snapshot) struct Workload {
+pub(super) struct Workload {
     pub(super) kind: WorkloadKind,
     /// Empty where the manifest names none.
     pub(super) namespace: String,
@@ -150,7 +160,7 @@ fn parts<P: DeserializeOwned>(kind: WorkloadKind, text: &str, syntax: Syntax) ->
 
 impl Workload {
     /// Reads an object of this kind.
-    pub(in crate::snapshot) fn read(kind: WorkloadKind, text: &str, syntax: Syntax) -> Result<Self, Malformed> {
+    pub(super) fn read(kind: WorkloadKind, text: &str, syntax: Syntax) -> Result<Self, Malformed> {
         let meta = read(text, syntax, PhantomData::<Written<serde::de::IgnoredAny>>)?.metadata.unwrap_or_default();
         let name = meta.name.filter(|name| !name.is_empty());
         let is_generated = name.is_none();

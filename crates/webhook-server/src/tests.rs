@@ -10,4 +10,4 @@ mod swap;
 
 use crate as webhook_server;
 
-include!("stage.rs");
+include!("tests/stage.rs");

@@ -24,13 +24,13 @@ use super::Handlers;
 use super::busy::has_room;
 use super::pods::{add_to_metadata, encode};
 use super::review::{Answer, Request};
-use crate::cluster::cache::costs::Costs;
-use crate::cluster::live::pods::LiveReader;
-use crate::cluster::project;
-use crate::cluster::project::cost::LeftOut;
-use crate::cluster::watch::Health;
-use crate::cluster::watch::subset::PodSubset;
-use crate::tasks::without_blocking;
+use belay_cluster::cache::costs::Costs;
+use belay_cluster::live::pods::LiveReader;
+use belay_cluster::project;
+use belay_cluster::project::cost::LeftOut;
+use belay_cluster::tasks::without_blocking;
+use belay_cluster::watch::Health;
+use belay_cluster::watch::subset::PodSubset;
 
 /// So many pods are read at once. A scheduler binds some hundred a second, and a read takes milliseconds.
 const MOST_READS: usize = 64;

@@ -16,8 +16,8 @@ use serde_json::json;
 use super::Handlers;
 use super::pods::{add_to_metadata, encode};
 use super::review::{Answer, Request};
-use crate::cluster::project;
-use crate::cluster::project::busy::MIRROR_ANNOTATION;
+use belay_cluster::project;
+use belay_cluster::project::busy::MIRROR_ANNOTATION;
 
 /// Answers one pod creation.
 pub fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {

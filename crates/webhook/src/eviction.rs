@@ -17,10 +17,10 @@ use tokio::time::Instant;
 use super::memory::Locked;
 use super::review::{Answer, Eviction, Refusal, Request};
 use super::{Handlers, unseen};
-use crate::cluster::live::busy_rule::BusyRuleCheck;
-use crate::cluster::live::pods::{LiveReader, READ_TIMEOUT};
-use crate::cluster::watch;
-use crate::settings::Settings;
+use belay_cluster::live::busy_rule::BusyRuleCheck;
+use belay_cluster::live::pods::{LiveReader, READ_TIMEOUT};
+use belay_cluster::settings::Settings;
+use belay_cluster::watch;
 
 /// By which entry of the webhook configuration a review came.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,11 +13,11 @@ use webhook_certs::cert::Validity;
 use webhook_certs::replica::{NotReady, Tick};
 use webhook_certs::{CertResolver, LeafRequest, LiveCaBundle, Mounted, Replica, given};
 
-use crate::cluster::cache::trust::Trust;
-use crate::cluster::clock::Clock;
-use crate::cluster::watch::mounted;
-use crate::metrics::{Metrics, Role};
-use crate::tasks::Tasks;
+use belay_cluster::cache::trust::Trust;
+use belay_cluster::clock::Clock;
+use belay_cluster::metrics::{Metrics, Role};
+use belay_cluster::tasks::Tasks;
+use belay_cluster::watch::mounted;
 
 /// How often the wall clock is looked at. Timers stop while a machine sleeps; a certificate's validity does not.
 const TICK: Duration = Duration::from_secs(30);

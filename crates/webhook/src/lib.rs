@@ -3,7 +3,6 @@
 //! Every review that can be read gets a 200 with a valid answer, whatever happens inside: an API server that gets
 //! anything else falls back to `failurePolicy`, and many drainers give up at its errors.
 
-pub mod admin;
 pub mod bindings;
 pub mod busy;
 pub mod canary;
@@ -39,15 +38,15 @@ use prometheus_client::metrics::histogram::Histogram;
 use tokio::runtime::{Builder, Runtime};
 use webhook_server::{LogThrottle, Options, Unserved, UnservedReason};
 
-use crate::cluster::cache::index::Index;
-use crate::cluster::clock::Clock;
-use crate::cluster::live::pods::LiveReader;
-use crate::cluster::watch::discovery::Resources;
-use crate::cluster::watch::{Health, RuleHealth};
-use crate::config::Selects;
-use crate::metrics::Metrics;
-use crate::settings::Settings;
-use crate::tasks::without_blocking;
+use belay_api::config::Selects;
+use belay_cluster::cache::index::Index;
+use belay_cluster::clock::Clock;
+use belay_cluster::live::pods::LiveReader;
+use belay_cluster::metrics::Metrics;
+use belay_cluster::settings::Settings;
+use belay_cluster::tasks::without_blocking;
+use belay_cluster::watch::discovery::Resources;
+use belay_cluster::watch::{Health, RuleHealth};
 use bindings::BindTime;
 use memory::Victims;
 use recorder::Recorder;

@@ -17,9 +17,9 @@ use serde_json::value::RawValue;
 use super::Handlers;
 use super::review::{Answer, Request, USUAL_BYTES, append};
 use super::skim::{Json, Skim, skim_fields};
-use crate::cluster::cache::index::workload_named_in;
-use crate::cluster::project::busy::MIRROR_ANNOTATION;
-use crate::settings::Settings;
+use belay_cluster::cache::index::workload_named_in;
+use belay_cluster::project::busy::MIRROR_ANNOTATION;
+use belay_cluster::settings::Settings;
 
 /// What is read of a pod that is to be created.
 #[derive(Debug, Default)]

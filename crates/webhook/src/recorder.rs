@@ -25,12 +25,12 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::memory::{Aged, Victims};
-use crate::cluster::apply::{ApplyError, holds, within};
-use crate::cluster::cache::index::{Index, PodKey};
-use crate::cluster::clock::Clock;
-use crate::metrics::Metrics;
-use crate::rate::TokenBucket;
-use crate::tasks::Tasks;
+use belay_cluster::apply::{ApplyError, holds, within};
+use belay_cluster::cache::index::{Index, PodKey};
+use belay_cluster::clock::Clock;
+use belay_cluster::metrics::Metrics;
+use belay_cluster::rate::TokenBucket;
+use belay_cluster::tasks::Tasks;
 
 /// How many holds may wait to be written. At 20 writes a second this is 50 s of work, longer than a drainer waits
 /// before it asks again; more would only be stale.

@@ -30,8 +30,8 @@ pub(super) type Field<'f, 'a> = (&'static str, &'f mut dyn Skim<'a>);
 /// Has structs read from objects: each of their fields from the member with this key, where there is one.
 macro_rules! skim_fields {
     ($($name:ident { $($field:ident: $key:expr),+ })+) => {$(
-        impl<'a> $crate::webhook::skim::Skim<'a> for $name<'a> {
-            fn skim(&mut self, json: &mut $crate::webhook::skim::Json<'a>) -> Option<()> {
+        impl<'a> $crate::skim::Skim<'a> for $name<'a> {
+            fn skim(&mut self, json: &mut $crate::skim::Json<'a>) -> Option<()> {
                 let Self { $($field),+ } = self;
                 json.object(&mut [$(($key, $field)),+])
             }

@@ -21,12 +21,12 @@ use tower::ServiceExt as _;
 
 use super::recorder::{Entry, What};
 use super::*;
-use crate::cluster::cache::index::{IndexSink, Policy, SeenNode, Target};
-use crate::cluster::project;
-use crate::cluster::watch::Sink as _;
-use crate::cluster::watch::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
-use crate::config::Config;
-use crate::testing;
+use belay_api::config::Config;
+use belay_cluster::cache::index::{IndexSink, Policy, SeenNode, Target};
+use belay_cluster::project;
+use belay_cluster::testing;
+use belay_cluster::watch::Sink as _;
+use belay_cluster::watch::subset::{DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset};
 
 pub(super) const EVICTION: &str =
     include_str!("../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
@@ -93,7 +93,7 @@ impl Webhook {
 
     /// The Deployment is protected by a policy of this spec.
     fn protect(&self, spec: &Value) {
-        let policy: crate::api::HandoverPolicy = serde_json::from_value(json!({
+        let policy: belay_api::HandoverPolicy = serde_json::from_value(json!({
             "apiVersion": "belay.dev/v1alpha1", "kind": "HandoverPolicy",
             "metadata": {"namespace": "default", "name": "web", "uid": "h"}, "spec": spec,
         }))
@@ -125,7 +125,7 @@ impl Webhook {
                 "workload": {"kind": "Deployment", "name": "web", "uid": "d"}, "reason": "Handover",
                 "requestedAt": requested, "deadline": requested + jiff::SignedDuration::from_mins(1)},
         });
-        let hold: crate::api::EvictionHold = serde_json::from_value(hold).unwrap();
+        let hold: belay_api::EvictionHold = serde_json::from_value(hold).unwrap();
         IndexSink(self.handlers.index.clone()).apply(project::hold(&hold));
     }
 

@@ -10,11 +10,11 @@ use jiff::Timestamp;
 use super::Handlers;
 use super::busy::governing;
 use super::memory::Unseen;
-use crate::cluster::cache::index::workload_named_in;
-use crate::cluster::live::pods::LiveReader;
-use crate::cluster::project;
-use crate::cluster::watch::subset::PodSubset;
-use crate::settings::Settings;
+use belay_cluster::cache::index::workload_named_in;
+use belay_cluster::live::pods::LiveReader;
+use belay_cluster::project;
+use belay_cluster::settings::Settings;
+use belay_cluster::watch::subset::PodSubset;
 
 /// The hold of a pod that has got further than the cache, by which it was to be let go. `is_allowed_by_rule`: its busy rule let it
 /// go, which has had a look at the API server itself where one was due.

@@ -5,6 +5,7 @@ fn the_files_name_decides_how_the_program_calls_itself() {
     let table = [
         ("/usr/local/bin/belay", InvokedAs::Program),
         ("/home/me/.krew/bin/kubectl-belay", InvokedAs::Plugin),
+        ("kubectl-belay.exe", InvokedAs::Plugin),
         ("kubectl_complete-belay", InvokedAs::Completer),
         ("belay-0.1", InvokedAs::Program),
     ];

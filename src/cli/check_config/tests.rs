@@ -2,7 +2,8 @@ use super::*;
 
 use serde_json::json;
 
-use crate::testing::{Folder, NEEDED};
+use belay_cluster::testing::NEEDED;
+use belay_testing::Folder;
 
 const RULE: &str = "busyHints:
   enabled: true

@@ -1,5 +1,5 @@
 use super::*;
-use crate::testing::Folder;
+use belay_testing::Folder;
 
 fn told(words: &[&str]) -> String {
     let args = std::iter::once(&"kubectl_complete-belay").chain(words);

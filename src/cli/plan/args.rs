@@ -9,7 +9,7 @@ use clap::{Args, ColorChoice, ValueEnum, ValueHint};
 use crate::cli::LogArgs;
 use crate::cli::connect::{BelayNamespace, ConnectArgs};
 use crate::cli::input::InputArgs;
-use crate::config::{Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, parse_duration};
+use belay_api::config::{Consolidation, CoverageConfig, DestinationsConfig, IsolationConfig, parse_duration};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct PlanArgs {

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use crate::config::Consolidation;
-use crate::snapshot::{Configuration, read_to_string};
+use belay_api::config::Consolidation;
+use belay_snapshot::{Configuration, read_to_string};
 
 /// The configuration in a file.
 pub(super) fn load(path: &Path) -> anyhow::Result<Consolidation> {

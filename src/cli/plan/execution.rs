@@ -2,12 +2,12 @@
 
 use kube::{Api, Client};
 
-use crate::api::consolidation_plan::{NAME, OBJECT};
-use crate::api::{ConsolidationPlan, ConsolidationPlanStatus};
 use crate::cli::output::write_err;
-use crate::cli::page::Page;
-use crate::cli::words::few;
-use crate::cluster::client::describe;
+use belay_api::consolidation_plan::{NAME, OBJECT};
+use belay_api::{ConsolidationPlan, ConsolidationPlanStatus};
+use belay_cluster::client::describe;
+use belay_report::page::Page;
+use belay_report::words::few;
 
 use super::Status;
 

@@ -3,7 +3,7 @@
 use clap::Parser as _;
 
 use super::*;
-use crate::testing::{ApiServer, Reply};
+use belay_cluster::testing::{ApiServer, Reply};
 
 fn reached(replica: &str) -> Found {
     Verdict::Reached { replica: replica.into() }.into()

@@ -6,9 +6,9 @@ use belay_decide::cost::COST_ANNOTATION as COST;
 use belay_decide::ownership::MANAGED_ANNOTATION as MANAGED;
 
 use super::*;
-use crate::cluster::project;
-use crate::cluster::project::cost::LeftOut;
-use crate::testing::{Asked, Kind};
+use belay_cluster::project;
+use belay_cluster::project::cost::LeftOut;
+use belay_cluster::testing::{Asked, Kind};
 
 const ALL_PODS: &str = "GET /api/v1/pods";
 const ALL_SETS: &str = "GET /apis/apps/v1/replicasets";

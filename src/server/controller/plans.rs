@@ -5,11 +5,11 @@ use std::sync::Arc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::watch::{RuleHealth, Watches};
-use crate::config::{Consolidation, ConsolidationMode};
-use crate::controllers::busy_pods::BusyPods;
-use crate::controllers::plan::{Controller, Planner, Publisher};
-use crate::controllers::{Shared, execute};
+use belay_api::config::{Consolidation, ConsolidationMode};
+use belay_cluster::watch::{RuleHealth, Watches};
+use belay_controllers::busy_pods::BusyPods;
+use belay_controllers::plan::{Controller, Planner, Publisher};
+use belay_controllers::{Shared, execute};
 
 /// The tasks, which end at `terminate`.
 pub(super) fn start(

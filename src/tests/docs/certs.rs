@@ -10,8 +10,8 @@ use webhook_certs::{given, leaf};
 use super::{assert_documented, read};
 
 const PAGE: &str = "docs/certificates.md";
-use crate::cluster::watch::mounted;
-use crate::config::CertsMode;
+use belay_api::config::CertsMode;
+use belay_cluster::watch::mounted;
 
 /// All of them: each arm gives the next one.
 fn steps() -> Vec<Step> {

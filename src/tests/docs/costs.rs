@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::busy::words;
 use super::{OPERATIONS_PAGE, assert_documented, read};
-use crate::config::{Config, DeletionCost};
+use belay_api::config::{Config, DeletionCost};
 
 const PAGE: &str = "docs/deletion-cost.md";
 

@@ -53,7 +53,7 @@ fn rows(page: &mut String, path: &str, schema: &Value) {
 #[test]
 fn the_reference_is_made_from_the_definitions() {
     let mut page = HEAD.to_owned();
-    for crd in crate::api::crds() {
+    for crd in belay_api::crds() {
         let schema = serde_json::to_value(&crd.spec.versions[0].schema).expect("JSON")["openAPIV3Schema"].take();
         let (kind, what) = (crd.spec.names.kind, words(&schema));
         writeln!(page, "\n## {kind}\n\n{what}\n\n| Field | Type | Default | Meaning |\n|---|---|---|---|")

@@ -1,11 +1,11 @@
-//! What a replica serves, situation by situation. Whole histories are in `tests/rotation.rs`.
+//! What a replica serves, situation by situation. Whole histories are in `tests/rotation`.
 
 use jiff::SignedDuration;
 
 use super::*;
 use crate::cert::later;
 use crate::leaf::Jitter;
-use crate::plan::{ConfigKind, SETTLE, Step};
+use crate::plan::{ConfigKind, Entry, SETTLE, Step};
 
 fn day_one() -> Timestamp {
     "2026-03-01T10:00:00Z".parse().unwrap()

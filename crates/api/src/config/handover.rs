@@ -9,12 +9,11 @@ use jiff::SignedDuration;
 use serde::Deserialize;
 
 use super::duration;
-use crate::api;
-use crate::cluster::project;
+use crate as api;
 
 /// The shortest time after which a surge counts as abandoned. Cluster Autoscaler asks for two minutes and comes back
 /// after three (`--scale-down-delay-after-failure`); that it asked may be noted a minute late
-/// ([`crate::webhook::recorder::NOTE_EVERY`]); and the write itself takes its time.
+/// ([`belay_webhook::recorder::NOTE_EVERY`]); and the write itself takes its time.
 const SHORTEST_ABANDON_AFTER: Duration = Duration::from_secs(270);
 
 /// Covers Deployments without a HandoverPolicy.
@@ -74,8 +73,8 @@ impl DefaultPolicyConfig {
             enabled: self.enabled,
             namespaces: self.namespaces.clone(),
             settings: Settings {
-                mode: project::mode(self.handover),
-                trigger: project::trigger(self.trigger),
+                mode: self.handover.into(),
+                trigger: self.trigger.into(),
                 surge_replicas: self.surge_replicas,
                 readiness_deadline_seconds: self.readiness_deadline_seconds,
                 on_failure: match self.on_failure {

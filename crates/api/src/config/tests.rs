@@ -15,7 +15,7 @@ fn what_is_left_out_has_the_documented_default() {
     let config = parse(MINIMAL).unwrap();
     assert!(config.eviction_hold.enabled);
     assert_eq!(config.eviction_hold.history_ttl, Duration::from_hours(1));
-    assert_eq!(config.timing().lease_duration, Duration::from_secs(15));
+    assert_eq!(config.leader_election.lease_duration, Duration::from_secs(15));
     assert_eq!(config.default_policy().settings.readiness_deadline_seconds, 600);
     assert_eq!(config.rules("belay-system").excluded_namespaces, ["kube-system", "belay-system"]);
 }

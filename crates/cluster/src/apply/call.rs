@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use belay_decide::view::ObjectRef;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{DeleteParams, PatchParams, Preconditions};
 
 use super::ApplyError;
@@ -48,16 +47,5 @@ pub async fn within<T>(
             let message = format!("no answer within {} s", limit.as_secs());
             Err(ApplyError::Unreachable { object, message })
         }
-    }
-}
-
-/// An object as its metadata tells it.
-pub fn object_ref(meta: &ObjectMeta) -> ObjectRef {
-    let text = |value: &Option<String>| value.clone().unwrap_or_default();
-    ObjectRef {
-        namespace: text(&meta.namespace),
-        name: text(&meta.name),
-        uid: text(&meta.uid),
-        resource_version: text(&meta.resource_version),
     }
 }

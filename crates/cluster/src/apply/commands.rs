@@ -12,9 +12,9 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
 use super::{Applier, ApplyError, FIELD_MANAGER, belay_patch_params, delete_params_if_unchanged};
-use crate::api::ConsolidationPlan;
-use crate::api::execution::Execution;
-use crate::cluster::live::commands::{node_claims, nodes};
+use crate::client::{node_claims, nodes};
+use belay_api::ConsolidationPlan;
+use belay_api::execution::Execution;
 
 /// The kind and the name of what an action writes.
 pub fn target(action: &Action) -> (&'static str, &str) {

@@ -93,7 +93,7 @@ impl ApplyError {
                 429 | 500.. => Self::Unreachable { object, message: status.message.clone() },
                 _ => Self::Refused { object, message: status.message.clone() },
             },
-            other => Self::Unreachable { object, message: crate::cluster::client::describe(&other) },
+            other => Self::Unreachable { object, message: crate::client::describe(&other) },
         }
     }
 }

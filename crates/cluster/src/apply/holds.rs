@@ -9,7 +9,7 @@ use kube::{Api, Client};
 use serde_json::json;
 
 use super::{belay_patch_params, delete_params_if_unchanged};
-use crate::api;
+use belay_api as api;
 
 fn api_of(client: &Client, namespace: &str) -> Api<api::EvictionHold> {
     Api::namespaced(client.clone(), namespace)

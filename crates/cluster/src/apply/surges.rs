@@ -10,8 +10,8 @@ use kube::api::{DynamicObject, Patch};
 use serde_json::json;
 
 use super::{FIELD_MANAGER, patch_params_for};
-use crate::cluster::project;
-use crate::cluster::watch::discovery::{Resources, Served};
+use crate::project;
+use crate::watch::discovery::{Resources, Served};
 
 /// KEDA's kind.
 pub fn scaled_object() -> GroupKind {

@@ -18,9 +18,9 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::AT_ONCE;
-use crate::cluster::clock::Clock;
-use crate::cluster::project::cost::{PlannedNodes, Pool, ReplicationController};
-use crate::cluster::watch::{Health, Sink, synced};
+use crate::clock::Clock;
+use crate::project::cost::{PlannedNodes, Pool, ReplicationController};
+use crate::watch::{Health, Sink, synced};
 
 /// What changes together is ranked together. Shorter than a scheduler needs to bind what comes next.
 const GATHER: Duration = Duration::from_millis(100);

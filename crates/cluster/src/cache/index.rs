@@ -30,16 +30,16 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use parking_lot::RwLock;
 
 pub use self::autoscalers::AutoscalerSink;
-pub use self::busy::{BusyFacts, BusyPodSink, Governed, Linked, LinkedSink, OwnerSink, hold_of};
+pub use self::busy::{BusyFacts, BusyPodSink, Governed, LinkedSink, OwnerSink, hold_of};
 pub use self::dirty::{Dirty, PodKey, WorkloadKey};
 pub use self::eviction_requests::Requested;
 pub use self::namespaces::{IGNORED, IgnoredNamespace, is_ignored};
 pub use self::nodes::SeenNode;
-pub use self::obstacles::{Claim, StatefulSet};
 pub use self::sinks::IndexSink;
 pub use self::workloads::{PolicyState, Selected, Target, workload_named_in};
 
-use crate::api;
+use crate::project::StatefulSet;
+use belay_api as api;
 
 /// Objects by namespace and name; looked up by borrowed strings.
 type Named<V, K = Box<str>> = HashMap<K, HashMap<K, V>>;

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub use self::entry::Entry;
-use crate::cluster::watch::Sink;
+use crate::watch::Sink;
 
 /// Texts that may lie about unused, beyond as many as are used, before they are looked for.
 const UNUSED: usize = 256;

@@ -18,8 +18,8 @@ use tokio::sync::watch;
 use webhook_certs::secret::SecretData;
 use webhook_certs::{CaSecret, ConfigKind, Entry, LiveCaBundle};
 
-use crate::cluster::watch::{Health, Sink, Watches};
-use crate::config::{CertsMode, Config};
+use crate::watch::{Health, Sink, Watches};
+use belay_api::config::{CertsMode, Config};
 
 /// What is seen. Cheap to clone.
 #[derive(Clone)]
@@ -79,21 +79,21 @@ impl Trust {
     }
 
     /// As if these entries trusted what they say, and nothing else were there.
-    #[cfg(test)]
-    pub(crate) fn with_bundles(live: Vec<LiveCaBundle>) -> Self {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn with_bundles(live: Vec<LiveCaBundle>) -> Self {
         let seen = Arc::new(RwLock::new(Seen { validating: live, ..Seen::default() }));
         Self { sight: WatchState { seen, changed: watch::Sender::new(()) }, health: Vec::new() }
     }
 
     /// As if the Secret were this now.
-    #[cfg(test)]
-    pub(crate) fn set_secret(&self, secret: Option<Result<CaSecret, String>>) {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn set_secret(&self, secret: Option<Result<CaSecret, String>>) {
         self.sight.change(|seen| seen.secret = secret);
     }
 
     /// As if these entries trusted what they say now.
-    #[cfg(test)]
-    pub(crate) fn set_bundles(&self, live: Vec<LiveCaBundle>) {
+    #[cfg(any(test, feature = "testing"))]
+    pub fn set_bundles(&self, live: Vec<LiveCaBundle>) {
         self.sight.change(|seen| seen.validating = live);
     }
 

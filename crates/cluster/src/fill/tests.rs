@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::cluster::cache::index::{BusyFacts, PodKey, WorkloadKey};
+use crate::cache::index::{BusyFacts, PodKey, WorkloadKey};
 use crate::metrics::Metrics;
 use crate::tasks::Tasks;
 use crate::testing::{self, ApiServer, Asked, Kind, Reply};
@@ -261,7 +261,7 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
             if let Some(costs) = &costs {
                 health.extend(fill_costs(&watches, &resources, costs));
             }
-            let filled = crate::cluster::watch::synced(&health, &stop);
+            let filled = crate::watch::synced(&health, &stop);
             assert!(tokio::time::timeout(Duration::from_secs(20), filled).await.expect("the caches are not filled"));
 
             let mut expected: Vec<_> = expected.iter().flat_map(with_namespaces).collect();

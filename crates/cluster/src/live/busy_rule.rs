@@ -8,26 +8,26 @@ use belay_decide::view::hold::{HoldReason, HoldView};
 use jiff::Timestamp;
 
 use super::pods::LiveReader;
-use crate::cluster::cache::index::{BusyFacts, Governed, Index, PodKey, hold_of};
-use crate::cluster::watch::RuleHealth;
+use crate::cache::index::{BusyFacts, Governed, Index, PodKey, hold_of};
+use crate::watch::RuleHealth;
 
 /// What the busy rule of a pod is asked with.
-pub(crate) struct BusyRuleCheck<'a> {
+pub struct BusyRuleCheck<'a> {
     /// The cache.
-    pub(crate) index: &'a Index,
+    pub index: &'a Index,
     /// The watches that busy rules need.
-    pub(crate) health: &'a RuleHealth,
+    pub health: &'a RuleHealth,
     /// Reads what an idle pod's state depends on; absent where there is no API server.
-    pub(crate) live: Option<&'a LiveReader>,
+    pub live: Option<&'a LiveReader>,
     /// What the platform configured.
-    pub(crate) rules: &'a hold::Rules,
+    pub rules: &'a hold::Rules,
     /// The time.
-    pub(crate) now: Timestamp,
+    pub now: Timestamp,
 }
 
 impl BusyRuleCheck<'_> {
     /// Asks the rule that governs the pod. `decide` is asked once more where it says that the facts have to be read live.
-    pub(crate) async fn ask(&self, asked: &hold::Request<'_>, decide: impl FnMut(&Facts<'_>) -> Step) -> ByRule {
+    pub async fn ask(&self, asked: &hold::Request<'_>, decide: impl FnMut(&Facts<'_>) -> Step) -> ByRule {
         if self.rules.excludes(asked.namespace) {
             return ByRule::NoRule;
         }
@@ -68,7 +68,7 @@ impl BusyRuleCheck<'_> {
 }
 
 /// What is known about a pod, its holds among those of its name.
-pub(crate) fn facts<'a>(rule: &'a Rule, seen: StateInputs<'a>, holds: &[&'a HoldView], read: Read<'a>) -> Facts<'a> {
+pub fn facts<'a>(rule: &'a Rule, seen: StateInputs<'a>, holds: &[&'a HoldView], read: Read<'a>) -> Facts<'a> {
     let of = |reason| hold_of(holds, reason, seen.pod);
     Facts { rule, busy: of(HoldReason::Busy), retire: of(HoldReason::Retire), seen, read }
 }

@@ -8,32 +8,14 @@ use belay_decide::view::ObjectRef;
 use belay_simulate::objects::{self, Condition};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
+use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
 use serde::de::DeserializeOwned;
 
-use crate::api::ConsolidationPlan;
-use crate::cluster::apply::{ApplyError, object_ref, with_timeout};
-
-/// Karpenter's NodeClaims.
-pub fn node_claims(client: &Client) -> Api<DynamicObject> {
-    of_karpenter(client, "NodeClaim", "nodeclaims")
-}
-
-/// Karpenter's NodePools.
-pub fn node_pools(client: &Client) -> Api<DynamicObject> {
-    of_karpenter(client, "NodePool", "nodepools")
-}
-
-/// Nodes, with whatever fields they have.
-pub fn nodes(client: &Client) -> Api<DynamicObject> {
-    Api::all_with(client.clone(), &ApiResource::erase::<k8s_openapi::api::core::v1::Node>(&()))
-}
-
-fn of_karpenter(client: &Client, kind: &str, plural: &str) -> Api<DynamicObject> {
-    let kind = GroupVersionKind::gvk("karpenter.sh", "v1", kind);
-    Api::all_with(client.clone(), &ApiResource::from_gvk_with_plural(&kind, plural))
-}
+use crate::apply::{ApplyError, with_timeout};
+use crate::client::{node_claims, node_pools, nodes};
+use crate::project::object_ref;
+use belay_api::ConsolidationPlan;
 
 /// An object as the planner reads it.
 pub fn read<T: DeserializeOwned>(object: &DynamicObject) -> kube::Result<T> {

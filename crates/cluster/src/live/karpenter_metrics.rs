@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use belay_simulate::KarpenterMetrics;
+use belay_snapshot::karpenter_metrics::{NONE, Samples};
 use futures::{AsyncBufReadExt as _, AsyncReadExt as _};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 
-use super::{NONE, Samples};
-use crate::cluster::client::describe;
+use crate::client::describe;
 
 /// What Karpenter's chart calls its pods, and their port.
 const PODS: &str = "app.kubernetes.io/name=karpenter";
@@ -26,7 +26,7 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
 const LONGEST_ANSWER: u64 = 512 << 20;
 
 /// The metrics of all replicas together, since only the leader has most of them; absent where no pod is Karpenter's.
-pub(crate) async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, String> {
+pub async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, String> {
     let running = ListParams::default().labels(PODS).fields("status.phase=Running");
     let pods = Api::<Pod>::all(client.clone()).list(&running).await.map_err(|error| describe(&error))?;
     let mut replicas: BTreeMap<String, Vec<(String, i32)>> = BTreeMap::new();
@@ -54,7 +54,7 @@ pub(crate) async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, 
             answer.unwrap_or_else(|_| Err(format!("no whole answer from port {port} within {SCRAPE_TIMEOUT:?}")));
         answer.map_err(|problem| format!("pod {namespace}/{pod}: {problem}"))?;
     }
-    samples.0.map(Some).ok_or_else(|| format!("what pods in {namespace} answered: {NONE}"))
+    samples.finish().map(Some).ok_or_else(|| format!("what pods in {namespace} answered: {NONE}"))
 }
 
 async fn read(client: &Client, path: &str, samples: &mut Samples) -> Result<(), String> {
@@ -71,3 +71,6 @@ async fn read(client: &Client, path: &str, samples: &mut Samples) -> Result<(), 
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -15,16 +15,16 @@ use kube::core::ApiResource;
 use kube::{Api, Client};
 use serde_json::Value;
 
-use crate::cluster::client::describe;
-use crate::cluster::project;
-use crate::cluster::project::busy::OwnerFields;
-use crate::cluster::watch::discovery::Resources;
-use crate::cluster::watch::subset::PodSubset;
+use crate::client::describe;
+use crate::project;
+use crate::project::busy::OwnerFields;
+use crate::watch::discovery::Resources;
+use crate::watch::subset::PodSubset;
 
 /// What the answer to one request may wait for in all: longer than any healthy API server needs for two small reads, and
 /// shorter than the time after which the server itself would let the request through unlooked at
 /// ([`request_timeout`](webhook_server::Options::request_timeout)).
-pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(800);
+pub const READ_TIMEOUT: Duration = Duration::from_millis(800);
 
 const TOO_LATE: &str = "the API server did not answer in time";
 
@@ -69,13 +69,15 @@ impl LiveReader {
     }
 
     /// The reader for a request that has waited for so long already.
-    pub(crate) fn after(&self, waited: Duration) -> Self {
+    #[must_use]
+    pub fn after(&self, waited: Duration) -> Self {
         Self { timeout: self.timeout.saturating_sub(waited), ..self.clone() }
     }
 
     /// A reader that waits for longer than any test lasts: how fast an answer comes is not what they are about.
-    #[cfg(test)]
-    pub(crate) fn patient(self) -> Self {
+    #[cfg(any(test, feature = "testing"))]
+    #[must_use]
+    pub fn patient(self) -> Self {
         Self { timeout: Duration::from_hours(1), ..self }
     }
 

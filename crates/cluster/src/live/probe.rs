@@ -23,8 +23,8 @@ use kube::client::Body;
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 
-use crate::cluster::apply::{ApplyError, with_timeout};
-use crate::cluster::client;
+use crate::apply::{ApplyError, with_timeout};
+use crate::client;
 
 /// How long the API server may take. It gives a whole admission 30 s at most, as many as a webhook may have
 /// (`timeoutSeconds`), and answers then.

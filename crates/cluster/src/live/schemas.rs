@@ -7,9 +7,9 @@ use belay_decide::view::GroupKind;
 use kube::Client;
 use serde_json::Value;
 
-use crate::cluster::client::describe;
-use crate::cluster::watch::discovery::look_up;
-use crate::config::Schemas;
+use crate::client::describe;
+use crate::watch::discovery::look_up;
+use belay_api::config::Schemas;
 
 /// An installation waits for it, and goes on without.
 const TIMEOUT: Duration = Duration::from_secs(15);

@@ -110,7 +110,7 @@ impl Plans {
     }
 
     /// Serves a series of each.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub(super) fn count_everything(&self) {
         let nodes = [(belay_simulate::plan::Outcome::Goes, <_>::default())].into();
         self.pools(&[("general".to_owned(), PoolSummary { nodes, ..PoolSummary::default() })].into());

@@ -8,8 +8,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
 
 use super::{annotation, text};
-use crate::cluster::apply::object_ref;
-use crate::cluster::watch::subset::{AutoscalerSubset, ScaleTarget};
+use crate::project::object_ref;
+use crate::watch::subset::{AutoscalerSubset, ScaleTarget};
 
 /// KEDA's maximum where a ScaledObject leaves it out (`apis/keda/v1alpha1/scaledobject_types.go`,
 /// `defaultHPAMaxReplicas`).

@@ -17,7 +17,23 @@ use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
 use super::text;
-use crate::cluster::cache::index::Linked;
+
+/// A pod that is linked to another by a label.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Linked {
+    /// `metadata.namespace`, of both.
+    pub namespace: Box<str>,
+    /// `metadata.name`.
+    pub name: Box<str>,
+    /// The label's value: the name of the other pod.
+    pub to: Box<str>,
+    /// `metadata.creationTimestamp`.
+    pub created: Timestamp,
+    /// The pod has ended.
+    pub finished: bool,
+    /// What rules read of it.
+    pub object: serde_json::Value,
+}
 
 /// The annotation that the kubelet puts on the mirror of a static pod.
 pub const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";

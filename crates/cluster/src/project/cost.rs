@@ -28,11 +28,11 @@ use kube::api::DynamicObject;
 use kube::core::{Selector, SelectorExt as _};
 
 use super::{annotation, condition, controller_uid, label, text};
-use crate::cluster::project;
-use crate::cluster::watch::subset::{
+use crate::project;
+use crate::watch::subset::{
     DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSpec, ReplicaSetSubset, ReplicationControllerSubset,
 };
-use crate::config::Selects;
+use belay_api::config::Selects;
 
 /// Which pods get no value from ranks.
 #[derive(Clone, Debug, Default)]
@@ -248,7 +248,7 @@ pub struct PlannedNodes(pub Vec<Arc<str>>);
 /// Projects a ConsolidationPlan; absent for another than the one.
 pub fn plan(plan: &DynamicObject) -> Option<PlannedNodes> {
     let nodes = plan.data["status"]["command"]["nodes"].as_array().into_iter().flatten();
-    let is_the_one = plan.metadata.name.as_deref() == Some(crate::api::consolidation_plan::NAME);
+    let is_the_one = plan.metadata.name.as_deref() == Some(belay_api::consolidation_plan::NAME);
     is_the_one.then(|| PlannedNodes(nodes.filter_map(|node| Some(node.as_str()?.into())).collect()))
 }
 

@@ -5,7 +5,7 @@ use k8s_openapi::api::lifecycle::v1alpha1::{EvictionSpec, EvictionStatus};
 use kube::api::DynamicObject;
 use serde::de::DeserializeOwned;
 
-use crate::cluster::apply::object_ref;
+use crate::project::object_ref;
 
 /// What a requester wants that has not withdrawn its request.
 const INTENT: &str = "Eviction";

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::annotation;
 use super::busy::MIRROR_ANNOTATION;
-use crate::cluster::watch::subset::PodSubset;
+use crate::watch::subset::PodSubset;
 
 /// The default of `terminationGracePeriodSeconds`.
 const GRACE_SECONDS: i64 = 30;

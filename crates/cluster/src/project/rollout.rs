@@ -9,8 +9,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::REVISION_ANNOTATION;
-use crate::cluster::project;
-use crate::cluster::watch::subset::{DeploymentSpec, DeploymentStatus, DeploymentSubset, RollingUpdate, Strategy};
+use crate::project;
+use crate::watch::subset::{DeploymentSpec, DeploymentStatus, DeploymentSubset, RollingUpdate, Strategy};
 
 /// Argo's kind.
 pub fn kind() -> GroupKind {

@@ -1,3 +1,5 @@
+use belay_decide::policy::{Mode, Trigger};
+
 use super::*;
 use crate::testing;
 
@@ -20,4 +22,24 @@ async fn the_file_changes_what_holds_read_and_not_whether_nodes_are_ranked() {
         std::fs::remove_file(&path).unwrap();
         assert_eq!((settings.load().hold_enabled, settings.load().costs_are_ranked), (false, ranked));
     }
+}
+
+#[test]
+fn what_is_left_out_is_the_cautious_way() {
+    let settings = Settings::of(&crate::testing::config(""), "belay-system");
+    let default = settings.default_policy.settings;
+    assert_eq!((default.mode, default.trigger, default.surge_replicas), (Mode::Restart, Trigger::OnEviction, 1));
+    assert_eq!(settings.handovers.abandon_after.as_mins(), 6);
+}
+
+#[test]
+fn what_is_said_reaches_decisions() {
+    let config = crate::testing::config(
+        "evictionHold: {scale: {abandonAfter: 4m30s}, defaultPolicy: {handover: Scale, trigger: OnDoom, \
+         surgeReplicas: 3}}",
+    );
+    let settings = Settings::of(&config, "belay-system");
+    let default = settings.default_policy.settings;
+    assert_eq!((default.mode, default.trigger, default.surge_replicas), (Mode::Scale, Trigger::OnNodeRemoval, 3));
+    assert_eq!(settings.handovers.abandon_after.as_secs(), 270);
 }

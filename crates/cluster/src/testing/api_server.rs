@@ -16,24 +16,24 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-use crate::cluster::watch::discovery::{Resources, look_up};
+use crate::watch::discovery::{Resources, look_up};
 
 /// A request as it came in.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Asked {
+pub struct Asked {
     /// Method and path.
-    pub(crate) what: String,
+    pub what: String,
     /// Query, decoded.
-    pub(crate) query: BTreeMap<String, String>,
+    pub query: BTreeMap<String, String>,
     /// What the body is; empty where nothing is said.
-    pub(crate) content_type: String,
+    pub content_type: String,
     /// Body; null where there is none.
-    pub(crate) body: Value,
+    pub body: Value,
 }
 
 /// An answer.
 #[derive(Clone, Debug)]
-pub(crate) enum Reply {
+pub enum Reply {
     /// 200 with this.
     Json(Value),
     /// A `Status` of this code, with these words.
@@ -45,7 +45,7 @@ pub(crate) enum Reply {
 }
 
 /// A kind that is served.
-pub(crate) struct Kind {
+pub struct Kind {
     /// Group, version, kind, plural.
     names: [&'static str; 4],
     namespaced: bool,
@@ -53,20 +53,20 @@ pub(crate) struct Kind {
 
 impl Kind {
     /// One whose objects are the cluster's: group, version, kind, plural.
-    pub(crate) const fn of_cluster(names: [&'static str; 4]) -> Self {
+    pub const fn of_cluster(names: [&'static str; 4]) -> Self {
         Self { names, namespaced: false }
     }
 
     /// One whose objects live in namespaces.
-    pub(crate) const fn in_namespaces(names: [&'static str; 4]) -> Self {
+    pub const fn in_namespaces(names: [&'static str; 4]) -> Self {
         Self { names, namespaced: true }
     }
 }
 
 /// The server, until it is dropped.
-pub(crate) struct ApiServer {
+pub struct ApiServer {
     /// A client of it.
-    pub(crate) client: Client,
+    pub client: Client,
     asked: Arc<Mutex<Vec<Asked>>>,
     task: JoinHandle<()>,
 }
@@ -80,15 +80,12 @@ impl Drop for ApiServer {
 impl ApiServer {
     /// A server that answers so. What is asked of it in discovery it knows by itself: of `ci.example` the kinds
     /// `Runner` and, of the cluster, `Pool`; of `apps` the kind `Set`.
-    pub(crate) async fn start(answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Self {
+    pub async fn start(answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Self {
         Self::serving(&[], answer).await
     }
 
     /// The same, that also serves these kinds.
-    pub(crate) async fn serving(
-        more: &'static [Kind],
-        answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static,
-    ) -> Self {
+    pub async fn serving(more: &'static [Kind], answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Self {
         let asked: Arc<Mutex<Vec<Asked>>> = Arc::default();
         let (log, answer) = (Arc::clone(&asked), Arc::new(answer));
         let router = Router::new().fallback(async move |request: Request| {
@@ -125,12 +122,12 @@ impl ApiServer {
     }
 
     /// What was asked of it since this was last called, discovery aside.
-    pub(crate) fn asked(&self) -> Vec<Asked> {
+    pub fn asked(&self) -> Vec<Asked> {
         std::mem::take(&mut *self.asked.lock())
     }
 
     /// The kinds that it serves, looked up.
-    pub(crate) async fn resources(&self, kinds: &[(&str, &str)]) -> Resources {
+    pub async fn resources(&self, kinds: &[(&str, &str)]) -> Resources {
         let resources = Resources::default();
         for (group, kind) in kinds {
             let kind = GroupKind::new(group, kind);

@@ -21,7 +21,7 @@ use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
 
 use super::{Health, Sink, Watches};
-use crate::cluster::watch;
+use crate::watch;
 
 /// How soon after its CRD a kind is found. One small request in so long, and none while it is there.
 const LOOK_FOR: Duration = Duration::from_secs(30);
@@ -74,10 +74,10 @@ impl Served {
     }
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl Served {
     /// A kind of namespaced objects that is served so.
-    pub(crate) fn of(kind: &GroupKind, version: &str, plural: &str) -> Self {
+    pub fn of(kind: &GroupKind, version: &str, plural: &str) -> Self {
         let gvk = GroupVersionKind::gvk(&kind.group, version, &kind.kind);
         Self { resource: ApiResource::from_gvk_with_plural(&gvk, plural), namespaced: true }
     }
@@ -294,7 +294,7 @@ impl KindDiscovery {
     async fn look_up(&self) -> Result<Option<Served>, String> {
         match tokio::time::timeout(LOOKUP_TIMEOUT, look_up_in(&self.client, &self.kind, self.version)).await {
             Ok(Ok(served)) => Ok(served),
-            Ok(Err(error)) => Err(crate::cluster::client::describe(&error)),
+            Ok(Err(error)) => Err(crate::client::describe(&error)),
             Err(_) => Err(format!("no answer within {} s", LOOKUP_TIMEOUT.as_secs())),
         }
     }

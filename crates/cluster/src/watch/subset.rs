@@ -23,57 +23,57 @@ pub struct PodSubset {
     /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
-    pub(in crate::cluster) spec: PodSpec,
+    pub(crate) spec: PodSpec,
     #[serde(default)]
-    pub(in crate::cluster) status: PodStatus,
+    pub(crate) status: PodStatus,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cluster) struct PodSpec {
-    pub(in crate::cluster) node_name: Option<String>,
-    pub(in crate::cluster) priority: Option<i32>,
-    pub(in crate::cluster) termination_grace_period_seconds: Option<i64>,
+pub(crate) struct PodSpec {
+    pub(crate) node_name: Option<String>,
+    pub(crate) priority: Option<i32>,
+    pub(crate) termination_grace_period_seconds: Option<i64>,
     #[serde(default)]
-    pub(in crate::cluster) init_containers: Vec<InitContainer>,
+    pub(crate) init_containers: Vec<InitContainer>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cluster) struct InitContainer {
-    pub(in crate::cluster) name: String,
-    pub(in crate::cluster) restart_policy: Option<String>,
+pub(crate) struct InitContainer {
+    pub(crate) name: String,
+    pub(crate) restart_policy: Option<String>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cluster) struct PodStatus {
-    pub(in crate::cluster) phase: Option<String>,
-    pub(in crate::cluster) start_time: Option<Time>,
+pub(crate) struct PodStatus {
+    pub(crate) phase: Option<String>,
+    pub(crate) start_time: Option<Time>,
     #[serde(default)]
-    pub(in crate::cluster) conditions: Vec<Condition>,
+    pub(crate) conditions: Vec<Condition>,
     #[serde(default)]
-    pub(in crate::cluster) container_statuses: Vec<ContainerStatus>,
+    pub(crate) container_statuses: Vec<ContainerStatus>,
     #[serde(default)]
-    pub(in crate::cluster) init_container_statuses: Vec<ContainerStatus>,
+    pub(crate) init_container_statuses: Vec<ContainerStatus>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cluster) struct ContainerStatus {
-    pub(in crate::cluster) name: String,
+pub(crate) struct ContainerStatus {
+    pub(crate) name: String,
     #[serde(default)]
-    pub(in crate::cluster) restart_count: i32,
+    pub(crate) restart_count: i32,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cluster) struct Condition {
+pub(crate) struct Condition {
     #[serde(rename = "type")]
-    pub(in crate::cluster) type_: String,
-    pub(in crate::cluster) status: String,
-    pub(in crate::cluster) reason: Option<String>,
-    pub(in crate::cluster) last_transition_time: Option<Time>,
+    pub(crate) type_: String,
+    pub(crate) status: String,
+    pub(crate) reason: Option<String>,
+    pub(crate) last_transition_time: Option<Time>,
 }
 
 /// A Node.
@@ -83,38 +83,38 @@ pub struct NodeSubset {
     /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
-    pub(in crate::cluster) spec: NodeSpec,
+    pub(crate) spec: NodeSpec,
     #[serde(default)]
-    pub(in crate::cluster) status: NodeStatus,
+    pub(crate) status: NodeStatus,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
-pub(in crate::cluster) struct NodeStatus {
+pub(crate) struct NodeStatus {
     #[serde(default)]
-    pub(in crate::cluster) conditions: Vec<WordedCondition>,
+    pub(crate) conditions: Vec<WordedCondition>,
 }
 
 /// A condition whose message is read.
 #[derive(Deserialize, Clone, Debug)]
-pub(in crate::cluster) struct WordedCondition {
+pub(crate) struct WordedCondition {
     #[serde(rename = "type")]
-    pub(in crate::cluster) type_: String,
-    pub(in crate::cluster) status: String,
-    pub(in crate::cluster) reason: Option<String>,
-    pub(in crate::cluster) message: Option<String>,
+    pub(crate) type_: String,
+    pub(crate) status: String,
+    pub(crate) reason: Option<String>,
+    pub(crate) message: Option<String>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
-pub(in crate::cluster) struct NodeSpec {
+pub(crate) struct NodeSpec {
     #[serde(default)]
-    pub(in crate::cluster) unschedulable: bool,
+    pub(crate) unschedulable: bool,
     #[serde(default)]
-    pub(in crate::cluster) taints: Vec<Taint>,
+    pub(crate) taints: Vec<Taint>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
-pub(in crate::cluster) struct Taint {
-    pub(in crate::cluster) key: String,
+pub(crate) struct Taint {
+    pub(crate) key: String,
 }
 
 /// A ReplicationController.
@@ -124,7 +124,7 @@ pub struct ReplicationControllerSubset {
     /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
-    pub(in crate::cluster) spec: ReplicaSetSpec,
+    pub(crate) spec: ReplicaSetSpec,
 }
 
 /// A ReplicaSet.
@@ -134,31 +134,31 @@ pub struct ReplicaSetSubset {
     /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
-    pub(in crate::cluster) spec: ReplicaSetSpec,
+    pub(crate) spec: ReplicaSetSpec,
     #[serde(default)]
-    pub(in crate::cluster) status: ReplicaSetStatus,
+    pub(crate) status: ReplicaSetStatus,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
-pub(in crate::cluster) struct ReplicaSetStatus {
+pub(crate) struct ReplicaSetStatus {
     #[serde(default)]
-    pub(in crate::cluster) conditions: Vec<WordedCondition>,
+    pub(crate) conditions: Vec<WordedCondition>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
-pub(in crate::cluster) struct ReplicaSetSpec {
-    pub(in crate::cluster) replicas: Option<i32>,
+pub(crate) struct ReplicaSetSpec {
+    pub(crate) replicas: Option<i32>,
     #[serde(default)]
-    pub(in crate::cluster) template: Template,
+    pub(crate) template: Template,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(try_from = "Value")]
-pub(in crate::cluster) struct Template {
-    pub(in crate::cluster) metadata: TemplateMeta,
-    pub(in crate::cluster) spec: TemplateSpec,
+pub(crate) struct Template {
+    pub(crate) metadata: TemplateMeta,
+    pub(crate) spec: TemplateSpec,
     /// See [`belay_decide::view::ReplicaSetView::release`]. Compared within one process only.
-    pub(in crate::cluster) release: u64,
+    pub(crate) release: u64,
 }
 
 impl TryFrom<Value> for Template {
@@ -177,21 +177,21 @@ impl TryFrom<Value> for Template {
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cluster) struct TemplateSpec {
+pub(crate) struct TemplateSpec {
     #[serde(default)]
-    pub(in crate::cluster) topology_spread_constraints: Vec<TopologySpreadConstraint>,
+    pub(crate) topology_spread_constraints: Vec<TopologySpreadConstraint>,
     #[serde(default)]
-    pub(in crate::cluster) tolerations: Vec<Value>,
+    pub(crate) tolerations: Vec<Value>,
     #[serde(default)]
-    pub(in crate::cluster) volumes: Vec<Value>,
+    pub(crate) volumes: Vec<Value>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
-pub(in crate::cluster) struct TemplateMeta {
+pub(crate) struct TemplateMeta {
     #[serde(default)]
-    pub(in crate::cluster) annotations: BTreeMap<String, String>,
+    pub(crate) annotations: BTreeMap<String, String>,
     #[serde(default)]
-    pub(in crate::cluster) labels: BTreeMap<String, String>,
+    pub(crate) labels: BTreeMap<String, String>,
 }
 
 /// A Deployment.
@@ -201,54 +201,54 @@ pub struct DeploymentSubset {
     /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
-    pub(in crate::cluster) spec: DeploymentSpec,
+    pub(crate) spec: DeploymentSpec,
     #[serde(default)]
-    pub(in crate::cluster) status: DeploymentStatus,
+    pub(crate) status: DeploymentStatus,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cluster) struct DeploymentSpec {
-    pub(in crate::cluster) replicas: Option<i32>,
+pub(crate) struct DeploymentSpec {
+    pub(crate) replicas: Option<i32>,
     #[serde(default)]
-    pub(in crate::cluster) paused: bool,
+    pub(crate) paused: bool,
     #[serde(default)]
-    pub(in crate::cluster) min_ready_seconds: i32,
+    pub(crate) min_ready_seconds: i32,
     #[serde(default)]
-    pub(in crate::cluster) selector: LabelSelector,
+    pub(crate) selector: LabelSelector,
     #[serde(default)]
-    pub(in crate::cluster) strategy: Strategy,
+    pub(crate) strategy: Strategy,
     #[serde(default)]
-    pub(in crate::cluster) template: Template,
+    pub(crate) template: Template,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cluster) struct Strategy {
+pub(crate) struct Strategy {
     #[serde(rename = "type")]
-    pub(in crate::cluster) type_: Option<String>,
-    pub(in crate::cluster) rolling_update: Option<RollingUpdate>,
+    pub(crate) type_: Option<String>,
+    pub(crate) rolling_update: Option<RollingUpdate>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cluster) struct RollingUpdate {
-    pub(in crate::cluster) max_surge: Option<IntOrString>,
-    pub(in crate::cluster) max_unavailable: Option<IntOrString>,
+pub(crate) struct RollingUpdate {
+    pub(crate) max_surge: Option<IntOrString>,
+    pub(crate) max_unavailable: Option<IntOrString>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cluster) struct DeploymentStatus {
-    pub(in crate::cluster) observed_generation: Option<i64>,
+pub(crate) struct DeploymentStatus {
+    pub(crate) observed_generation: Option<i64>,
     #[serde(default)]
-    pub(in crate::cluster) replicas: i32,
+    pub(crate) replicas: i32,
     #[serde(default)]
-    pub(in crate::cluster) updated_replicas: i32,
+    pub(crate) updated_replicas: i32,
     #[serde(default)]
-    pub(in crate::cluster) available_replicas: i32,
+    pub(crate) available_replicas: i32,
     #[serde(default)]
-    pub(in crate::cluster) conditions: Vec<WordedCondition>,
+    pub(crate) conditions: Vec<WordedCondition>,
 }
 
 /// A StatefulSet.
@@ -266,16 +266,16 @@ pub struct ClaimSubset {
     /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
-    pub(in crate::cluster) spec: AccessModes,
+    pub(crate) spec: AccessModes,
     #[serde(default)]
-    pub(in crate::cluster) status: AccessModes,
+    pub(crate) status: AccessModes,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cluster) struct AccessModes {
+pub(crate) struct AccessModes {
     #[serde(default)]
-    pub(in crate::cluster) access_modes: Vec<String>,
+    pub(crate) access_modes: Vec<String>,
 }
 
 /// A HorizontalPodAutoscaler.
@@ -285,24 +285,24 @@ pub struct AutoscalerSubset {
     /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
-    pub(in crate::cluster) spec: AutoscalerSpec,
+    pub(crate) spec: AutoscalerSpec,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cluster) struct AutoscalerSpec {
+pub(crate) struct AutoscalerSpec {
     #[serde(default)]
-    pub(in crate::cluster) scale_target_ref: ScaleTarget,
-    pub(in crate::cluster) min_replicas: Option<i32>,
+    pub(crate) scale_target_ref: ScaleTarget,
+    pub(crate) min_replicas: Option<i32>,
     #[serde(default)]
-    pub(in crate::cluster) max_replicas: i32,
+    pub(crate) max_replicas: i32,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::cluster) struct ScaleTarget {
-    pub(in crate::cluster) api_version: Option<String>,
-    pub(in crate::cluster) kind: Option<String>,
+pub(crate) struct ScaleTarget {
+    pub(crate) api_version: Option<String>,
+    pub(crate) kind: Option<String>,
     #[serde(default)]
-    pub(in crate::cluster) name: String,
+    pub(crate) name: String,
 }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use belay_decide::ownership::Key;
 
 use super::Controller;
-use crate::cluster::cache::index::PodKey;
+use belay_cluster::cache::index::PodKey;
 
 /// On so many pods it is a template's doing, and no edit by hand.
 const MANY: i64 = 3;

@@ -7,12 +7,12 @@ use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::cache::index::{BusyPodSink, Index, IndexSink, OwnerSink};
-use crate::cluster::project;
-use crate::cluster::watch::subset::PodSubset;
-use crate::cluster::watch::{Health, Sink as _};
-use crate::settings::Settings;
-use crate::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::cache::index::{BusyPodSink, Index, IndexSink, OwnerSink};
+use belay_cluster::project;
+use belay_cluster::settings::Settings;
+use belay_cluster::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::watch::subset::PodSubset;
+use belay_cluster::watch::{Health, Sink as _};
 
 /// A rule for pods that tell by themselves, and one for such as have an owner to be deleted.
 const RULES: &str = "
@@ -106,7 +106,7 @@ fn idle() -> Value {
     json!({SAFE: "true", MANAGED: format!("{{\"{SAFE}\":\"true\"}}")})
 }
 
-fn retire_hold() -> crate::api::EvictionHold {
+fn retire_hold() -> belay_api::EvictionHold {
     let soon = Clock::wall().saturating_add(SignedDuration::from_hours(1)).unwrap();
     let hold = json!({
         "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",

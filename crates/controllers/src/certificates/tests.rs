@@ -5,8 +5,9 @@ use serde_json::Value;
 use webhook_certs::Step;
 
 use super::*;
-use crate::cluster::watch::discovery::Resources;
-use crate::testing::{self, ApiServer, Asked, Folder, Reply};
+use belay_cluster::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::watch::discovery::Resources;
+use belay_testing::Folder;
 
 const ENTRY: &str = "eviction.hold.belay.dev";
 

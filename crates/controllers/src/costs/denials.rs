@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::cluster::apply::ApplyError;
+use belay_cluster::apply::ApplyError;
 
 /// The first pause, which doubles with each try.
 const FIRST: Duration = Duration::from_secs(5);

@@ -14,15 +14,15 @@ use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::cache::costs::CostSink;
-use crate::cluster::cache::index::Index;
-use crate::cluster::lease::Leadership;
-use crate::cluster::project;
-use crate::cluster::project::cost::LeftOut;
-use crate::cluster::watch::Sink as _;
-use crate::cluster::watch::discovery::Resources;
-use crate::settings::Settings;
-use crate::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::cache::costs::CostSink;
+use belay_cluster::cache::index::Index;
+use belay_cluster::lease::Leadership;
+use belay_cluster::project;
+use belay_cluster::project::cost::LeftOut;
+use belay_cluster::settings::Settings;
+use belay_cluster::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::watch::Sink as _;
+use belay_cluster::watch::discovery::Resources;
 
 const PODS: &str = "/api/v1/namespaces/shop/pods/";
 

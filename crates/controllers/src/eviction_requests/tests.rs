@@ -11,11 +11,11 @@ use prometheus_client::metrics::gauge::Gauge;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::cache::index::{BusyPodSink, Index, IndexSink, Policy, Target};
-use crate::cluster::project;
-use crate::cluster::watch::Sink as _;
-use crate::cluster::watch::subset::{DeploymentSubset, PodSubset, ReplicaSetSubset};
-use crate::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::cache::index::{BusyPodSink, Index, IndexSink, Policy, Target};
+use belay_cluster::project;
+use belay_cluster::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::watch::Sink as _;
+use belay_cluster::watch::subset::{DeploymentSubset, PodSubset, ReplicaSetSubset};
 
 const RULES: &str = "
 - name: plain
@@ -135,7 +135,7 @@ async fn stage(pod: Value) -> Stage {
         index,
         dirty,
         applier,
-        settings: Arc::new(ArcSwap::from_pointee(crate::settings::Settings::of(&config, "belay-system"))),
+        settings: Arc::new(ArcSwap::from_pointee(belay_cluster::settings::Settings::of(&config, "belay-system"))),
         leadership,
         metrics,
         health: Vec::new(),
@@ -172,7 +172,7 @@ impl Stage {
             "annotations": {"deployment.kubernetes.io/revision": "1"}, "labels": {"pod-template-hash": "h"},
             "ownerReferences": [{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": "d", "controller": true}]}});
         sink.apply(project::replica_set(&serde_json::from_value::<ReplicaSetSubset>(set).unwrap()));
-        let policy: crate::api::HandoverPolicy = serde_json::from_value(json!({
+        let policy: belay_api::HandoverPolicy = serde_json::from_value(json!({
             "apiVersion": "belay.dev/v1alpha1", "kind": "HandoverPolicy",
             "metadata": {"namespace": "shop", "name": "web"}, "spec": {"targetRef": {"name": "web"}},
         }))
@@ -200,7 +200,7 @@ impl Stage {
     }
 
     fn see_hold(&self, status: &Value) {
-        let hold: crate::api::EvictionHold = serde_json::from_value(hold("1", status)).unwrap();
+        let hold: belay_api::EvictionHold = serde_json::from_value(hold("1", status)).unwrap();
         self.sink().apply(project::hold(&hold));
     }
 
@@ -258,7 +258,7 @@ async fn a_turn_goes_from_the_hold_over_reports_to_completion() {
     stage.see_eviction();
     let mut noted = hold("2", &json!({"phase": "Released", "outcome": "HandedOver", "fromRevision": 1}));
     noted["status"]["lastRequestedAt"] = json!(Clock::wall());
-    let noted: crate::api::EvictionHold = serde_json::from_value(noted).unwrap();
+    let noted: belay_api::EvictionHold = serde_json::from_value(noted).unwrap();
     stage.sink().apply(project::hold(&noted));
     assert_eq!(stage.reconcile().await.0, nothing());
 }
@@ -323,7 +323,7 @@ async fn a_busy_pod_is_held_and_an_idle_one_looked_at_once_more_live() {
     let mut busy_hold = hold("1", &json!({"phase": "Active", "message": "it is busy"}));
     busy_hold["metadata"]["name"] = json!(hold_name(HoldReason::Busy, "web-1", "p"));
     busy_hold["spec"]["reason"] = json!("Busy");
-    let busy_hold: crate::api::EvictionHold = serde_json::from_value(busy_hold).unwrap();
+    let busy_hold: belay_api::EvictionHold = serde_json::from_value(busy_hold).unwrap();
     stage.sink().apply(project::hold(&busy_hold));
     assert_eq!(stage.reconcile().await.0, [RESPOND]);
     stage.see_eviction();

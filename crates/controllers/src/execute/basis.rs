@@ -11,8 +11,8 @@ use belay_simulate::objects::{NodePool, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Client;
 
-use crate::cluster::apply::ApplyError;
-use crate::cluster::live::commands::{live_node, live_pods, live_pool, node_view};
+use belay_cluster::apply::ApplyError;
+use belay_cluster::live::commands::{live_node, live_pods, live_pool, node_view};
 
 /// The nodes of a question, their pools and their pods, as they were simulated.
 #[derive(Debug, Default)]

@@ -9,10 +9,10 @@ use belay_decide::consolidation::{Execution, NodeClaimView, NodeView, ObservedSt
 use belay_simulate::objects::{Kind, Meta, Object};
 use kube::Client;
 
-use crate::api::ConsolidationPlan;
-use crate::cluster::apply::ApplyError;
-use crate::cluster::live::commands::{check_replacement_pods, claim_view, live_claim, live_node, node_view, recorded};
-use crate::controllers::plan::Planner;
+use crate::plan::Planner;
+use belay_api::ConsolidationPlan;
+use belay_cluster::apply::ApplyError;
+use belay_cluster::live::commands::{check_replacement_pods, claim_view, live_claim, live_node, node_view, recorded};
 
 pub(super) async fn observe(
     client: &Client,

@@ -18,10 +18,10 @@ use serde_json::json;
 use super::Controller;
 use super::basis::Basis;
 use super::observe::node_of;
-use crate::api::execution::Refused;
-use crate::cluster::apply::{ApplyError, with_timeout};
-use crate::cluster::clock::Clock;
-use crate::cluster::live::commands::node_pools;
+use belay_api::execution::Refused;
+use belay_cluster::apply::{ApplyError, with_timeout};
+use belay_cluster::client::node_pools;
+use belay_cluster::clock::Clock;
 
 impl Controller {
     /// The options with the pods that are busy when it is called, which is on the planner's thread. Absent while it is not

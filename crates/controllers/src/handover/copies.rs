@@ -9,7 +9,7 @@ use belay_decide::action::Action;
 use belay_decide::view::surge::RaisedField;
 use parking_lot::Mutex;
 
-use crate::cluster::cache::index::WorkloadKey;
+use belay_cluster::cache::index::WorkloadKey;
 
 /// Once, and once more.
 const MOST_WRITES: u8 = 2;

@@ -10,9 +10,9 @@ use belay_decide::action::Action;
 use belay_decide::view::ScalerKind;
 use parking_lot::Mutex;
 
-use crate::cluster::apply::{ApplyError, governor_name};
-use crate::cluster::cache::index::WorkloadKey;
-use crate::cluster::project::quote;
+use belay_cluster::apply::{ApplyError, governor_name};
+use belay_cluster::cache::index::WorkloadKey;
+use belay_cluster::project::quote;
 
 /// Why changes were refused, by the workload they were for.
 #[derive(Default)]

@@ -8,12 +8,12 @@ use belay_decide::view::{ObjectRef, ScalerKind};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::cache::index::{AutoscalerSink, Index, IndexSink};
-use crate::cluster::project;
-use crate::cluster::watch::Sink as _;
-use crate::cluster::watch::subset::{DeploymentSubset, ReplicaSetSubset};
-use crate::settings::Settings;
-use crate::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::cache::index::{AutoscalerSink, Index, IndexSink};
+use belay_cluster::project;
+use belay_cluster::settings::Settings;
+use belay_cluster::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::watch::Sink as _;
+use belay_cluster::watch::subset::{DeploymentSubset, ReplicaSetSubset};
 
 const PODS: &str = "GET /api/v1/namespaces/shop/pods";
 const DEPLOYMENT: &str = "PATCH /apis/apps/v1/namespaces/shop/deployments/web";

@@ -14,11 +14,11 @@ use parking_lot::Mutex;
 use serde::de::DeserializeSeed as _;
 use tokio::sync::watch;
 
-use crate::cluster::apply::with_timeout;
-use crate::cluster::cache::objects::{Entry, Objects};
-use crate::cluster::watch::discovery::{Followed, Resources, follow};
-use crate::cluster::watch::{Health, Sink, Watches};
-use crate::snapshot::{Header, Read, Unread, instance_types, karpenter_metrics};
+use belay_cluster::apply::with_timeout;
+use belay_cluster::cache::objects::{Entry, Objects};
+use belay_cluster::watch::discovery::{Followed, Resources, follow};
+use belay_cluster::watch::{Health, Sink, Watches};
+use belay_snapshot::{Header, Read, Unread, instance_types, karpenter_metrics};
 
 /// What `unread` calls the ConfigMap of `consolidation.instanceTypes`.
 pub(super) const INSTANCE_TYPES: &str = "InstanceTypes";
@@ -133,8 +133,10 @@ impl Cache {
         // Prices of a while ago are better than none, while Karpenter restarts.
         let karpenter = match (needs_metrics, known) {
             (false, _) => None,
-            (true, None) => Some(karpenter_metrics::scrape(&self.client).await),
-            (true, known) => Some(Ok(karpenter_metrics::scrape(&self.client).await.ok().flatten().or(known))),
+            (true, None) => Some(belay_cluster::live::karpenter_metrics::scrape(&self.client).await),
+            (true, known) => {
+                Some(Ok(belay_cluster::live::karpenter_metrics::scrape(&self.client).await.ok().flatten().or(known)))
+            }
         };
         let asked = Asked { server_version: version.git_version, karpenter };
         if before.is_some_and(|before| before != asked) {

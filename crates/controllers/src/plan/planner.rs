@@ -12,13 +12,13 @@ use tokio::sync::{Mutex, Notify, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::cache::{Cache, ClusterInfo};
-use crate::cluster::cache::objects::Entry;
-use crate::cluster::clock::Clock;
-use crate::cluster::lease::Leadership;
-use crate::cluster::watch::{Health, Watches};
-use crate::config::Consolidation;
-use crate::snapshot::Read;
-use crate::tasks::{Tasks, lower_thread_priority};
+use belay_api::config::Consolidation;
+use belay_cluster::cache::objects::Entry;
+use belay_cluster::clock::Clock;
+use belay_cluster::lease::Leadership;
+use belay_cluster::tasks::{Tasks, lower_thread_priority};
+use belay_cluster::watch::{Health, Watches};
+use belay_snapshot::Read;
 
 /// How often is looked whether the cache has become current, or stale: its watches do not tell.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

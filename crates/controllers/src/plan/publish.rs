@@ -15,9 +15,10 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use super::status;
-use crate::api::ConsolidationPlan;
-use crate::api::consolidation_plan::{NAME, OBJECT, Published, ensure};
-use crate::cluster::apply::{Applier, ApplyError, belay_patch_params, with_timeout};
+use belay_api::ConsolidationPlan;
+use belay_api::consolidation_plan::{NAME, OBJECT, Published};
+use belay_cluster::apply::plans::ensure;
+use belay_cluster::apply::{Applier, ApplyError, belay_patch_params, with_timeout};
 
 /// Letters of an Event's note, of which the API server takes 1,024 bytes.
 const NOTE: usize = 1000;

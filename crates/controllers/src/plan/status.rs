@@ -7,7 +7,7 @@ use belay_simulate::plan::{CommandReport, KeptBy, Plan, TIME_WAS_UP};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use crate::api::consolidation_plan::{LeftOut, Published, Total};
+use belay_api::consolidation_plan::{LeftOut, Published, Total};
 
 /// Bytes of a plan. The object stays below 256 KiB, with its metadata and what is said of its execution.
 const LARGEST: usize = 200 << 10;

@@ -5,8 +5,8 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::watch::discovery::Resources;
-use crate::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::testing::{self, ApiServer, Asked, Reply};
+use belay_cluster::watch::discovery::Resources;
 
 /// For what runs beside a test, on a machine that is busy.
 const PATIENCE: Duration = Duration::from_secs(30);

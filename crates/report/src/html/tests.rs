@@ -1,7 +1,5 @@
 mod sample;
 
-use std::path::Path;
-
 use belay_simulate::Quantity;
 use proptest::prelude::*;
 
@@ -26,7 +24,7 @@ fn markup(page: &str) -> [usize; 4] {
 #[test]
 fn the_pages_that_the_browser_shows_are_as_they_would_be_written_now() {
     for (name, before) in [("usual", ""), ("hostile", HOSTILE)] {
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/page/pages/{name}.html"));
+        let file = belay_testing::repository().join(format!("tests/page/pages/{name}.html"));
         let expected = rendered(&Sample(before));
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
             std::fs::write(&file, &expected).unwrap();

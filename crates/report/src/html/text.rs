@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-use crate::cli::page::is_invisible;
+use crate::page::is_invisible;
 
 use belay_simulate::{Amounts, Quantity};
 

@@ -6,7 +6,7 @@ use belay_simulate::template::{
     Unpredictable,
 };
 
-use crate::cli::page::{HumanReadable as _, Page};
+use crate::page::{HumanReadable as _, Page};
 
 fn map(entries: &[(&str, &str)]) -> BTreeMap<String, String> {
     entries.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::Rename;
-use crate::snapshot::Configuration;
+use crate::Configuration;
 
 /// What the planner reads, and what a configuration cannot be without.
 const KEPT: [&str; 3] = ["consolidation", "certs", "webhookConfigurations"];

@@ -1,13 +1,14 @@
 //! YAML documents by indentation. Only where objects begin and end is found out here, by the indentation alone.
 
+use super::LOG;
 use super::collector::{Collector, List};
-use super::decode::{Syntax, type_of};
-use super::documents::LOG;
-use super::error::{Cause, LineError};
-use super::kinds::TypeMeta;
-use super::plain::belongs;
-use super::stray_lines;
-use super::text::Text;
+use crate::decode::type_of;
+use crate::error::{Cause, LineError};
+use crate::kinds::TypeMeta;
+use crate::plain::belongs;
+use crate::stray_lines;
+use crate::syntax::Syntax;
+use crate::text::Text;
 
 /// Reads the document that begins on this line.
 pub(super) fn document(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {

@@ -4,33 +4,33 @@ use std::collections::BTreeSet;
 
 use belay_simulate::objects::Kind;
 
-use super::batch::{Batch, Decoded, keep};
-use super::decode::{Configuration, Syntax, type_of};
-use super::documents;
-use super::error::{Cause, LineError};
-use super::header::Header;
-use super::kinds::{ReadAs, TypeMeta};
-use super::limits;
-use super::manifests::Manifest;
-use super::store::Store;
-use super::text::Text;
+use crate::batch::{Batch, Decoded, keep};
+use crate::decode::{Configuration, type_of};
+use crate::error::{Cause, LineError};
+use crate::header::Header;
+use crate::kinds::{ReadAs, TypeMeta};
+use crate::limits;
+use crate::store::Store;
+use crate::syntax::Syntax;
+use crate::text::Text;
+use crate::workload::Manifest;
 
 const UNDIVIDED: &str = "the items of this list do not stand one below the other, and they are many";
 
 /// What was found so far.
 #[derive(Debug, Default)]
-pub(super) struct Collector {
-    pub(super) store: Store,
-    pub(super) header: Option<Header>,
-    pub(super) configurations: Vec<Configuration>,
+pub(crate) struct Collector {
+    pub(crate) store: Store,
+    pub(crate) header: Option<Header>,
+    pub(crate) configurations: Vec<Configuration>,
     /// The kinds of which there was an object, or a list without any.
-    pub(super) kinds: BTreeSet<Kind>,
+    pub(crate) kinds: BTreeSet<Kind>,
     /// How many objects said what they are, also those that are not read.
-    pub(super) objects: usize,
+    pub(crate) objects: usize,
     /// An object in YAML ended in the middle of a line. Nothing else tells that such a text breaks off.
-    pub(super) may_be_cut: bool,
+    pub(crate) may_be_cut: bool,
     /// What was found instead of all that, where the files are manifests.
-    pub(super) manifests: Vec<Manifest>,
+    pub(crate) manifests: Vec<Manifest>,
     is_of_manifests: bool,
     /// In how many lists reading stands.
     lists: u8,
@@ -38,7 +38,7 @@ pub(super) struct Collector {
 
 impl Collector {
     /// For files that are manifests.
-    pub(super) fn of_manifests() -> Self {
+    pub(crate) fn of_manifests() -> Self {
         Self { is_of_manifests: true, ..Self::default() }
     }
 
@@ -47,7 +47,7 @@ impl Collector {
     }
 
     /// Reads a document that is one object.
-    pub(super) fn one(&mut self, text: &[u8], syntax: Syntax, line: u64) -> Result<(), LineError> {
+    pub(crate) fn one(&mut self, text: &[u8], syntax: Syntax, line: u64) -> Result<(), LineError> {
         let text = utf8(text, line)?;
         let type_ = type_of(text, syntax);
         let type_ = type_.map_err(|wrong| LineError::at(line + wrong.line - 1, Cause::Malformed(wrong.message)))?;
@@ -71,7 +71,7 @@ impl Collector {
         keep(text, syntax, read_as, line)?.map_or(Ok(()), |kept| self.take(kept))
     }
 
-    pub(super) fn take(&mut self, kept: Decoded) -> Result<(), LineError> {
+    pub(crate) fn take(&mut self, kept: Decoded) -> Result<(), LineError> {
         match kept {
             Decoded::Object(entry) => {
                 self.kinds.insert(entry.kind());
@@ -163,7 +163,7 @@ impl<'a> List<'a> {
             return Err(LineError::at(line, Cause::Nested));
         }
         self.gathering.lists += 1;
-        let read = documents::read(&mut Text::new(text).with_first_line(line), self.gathering);
+        let read = super::read(&mut Text::new(text).with_first_line(line), self.gathering);
         self.gathering.lists -= 1;
         read
     }

@@ -3,10 +3,10 @@
 use memchr::memmem;
 
 use super::collector::{Collector, List};
-use super::decode::Syntax;
-use super::error::{Cause, LineError};
-use super::kinds::TypeMeta;
-use super::text::Text;
+use crate::error::{Cause, LineError};
+use crate::kinds::TypeMeta;
+use crate::syntax::Syntax;
+use crate::text::Text;
 
 /// How far the end of an object is looked for by its indentation, in bytes.
 const FAR: usize = 4 << 20;

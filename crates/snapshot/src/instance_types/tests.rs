@@ -1,7 +1,7 @@
 use belay_simulate::objects::Expression;
 
 use super::*;
-use crate::testing::Folder;
+use belay_testing::Folder;
 
 const FILE: &str = r#"[{
         "name": "m5.large",

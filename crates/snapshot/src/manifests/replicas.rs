@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use belay_simulate::objects::{Claimed, Meta, PersistentVolumeClaim, Pod, Volume};
 
-use super::workload::{Template, Workload, WorkloadKind};
+use crate::workload::{Template, Workload, WorkloadKind};
 
 /// A workload that has a template.
 pub(super) struct ReplicaBuilder<'a> {

@@ -2,7 +2,7 @@ use belay_simulate::objects::{PersistentVolumeClaim, ResourceClaim};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::testing::Folder;
+use belay_testing::Folder;
 
 const TEMPLATE: &str = "template: {metadata: {labels: {app: web}}, spec: {containers: [{name: main}]}}";
 

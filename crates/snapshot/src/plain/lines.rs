@@ -86,7 +86,7 @@ impl<'de> Lines<'de> {
 }
 
 /// Whether the first line says something, if it belongs to what is indented by `floor` or more.
-pub(in crate::snapshot) fn belongs(text: &[u8], floor: usize, is_list: bool) -> Option<bool> {
+pub(crate) fn belongs(text: &[u8], floor: usize, is_list: bool) -> Option<bool> {
     for (column, byte) in text.iter().enumerate() {
         match byte {
             _ if column == floor => return Some(true),

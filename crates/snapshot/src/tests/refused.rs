@@ -160,7 +160,7 @@ fn what_only_wants_to_be_large_is_refused_before_it_is() {
 
 #[test]
 fn an_empty_file_of_a_folder_is_told_and_standard_input_is_read_once() {
-    let folder = crate::testing::Folder::new();
+    let folder = belay_testing::Folder::new();
     let file = folder.write("a.yaml", "");
     folder.write("b.yaml", "apiVersion: v1\nkind: Node\nmetadata: {name: a}\n");
     let read = Cluster::read(&[Source::Path(file.parent().unwrap().to_owned())]).unwrap();

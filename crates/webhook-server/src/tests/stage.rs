@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::sync::CancellationToken;
-use webhook_certs::resolver::provider;
+use webhook_certs::crypto::provider;
 use webhook_certs::{CaSecret, CertResolver, Jitter, Leaf, LeafRequest, Step};
 
 use webhook_server::{Drained, Options, Server, Telemetry, UnservedReason, Unserved};

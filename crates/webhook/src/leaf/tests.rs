@@ -5,7 +5,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 use webhook_certs::{ConfigKind, Entry, Jitter, Step};
 
 use super::*;
-use crate::testing::Folder;
+use belay_testing::Folder;
 
 const NAME: &str = "belay-webhook.belay-system.svc";
 

@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::webhook::skim::from_slice;
+use crate::skim::from_slice;
 
 #[test]
 fn a_pod_is_of_the_workload_that_its_controller_is_named_after() {

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::api;
-use crate::testing::{ApiServer, Asked, Reply};
+use belay_api as api;
+use belay_cluster::testing::{ApiServer, Asked, Reply};
 
 const STATUS: &str = "PATCH /apis/belay.dev/v1alpha1/namespaces/shop/evictionholds/web-1-u/status";
 

@@ -14,11 +14,11 @@ use prometheus_client::metrics::gauge::Gauge;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::cluster::cache::costs::{CostSink, Costs};
-use crate::cluster::project;
-use crate::cluster::project::cost::LeftOut;
-use crate::cluster::watch::discovery::Resources;
-use crate::testing::{ApiServer, Asked, Reply};
+use belay_cluster::cache::costs::{CostSink, Costs};
+use belay_cluster::project;
+use belay_cluster::project::cost::LeftOut;
+use belay_cluster::testing::{ApiServer, Asked, Reply};
+use belay_cluster::watch::discovery::Resources;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 const POD: &str = "GET /api/v1/namespaces/shop/pods/web-1";

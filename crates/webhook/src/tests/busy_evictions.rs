@@ -11,10 +11,10 @@ use jiff::{SignedDuration, Timestamp};
 use prometheus_client::metrics::gauge::Gauge;
 
 use super::*;
-use crate::cluster::cache::index::{BusyPodSink, LinkedSink, OwnerSink};
-use crate::cluster::project;
-use crate::cluster::watch::Health;
-use crate::testing::{ApiServer, Asked, Reply};
+use belay_cluster::cache::index::{BusyPodSink, LinkedSink, OwnerSink};
+use belay_cluster::project;
+use belay_cluster::testing::{ApiServer, Asked, Reply};
+use belay_cluster::watch::Health;
 
 /// A rule for each way to ask.
 const RULES: &str = "
@@ -162,7 +162,7 @@ impl Webhook {
                 "requestedAt": ago(5), "deadline": ago(-60)},
             "status": {"phase": phase},
         });
-        let hold: crate::api::EvictionHold = serde_json::from_value(hold).unwrap();
+        let hold: belay_api::EvictionHold = serde_json::from_value(hold).unwrap();
         IndexSink(self.handlers.index.clone()).apply(project::hold(&hold));
     }
 

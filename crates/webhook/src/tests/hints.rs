@@ -8,9 +8,9 @@ use belay_decide::view::GroupKind;
 use proptest::prelude::*;
 
 use super::*;
-use crate::cluster::cache::index::OwnerSink;
-use crate::cluster::project;
-use crate::cluster::project::busy::OwnerFields;
+use belay_cluster::cache::index::OwnerSink;
+use belay_cluster::project;
+use belay_cluster::project::busy::OwnerFields;
 
 /// Rules for the recorded pod, which is of a ReplicaSet; that one says whether it is busy. `bare` selects pods without
 /// labels, too.

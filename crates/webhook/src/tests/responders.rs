@@ -4,7 +4,7 @@ use belay_decide::lifecycle::{self, PRIORITY, RESPONDER};
 use proptest::prelude::*;
 
 use super::*;
-use crate::cluster::watch::discovery::Served;
+use belay_cluster::watch::discovery::Served;
 
 /// A rule for the recorded pod, which is of a ReplicaSet.
 const RULES: &str = "

@@ -13,7 +13,8 @@ mod frames;
 mod hostile;
 
 use super::{EVICTION, Webhook};
-use crate::{testing, webhook};
+use crate as webhook;
+use belay_cluster::testing;
 
 include!("../../../webhook-server/src/tests/stage.rs");
 

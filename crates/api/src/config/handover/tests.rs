@@ -1,28 +1,5 @@
-use belay_decide::policy::{Mode, Trigger};
-
 use crate::config::Config;
-use crate::settings::Settings;
-use crate::testing::{NEEDED, config};
-
-#[test]
-fn what_is_left_out_is_the_cautious_way() {
-    let settings = Settings::of(&config(""), "belay-system");
-    let default = settings.default_policy.settings;
-    assert_eq!((default.mode, default.trigger, default.surge_replicas), (Mode::Restart, Trigger::OnEviction, 1));
-    assert_eq!(settings.handovers.abandon_after.as_mins(), 6);
-}
-
-#[test]
-fn what_is_said_reaches_decisions() {
-    let config = config(
-        "evictionHold: {scale: {abandonAfter: 4m30s}, defaultPolicy: {handover: Scale, trigger: OnDoom, \
-         surgeReplicas: 3}}",
-    );
-    let settings = Settings::of(&config, "belay-system");
-    let default = settings.default_policy.settings;
-    assert_eq!((default.mode, default.trigger, default.surge_replicas), (Mode::Scale, Trigger::OnNodeRemoval, 3));
-    assert_eq!(settings.handovers.abandon_after.as_secs(), 270);
-}
+use crate::testing::NEEDED;
 
 #[test]
 fn a_wrong_value_is_told_by_key_and_reason() {

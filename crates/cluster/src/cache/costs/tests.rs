@@ -207,14 +207,6 @@ async fn who_waits_for_a_change_is_told_of_one_that_came_before() {
     waiting.await.unwrap();
 }
 
-#[test]
-fn without_a_cache_what_a_watch_brings_is_swallowed() {
-    let mut sink = CostSink(None);
-    sink.replace(vec![node(1)]);
-    sink.apply(node(1));
-    sink.delete(node(1));
-}
-
 /// Notes what it is fed.
 #[derive(Clone, Default)]
 struct Log(Arc<parking_lot::Mutex<Vec<String>>>);

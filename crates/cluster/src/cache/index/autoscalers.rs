@@ -11,8 +11,8 @@ use belay_decide::view::{AutoscalerView, ObjectRef, ScalerKind};
 
 use super::sinks::Affected;
 use super::{Index, State, WorkloadKey, get};
-use crate::cluster::project::autoscaler::Autoscaler;
-use crate::cluster::watch::Sink;
+use crate::project::autoscaler::Autoscaler;
+use crate::watch::Sink;
 
 /// The autoscalers of Deployments.
 #[derive(Default)]

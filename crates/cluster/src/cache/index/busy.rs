@@ -16,23 +16,7 @@ use jiff::Timestamp;
 pub use self::sinks::{BusyPodSink, LinkedSink, OwnerSink};
 use super::sinks::Affected;
 use super::{Index, Named, PodKey, State, forget, get, insert, remove};
-
-/// A pod that is linked to another by a label.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Linked {
-    /// `metadata.namespace`, of both.
-    pub namespace: Box<str>,
-    /// `metadata.name`.
-    pub name: Box<str>,
-    /// The label's value: the name of the other pod.
-    pub to: Box<str>,
-    /// `metadata.creationTimestamp`.
-    pub created: Timestamp,
-    /// The pod has ended.
-    pub finished: bool,
-    /// What rules read of it.
-    pub object: serde_json::Value,
-}
+use crate::project::busy::Linked;
 
 impl Linked {
     /// It counts for this pod. One that is older than the pod belongs to a former pod of that name.

@@ -25,6 +25,11 @@ impl WorkloadKey {
         Self::new(&workload.namespace, &workload.kind.qualified(&workload.name))
     }
 
+    /// Returns the key of the controller's own Deployment, which has the same name as its Lease.
+    pub fn of_controller(config: &belay_api::config::Config, own_namespace: &str) -> Self {
+        Self::new(own_namespace, &config.leader_election.lease_name)
+    }
+
     /// The Deployment of that name.
     pub fn new(namespace: &str, name: &str) -> Self {
         Self { namespace: namespace.into(), name: name.into() }

@@ -7,26 +7,7 @@ use belay_decide::view::{DeploymentView, ObjectRef, PodView};
 
 use super::sinks::{Affected, Kind};
 use super::{Index, State, get, insert, remove};
-
-/// A PersistentVolumeClaim.
-#[derive(Clone, Debug)]
-pub struct Claim {
-    /// Its namespace.
-    pub namespace: Box<str>,
-    /// Its name.
-    pub name: Box<str>,
-    /// Only one node can mount it.
-    pub is_exclusive: bool,
-}
-
-/// A StatefulSet.
-#[derive(Clone, Debug)]
-pub struct StatefulSet {
-    /// Which one.
-    pub object: ObjectRef,
-    /// What to tell who has opted it in; absent where nobody has.
-    pub mistake: Option<String>,
-}
+use crate::project::{Claim, StatefulSet};
 
 impl State {
     pub(super) fn exclusive_claim<'a>(&self, deployment: &'a DeploymentView) -> Option<&'a str> {

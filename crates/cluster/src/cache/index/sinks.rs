@@ -9,9 +9,9 @@ use parking_lot::RwLockWriteGuard;
 
 use super::busy::living;
 use super::{Index, PodKey, Policy, State, WorkloadKey, forget, get, insert, remove};
-use crate::cluster::cache::AT_ONCE;
-use crate::cluster::project::rollout::Rollout;
-use crate::cluster::watch::Sink;
+use crate::cache::AT_ONCE;
+use crate::project::rollout::Rollout;
+use crate::watch::Sink;
 
 /// A sink that feeds the cache; one for each kind of view.
 #[derive(Clone)]

@@ -11,11 +11,11 @@ use proptest::sample::select;
 use serde_json::json;
 
 use super::*;
-use crate::cluster::project;
-use crate::cluster::project::autoscaler::Autoscaler;
-use crate::cluster::watch::Sink;
-use crate::cluster::watch::subset::DeploymentSubset;
+use crate::project;
+use crate::project::autoscaler::Autoscaler;
 use crate::testing;
+use crate::watch::Sink;
+use crate::watch::subset::DeploymentSubset;
 
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "a few of them, in a test")]

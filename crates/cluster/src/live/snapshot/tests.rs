@@ -35,7 +35,7 @@ fn empty() -> Reply {
 
 async fn read(answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> (kube::Result<Cluster>, Vec<Asked>) {
     let api = ApiServer::serving(&SERVED, answer).await;
-    let cluster = Cluster::live(&api.client, "belay-system", NOW).await;
+    let cluster = super::read(&api.client, "belay-system", NOW).await;
     (cluster, api.asked())
 }
 
@@ -132,7 +132,7 @@ async fn each_kind_of_devices_is_read_in_the_version_that_serves_it() {
         _ => empty(),
     })
     .await;
-    let cluster = Cluster::live(&api.client, "belay-system", NOW).await.unwrap();
+    let cluster = super::read(&api.client, "belay-system", NOW).await.unwrap();
     assert!(cluster.about.has_read(Kind::DeviceClass), "a kind that is not served has no objects");
     assert!(!cluster.about.has_read(Kind::ResourceClaim));
     assert_eq!(cluster.about.why_unread("ResourceClaim"), Some("resourceclaims is forbidden"));

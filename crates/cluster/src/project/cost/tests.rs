@@ -8,7 +8,7 @@ use belay_decide::cost::cluster::Labels;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::project::busy::MIRROR_ANNOTATION;
+use crate::project::busy::MIRROR_ANNOTATION;
 use crate::testing;
 
 const COST: &str = COST_ANNOTATION;

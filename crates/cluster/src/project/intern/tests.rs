@@ -1,10 +1,10 @@
 use serde_json::json;
 
 use super::*;
-use crate::cluster::clock::Clock;
-use crate::cluster::project;
-use crate::cluster::project::cost::LeftOut;
-use crate::cluster::watch::subset::PodSubset;
+use crate::clock::Clock;
+use crate::project;
+use crate::project::cost::LeftOut;
+use crate::watch::subset::PodSubset;
 
 #[test]
 fn alike_values_are_one_and_those_that_nobody_has_go() {

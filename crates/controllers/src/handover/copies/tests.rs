@@ -1,7 +1,7 @@
 use belay_decide::view::WorkloadKind;
 
 use super::*;
-use crate::cluster::apply::object_ref;
+use belay_cluster::project::object_ref;
 
 #[test]
 fn a_copy_that_is_taken_away_is_written_once_more_and_the_next_one_anew() {

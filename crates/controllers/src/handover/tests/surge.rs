@@ -7,7 +7,7 @@ use jiff::SignedDuration;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::cluster::watch::subset::PodSubset;
+use belay_cluster::watch::subset::PodSubset;
 
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 const HOLD: &str = "/apis/belay.dev/v1alpha1/namespaces/shop/evictionholds/web-a-uidofweb";
@@ -76,7 +76,7 @@ impl Stored {
         sink.apply(project::deployment(&deployment));
         let pods = self.pods().into_iter().map(|pod| serde_json::from_value::<PodSubset>(pod).unwrap());
         sink.replace(pods.map(|pod| project::pod(&pod, false)).collect());
-        let hold: crate::api::EvictionHold = serde_json::from_value(self.get(HOLD)).unwrap();
+        let hold: belay_api::EvictionHold = serde_json::from_value(self.get(HOLD)).unwrap();
         sink.apply(project::hold(&hold));
     }
 }

@@ -3,7 +3,7 @@ use belay_simulate::plan::{Excluded, LaneReport, LaneResult, Move, Obstacle};
 use serde_json::json;
 
 use super::*;
-use crate::api::ConsolidationPlanStatus;
+use belay_api::ConsolidationPlanStatus;
 
 fn node(number: usize) -> String {
     format!("ip-10-0-0-{number}.eu-west-1.compute.internal")

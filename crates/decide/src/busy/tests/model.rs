@@ -182,7 +182,7 @@ impl World {
         let found = owner.as_deref().map_or(OwnerLookup::Missing, OwnerLookup::Owner);
         let seen = StateInputs { pod: &pod, owner: found, linked: Vec::new() };
         let adds = first_hints(&self.rules[self.rule], &seen, after(self.time));
-        super::testing::patch_new(&mut pod, adds);
+        crate::busy::testing::patch_new(&mut pod, adds);
         pod.uid = format!("pod-{}", self.counter).into();
         (pod.phase, pod.node, pod.ready_since) = (PodPhase::Running, Some("node-1".into()), Some(after(self.time)));
         pod.resource_version = (self.counter * 1_000_000).to_string().into();

@@ -84,7 +84,7 @@ async fn ranks_are_kept_up_to_date_once_all_watches_are_filled_and_until_the_end
 
 #[test]
 fn a_bind_that_waits_for_the_cache_keeps_no_other_request_waiting() {
-    let runtime = crate::webhook::runtime().unwrap();
+    let runtime = crate::runtime().unwrap();
     let stage = Arc::new(runtime.block_on(stage()));
     stage.store(pod("web", "web-1"));
     let binding = Arc::clone(&stage);

@@ -1,7 +1,7 @@
 //! An idle pod is looked at once more, live.
 
 use super::*;
-use crate::cluster::watch::discovery::Resources;
+use belay_cluster::watch::discovery::Resources;
 
 #[tokio::test]
 async fn an_idle_pod_is_looked_at_once_more_before_it_goes() {

@@ -13,7 +13,7 @@ const CROWD: usize = 1000;
 /// platform's allocator keeps of that, which differs by as much again from run to run.
 const MOST: f64 = 300.0;
 
-const TEST: &str = "webhook::tests::server::attack::a_thousand_connections_are_served_in_bounded_memory";
+const TEST: &str = "tests::server::attack::a_thousand_connections_are_served_in_bounded_memory";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_connections_are_served_in_bounded_memory() {

@@ -2,7 +2,7 @@
 //! and the next good call is served.
 
 use super::*;
-use crate::webhook::{BINDINGS_PATH, BUSY_PATH, CANARY_PATH, EVICTION_PATH, PODS_PATH};
+use crate::{BINDINGS_PATH, BUSY_PATH, CANARY_PATH, EVICTION_PATH, PODS_PATH};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 use tokio::task::JoinSet;

@@ -4,9 +4,9 @@ use belay_decide::busy::{BusyPod, Fields, Owner, Rule};
 use belay_decide::view::GroupKind;
 
 use super::Linked;
-use crate::cluster::cache::index::{Index, PodKey};
-use crate::cluster::project::busy::OwnerFields;
-use crate::cluster::watch::Sink;
+use crate::cache::index::{Index, PodKey};
+use crate::project::busy::OwnerFields;
+use crate::watch::Sink;
 
 /// Takes in the pods that a rule selects.
 #[derive(Clone)]

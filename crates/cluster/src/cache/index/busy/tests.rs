@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::super::{Dirty, IndexSink, WorkloadKey};
 use super::*;
-use crate::cluster::watch::Sink as _;
 use crate::testing;
+use crate::watch::Sink as _;
 
 /// Rules of every shape: an owner of the namespace with linked pods, an owner two hops away, one of the cluster, none.
 const RULES: &str = "

@@ -132,9 +132,7 @@ fn holds_of_busy_pods_and_of_handovers_are_kept_apart() {
         let names = |holds: Vec<(&HoldView, Option<&PodView>)>| {
             holds.iter().map(|(hold, _)| hold.name.clone()).collect::<Vec<_>>()
         };
-        cluster
-            .index
-            .workload(&key, &crate::cluster::cache::index::DefaultPolicy::default(), |_, _, holds| names(holds))
+        cluster.index.workload(&key, &crate::cache::index::DefaultPolicy::default(), |_, _, holds| names(holds))
     };
     assert_eq!(handovers(&cluster), None, "a workload of that name has no handover");
     assert!(cluster.dirty.take_workloads().is_empty());

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::*;
-use crate::cluster::watch::Sink;
+use crate::watch::Sink;
 
 /// A kind by its place in [`kinds`].
 type KindNumber = usize;

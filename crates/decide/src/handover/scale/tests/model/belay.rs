@@ -286,7 +286,7 @@ impl World {
             }
             Action::Scale { deployment, replicas, .. } => {
                 let target = &mut self.cluster.deployment;
-                if super::super::object_of(target) != deployment {
+                if crate::handover::scale::object_of(target) != deployment {
                     return false;
                 }
                 assert!(replicas < target.replicas && self.cluster.autoscaler.is_some(), "only down, by an autoscaler");
@@ -295,7 +295,7 @@ impl World {
             Action::CopySurge { workload, record, .. } => {
                 let version = self.cluster.next().to_string();
                 let target = &mut self.cluster.deployment;
-                if super::super::object_of(target) != workload {
+                if crate::handover::scale::object_of(target) != workload {
                     return false;
                 }
                 (target.autoscaler_surge, target.resource_version) = (record, version);
@@ -326,7 +326,7 @@ impl World {
     fn governs(&self, scaler_kind: ScalerKind, object: &crate::view::ObjectRef) -> bool {
         let (kind, present) = match &self.cluster.autoscaler {
             Some(autoscaler) => (autoscaler.scaler_kind, autoscaler.object.clone()),
-            None => (ScalerKind::Deployment, super::super::object_of(&self.cluster.deployment)),
+            None => (ScalerKind::Deployment, crate::handover::scale::object_of(&self.cluster.deployment)),
         };
         assert_eq!(kind, scaler_kind);
         present == *object

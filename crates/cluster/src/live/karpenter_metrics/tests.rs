@@ -1,0 +1,29 @@
+use serde_json::json;
+
+use super::*;
+use crate::testing::{ApiServer, Reply};
+
+#[tokio::test]
+async fn a_pod_that_only_has_karpenters_label_is_not_asked_in_its_place() {
+    let table: [(&[&str], _); 4] = [
+        (&[], Ok(None)),
+        (&["infra"], Err("pod infra/k: forbidden".to_owned())),
+        (&["a-tenant", "kube-system"], Err("pod kube-system/k: forbidden".to_owned())),
+        (
+            &["a", "b"],
+            Err("pods of several namespaces have the label app.kubernetes.io/name=karpenter: a, b".to_owned()),
+        ),
+    ];
+    for (namespaces, expected) in table {
+        let pod = |namespace| {
+            json!({"metadata": {"name": "k", "namespace": namespace},
+                "spec": {"containers": [{"name": "c", "ports": [{"name": "http-metrics", "containerPort": 8080}]}]}})
+        };
+        let pods = json!({"metadata": {}, "items": namespaces.iter().map(pod).collect::<Vec<_>>()});
+        let api = ApiServer::start(move |asked| match &*asked.what {
+            "GET /api/v1/pods" => Reply::Json(pods.clone()),
+            _ => Reply::Status(403, "forbidden"),
+        });
+        assert_eq!(scrape(&api.await.client).await, expected, "{namespaces:?}");
+    }
+}

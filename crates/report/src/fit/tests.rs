@@ -1,0 +1,105 @@
+use belay_simulate::Reason;
+use belay_simulate::fit::{Because, FitReport, FreshNode, FreshNodes, PodFit};
+use belay_simulate::template::AllocatedDevice;
+
+use crate::page::{HumanReadable as _, Page};
+
+fn because(message: &str) -> Vec<Because> {
+    let (nodes, example) = (Some(3), Some("node-b".into()));
+    vec![Because { reason: Reason::Devices, nodes, example, node_pool: None, message: message.into() }]
+}
+
+fn placed(pod: &str, on: &str) -> PodFit {
+    let devices = vec![AllocatedDevice { claim: "gpu".into(), device: "gpu-1".into(), ..AllocatedDevice::default() }];
+    let pending_because = if on.contains("new") { because("claim gpu: no device is free") } else { Vec::new() };
+    PodFit { pod: pod.into(), fits: true, on: Some(on.into()), devices, pending_because, ..PodFit::default() }
+}
+
+fn left(pod: &str, message: &str) -> PodFit {
+    PodFit { pod: pod.into(), because: because(message), ..PodFit::default() }
+}
+
+/// On a terminal of 80 columns.
+fn text(pods: Vec<PodFit>) -> String {
+    let names = pods.iter().filter_map(|pod| pod.on.clone()).filter(|on| on.contains("new"));
+    let nodes: Vec<_> = names.map(|name| FreshNode { name, ..FreshNode::default() }).collect();
+    let (zones, instance_types) = (vec!["eu-west-1a".into()], vec!["g5.xlarge".into()]);
+    let fresh = FreshNodes { node_pool: "gpu".into(), count: nodes.len(), zones, instance_types, nodes };
+    let fresh_nodes = Some(fresh).into_iter().filter(|fresh| fresh.count > 0).collect();
+    let mut page = Page::new(Some(80), false);
+    FitReport { pods, fresh_nodes, ..FitReport::default() }.write(&mut page);
+    page.text().to_owned()
+}
+
+#[test]
+fn the_first_line_is_the_answer() {
+    let (here, new, not) = (placed("ml/a", "node-a"), placed("ml/b", "gpu (new 1)"), left("ml/c", "no"));
+    let bound = PodFit { bound: true, ..here.clone() };
+    let table: [(&[&PodFit], &str); 9] = [
+        (&[], "No pod needs a place"),
+        (&[&here], "ml/a fits on node-a"),
+        (&[&bound], "ml/a is already on node-a"),
+        (&[&new], "ml/b fits on a fresh node of gpu"),
+        (&[&not], "ml/c does not fit"),
+        (&[&not, &not], "None of 2 pods fits"),
+        (&[&here, &here], "All 2 pods fit on nodes that exist"),
+        (&[&new, &not], "1 of 2 pods fits on 1 fresh node"),
+        (&[&here, &new], "All 2 pods fit: 1 on nodes that exist, 1 on 1 fresh node"),
+    ];
+    for (pods, expected) in table {
+        assert_eq!(text(pods.iter().copied().cloned().collect()).lines().next(), Some(expected));
+    }
+}
+
+#[test]
+fn ten_thousand_pods_are_told_on_one_screen() {
+    let pod = |number: usize| match number % 10 {
+        0 => left(&format!("ml/huge-{number}"), &format!("volume huge-{number}-data is not there")),
+        1..4 => placed(&format!("ml/train-{number}-x7k2p"), &format!("gpu (new {number})")),
+        _ => placed(&format!("shop/web-6bc5c68dcb-{number:05}"), &format!("node-{}", number % 100)),
+    };
+    let expected = "9000 of 10000 pods fit: 6000 on nodes that exist, 3000 on 3000 fresh nodes
+
+No place for ml/huge-0 and 999 more
+  REASON   NODES              BECAUSE
+  Devices  node-b and 2 more  volume huge-0-data is not there
+
+Fresh nodes
+  POOL  NODES  ZONES       INSTANCE TYPES
+  gpu   3000   eu-west-1a  g5.xlarge
+
+Places
+  PODS                                     NODES
+  shop/web-6bc5c68dcb-00004 and 5999 more  node-4 and 59 more
+  ml/train-1-x7k2p and 2999 more           3000 fresh nodes of gpu
+
+The nodes that exist refuse ml/train-1-x7k2p and 2999 more
+  REASON   NODES              BECAUSE
+  Devices  node-b and 2 more  claim gpu: no device is free
+";
+    assert_eq!(text((0..10_000).map(pod).collect()), expected);
+}
+
+#[test]
+fn pods_whose_reasons_differ_only_in_the_names_of_their_own_claims_stand_together() {
+    let table = [
+        (("db-1", "data-db-0 is not there"), ("db-2", "data-db-1 is not there"), 1),
+        (("web-x7k2p", "web-x7k2p-tmp is not there"), ("web-2bq9z", "web-2bq9z-tmp is not there"), 1),
+        (("db-1", "2 are needed"), ("db-2", "4 are needed"), 2),
+    ];
+    for (one, other, groups) in table {
+        let text = text([one, other].map(|(pod, message)| left(&format!("ml/{pod}"), message)).into());
+        assert_eq!(text.matches("No place for").count(), groups, "{text}");
+    }
+}
+
+#[test]
+fn of_pods_that_are_all_different_the_rest_is_counted() {
+    let pod = |number: usize| match number % 2 {
+        0 => left(&format!("ml/p{number}"), &format!("{number} devices are needed")),
+        _ => placed(&format!("ml/p{number}"), "node-a"),
+    };
+    let text = text((0..10_000).map(pod).collect());
+    assert!(text.lines().count() < 70, "{text}");
+    assert!(text.contains("No place for 4992 more pods") && text.contains("and 4980 more pods"), "{text}");
+}

@@ -1,0 +1,42 @@
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+use super::*;
+
+#[derive(Debug, Deserialize, PartialEq)]
+struct Workload {
+    labels: Option<BTreeMap<String, String>>,
+    containers: Vec<Container>,
+}
+
+#[derive(Debug, Deserialize, PartialEq)]
+struct Container {
+    name: String,
+    port: Option<u16>,
+}
+
+#[test]
+fn erased_parser_returns_the_same_values_and_errors_as_the_generic_one() {
+    let deep = format!("containers: []\nother: {}{}\n", "[".repeat(DEPTH + 1), "]".repeat(DEPTH + 1));
+    for text in [
+        "labels: {version: 1.0, enabled: true, zip: 012}\ncontainers: [{name: 7, port: 80}]\n",
+        "containers:\n- name: a\n- name: b\n  port: http\n",
+        "containers:\n- name: a\n- port: 80\n",
+        "containers:\n- name: a\n  name: b\n",
+        "containers:\n- name: a\n- name: [b]\n",
+        "containers:\n- name: a\n  port: 'x at line 9, column 1'\n",
+        "labels: {}\ncontainers: 3\n",
+        "containers:\n- name: &n a\n- name: *n\n",
+        "containers:\n- port: http\n- name: &n a\n- name: *n\n",
+        "containers:\n- name: a\n- {name: b\n",
+        "containers:\n- name: a\n\tport: 80\n",
+        "containers:\n- name: a\n  port:\u{a0}80\n",
+        "containers: []\n---\ncontainers: []\n",
+        &deep,
+    ] {
+        let seed = PhantomData::<Workload>;
+        let comparable = |result: Result<Workload, Malformed>| result.map_err(|error| (error.line, error.message));
+        assert_eq!(comparable(read_erased(text, seed)), comparable(read(text, seed)), "{text}");
+    }
+}

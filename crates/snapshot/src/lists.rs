@@ -1,0 +1,72 @@
+//! Builds a snapshot from the API server's list responses.
+
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use crate::Cluster;
+use crate::batch::{Batch, Decoded};
+use crate::documents::Collector;
+use crate::error::{Cause, LineError, ReadError};
+use crate::header::Header;
+use crate::kinds::TypeMeta;
+use crate::syntax::Syntax;
+
+/// The name of the input in errors.
+const SOURCE: &str = "the API server's answer";
+
+/// A page of a list. Its objects are decoded one by one, straight into what the planner reads of them.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Page<'a> {
+    #[serde(default)]
+    api_version: String,
+    #[serde(default)]
+    kind: String,
+    #[serde(default)]
+    metadata: PageMeta,
+    #[serde(borrow, default)]
+    items: Option<Vec<&'a RawValue>>,
+}
+
+#[derive(Default, Deserialize)]
+struct PageMeta {
+    #[serde(default, rename = "continue")]
+    next: Option<String>,
+}
+
+/// The objects of one list request.
+#[derive(Default)]
+pub struct List(Vec<Decoded>);
+
+impl List {
+    /// Adds the objects of a page, and returns the token for the next page if there is one.
+    pub fn add_page(&mut self, json: &str) -> Result<Option<String>, ReadError> {
+        let page: Page<'_> = serde_json::from_str(json)
+            .map_err(|error| LineError::from(Cause::Malformed(error.to_string())).of(SOURCE))?;
+        let list = TypeMeta { api_version: page.api_version, kind: page.kind };
+        let read_as = list.items().unwrap_or_default().read_as();
+        let mut batch = Batch::default();
+        for item in page.items.iter().flatten() {
+            batch.add(item.get(), Syntax::Flow, read_as, 1);
+        }
+        self.0.append(&mut batch.read().map_err(|error| error.of(SOURCE))?);
+        Ok(page.metadata.next.filter(|token| !token.is_empty()))
+    }
+}
+
+/// The lists of all kinds that were read from one cluster.
+#[derive(Default)]
+pub struct Lists(Collector);
+
+impl Lists {
+    /// Adds a complete list.
+    pub fn add(&mut self, list: List) -> Result<(), ReadError> {
+        list.0.into_iter().try_for_each(|object| self.0.take(object)).map_err(|error| error.of(SOURCE))
+    }
+
+    /// Returns the snapshot with this header.
+    pub fn finish(mut self, header: Header) -> Cluster {
+        self.0.header = Some(header);
+        Cluster::of(self.0)
+    }
+}

@@ -1,0 +1,40 @@
+//! Chooses the parser for the text of one object.
+
+use serde::de::DeserializeSeed;
+use serde_json::error::Category;
+
+use crate::error::Malformed;
+use crate::{full_yaml, plain};
+
+/// How a text is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Syntax {
+    /// As JSON, or as YAML with its braces.
+    Flow,
+    /// As YAML by indentation.
+    Block,
+}
+
+/// Reads quickly what is written as programs write it, and slowly all else.
+pub(super) fn read<'de, S: DeserializeSeed<'de> + Copy>(
+    text: &'de str,
+    syntax: Syntax,
+    seed: S,
+) -> Result<S::Value, Malformed> {
+    if syntax == Syntax::Block {
+        return plain::read(text, seed).or_else(|_| full_yaml::read_erased(text, seed));
+    }
+    seed.deserialize(&mut serde_json::Deserializer::from_str(text)).or_else(|error| {
+        let wrong = || {
+            let message = error.to_string();
+            let message = message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message);
+            Malformed { line: error.line().max(1) as u64, message: message.to_owned() }
+        };
+        // It may be YAML with braces, as `kubectl get -o kyaml` writes it.
+        if error.classify() == Category::Data {
+            Err(wrong())
+        } else {
+            full_yaml::read_erased(text, seed).map_err(|_| wrong())
+        }
+    })
+}

@@ -1,0 +1,20 @@
+use kube::core::Status;
+
+use super::*;
+
+#[test]
+fn an_error_says_what_to_do_about_it() {
+    let api = |code: u16, message: &str| {
+        kube::Error::Api(Box::new(Status { code, message: message.to_owned(), ..Status::default() }))
+    };
+    let table = [
+        (api(403, "User \"dev\" cannot get resource \"pods\""), "cannot get resource \"pods\"; ask for that right"),
+        (api(401, "Unauthorized"), "does not know who asks (Unauthorized); log in again"),
+        (api(404, "pods \"w\" not found"), "pods \"w\" not found"),
+        (kube::Error::LinesCodecMaxLineLengthExceeded, "cannot reach the API server: "),
+    ];
+    for (error, words) in table {
+        let told = with_advice(&error).to_string();
+        assert!(told.contains(words), "{told}");
+    }
+}

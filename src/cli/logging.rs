@@ -1,0 +1,111 @@
+//! The log flags, and the subscriber that they configure.
+
+use anyhow::{Context as _, ensure};
+use clap::{Args, ValueEnum};
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::LevelFilter;
+
+#[derive(Debug, Args)]
+pub(super) struct LogArgs {
+    /// What is logged, as in "info,belay=debug": a filter as in RUST_LOG, which is read where this is not set; else info.
+    #[arg(long, env = "BELAY_LOG", value_name = "FILTER", help_heading = "Log")]
+    log: Option<String>,
+    /// How it is logged.
+    #[arg(long, env = "BELAY_LOG_FORMAT", value_name = "FORMAT", default_value = "text", help_heading = "Log")]
+    log_format: LogFormat,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum LogFormat {
+    /// Lines for people.
+    Text,
+    /// One JSON object a line.
+    Json,
+}
+
+/// What is not logged unless asked for by name: kube tells of every failed request and every broken watch before the
+/// caller does, which is ten lines a second while the API server is away. Each caller says it once, with what it was
+/// about.
+const QUIET: &str = "kube_client::client=off,kube_runtime::watcher=off";
+
+/// Starts logging to standard error.
+pub(super) fn start(args: &LogArgs) -> anyhow::Result<()> {
+    let filter = filter(args.log.as_deref(), std::env::var("RUST_LOG").ok().as_deref())?;
+    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(std::io::stderr);
+    match args.log_format {
+        LogFormat::Text => builder.init(),
+        LogFormat::Json => builder.json().init(),
+    }
+    Ok(())
+}
+
+fn filter(ours: Option<&str>, of_all: Option<&str>) -> anyhow::Result<EnvFilter> {
+    let (name, text) = chosen(ours, of_all);
+    let wrong = || format!("{name}: {text:?} is not a log filter; write one like info or info,belay=debug");
+    let spelled = |word: &str| match word.rsplit('=').next() {
+        Some(level) if level.eq_ignore_ascii_case("warning") => word[..word.len() - "ing".len()].to_owned(),
+        _ => word.to_owned(),
+    };
+    let words: Vec<String> = text.split(',').map(str::trim).map(spelled).collect();
+    // That of every program may name modules of any.
+    ensure!(name == "RUST_LOG" || words.iter().all(|word| is_valid_directive(word)), wrong());
+    let mut translated: Vec<(usize, String)> = words.iter().flat_map(|word| aliases(word)).collect();
+    // Of two for one target the last counts.
+    translated.sort_by_key(|(length, _)| *length);
+    let translated: Vec<String> = translated.into_iter().map(|(_, word)| word).collect();
+    EnvFilter::try_new(format!("{QUIET},{}", [translated, words].concat().join(","))).with_context(wrong)
+}
+
+/// Targets that users write in filters, and the modules that log for them. A target can have several rows.
+const ALIASES: [(&str, &str); 16] = [
+    ("belay", "webhook_server"),
+    ("belay::webhook", "webhook_server"),
+    ("belay::webhook::server", "webhook_server"),
+    ("belay::webhook", "belay_webhook"),
+    ("belay::webhook::admin", "belay::server::admin"),
+    ("belay::cluster", "belay_cluster"),
+    ("belay::controllers", "belay_controllers"),
+    ("belay::settings", "belay_cluster::settings"),
+    ("belay::tasks", "belay_cluster::tasks"),
+    ("belay::cli", "belay::server"),
+    ("belay::cli", "belay::cleanup"),
+    ("belay::cli", "belay_cluster::fill"),
+    ("belay::cli::webhook", "belay::server::webhook"),
+    ("belay::cli::controller", "belay::server::controller"),
+    ("belay::cli::cleanup", "belay::cleanup"),
+    ("belay::cli::fill", "belay_cluster::fill"),
+];
+
+/// Translates a directive by [`ALIASES`]. Each result comes with the length of the alias, which says how specific it is.
+fn aliases(word: &str) -> impl Iterator<Item = (usize, String)> {
+    let (target, selector) = word.split_at(word.find(['[', '=']).unwrap_or(word.len()));
+    let selector = if selector.is_empty() { "=trace" } else { selector };
+    ALIASES.iter().filter_map(move |(alias, module)| {
+        let below = target.strip_prefix(alias).filter(|below| below.is_empty() || below.starts_with("::"))?;
+        Some((alias.len(), format!("{module}{below}{selector}")))
+    })
+}
+
+/// The packages that log, by the first word of their names. The chart knows the same.
+const LOGGING: [&str; 9] = ["belay", "webhook", "kube", "hyper", "h2", "rustls", "tokio", "tower", "axum"];
+
+/// A word alone that is no level is taken for a module, which switches all others off: `verbose` would silence errors too.
+fn is_valid_directive(word: &str) -> bool {
+    word.contains(['=', '[', ']', ':'])
+        || word.parse::<LevelFilter>().is_ok()
+        || word.split('_').next().is_some_and(|first| LOGGING.contains(&first))
+}
+
+/// The filter that was asked for, and where: ours, else that of every program in Rust, else one line a decision that
+/// changed something.
+fn chosen<'a>(ours: Option<&'a str>, of_all: Option<&'a str>) -> (&'static str, &'a str) {
+    let filled = |text: &&str| !text.is_empty();
+    match (ours.filter(filled), of_all.filter(filled)) {
+        (Some(ours), _) => ("BELAY_LOG", ours),
+        (None, Some(of_all)) => ("RUST_LOG", of_all),
+        (None, None) => ("BELAY_LOG", "info"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

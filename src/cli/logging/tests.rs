@@ -1,0 +1,62 @@
+use super::*;
+
+#[test]
+fn what_is_logged_is_asked_for_by_our_variable_or_else_by_that_of_every_program() {
+    let table = [
+        (None, None, ("BELAY_LOG", "info")),
+        (None, Some("warn"), ("RUST_LOG", "warn")),
+        (Some("debug"), Some("warn"), ("BELAY_LOG", "debug")),
+        (Some(""), Some("warn,belay::cluster=trace"), ("RUST_LOG", "warn,belay::cluster=trace")),
+        (Some("info,belay[{object}]=debug"), Some(""), ("BELAY_LOG", "info,belay[{object}]=debug")),
+    ];
+    for (ours, of_all, expected) in table {
+        assert_eq!(chosen(ours, of_all), expected);
+        assert!(filter(ours, of_all).is_ok(), "{expected:?}");
+    }
+    for (ours, of_all, name) in [(Some("belay=loud"), None, "BELAY_LOG"), (None, Some("belay=loud"), "RUST_LOG")] {
+        let error = filter(ours, of_all).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("{name}: \"belay=loud\" is not a log filter")), "{error}");
+    }
+}
+
+#[test]
+fn no_word_switches_the_log_off_by_mistake() {
+    for (word, most) in [
+        ("warning", LevelFilter::WARN),
+        ("belay=Warning", LevelFilter::WARN),
+        ("INFO", LevelFilter::INFO),
+        ("error, belay", LevelFilter::TRACE),
+    ] {
+        assert_eq!(filter(Some(word), None).unwrap().max_level_hint(), Some(most), "{word}");
+    }
+    for word in ["verbose", "fatal", "info.", "info,debgu"] {
+        let error = filter(Some(word), None).unwrap_err().to_string();
+        assert!(error.contains("is not a log filter"), "{error}");
+        assert!(filter(None, Some(word)).is_ok(), "{word} may be another program's module");
+    }
+}
+
+#[test]
+fn a_level_for_the_webhook_holds_for_its_server() {
+    for (text, holds) in
+        [("off,belay::webhook=debug", true), ("belay::webhook=debug,belay=warn", true), ("belay::cluster=debug", false)]
+    {
+        assert_eq!(filter(Some(text), None).unwrap().to_string().contains("webhook_server=debug"), holds, "{text}");
+    }
+}
+
+#[test]
+fn filters_for_modules_that_moved_to_other_crates_still_apply() {
+    for (text, directive) in [
+        ("belay::webhook=debug", "belay_webhook=debug"),
+        ("belay::webhook::recorder=warn", "belay_webhook::recorder=warn"),
+        ("belay::webhook::server::accept", "webhook_server::accept=trace"),
+        ("belay::cluster::watch=error", "belay_cluster::watch=error"),
+        ("belay::controllers[{object}]=debug", "belay_controllers[{object}]=debug"),
+        ("belay::settings=off", "belay_cluster::settings=off"),
+        ("belay::cli::cleanup=debug", "belay::cleanup=debug"),
+    ] {
+        let filter = filter(Some(text), None).unwrap().to_string();
+        assert!(filter.split(',').any(|found| found == directive), "{text}: {filter}");
+    }
+}

@@ -1,0 +1,80 @@
+//! Prepares a cluster for the simulation, for `plan`, `fit`, `template` and `explain`.
+
+use anyhow::Context as _;
+use belay_cluster::clock::Clock;
+use belay_cluster::live::snapshot;
+use belay_core::PodPhase;
+use belay_simulate::fit::{FitQuery, FitReport, fit};
+use belay_simulate::objects::{Object, Pod};
+use belay_simulate::{Builder, Options};
+use belay_snapshot::{Cluster, Read, karpenter_metrics};
+use jiff::Timestamp;
+use kube::Client;
+
+use crate::advice::with_advice;
+
+/// A cluster that is ready to be simulated.
+pub(crate) struct Input {
+    pub(crate) builder: Builder,
+    pub(crate) now: Timestamp,
+    pub(crate) options: Options,
+    pub(crate) about: Read,
+}
+
+impl Input {
+    /// A cluster at its own time and by its own release's rules. `see` is shown each object.
+    pub(crate) fn of(cluster: Cluster, see: &mut dyn FnMut(&Object)) -> anyhow::Result<Self> {
+        let about = cluster.about.clone();
+        let mut builder = Builder::default();
+        cluster.give(&mut |object| {
+            see(&object);
+            builder.take(object);
+        })?;
+        let options = about.configure_builder(&mut builder);
+        let now = about.header.as_ref().and_then(|header| header.taken_at).unwrap_or_else(Clock::wall);
+        Ok(Self { builder, now, options, about })
+    }
+}
+
+/// What cannot be told of fresh nodes without Karpenter's metrics.
+pub(crate) const WITHOUT_TYPES: (&str, &str) =
+    (karpenter_metrics::KIND, "Karpenter's instance types and prices are not known, unless --instance-types has them");
+
+/// The cluster itself, of which at least the nodes and the pods can be read.
+pub(crate) async fn live(client: &Client, belay_namespace: &str) -> anyhow::Result<Cluster> {
+    let read = snapshot::read(client, belay_namespace, Clock::wall()).await;
+    let cluster = read.map_err(|error| with_advice(&error)).context("cannot read the cluster")?;
+    if let Some(why) = ["Node", "Pod"].iter().find_map(|kind| cluster.about.why_unread(kind)) {
+        anyhow::bail!("nothing can be told without the nodes and the pods of all namespaces: {why}");
+    }
+    Ok(cluster)
+}
+
+/// What `belay fit` says of this pod of the cluster.
+pub(crate) async fn fit_pod(
+    client: &Client,
+    belay_namespace: &str,
+    namespace: &str,
+    name: &str,
+) -> anyhow::Result<FitReport> {
+    let mut cluster = live(client, belay_namespace).await?;
+    snapshot::add_karpenter_metrics(&mut cluster, client).await;
+    let named = vec![(namespace.to_owned(), name.to_owned())];
+    answer_fit(Input::of(cluster, &mut |_| {})?, FitQuery { named, ..FitQuery::default() })
+}
+
+/// Answers the query, and lists the kinds that could not be read.
+pub(crate) fn answer_fit(
+    Input { builder, now, options, about }: Input,
+    question: FitQuery,
+) -> anyhow::Result<FitReport> {
+    let mut report = fit(builder, now, options, question)?;
+    about.add_unread_reasons(&[WITHOUT_TYPES], &mut report.unread);
+    Ok(report)
+}
+
+/// It waits for a node.
+pub(crate) fn is_pending(pod: &Pod) -> bool {
+    let is_over = pod.metadata.deletion_timestamp.is_some() || PodPhase::parse(Some(&pod.status.phase)).is_finished();
+    pod.spec.node_name.is_empty() && !is_over
+}

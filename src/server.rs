@@ -1,0 +1,24 @@
+//! Starts and stops the two servers.
+
+mod admin;
+pub(crate) mod controller;
+mod process;
+pub(crate) mod webhook;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+/// The options that both servers have.
+#[derive(Debug)]
+pub(crate) struct Options {
+    /// The configuration file.
+    pub(crate) config: PathBuf,
+    /// The directory with mounted certificates.
+    pub(crate) certs: PathBuf,
+    /// The address for probes and metrics.
+    pub(crate) admin_listen: SocketAddr,
+    /// The namespace of the server's pod.
+    pub(crate) namespace: String,
+    pub(crate) pod_name: Option<String>,
+    pub(crate) pod_uid: Option<String>,
+}

@@ -1,0 +1,158 @@
+//! Checks that the crates, and the modules of each crate, form layers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use belay_testing::repository;
+
+use super::sources::{product_crates, sources};
+
+/// Each module or crate, and those that it imports.
+type Graph = BTreeMap<String, BTreeSet<String>>;
+
+/// Returns the imports between the top-level modules of a crate, ignoring test code.
+fn module_graph(source_directory: &Path) -> Graph {
+    let reexports = reexports(&code_of(&source_directory.join("lib.rs")));
+    let mut graph = Graph::new();
+    for file in sources(source_directory) {
+        let path = file.strip_prefix(source_directory).unwrap().with_extension("");
+        let module = path.iter().next().unwrap().to_str().unwrap();
+        let imported = imports(&code_of(&file), path.iter().count());
+        let imported = imported.into_iter().map(|name| reexports.get(&name).cloned().unwrap_or(name));
+        graph.entry(module.to_owned()).or_default().extend(imported.filter(|name| name != module));
+    }
+    graph
+}
+
+fn code_of(file: &Path) -> String {
+    let text = std::fs::read_to_string(file).unwrap();
+    text.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the items of the crate root that a module uses. `depth` is 1 for a top-level module.
+fn imports(code: &str, depth: usize) -> BTreeSet<String> {
+    let after = |root: &str| code.split(root).skip(1).flat_map(first_segments).collect::<Vec<_>>();
+    after("crate::").into_iter().chain(after(&"super::".repeat(depth))).collect()
+}
+
+/// Returns `a` for `a::b`, and `a` and `d` for `{a::{b, c}, d}`.
+fn first_segments(path: &str) -> Vec<String> {
+    let word = |text: &str| text.trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
+    if !path.starts_with('{') {
+        return vec![word(path)];
+    }
+    let (mut depth, mut segments) = (0, Vec::new());
+    for (at, letter) in path.char_indices() {
+        depth += i32::from(letter == '{') - i32::from(letter == '}');
+        match (depth, letter) {
+            (0, _) => break,
+            (1, '{' | ',') => segments.push(word(&path[at + 1..])),
+            _ => {}
+        }
+    }
+    segments.retain(|segment| !segment.is_empty());
+    segments
+}
+
+/// Maps each name that `lib.rs` imports to the module that it comes from, so that a re-export hides no cycle.
+fn reexports(code: &str) -> BTreeMap<String, String> {
+    let paths = code.split("use ").skip(1).filter_map(|rest| rest.split(';').next());
+    let paths =
+        paths.filter_map(|path| path.trim_start_matches("self::").trim_start_matches("crate::").split_once("::"));
+    let names = |(module, rest): (&str, &str)| {
+        let names = rest.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|name| !name.is_empty());
+        names.map(|name| (name.to_owned(), module.to_owned())).collect::<Vec<_>>()
+    };
+    let is_module = |name: &str| code.contains(&format!("mod {name};"));
+    paths.flat_map(names).filter(|(name, module)| is_module(module) && !is_module(name)).collect()
+}
+
+/// Returns the members of all import cycles, and any modules between two cycles.
+fn cycles(mut graph: Graph) -> Vec<String> {
+    loop {
+        let left: BTreeSet<String> = graph.keys().cloned().collect();
+        let imported: BTreeSet<String> = graph.values().flatten().cloned().collect();
+        graph.retain(|name, imports| imported.contains(name) && !imports.is_disjoint(&left));
+        if graph.len() == left.len() {
+            return graph.into_keys().collect();
+        }
+    }
+}
+
+/// Returns the workspace crates and libraries in the `[dependencies]` of a crate.
+fn dependencies(directory: &Path) -> BTreeSet<String> {
+    let manifest = std::fs::read_to_string(directory.join("Cargo.toml")).unwrap();
+    let lines = manifest.lines().skip_while(|line| *line != "[dependencies]").skip(1);
+    let lines = lines.take_while(|line| !line.starts_with('['));
+    lines.filter_map(|line| line.split(['.', ' ']).next()).map(str::to_owned).collect()
+}
+
+#[test]
+fn modules_of_every_crate_form_layers() {
+    let tools = ["tests", "tests/oracles", "tests/programs", "xtask"].map(|path| repository().join(path));
+    let crates: Vec<PathBuf> = product_crates().into_iter().chain(tools).collect();
+    assert!(crates.len() > 12, "{crates:?}");
+    let found: BTreeMap<_, _> = crates
+        .iter()
+        .map(|directory| (directory, cycles(module_graph(&directory.join("src")))))
+        .filter(|(_, modules)| !modules.is_empty())
+        .collect();
+    assert!(found.is_empty(), "these modules import each other; move the shared items to a lower module: {found:#?}");
+}
+
+#[test]
+fn added_cycle_is_found() {
+    let mut graph = module_graph(&repository().join("crates/decide/src"));
+    graph.get_mut("view").unwrap().insert("hold".to_owned());
+    let found = cycles(graph);
+    assert!(found.contains(&"view".to_owned()) && found.contains(&"hold".to_owned()), "{found:?}");
+}
+
+#[test]
+fn imports_are_found_in_every_form() {
+    for (code, depth, expected) in [
+        ("use crate::a::B;", 3, "a"),
+        ("use crate::{a::{b, c},\n d,\n};", 1, "a d"),
+        ("let x = super::a::f();", 1, "a"),
+        ("use super::sibling::B;", 2, ""),
+        ("use super::super::a::B;", 2, "a"),
+    ] {
+        assert_eq!(imports(code, depth).into_iter().collect::<Vec<_>>().join(" "), expected, "{code}");
+    }
+    let found = reexports("mod a;\nmod c;\npub use self::a::{B, c};\nuse std::fmt;");
+    assert_eq!(found, BTreeMap::from([("B".to_owned(), "a".to_owned())]));
+}
+
+#[test]
+fn crates_do_not_depend_on_what_their_layer_forbids() {
+    const IO: &[&str] = &["tokio", "kube", "k8s-openapi", "hyper", "belay-api", "belay-cluster"];
+    for (directory, required, forbidden) in [
+        ("crates/core", "jiff", IO),
+        ("crates/decide", "belay-core", IO),
+        ("crates/simulate", "belay-core", IO),
+        ("crates/snapshot", "belay-simulate", IO),
+        ("crates/report", "belay-simulate", IO),
+        ("webhook-certs", "rcgen", IO),
+        ("crates/api", "kube", &["belay-cluster", "tokio"]),
+        ("crates/webhook", "belay-cluster", &["belay-controllers"]),
+        ("crates/controllers", "belay-cluster", &["belay-webhook"]),
+        ("tests", "kube", &["belay-api", "belay-cluster", "belay-decide", "belay-simulate"]),
+        ("xtask", "clap", &["belay-e2e", "kube", "tokio"]),
+    ] {
+        let found = dependencies(&repository().join(directory));
+        assert!(found.contains(required), "{directory}: {found:?}");
+        for name in forbidden {
+            assert!(!found.contains(*name), "{directory} must not depend on {name}");
+        }
+    }
+}
+
+#[test]
+fn tests_are_in_files_named_tests() {
+    for file in product_crates().iter().flat_map(|directory| sources(&directory.join("src"))) {
+        let code = code_of(&file);
+        let has_tests =
+            code.lines().any(|line| ["#[test]", "#[tokio::test"].iter().any(|mark| line.trim().starts_with(mark)));
+        assert!(!has_tests, "move the tests in {} to tests.rs in the module's directory", file.display());
+    }
+}
