@@ -101,7 +101,7 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
     match args.output {
         Form::Text => output(false).print(&report),
         Form::Json => output(true).print(&report),
-        Form::Html => write_out(html::page(&plan, &cluster.picture()).as_bytes()),
+        Form::Html => write_out(html::page(&plan, &cluster.picture())?.as_bytes()),
     }
 }
 

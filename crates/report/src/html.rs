@@ -15,48 +15,56 @@ mod why;
 #[cfg(test)]
 mod tests;
 
+use askama::Template;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use belay_simulate::NodePicture;
-use belay_simulate::plan::{CommandReport, Plan};
+use belay_simulate::plan::{CommandReport, Excluded, Plan};
+use belay_simulate::{NodePicture, Reason};
 use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
 
 use stage::Stage;
-use text::Html;
 
-/// The page of a plan for a cluster with these nodes.
-pub fn page(plan: &Plan, nodes: &[NodePicture]) -> String {
-    let style = format!("{}{}", include_str!("html/style.css"), bar::widths());
-    let commands: Vec<&CommandReport> = plan.command.iter().chain(&plan.further).collect();
-    let mut main = Html::default();
-    summary::summary(&mut main, plan, &commands, nodes);
-    if commands.is_empty() {
-        why::diagnosis(&mut main, &plan.diagnosis);
-    }
-    let mut stage = Stage::new(nodes);
-    steps::nodes(&mut main, &commands, &mut stage, &plan.excluded);
-    why::lanes(&mut main, &plan.lanes);
-    why::excluded(&mut main, &plan.excluded);
-    if !commands.is_empty() {
-        why::diagnosis(&mut main, &plan.diagnosis);
-    }
-    why::unread(&mut main, &plan.unread);
-    format!(
-        include_str!("html/page.html"),
-        policy = policy(&style),
-        title = summary::title(&commands),
-        style = style,
-        moment = plan.planned_for,
-        moment_in_words = plan.planned_for.strftime("%Y-%m-%d %H:%M UTC"),
-        main = main.text(),
-    )
+/// The values that `templates/page.html` shows.
+#[derive(Template)]
+#[template(path = "page.html")]
+struct Page<'a> {
+    plan: &'a Plan,
+    planned_for: String,
+    /// The only value that is not escaped. It contains no input.
+    style: &'a str,
+    /// The Content Security Policy allows the style sheet with this digest, and nothing else.
+    style_digest: String,
+    summary: summary::Summary,
+    steps: Vec<steps::Step<'a>>,
+    unchanged: unchanged::Unchanged<'a>,
+    lanes: why::Lanes<'a>,
+    excluded_title: String,
+    excluded: Vec<(Reason, Vec<&'a Excluded>)>,
 }
 
-/// Allows this style sheet, known by its digest, and nothing else.
-fn policy(style: &str) -> String {
-    // The TLS library's SHA-256: the program has no other.
+/// Renders the page of a plan for a cluster with these nodes.
+pub fn page(plan: &Plan, nodes: &[NodePicture]) -> askama::Result<String> {
+    let style = format!("{}{}", include_str!("html/style.css"), bar::widths());
+    let commands: Vec<&CommandReport> = plan.command.iter().chain(&plan.further).collect();
+    let mut stage = Stage::new(nodes);
+    let steps = steps::steps(&commands, &mut stage);
+    let page = Page {
+        plan,
+        planned_for: plan.planned_for.strftime("%Y-%m-%d %H:%M UTC").to_string(),
+        style: &style,
+        style_digest: sha256(&style),
+        summary: summary::Summary::new(&commands, nodes),
+        steps,
+        unchanged: unchanged::Unchanged::new(&stage, &plan.excluded),
+        lanes: why::Lanes::new(&plan.lanes),
+        excluded_title: text::counted(plan.excluded.len(), "node that is no candidate", "nodes that are no candidates"),
+        excluded: why::by_reason(&plan.excluded),
+    };
+    page.render()
+}
+
+/// Returns the digest in Base64. It uses the TLS library's SHA-256, because the binary has no other.
+fn sha256(text: &str) -> String {
     let suite = TLS13_AES_128_GCM_SHA256.tls13();
-    let digest = suite.map(|suite| STANDARD.encode(suite.common.hash_provider.hash(style.as_bytes())));
-    let digest = digest.unwrap_or_default();
-    format!("default-src 'none'; style-src 'sha256-{digest}'; base-uri 'none'; form-action 'none'")
+    suite.map(|suite| STANDARD.encode(suite.common.hash_provider.hash(text.as_bytes()))).unwrap_or_default()
 }

@@ -3,11 +3,12 @@
 //! Each piece carries its width by CPU and by memory as two classes, of which the style sheet takes the chosen one: the
 //! page's policy allows no `style` attributes.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use belay_simulate::{Amounts, Quantity};
 
-use super::text::{Html, Text, amounts, cores, counted, memory, sum};
+use super::text::{amounts, cores, counted, memory, sum};
 
 /// So many parts a bar has.
 const PARTS: f64 = 200.0;
@@ -98,33 +99,33 @@ impl<'a> Bar<'a> {
         self
     }
 
-    /// The bar, for eyes.
-    pub(super) fn draw(&self, html: &mut Html) {
+    /// Returns the segments from left to right.
+    pub(super) fn segments(&self) -> Vec<Segment<'a>> {
         let (taken, has) = (self.taken(), self.has.unwrap_or_default());
         let whole = |of: fn(Amounts) -> Quantity| of(taken).max(of(has)).milli().max(1) as f64;
         let (cpu, memory) = (whole(|amounts| amounts.cpu), whole(|amounts| amounts.memory));
         let end = |amount: Quantity, whole: f64| (amount.milli() as f64 * PARTS / whole).round() as i64;
         let mut before = Amounts::default();
-        html.add(format_args!("<div class=\"bar\" aria-hidden=\"true\">"));
-        for piece in &self.pieces {
+        let segment = |piece: &Piece<'a>| {
             let after = sum([before, piece.takes]);
             let by_cpu = end(after.cpu, cpu) - end(before.cpu, cpu);
             let by_memory = end(after.memory, memory) - end(before.memory, memory);
-            piece.draw(html, by_cpu, by_memory);
             before = after;
-        }
-        html.add(format_args!("</div>"));
+            piece.segment(by_cpu, by_memory)
+        };
+        self.pieces.iter().map(segment).collect()
     }
 
-    /// How much is taken of what there is, in words.
-    pub(super) fn figures(&self, html: &mut Html) {
-        let taken = self.taken();
-        let (of_cpu, of_memory) = match self.has {
-            Some(has) => (format!(" of {}", cores(has.cpu)), format!(" of {}", memory(has.memory))),
-            None => Default::default(),
-        };
-        html.add(format_args!("<span class=\"cpu\">{}{of_cpu} CPU</span>", cores(taken.cpu)));
-        html.add(format_args!("<span class=\"memory\">{}{of_memory}</span>", memory(taken.memory)));
+    /// Returns the requested CPU, such as `1.5 of 4 CPU`.
+    pub(super) fn cpu(&self) -> String {
+        let capacity = self.has.map(|has| format!(" of {}", cores(has.cpu))).unwrap_or_default();
+        format!("{}{capacity} CPU", cores(self.taken().cpu))
+    }
+
+    /// Returns the requested memory, such as `512 MiB of 8.0 GiB`.
+    pub(super) fn memory(&self) -> String {
+        let capacity = self.has.map(|has| format!(" of {}", memory(has.memory))).unwrap_or_default();
+        format!("{}{capacity}", memory(self.taken().memory))
     }
 
     fn taken(&self) -> Amounts {
@@ -132,42 +133,39 @@ impl<'a> Bar<'a> {
     }
 }
 
-impl Piece<'_> {
-    fn draw(&self, html: &mut Html, by_cpu: i64, by_memory: i64) {
-        let element = match self.kind {
-            Kind::Moved(_) => "b",
-            Kind::Pod(_) | Kind::Small(_) => "i",
-            Kind::OfNode(_) => "s",
-        };
-        html.add(format_args!("<{element} class=\"c{by_cpu} m{by_memory}\" title=\""));
-        let has_room = by_cpu.max(by_memory) >= ROOM_FOR_NAME;
-        let takes = amounts(self.takes);
-        match self.kind {
+/// One element of a bar.
+pub(super) struct Segment<'a> {
+    /// The HTML element, which selects the style.
+    pub(super) element: &'static str,
+    /// The width by CPU, in [`PARTS`].
+    pub(super) by_cpu: i64,
+    /// The width by memory, in [`PARTS`].
+    pub(super) by_memory: i64,
+    pub(super) title: String,
+    /// The pod's number in the table of moves.
+    pub(super) number: Option<usize>,
+    /// `None` if the segment is too narrow for text.
+    pub(super) label: Option<Cow<'a, str>>,
+}
+
+impl<'a> Piece<'a> {
+    fn segment(&self, by_cpu: i64, by_memory: i64) -> Segment<'a> {
+        let title = |name: &str| format!("{name}: {}", amounts(self.takes));
+        let (element, title, number, label) = match self.kind {
             Kind::Moved(Moved { number, name, .. }) => {
-                html.add(format_args!("{}\">{number}", Text(name)));
-                if has_room {
-                    html.add(format_args!(" <span>{}</span>", Text(without_namespace(name))));
-                }
+                ("b", name.to_owned(), Some(number), Some(without_namespace(name).into()))
             }
-            Kind::Pod(name) => {
-                html.add(format_args!("{}: {takes}\">", Text(name)));
-                if has_room {
-                    html.add(format_args!("<span>{}</span>", Text(without_namespace(name))));
-                }
-            }
+            Kind::Pod(name) => ("i", title(name), None, Some(without_namespace(name).into())),
             Kind::Small(pods) => {
                 let pods = counted(pods, "small pod", "small pods");
-                html.add(format_args!("{pods}: {takes}\">"));
-                if has_room {
-                    html.add(format_args!("<span>{pods}</span>"));
-                }
+                ("i", title(&pods), None, Some(pods.into()))
             }
             Kind::OfNode(pods) => {
-                let pods = counted(pods, "DaemonSet or static pod", "DaemonSet or static pods");
-                html.add(format_args!("{pods}: {takes}\">"));
+                ("s", title(&counted(pods, "DaemonSet or static pod", "DaemonSet or static pods")), None, None)
             }
-        }
-        html.add(format_args!("</{element}>"));
+        };
+        let label = label.filter(|_| by_cpu.max(by_memory) >= ROOM_FOR_NAME);
+        Segment { element, by_cpu, by_memory, title, number, label }
     }
 }
 

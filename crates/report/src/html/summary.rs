@@ -2,26 +2,38 @@
 
 use std::collections::BTreeSet;
 
-use belay_simulate::plan::{CommandReport, Plan};
+use belay_simulate::plan::CommandReport;
 use belay_simulate::{Amounts, NodePicture, Quantity};
 
-use super::text::{Html, counted, number, percent};
+use super::text::{counted, number, percent};
 
 /// The hours of a month, as price lists have them: those of a year, divided by twelve.
 const HOURS_OF_A_MONTH: f64 = 730.0;
 
+/// The top of the page.
+pub(super) struct Summary {
+    pub(super) title: String,
+    pub(super) facts: Vec<(String, String)>,
+}
+
+impl Summary {
+    pub(super) fn new(commands: &[&CommandReport], nodes: &[NodePicture]) -> Self {
+        Self { title: title(commands), facts: facts(commands, nodes) }
+    }
+}
+
 /// The answer in a few words.
-pub(super) fn title(commands: &[&CommandReport]) -> String {
+fn title(commands: &[&CommandReport]) -> String {
     match commands.iter().map(|command| command.nodes.len()).sum() {
         0 => "No node can go now".to_owned(),
         count => format!("{} can go", counted(count, "node", "nodes")),
     }
 }
 
-/// The figures, and what they leave open.
-pub(super) fn summary(html: &mut Html, plan: &Plan, commands: &[&CommandReport], nodes: &[NodePicture]) {
-    html.add(format_args!("<ul class=\"facts\">\n"));
-    let mut fact = |figure: &str, words: &str| html.add(format_args!("<li><strong>{figure}</strong> {words}</li>\n"));
+/// Returns each headline figure with its caption.
+fn facts(commands: &[&CommandReport], nodes: &[NodePicture]) -> Vec<(String, String)> {
+    let mut facts = Vec::new();
+    let mut fact = |figure: &str, words: &str| facts.push((figure.to_owned(), words.to_owned()));
     if !commands.is_empty() {
         let (figure, words) = savings(commands);
         fact(&figure, &words);
@@ -40,29 +52,7 @@ pub(super) fn summary(html: &mut Html, plan: &Plan, commands: &[&CommandReport],
         fact(&use_of(nodes, &gone, |amounts| amounts.cpu), "of the CPU is asked for");
         fact(&use_of(nodes, &gone, |amounts| amounts.memory), "of the memory is asked for");
     }
-    html.add(format_args!("</ul>\n<p>{}</p>\n", how_far(plan)));
-    if !plan.unread.is_empty() {
-        let kinds = counted(plan.unread.len(), "kind of objects was", "kinds of objects were");
-        let link = "<a href=\"#unread\">what cannot be told</a>";
-        html.add(format_args!("<p class=\"warning\">{kinds} not read: {link}</p>\n"));
-    }
-    contents(html, plan);
-}
-
-/// Where the rest is: on a page of a thousand nodes far below.
-fn contents(html: &mut Html, plan: &Plan) {
-    let excluded = counted(plan.excluded.len(), "node that is no candidate", "nodes that are no candidates");
-    let sections = [
-        ("nodes", "Nodes and their pods", true),
-        ("lanes", "What was searched", !plan.lanes.is_empty()),
-        ("excluded", &*excluded, !plan.excluded.is_empty()),
-        ("diagnosis", "What to change first", !plan.diagnosis.is_empty()),
-    ];
-    html.add(format_args!("<nav aria-label=\"On this page\">\n"));
-    for (id, title, _) in sections.into_iter().filter(|(_, _, is_there)| *is_there) {
-        html.add(format_args!("<a href=\"#{id}\">{title}</a>\n"));
-    }
-    html.add(format_args!("</nav>\n"));
+    facts
 }
 
 fn savings(commands: &[&CommandReport]) -> (String, String) {
@@ -95,12 +85,4 @@ fn use_of(nodes: &[NodePicture], gone: &BTreeSet<&str>, of: fn(Amounts) -> Quant
     }
     let (now, then) = (percent(asked, has), percent(asked_then, has_then));
     if gone.is_empty() { format!("{now} %") } else { format!("{now} → {then} %") }
-}
-
-fn how_far(plan: &Plan) -> &'static str {
-    if plan.exhausted {
-        "Every set on the list was tried."
-    } else {
-        "Budgets or the time limit cut the search: more may go later."
-    }
 }

@@ -12,7 +12,17 @@ const HOSTILE: &str = "</td></style></title><img src=x onerror=alert(1)><script>
                        ]]> &lt;{main} \u{202e}\u{2028}\u{0}\u{1b}[31m";
 
 fn rendered(sample: &Sample) -> String {
-    page(&sample.plan(), &sample.nodes())
+    page(&sample.plan(), &sample.nodes()).unwrap()
+}
+
+/// Renders a value as every template does.
+fn escape(value: &str) -> String {
+    #[derive(Template)]
+    #[template(source = "{{ value }}", ext = "html")]
+    struct Plain<'a> {
+        value: &'a str,
+    }
+    Plain { value }.render().unwrap()
 }
 
 /// How often each letter of markup stands in a text.
@@ -37,7 +47,7 @@ fn the_pages_that_the_browser_shows_are_as_they_would_be_written_now() {
 proptest! {
     #[test]
     fn no_text_of_anybody_is_markup(text in "[<>\"'&/!= a-z\\PC]{0,20}") {
-        let escaped = text::Text(&text).to_string();
+        let escaped = escape(&text);
         prop_assert_eq!(markup(&escaped), [0; 4]);
         // Some letters are written otherwise, since nobody would see them.
         prop_assume!(!escaped.contains(r"\u{"));
@@ -56,14 +66,14 @@ fn every_text_of_somebody_elses_is_escaped_wherever_it_stands() {
 
 #[test]
 fn what_cannot_be_seen_is_shown() {
-    let shown = text::Text("a\u{202e}b\u{200b}\u{0}\n").to_string();
+    let shown = escape("a\u{202e}b\u{200b}\u{0}\n");
     assert_eq!(shown, r"a\u{202e}b\u{200b}\u{0}\u{a}");
 }
 
 #[test]
 fn where_nothing_can_go_the_diagnosis_comes_first() {
     let plan = Plan { command: None, further: Vec::new(), ..Sample("").plan() };
-    let page = page(&plan, &Sample("").nodes());
+    let page = page(&plan, &Sample("").nodes()).unwrap();
     let place = |text: &str| page.find(text).unwrap();
     assert!(place("<h1>No node can go now</h1>") < place("id=\"diagnosis\""));
     assert!(place("id=\"diagnosis\"") < place("id=\"nodes\""));
@@ -81,7 +91,7 @@ fn a_plan_without_nodes_is_a_page_too() {
         unread: Vec::new(),
         ..Sample("").plan()
     };
-    assert!(page(&plan, &[]).contains("<strong>0</strong> nodes stay"));
+    assert!(page(&plan, &[]).unwrap().contains("<strong>0</strong> nodes stay"));
 }
 
 #[test]

@@ -1,58 +1,28 @@
-//! Texts of a page: what is written so far, users' words that stay words, counts and amounts.
+//! Escaping, and the formats of counts and amounts.
 
-use std::fmt::{self, Write as _};
+use std::fmt::{self, Write};
+
+use askama::filters::Escaper;
+use belay_simulate::{Amounts, Quantity};
 
 use crate::page::is_invisible;
 
-use belay_simulate::{Amounts, Quantity};
-
-/// What is written so far.
-#[derive(Debug, Default)]
-pub(super) struct Html(String);
-
-impl Html {
-    /// Writes it as it is: what comes from outside goes in as [`Text`].
-    pub(super) fn add(&mut self, markup: fmt::Arguments<'_>) {
-        // A string takes everything.
-        let _ = self.0.write_fmt(markup);
-    }
-
-    /// Begins a table with these columns; its rows follow. The first so many are of names, which may be long.
-    pub(super) fn table(&mut self, names: &[&str], others: &[&str]) {
-        self.add(format_args!("<table>\n<thead><tr>"));
-        for column in names {
-            self.add(format_args!("<th scope=\"col\" class=\"name\">{column}"));
-        }
-        for column in others {
-            self.add(format_args!("<th scope=\"col\">{column}"));
-        }
-        self.add(format_args!("\n<tbody>\n"));
-    }
-
-    pub(super) fn text(&self) -> &str {
-        &self.0
-    }
-}
-
-/// Somebody's text as text, in elements and in quoted attributes. What cannot be seen, or turns the direction of what
-/// follows, is shown instead of obeyed.
+/// Escapes every value in the templates (see `askama.toml`), in elements and in quoted attributes. Invisible characters
+/// and those that change the text direction are shown as escape sequences.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Text<'a>(pub(super) &'a str);
+pub(super) struct HtmlEscaper;
 
-impl fmt::Display for Text<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for letter in self.0.chars() {
-            match letter {
-                '&' => f.write_str("&amp;")?,
-                '<' => f.write_str("&lt;")?,
-                '>' => f.write_str("&gt;")?,
-                '"' => f.write_str("&quot;")?,
-                '\'' => f.write_str("&#39;")?,
-                _ if is_invisible(letter) => write!(f, "{}", letter.escape_unicode())?,
-                _ => f.write_char(letter)?,
-            }
-        }
-        Ok(())
+impl Escaper for HtmlEscaper {
+    fn write_escaped_str<W: Write>(&self, mut out: W, text: &str) -> fmt::Result {
+        text.chars().try_for_each(|letter| match letter {
+            '&' => out.write_str("&amp;"),
+            '<' => out.write_str("&lt;"),
+            '>' => out.write_str("&gt;"),
+            '"' => out.write_str("&quot;"),
+            '\'' => out.write_str("&#39;"),
+            _ if is_invisible(letter) => write!(out, "{}", letter.escape_unicode()),
+            _ => out.write_char(letter),
+        })
     }
 }
 
