@@ -45,8 +45,8 @@ pub(crate) use selection::Selection;
 pub(crate) use taint::Taint;
 pub(crate) use volumes::{PodVolumes, Volumes};
 
-use crate::KarpenterFailures;
 use crate::fresh::Offers;
+use crate::karpenter_metrics::KarpenterFailures;
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 use crate::objects::Kind;

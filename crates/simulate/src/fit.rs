@@ -15,10 +15,9 @@ use jiff::Timestamp;
 pub use report::{Because, FitReport, FreshNode, FreshNodes, PodFit};
 
 use crate::cluster::fit_targets::FitTarget;
-use crate::cluster::{Cluster, Purpose};
+use crate::cluster::{Builder, Cluster, Options, Purpose};
 use crate::objects::{DaemonSet, Pod};
 use crate::simulation::{Placement, PlacementKey, PoolRefusal, Scheduler};
-use crate::{Builder, Options};
 
 /// Which pods are asked about; where none is, all that are pending.
 #[derive(Clone, Debug, Default)]

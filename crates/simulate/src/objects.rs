@@ -55,7 +55,7 @@ pub use storage::{
     VolumeAttachmentSpec, VolumeNodeAffinity,
 };
 
-use crate::Quantity;
+use crate::quantity::Quantity;
 
 /// `null` is what is left out.
 fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {

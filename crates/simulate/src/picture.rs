@@ -1,7 +1,7 @@
 //! What stands on the nodes, for pictures of a plan.
 
-use crate::Quantity;
 use crate::cluster::{Cluster, Resource};
+use crate::quantity::Quantity;
 
 /// A node with its pods.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -26,14 +26,13 @@ use level::Level;
 pub(crate) use pending::{Placement, PlacementKey, Scheduler};
 pub(crate) use pending_reasons::PoolRefusal;
 
-use crate::Reason;
 use crate::cluster::topology::Counts;
 use crate::cluster::{Cluster, Pod, PoolKind};
 use crate::fresh::NewNode;
 use crate::names::Name;
 use crate::node_set::NodeSet;
 use crate::plan::{Destinations, Isolation, PlanOptions, Search};
-use crate::reason::Why;
+use crate::reason::{Reason, Why};
 
 /// Where a pod goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

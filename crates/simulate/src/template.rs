@@ -17,14 +17,13 @@ pub use report::{
 };
 
 use crate::cluster::expression::{Expression, Labels};
-use crate::cluster::{Cluster, PredictorInput, Purpose, Taint};
+use crate::cluster::{Builder, Cluster, Options, PredictorInput, Purpose, Taint};
 use crate::fit::NotFound;
 use crate::fresh::carried::{DaemonOverhead, Empty, FreshNodeSpec};
 use crate::fresh::model::Model;
 use crate::fresh::{Requirements, Template, price};
 use crate::names::{Name, Names};
 use crate::unread::{self, Needs};
-use crate::{Builder, Options};
 
 /// So many pools an error names.
 const NAMED_POOLS: usize = 20;

@@ -9,11 +9,12 @@ use proptest::test_runner::{Config, RngSeed};
 use serde::de::DeserializeSeed as _;
 use serde_json::{Value, json};
 
+use crate::cluster::{Builder, Cluster, Options};
 use crate::fit::{FitQuery, FitReport, fit};
+use crate::fresh::{InstanceType, Offering};
 use crate::objects::{Kind, Object};
 use crate::plan::{Plan, PlanOptions, plan};
 use crate::template::{TemplateReport, templates};
-use crate::{Builder, Cluster, InstanceType, Offering, Options};
 
 /// How properties are tried: the same cases every time. Those who look for more ask for other ones, as
 /// `PROPTEST_CASES=100000 PROPTEST_RNG_SEED=7 cargo test -p belay-simulate`.
@@ -34,7 +35,7 @@ pub(crate) fn now() -> Timestamp {
 pub(crate) struct Scene {
     pub(crate) objects: Vec<Value>,
     pub(crate) options: Options,
-    pub(crate) metrics: crate::KarpenterMetrics,
+    pub(crate) metrics: crate::karpenter_metrics::KarpenterMetrics,
     pub(crate) types: Vec<InstanceType>,
 }
 
@@ -163,9 +164,9 @@ impl Scene {
         let is = |key: &str, values: &[&str]| crate::objects::Requirement::one_of(key, values.iter().copied());
         let amounts = |cpu: i64| {
             BTreeMap::from([
-                ("cpu".to_owned(), crate::Quantity::from_units(cpu)),
-                ("memory".to_owned(), crate::Quantity::from_units(cpu * (4 << 30))),
-                ("pods".to_owned(), crate::Quantity::from_units(110)),
+                ("cpu".to_owned(), crate::quantity::Quantity::from_units(cpu)),
+                ("memory".to_owned(), crate::quantity::Quantity::from_units(cpu * (4 << 30))),
+                ("pods".to_owned(), crate::quantity::Quantity::from_units(110)),
             ])
         };
         self.types.push(InstanceType {

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use super::admission::Admission;
 use super::expression::labels;
 use super::pod::Entry;
-use super::requests;
 use super::shape::{Requests, Shape};
 use super::volumes::Storage;
-use super::{DeviceObjects, Resource, WELL_KNOWN_RESOURCES};
+use super::{DeviceObjects, Resource, WELL_KNOWN_RESOURCES, requests};
 use crate::devices::Features;
 use crate::fresh::InstanceType;
+use crate::karpenter_metrics::KarpenterMetrics;
 use crate::names::{Name, Names};
 use crate::objects::{DaemonSet, Event, Kind, Node, NodeClaim, NodePool, Object, Pod, PodDisruptionBudget, Resources};
-use crate::{KarpenterMetrics, KubernetesVersion};
+use crate::version::KubernetesVersion;
 
 /// By whose rules a cluster is judged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -6,12 +6,11 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use super::expression::Expression;
 use super::shape::NodeTerm;
 use super::{Resource, Selection};
-use crate::Reason;
 use crate::devices::{Allocation, Catalog, DeviceId, Inventory, Refusal, Spec, Usage};
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 use crate::objects;
-use crate::reason::Why;
+use crate::reason::{Reason, Why};
 
 /// So many pods can share a claim (`k8s.io/api/resource/v1`, `ResourceClaimReservedForMaxSize`).
 pub(crate) const MOST_RESERVATIONS: u32 = 256;

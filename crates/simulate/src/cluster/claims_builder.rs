@@ -310,7 +310,7 @@ fn release_pending_reservation(
 fn extended(catalog: &Catalog, resource: &str, milli: i64) -> ResourceClaimSpec {
     let exactly = objects::ExactDeviceRequest {
         device_class_name: catalog.extended_resource(resource).unwrap_or_default().to_owned(),
-        count: crate::Quantity::from_milli(milli).units(),
+        count: crate::quantity::Quantity::from_milli(milli).units(),
         ..Default::default()
     };
     let request = objects::DeviceRequest { name: resource.to_owned(), exactly: Some(exactly), ..Default::default() };

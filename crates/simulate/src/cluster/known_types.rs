@@ -7,8 +7,9 @@ use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 use super::source::Source;
 use super::{Builder, Pool, provider_labels, reported_types};
 use crate::fresh::InstanceType;
+use crate::karpenter_metrics::ReportedOffering;
 use crate::objects::{Meta, Node, Requirement, Resources};
-use crate::{Quantity, ReportedOffering};
+use crate::quantity::Quantity;
 
 /// By this label Karpenter's kwok provider and eks-node-viewer tell what a node costs an hour.
 const PRICE: &str = "eks-node-viewer/instance-price";

@@ -6,8 +6,10 @@
 use belay_core::labels::INSTANCE_TYPE;
 
 use super::provider_labels::{AWS_MEMORY, is_of_families};
+use crate::fresh::InstanceType;
+use crate::karpenter_metrics::{KarpenterMetrics, ReportedType};
 use crate::objects::{Requirement, Resources};
-use crate::{InstanceType, KarpenterMetrics, Quantity, ReportedType};
+use crate::quantity::Quantity;
 
 /// What a node shows of the advertised memory, as Karpenter assumes it (`VM_MEMORY_OVERHEAD_PERCENT` is 0.075).
 const VISIBLE_MEMORY: f64 = 0.925;

@@ -2,8 +2,8 @@
 
 use std::borrow::Borrow;
 
-use crate::Quantity;
 use crate::objects::{Container, Pod, PodSpec, Resources};
+use crate::quantity::Quantity;
 
 /// What a pod takes of its node now: while it is resized, the most of what it asks for, was granted and has.
 pub(crate) fn of_pod(pod: &Pod) -> Resources {

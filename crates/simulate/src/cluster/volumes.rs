@@ -7,12 +7,12 @@ use belay_core::labels::{HOSTNAME, ZONE};
 use super::expression::Expression;
 use super::shape::NodeTerm;
 use super::{Node, Selection};
-use crate::Quantity;
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 use crate::objects::{
     self, CsiDriver, CsiNode, PersistentVolume, PersistentVolumeClaim, StorageClass, VolumeAttachment,
 };
+use crate::quantity::Quantity;
 
 /// Labels of a volume that say where it is (`volumezone/volume_zone.go`), with the names that they have today.
 const ZONE_LABELS: [(&str, &str); 4] = [

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::places::Place;
 use super::{DeviceId, Inventory};
-use crate::Quantity;
 use crate::objects::{AllocationResult, Expression, NodeSelector, NodeTerm};
+use crate::quantity::Quantity;
 
 /// The devices of one claim, in one inventory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! How much of a device's capacity a request takes (`consumable_capacity.go` of upstream's allocator).
 
-use crate::Quantity;
 use crate::objects::{CapacityRequestPolicyRange, DeviceCapacity};
+use crate::quantity::Quantity;
 
 /// What is asked for, rounded up to what the policy gives out; absent where it gives out no such amount. Who asks for
 /// nothing takes the default, or all.

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use super::Features;
 use super::selectors::Selectors;
-use crate::Quantity;
 use crate::objects::{
     DeviceConstraint, DeviceRequest, DeviceSelector, DeviceSubRequest, DeviceTaint, DeviceToleration,
     ExactDeviceRequest, ResourceClaimSpec,
 };
+use crate::quantity::Quantity;
 
 /// The most devices of one claim (`AllocationResultsMaxSize` of the API).
 pub(super) const MAX_RESULTS: usize = 32;

@@ -1,6 +1,6 @@
 //! The feature gates that bear on devices.
 
-use crate::KubernetesVersion;
+use crate::version::KubernetesVersion;
 
 /// Which gates are on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

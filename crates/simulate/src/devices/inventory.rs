@@ -8,8 +8,8 @@ use super::places::{Place, Selection};
 use super::pools::Unusable;
 use super::selectors::Verdict;
 use super::{Catalog, Spec};
-use crate::Quantity;
 use crate::objects::{DeviceCapacity, DeviceTaint};
+use crate::quantity::Quantity;
 
 /// A device, as a number of its inventory. They are in the order of drivers, pools, slices and places in those.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

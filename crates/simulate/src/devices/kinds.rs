@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use super::cel::Value;
-use crate::Quantity;
 use crate::objects::{Device, DeviceAttribute};
+use crate::quantity::Quantity;
 
 /// One of the two maps of a device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use super::inventory::{Counter, Device, Pool, View};
 use super::places::{Place, Places};
 use super::{Catalog, DeviceId, Inventory};
-use crate::Quantity;
 use crate::objects::{self, DeviceTaint, DeviceTaintSelector, ResourceSliceSpec};
+use crate::quantity::Quantity;
 
 /// Why no device of a pool is given out.
 #[derive(Clone, Debug, PartialEq, Eq)]

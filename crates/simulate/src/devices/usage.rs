@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::claim::Alternative;
 use super::inventory::Device;
 use super::{Allocation, Catalog, DeviceId, Inventory, capacity};
-use crate::Quantity;
+use crate::quantity::Quantity;
 
 /// What is taken of one inventory.
 ///

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use belay_core::labels::ZONE;
 
 use super::{Because, FitReport, FreshNode, FreshNodes, PodFit, PodResult};
-use crate::Reason;
 use crate::cluster::Cluster;
 use crate::cluster::claims::{HeldDevices, MOST_RESERVATIONS};
 use crate::cluster::fit_targets::FitTarget;
 use crate::fresh::{NewNode, Requirement, price};
+use crate::reason::Reason;
 use crate::simulation::{Grant, Placement, PoolRefusal, Scheduler};
 use crate::template::words::{self, allocated};
 use crate::template::{AllocatedDevice, Unpredictable};

@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::Reason;
 use crate::plan::Unread;
+use crate::reason::Reason;
 use crate::template::{AllocatedDevice, Unpredictable};
 
 /// Where pods would run.

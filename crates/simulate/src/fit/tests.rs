@@ -5,7 +5,7 @@ mod properties;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::Reason;
+use crate::reason::Reason;
 use crate::testing::devices::spec;
 use crate::testing::{Scene, now};
 

@@ -8,7 +8,6 @@ use super::machine::{Machine, Origin};
 use super::model::Model;
 use super::published::Published;
 use super::unpredictable::{Uncertainty, UncertaintyCheck};
-use crate::Reason;
 use crate::cluster::claims::{Devices, PodClaims, Reachable, Unallocated};
 use crate::cluster::daemons::Daemon;
 use crate::cluster::expression::{Expression, Labels};
@@ -18,7 +17,7 @@ use crate::devices::{Allocation, Usage};
 use crate::names::{Name, Names};
 use crate::objects::ResourceSliceSpec;
 use crate::quantity::humanize;
-use crate::reason::Why;
+use crate::reason::{Reason, Why};
 use crate::template::PodSource;
 
 /// What the pods that come with a fresh node take of it.

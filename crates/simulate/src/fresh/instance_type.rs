@@ -2,7 +2,7 @@
 
 use belay_core::labels::{CAPACITY_TYPE, ZONE};
 
-use crate::ReportedOffering;
+use crate::karpenter_metrics::ReportedOffering;
 use crate::objects::{Requirement, ResourceSliceSpec, Resources};
 
 /// A type of machines.

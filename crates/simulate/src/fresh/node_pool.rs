@@ -7,13 +7,13 @@ use super::carried::{DaemonOverhead, Empty, FreshNodeSpec, Outcome, Predictor};
 use super::model::Model;
 use super::offers::Template;
 use super::{Offer, Offers, Requirement, Requirements, Type};
-use crate::Reason;
 use crate::cluster::claims::is_by_class;
 use crate::cluster::expression::Expression;
 use crate::cluster::shape::Shape;
 use crate::cluster::{Resource, Taint};
 use crate::names::{Name, Names};
 use crate::objects;
+use crate::reason::Reason;
 
 /// Counts nodes among a pool's limits.
 const NODES: &str = "nodes";

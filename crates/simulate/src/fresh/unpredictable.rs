@@ -1,12 +1,11 @@
 //! Whether a fresh node that has no devices for a pod's claims really has none, or nobody can tell.
 
 use super::machine::{Machine, Origin, pool_of_model};
-use crate::Reason;
 use crate::cluster::claims::{Devices, PodClaims, Selects, Unallocated};
 use crate::devices::{DeviceId, Fault, Refusal, Spec};
 use crate::names::{Name, Names};
 use crate::objects::Kind;
-use crate::reason::Why;
+use crate::reason::{Reason, Why};
 
 /// What cannot be told of a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]

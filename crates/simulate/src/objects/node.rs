@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Condition, Meta, is_default, or_default};
-use crate::Quantity;
+use crate::quantity::Quantity;
 
 /// Amounts by the resource's name.
 pub type Resources = BTreeMap<String, Quantity>;

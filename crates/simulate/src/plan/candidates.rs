@@ -10,9 +10,9 @@ use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::{CAPACITY_TYPE, CONTROL_PLANE, INSTANCE_TYPE, ZONE};
 
 use super::{PlanOptions, Search};
-use crate::Reason;
 use crate::cluster::{Cluster, Node, Pod, Policy, Pool, PoolKind};
 use crate::names::Name;
+use crate::reason::Reason;
 
 /// A node that may go.
 #[derive(Clone, Debug)]

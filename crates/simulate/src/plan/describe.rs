@@ -10,9 +10,9 @@ use super::report::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport,
 };
 use super::{Command, Lane, PlanContext, diagnosis};
-use crate::Reason;
 use crate::fresh::Requirement;
 use crate::fresh::price::{NoReplacement, Replacement};
+use crate::reason::Reason;
 use crate::simulation::{Cause, Place, Simulator};
 use crate::template::words::fresh_name;
 use crate::unread::{Needs, unread};

@@ -6,7 +6,7 @@ mod lanes;
 
 use super::candidates::ExclusionReason;
 use super::{Command, LaneReport, PlanContext};
-use crate::KarpenterFailures;
+use crate::karpenter_metrics::KarpenterFailures;
 use crate::objects::Kind;
 use crate::simulation::Simulator;
 

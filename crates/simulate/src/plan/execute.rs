@@ -5,9 +5,9 @@ use super::command::{Command, Refusal};
 use super::describe::obstacle;
 use super::node_claim::{self, NodeClaimNeeds};
 use super::{CommandReport, PlanContext, PlanOptions, Unread, plan, refused_pools};
-use crate::Reason;
 use crate::cluster::Cluster;
 use crate::objects::Object;
+use crate::reason::Reason;
 use crate::simulation::{Place, Simulator};
 use crate::unread::{Needs, unread};
 

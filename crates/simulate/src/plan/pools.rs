@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::candidates::{self, Candidates, ExclusionReason};
 use super::{CommandReport, Plan, PlanContext, PlanOptions};
-use crate::Reason;
 use crate::cluster::Cluster;
 use crate::fresh::price::replace;
+use crate::reason::Reason;
 use crate::simulation::{Fit, Simulator};
 
 /// What a plan says of one pool.

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::Reason;
+use crate::reason::Reason;
 
 /// `status` of a ConsolidationPlan.
 #[derive(Clone, Debug, Serialize, JsonSchema)]

@@ -14,7 +14,7 @@ mod pools;
 mod properties;
 
 use super::*;
-use crate::Reason;
+use crate::reason::Reason;
 use crate::testing::Scene;
 
 /// Two pools of two nodes each, in the order a1, b1, a2, b2. The pod of b1 has no place but its own node.

@@ -2,11 +2,10 @@
 
 use super::refusals::ORDER;
 use super::{Level, Place, Simulator};
-use crate::Reason;
 use crate::cluster::Pod;
 use crate::fresh::Refusal;
 use crate::node_set::NodeSet;
-use crate::reason::Why;
+use crate::reason::{Reason, Why};
 
 impl Simulator<'_> {
     /// Why a pod has no place as things stand now. What alone keeps it off a node says more than what keeps it off most.

@@ -5,7 +5,6 @@ use std::rc::Rc;
 
 use super::level::{self, Level};
 use super::{Grant, Simulator};
-use crate::Reason;
 use crate::cluster::claims::MOST_RESERVATIONS;
 use crate::cluster::daemons::Daemon;
 use crate::cluster::expression::Expression;
@@ -14,7 +13,7 @@ use crate::cluster::{Cluster, Pod};
 use crate::fresh::carried::Outcome;
 use crate::fresh::{Launched, NewNode, Refusal, host_name};
 use crate::names::Name;
-use crate::reason::Why;
+use crate::reason::{Reason, Why};
 
 /// Where a pending pod goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,17 +1,15 @@
 //! What keeps a pending pod off each node that exists, and off the fresh nodes of each pool.
 
+use super::Simulator;
 use super::level::Level;
 use super::pending::Scheduler;
-use crate::Reason;
 use crate::cluster::topology::GroupKind;
 use crate::cluster::{Cluster, Pool, PoolKind};
 use crate::fit::Because;
 use crate::fresh::unpredictable::Uncertainty;
 use crate::fresh::{NewNode, Refusal, Template};
 use crate::quantity::humanize;
-use crate::reason::Why;
-
-use super::Simulator;
+use crate::reason::{Reason, Why};
 
 /// What keeps a pod off the fresh nodes of a pool.
 #[derive(Clone, Debug)]

@@ -1,13 +1,13 @@
 //! Which nodes refuse a pod for which reason, and the same in words.
 
 use super::{Level, Simulator};
-use crate::Reason;
 use crate::cluster::claims::Unallocated;
 use crate::cluster::topology::GroupKind;
 use crate::cluster::{Resource, Taint, UNSCHEDULABLE};
 use crate::devices::Refusal;
 use crate::node_set::NodeSet;
 use crate::quantity::humanize;
+use crate::reason::Reason;
 
 /// In the order in which kube-scheduler asks its plugins.
 pub(super) const ORDER: [Reason; 11] = [

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::Reason;
 use crate::plan::Unread;
+use crate::reason::Reason;
 
 /// What fresh nodes will carry.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]

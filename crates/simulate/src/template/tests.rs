@@ -3,7 +3,7 @@ mod devices;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::Reason;
+use crate::reason::Reason;
 use crate::testing::devices::spec;
 use crate::testing::{Scene, now};
 

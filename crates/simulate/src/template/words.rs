@@ -1,13 +1,13 @@
 //! How `template` and `fit` both name fresh nodes, devices, and what cannot be told.
 
 use super::{AllocatedDevice, Unpredictable};
-use crate::Reason;
 use crate::cluster::Cluster;
 use crate::devices::Allocation;
 use crate::fresh::Machine;
 use crate::fresh::carried::{DaemonOverhead, Outcome};
 use crate::fresh::unpredictable::{Uncertainty, incomplete};
 use crate::names::{Name, Names};
+use crate::reason::Reason;
 
 /// What the fresh nodes of a pool are called, counted from 1.
 pub(crate) fn fresh_name(pool: &str, number: usize) -> String {

@@ -11,7 +11,7 @@ use semver::Version;
 use super::evaluate::Budget;
 use super::value::Outcome;
 use super::{Failure, Value, lists, texts};
-use crate::Quantity;
+use crate::quantity::Quantity;
 
 /// It gets its name and its arguments, for going through which once the budget is charged already.
 pub(super) type Apply = fn(&'static str, &[Value], &mut Budget) -> Outcome;

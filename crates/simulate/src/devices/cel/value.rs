@@ -8,8 +8,8 @@ use semver::Version;
 
 use super::Failure;
 use super::evaluate::Budget;
-use crate::Quantity;
 use crate::devices::kinds::Table;
+use crate::quantity::Quantity;
 
 pub(super) type Outcome = Result<Value, Failure>;
 

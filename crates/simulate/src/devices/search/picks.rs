@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::Choice;
-use crate::Quantity;
 use crate::devices::allocate::AllocationQuery;
 use crate::devices::allocation::Hold;
 use crate::devices::claim::{Alternative, Constraint};
 use crate::devices::kinds::{Field, Member, Table};
 use crate::devices::usage::{amounts, lack, wide};
 use crate::devices::{Allocation, DeviceId};
+use crate::quantity::Quantity;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fit {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::DeviceSelector;
-use crate::Quantity;
 use crate::objects::{Meta, NodeSelector, is_default, or_default};
+use crate::quantity::Quantity;
 
 /// A ResourceClaim.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::Quantity;
 use crate::objects::{Meta, NodeSelector, is_default, or_default};
+use crate::quantity::Quantity;
 
 /// A ResourceSlice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use belay_core::labels::{INSTANCE_TYPE, ZONE};
 
 use super::{counted, few};
-use crate::KubernetesVersion;
 use crate::cluster::{Cluster, Node, provider_labels};
 use crate::objects::Kind;
 use crate::plan::{Command, PlanContext, ZoneBudget};
+use crate::version::KubernetesVersion;
 
 /// Pods that no plan moves: nobody makes them anew.
 pub(super) fn lost(context: &PlanContext<'_>, commands: &[Command]) -> Option<String> {

@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{MAX_SHOWN, an_hour, counted, few};
-use crate::Reason;
 use crate::cluster::{Cluster, Node, PoolKind};
 use crate::fresh::price::replace;
 use crate::plan::budget::{Budgets, EMPTY};
 use crate::plan::candidates::{self, ExclusionReason};
 use crate::plan::{Command, PlanContext};
+use crate::reason::Reason;
 use crate::simulation::{Fit, Place, Simulator};
 
 /// Where there is no candidate or a single one, the rule that keeps most of the others.

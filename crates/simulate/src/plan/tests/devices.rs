@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::Reason;
 use crate::plan::{Plan, PlanOptions, Search};
+use crate::reason::Reason;
 use crate::testing::Scene;
 use crate::testing::devices::{gpus, own, request, selecting, shared, spec};
 

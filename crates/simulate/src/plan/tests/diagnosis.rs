@@ -47,7 +47,7 @@ fn what_to_change_first_is_said_with_what_it_holds() {
         (three_nodes().pod("x-1", "elsewhere", "1", &json!({})), "The nodes of 1 pod are not in the input"),
         (
             Scene {
-                options: crate::Options { group_label: Some("team".to_owned()), ..<_>::default() },
+                options: crate::cluster::Options { group_label: Some("team".to_owned()), ..<_>::default() },
                 ..three_nodes()
             },
             "No node has the label team",
@@ -111,7 +111,8 @@ fn a_node_that_karpenter_only_takes_for_empty_is_not_said_to_have_no_pods() {
 fn where_karpenter_itself_came_to_nothing_is_said() {
     let mut scene = three_nodes();
     assert_eq!(scene.plan(&PlanOptions::default()).diagnosis, [""; 0]);
-    scene.metrics.failures = crate::KarpenterFailures { timeouts: 7, failed_validations: 1, failed_launches: 2 };
+    scene.metrics.failures =
+        crate::karpenter_metrics::KarpenterFailures { timeouts: 7, failed_validations: 1, failed_launches: 2 };
     for words in ["ran out of time in 7 consolidation attempts", "withdrew its commands for 1 node:", "2 replacements"]
     {
         assert_says(&scene.plan(&PlanOptions::default()), words);

@@ -44,7 +44,7 @@ prop_compose! {
             let name = format!("n{number}");
             let zone = if number % 2 == 0 { "a" } else { "b" };
             let one = format!("0.{}", prices[number]);
-            scene.types.push(crate::InstanceType { name: format!("t{number}"), ..scene.types[0].clone() });
+            scene.types.push(crate::fresh::InstanceType { name: format!("t{number}"), ..scene.types[0].clone() });
             for offering in &mut scene.types.last_mut().unwrap().offerings {
                 offering.price = one.parse().ok();
             }
