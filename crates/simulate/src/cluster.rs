@@ -8,15 +8,21 @@ mod builder;
 pub(crate) mod claims;
 mod claims_builder;
 pub(crate) mod daemons;
+mod daemons_builder;
 pub(crate) mod expression;
 mod finish;
 pub(crate) mod fit_targets;
 mod free_resources;
 mod known_types;
 mod node;
+mod node_builder;
 mod nominations;
+pub(crate) mod offers;
+mod options;
+pub(crate) mod overhead;
 mod pod;
 mod pod_budgets;
+mod pod_builder;
 mod pool;
 pub(crate) mod provider_labels;
 mod reported_types;
@@ -28,28 +34,28 @@ mod starting;
 mod taint;
 pub(crate) mod topology;
 mod volumes;
+mod volumes_builder;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jiff::Timestamp;
 
-pub use builder::{Builder, Options, Preferences};
-pub(crate) use claims_builder::DeviceObjects;
-pub(crate) use finish::{PredictorInput, Purpose};
-pub(crate) use node::{Node, UNSCHEDULABLE};
-pub(crate) use nominations::NOMINATED_FOR;
-pub(crate) use pod::Pod;
+pub use builder::Builder;
+pub(crate) use finish::Purpose;
+pub(crate) use node::{NOMINATED_FOR, Node, UNSCHEDULABLE};
+pub use options::{Options, Preferences};
+pub(crate) use pod::{FitTarget, Pod};
 pub(crate) use pool::{Policy, Pool, PoolKind};
 pub(crate) use selection::Selection;
 pub(crate) use taint::Taint;
 pub(crate) use volumes::{PodVolumes, Volumes};
 
-use crate::fresh::Offers;
 use crate::karpenter_metrics::KarpenterFailures;
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 use crate::objects::Kind;
+use offers::Offers;
 use shape::Shape;
 use topology::Topology;
 

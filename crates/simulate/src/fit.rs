@@ -7,42 +7,18 @@ mod tests;
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::fmt;
 use std::rc::Rc;
 
 use jiff::Timestamp;
 
-pub use report::{Because, FitReport, FreshNode, FreshNodes, PodFit};
+pub use report::{FitReport, FreshNode, FreshNodes, PodFit};
 
-use crate::cluster::fit_targets::FitTarget;
-use crate::cluster::{Builder, Cluster, Options, Purpose};
-use crate::objects::{DaemonSet, Pod};
+pub use crate::cluster::fit_targets::FitQuery;
+pub use crate::not_found::NotFound;
+pub use crate::reason::Because;
+
+use crate::cluster::{Builder, Cluster, FitTarget, Options, Purpose};
 use crate::simulation::{Placement, PlacementKey, PoolRefusal, Scheduler};
-
-/// Which pods are asked about; where none is, all that are pending.
-#[derive(Clone, Debug, Default)]
-pub struct FitQuery {
-    /// Pods of the cluster, by namespace and name.
-    pub named: Vec<(String, String)>,
-    /// Pods that do not exist yet, as their controllers would make them, before admission.
-    pub pods: Vec<Pod>,
-    /// DaemonSets that do not exist yet, or would be replaced.
-    pub daemon_sets: Vec<DaemonSet>,
-    /// Manifests were given: pending pods are not asked about, even if these make no pod.
-    pub has_manifests: bool,
-}
-
-/// A name that was asked about stands for nothing; says so, and what to do.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NotFound(pub String);
-
-impl fmt::Display for NotFound {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for NotFound {}
 
 /// What was found for one pod.
 #[derive(Clone, Debug, Default)]

@@ -1,6 +1,7 @@
 //! Nodes that do not exist yet: what they could be, what they would carry, and what they would cost.
 
 pub(crate) mod carried;
+mod input;
 mod instance_type;
 pub(crate) mod machine;
 pub(crate) mod model;
@@ -14,9 +15,9 @@ pub(crate) mod published;
 pub(crate) mod requirement;
 pub(crate) mod unpredictable;
 
+pub(crate) use input::{DeviceObjects, PredictorInput};
 pub use instance_type::{InstanceType, Offering};
 pub(crate) use machine::Machine;
 pub(crate) use new_claims::ClaimingPod;
 pub(crate) use new_node::{Launched, NewNode, PodRequirements, Refusal, host_name};
-pub(crate) use offers::{Offer, Offers, Template, Type};
 pub(crate) use requirement::{Requirement, Requirements};

@@ -10,6 +10,7 @@ mod fresh;
 mod karpenter_metrics;
 mod names;
 mod node_set;
+mod not_found;
 pub mod objects;
 mod picture;
 pub mod plan;

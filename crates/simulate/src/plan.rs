@@ -32,11 +32,14 @@ pub use execute::{
 pub use handed_over::{RefusedPool, refused_pools};
 pub use moment::next_moment;
 pub use node_claim::NodeClaimNeeds;
-pub use options::{Coverage, Destinations, Isolation, PlanOptions, Search, ZoneBudget};
+pub use options::{Coverage, PlanOptions, Search, ZoneBudget};
 pub use pools::{KeptBy, Outcome, PoolSummary, Tally, by_pool};
 pub use report::{
-    CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport, Unread,
+    CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport,
 };
+
+pub use crate::simulation::{Destinations, Isolation};
+pub use crate::unread::Unread;
 
 use crate::cluster::Cluster;
 use crate::simulation::Simulator;
@@ -89,7 +92,7 @@ pub fn plan(cluster: &Cluster, options: &PlanOptions, has_time: &mut dyn FnMut()
     let first = lanes.iter().position(|lane| Some(&lane.name) == options.begin_with.as_ref()).unwrap_or_default();
     lanes.rotate_left(first);
     let mut simulator = Simulator::new(cluster);
-    simulator.limit(options);
+    simulator.limit(options.placement_limits());
     search(&context, &mut lanes, &mut simulator, has_time);
     // Of those that had fewest sets the first in this plan's order, so that plan after plan comes round to all.
     let open = lanes.iter().filter(|lane| !lane.is_over());

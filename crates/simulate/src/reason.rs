@@ -1,5 +1,6 @@
 //! Why something does not go: single words that people and scripts look up.
 
+use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 
 macro_rules! reasons {
@@ -109,6 +110,26 @@ reasons! {
 pub(crate) struct Why {
     pub(crate) reason: Reason,
     pub(crate) message: String,
+}
+
+/// What keeps a pod off some nodes, off the fresh nodes of a pool, or off all.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Because {
+    /// The word for it.
+    #[schemars(with = "String")]
+    pub reason: Reason,
+    /// How many nodes refuse it for that first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub nodes: Option<usize>,
+    /// The one of them of which the message speaks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub example: Option<String>,
+    /// The pool, where it is about a fresh node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_pool: Option<String>,
+    /// The same for people.
+    pub message: String,
 }
 
 impl Serialize for Reason {

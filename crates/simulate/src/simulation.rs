@@ -9,6 +9,7 @@ mod explain;
 mod find;
 mod free;
 mod level;
+mod limits;
 mod new_nodes;
 mod overlay;
 mod pending;
@@ -23,6 +24,8 @@ use claims::Claims;
 pub(crate) use claims::Grant;
 use free::Free;
 use level::Level;
+pub(crate) use limits::PlacementLimits;
+pub use limits::{Destinations, Isolation};
 pub(crate) use pending::{Placement, PlacementKey, Scheduler};
 pub(crate) use pending_reasons::PoolRefusal;
 
@@ -31,7 +34,6 @@ use crate::cluster::{Cluster, Pod, PoolKind};
 use crate::fresh::NewNode;
 use crate::names::Name;
 use crate::node_set::NodeSet;
-use crate::plan::{Destinations, Isolation, PlanOptions, Search};
 use crate::reason::{Reason, Why};
 
 /// Where a pod goes.
@@ -174,8 +176,8 @@ impl<'a> Simulator<'a> {
     }
 
     /// Keeps pods where a plan wants them kept.
-    pub(crate) fn limit(&mut self, options: &PlanOptions) {
-        let PlanOptions { destinations, isolation, search, only_deletes, .. } = *options;
+    pub(crate) fn limit(&mut self, limits: PlacementLimits) {
+        let PlacementLimits { destinations, isolation, keeps_claims, avoids_empty_nodes, only_deletes } = limits;
         let (cluster, nodes) = (self.cluster, &self.cluster.nodes);
         // A replacement takes the pods that it was launched for, as it did while it was only planned.
         let of_pool = |pool: usize| {
@@ -184,11 +186,10 @@ impl<'a> Simulator<'a> {
         let may_go_as_empty = |node: &crate::cluster::Node| {
             node.is_managed && node.kept_by.is_none() && !node.is_replacement && cluster.disruption_cost(node) <= 1.0
         };
-        let avoided =
-            options.avoids_empty_nodes.then(|| NodeSet::of(nodes.len(), |node| may_go_as_empty(&nodes[node])));
+        let avoided = avoids_empty_nodes.then(|| NodeSet::of(nodes.len(), |node| may_go_as_empty(&nodes[node])));
         let pools =
             (destinations == Destinations::NodePool).then(|| (0..self.cluster.pools.len()).map(of_pool).collect());
-        self.bounds = Bounds { pools, isolation, keeps_claims: search == Search::Prefixes, avoided, only_deletes };
+        self.bounds = Bounds { pools, isolation, keeps_claims, avoided, only_deletes };
     }
 
     /// These nodes are gone from now on, and their pods are where they fit. Nodes that got pods stay as they are.

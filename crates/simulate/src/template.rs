@@ -11,18 +11,20 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-pub use report::{
-    AllocatedDevice, NoRoom, NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint,
-    Unpredictable,
-};
+pub use report::{NoRoom, NodeTemplate, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint};
+pub use words::{AllocatedDevice, Unpredictable};
+
+pub use crate::cluster::daemons::PodSource;
 
 use crate::cluster::expression::{Expression, Labels};
-use crate::cluster::{Builder, Cluster, Options, PredictorInput, Purpose, Taint};
-use crate::fit::NotFound;
-use crate::fresh::carried::{DaemonOverhead, Empty, FreshNodeSpec};
+use crate::cluster::offers::Template;
+use crate::cluster::overhead::DaemonOverhead;
+use crate::cluster::{Builder, Cluster, Options, Purpose, Taint};
+use crate::fresh::carried::{Empty, FreshNodeSpec, Predictor};
 use crate::fresh::model::Model;
-use crate::fresh::{Requirements, Template, price};
+use crate::fresh::{PredictorInput, Requirements, price};
 use crate::names::{Name, Names};
+use crate::not_found::NotFound;
 use crate::unread::{self, Needs};
 
 /// So many pools an error names.
@@ -94,7 +96,7 @@ fn subject(cluster: &Cluster, name: &str) -> Result<Subject, NotFound> {
 
 fn predict(cluster: &mut Cluster, rest: &PredictorInput, subjects: &[Subject]) -> Vec<Predicted> {
     let sources: Vec<Source> = subjects.iter().filter_map(|subject| source(cluster, *subject)).collect();
-    let mut predictor = cluster.predictor(rest);
+    let mut predictor = Predictor::new(cluster, rest);
     let predicted = sources.into_iter().map(|source| {
         let Source { pool, model, of_pool } = source;
         let stem = pool.map(|pool| predictor.pools[pool as usize].name);
@@ -180,7 +182,7 @@ fn first_launched(cluster: &Cluster, template: &Template) -> OfPool {
     let chosen = types.iter().min_by_key(pending).map(|number| one(*number));
     let mut all: Requirements = template.requirements.clone();
     if let Some(chosen) = chosen {
-        let price = |offer: &&crate::fresh::Offer| offer.price.unwrap_or(f64::MAX);
+        let price = |offer: &&crate::cluster::offers::Offer| offer.price.unwrap_or(f64::MAX);
         let offer =
             chosen.offers_for(cluster, &template.requirements).min_by(|one, other| price(one).total_cmp(&price(other)));
         all.add_all(&cluster.names, &chosen.requirements);

@@ -1,9 +1,20 @@
 //! What cannot be told, since the input lacks a kind.
 
+use schemars::JsonSchema;
+use serde::Serialize;
+
 use crate::cluster::claims::ClaimName;
 use crate::cluster::{Cluster, PoolKind};
 use crate::objects::Kind;
-use crate::plan::Unread;
+
+/// A kind that was not read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Unread {
+    /// The kind.
+    pub kind: String,
+    /// What cannot be told without it.
+    pub message: String,
+}
 
 /// What is asked of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,7 +96,7 @@ fn of_fresh_nodes(cluster: &Cluster) -> Vec<Row> {
 fn of_placements(cluster: &Cluster, needs: Needs) -> Vec<Row> {
     let is_placed = |pod: &&crate::cluster::Pod| match needs {
         Needs::Plan => true,
-        Needs::Fit => pod.asked != crate::cluster::fit_targets::FitTarget::No,
+        Needs::Fit => pod.asked != crate::cluster::FitTarget::No,
         Needs::Template => false,
     };
     let has_volumes = cluster.pods.iter().filter(is_placed).any(|pod| pod.volumes.is_some());

@@ -4,53 +4,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use super::admission::Admission;
-use super::expression::labels;
-use super::pod::Entry;
+use super::expression::{Labels, labels};
+use super::pod_builder::Entry;
 use super::shape::{Requests, Shape};
-use super::volumes::Storage;
-use super::{DeviceObjects, Resource, WELL_KNOWN_RESOURCES, requests};
-use crate::devices::Features;
-use crate::fresh::InstanceType;
+use super::volumes_builder::Storage;
+use super::{Resource, WELL_KNOWN_RESOURCES, requests};
+use crate::fresh::{DeviceObjects, InstanceType};
 use crate::karpenter_metrics::KarpenterMetrics;
 use crate::names::{Name, Names};
 use crate::objects::{DaemonSet, Event, Kind, Node, NodeClaim, NodePool, Object, Pod, PodDisruptionBudget, Resources};
-use crate::version::KubernetesVersion;
-
-/// By whose rules a cluster is judged.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Options {
-    /// What wishes count for.
-    pub preferences: Preferences,
-    /// Karpenter's feature gate `SpotToSpotConsolidation`.
-    pub spot_to_spot: bool,
-    /// A label that names the group of a node, before all others.
-    pub group_label: Option<String>,
-    /// The release that the cluster runs; absent for that of its newest kubelet.
-    pub kubernetes_version: Option<KubernetesVersion>,
-    /// Kubernetes' feature gates, where they are not as that release has them; of one name the last counts.
-    pub feature_gates: Vec<(String, bool)>,
-}
-
-impl Options {
-    /// What kube-scheduler does with devices.
-    pub(crate) fn features(&self) -> Features {
-        let mut features = Features::of(self.kubernetes_version.unwrap_or(KubernetesVersion::NEWEST_KNOWN));
-        for (gate, is_on) in &self.feature_gates {
-            features.set(gate, *is_on);
-        }
-        features
-    }
-}
-
-/// Karpenter's `PREFERENCE_POLICY`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Preferences {
-    /// A wish counts as a rule as long as a new node could fulfil it.
-    #[default]
-    Respect,
-    /// Wishes count for nothing.
-    Ignore,
-}
 
 /// Takes objects in, one after the other, in any order; the last one of a name counts.
 #[derive(Debug, Default)]
@@ -62,7 +24,7 @@ pub struct Builder {
     pub(super) pools: BTreeMap<String, NodePool>,
     pub(super) budgets: BTreeMap<(String, String), PodDisruptionBudget>,
     pub(super) daemon_sets: BTreeMap<(String, String), DaemonSet>,
-    pub(super) namespaces: HashMap<Name, super::expression::Labels>,
+    pub(super) namespaces: HashMap<Name, Labels>,
     /// Those that do not exist as they are here, and that `fit` is asked about.
     pub(super) asked_daemon_sets: Vec<(Name, Name)>,
     pub(super) storage: Storage,

@@ -44,7 +44,7 @@ pub(crate) struct ClaimName {
 }
 
 impl ClaimName {
-    pub(super) fn of(names: &mut Names, claim: &objects::Claim) -> Self {
+    pub(crate) fn of(names: &mut Names, claim: &objects::Claim) -> Self {
         Self {
             name: names.intern(&claim.name),
             claim: names.intern_some(&claim.resource_claim_name),
@@ -53,7 +53,7 @@ impl ClaimName {
     }
 
     /// All of a pod.
-    pub(super) fn all(names: &mut Names, pod: &objects::Pod) -> Box<[Self]> {
+    pub(crate) fn all(names: &mut Names, pod: &objects::Pod) -> Box<[Self]> {
         let mut all = Vec::new();
         for claim in &pod.spec.resource_claims {
             let mut one = Self::of(names, claim);
@@ -71,7 +71,7 @@ impl ClaimName {
     }
 
     /// As the pod names it that takes this one's place.
-    pub(super) fn of_next_pod(&self) -> Option<Self> {
+    pub(crate) fn of_next_pod(&self) -> Option<Self> {
         let claim = if self.template.is_some() { Name::NONE } else { self.claim };
         self.name.is_some().then_some(Self { claim, ..*self })
     }
@@ -139,6 +139,18 @@ pub(crate) struct Reachable {
     pub(crate) terms: Vec<Box<[Expression]>>,
 }
 
+impl Reachable {
+    /// The nodes that match one of these terms.
+    pub(crate) fn of(names: &Names, selection: &Selection, terms: &[NodeTerm]) -> Self {
+        let mut nodes = selection.none();
+        for term in terms {
+            nodes.add(&selection.of_term(names, term));
+        }
+        let for_fresh = terms.iter().filter(|term| term.allows_fresh_nodes(names));
+        Self { nodes, terms: for_fresh.map(|term| term.expressions.clone()).collect() }
+    }
+}
+
 /// What a request selects of the devices that are published.
 #[derive(Debug)]
 pub(crate) struct Selects {
@@ -157,7 +169,7 @@ pub(crate) struct Devices {
     /// What live claims hold.
     pub(crate) usage: Usage,
     /// The same if nobody had any.
-    pub(super) unused: Usage,
+    pub(crate) unused: Usage,
     /// The nodes that have devices of their own.
     pub(crate) nodes: NodeSet,
     /// By the ResourceClaims' numbers.
@@ -166,11 +178,11 @@ pub(crate) struct Devices {
     /// What pods claim, each once.
     pub(crate) of_pods: Vec<PodClaims>,
     /// For each of these the nodes on which a selector may fail, once that is asked.
-    pub(super) failing: Vec<OnceLock<NodeSet>>,
+    pub(crate) failing: Vec<OnceLock<NodeSet>>,
     /// And those that would have the devices if nobody had any.
-    pub(super) capable: Vec<OnceLock<NodeSet>>,
+    pub(crate) capable: Vec<OnceLock<NodeSet>>,
     /// For each spec that was asked about, by its requests.
-    pub(super) selects: Mutex<HashMap<Spec, Arc<[Selects]>>>,
+    pub(crate) selects: Mutex<HashMap<Spec, Arc<[Selects]>>>,
     /// The nodes on which pods have claims that were not read: nobody knows which of their devices are free.
     pub(crate) unknown: NodeSet,
     /// The kinds without which no claim can be judged, where they were not read.
@@ -178,7 +190,7 @@ pub(crate) struct Devices {
     /// Extended resources that a class backs.
     pub(crate) by_class: Vec<Resource>,
     /// The expressions of the slices' node selectors, of which that of an allocation is made.
-    pub(super) expressions: HashMap<objects::Expression, Expression>,
+    pub(crate) expressions: HashMap<objects::Expression, Expression>,
 }
 
 /// The claims of a pod that still need devices.

@@ -1,6 +1,6 @@
 //! Makes [`Devices`] of the objects of `resource.k8s.io`.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use super::claims::{ClaimKind, ClaimName, ClaimState, Devices, Held, HeldDevices, PodClaim, PodClaims, Reachable};
@@ -10,20 +10,9 @@ use super::shape::{NodeTerm, Shape};
 use super::source::Source;
 use super::{Options, Pod, Resource, Selection};
 use crate::devices::{Catalog, Inventory, Spec, Usage};
+use crate::fresh::DeviceObjects;
 use crate::names::{Name, Names};
-use crate::objects::{
-    self, DeviceClass, DeviceTaintRule, Kind, ResourceClaim, ResourceClaimSpec, ResourceClaimTemplate, ResourceSlice,
-};
-
-/// The objects of `resource.k8s.io`, by their names.
-#[derive(Debug, Default)]
-pub(crate) struct DeviceObjects {
-    pub(crate) slices: BTreeMap<String, ResourceSlice>,
-    pub(crate) claims: BTreeMap<(String, String), ResourceClaim>,
-    pub(super) templates: BTreeMap<(String, String), ResourceClaimTemplate>,
-    pub(crate) classes: BTreeMap<String, DeviceClass>,
-    pub(crate) taint_rules: BTreeMap<String, DeviceTaintRule>,
-}
+use crate::objects::{self, DeviceClass, DeviceTaintRule, Kind, ResourceClaim, ResourceClaimSpec};
 
 /// Makes [`Devices`].
 pub(super) struct Maker<'a> {
@@ -271,18 +260,6 @@ impl<'a> Maker<'a> {
                 selector.node_selector_terms.iter().map(|term| NodeTerm::of(self.names, term)).collect();
             Arc::make_mut(held).reach = Some(Reachable::of(self.names, self.selection, &terms));
         }
-    }
-}
-
-impl Reachable {
-    /// The nodes that match one of these terms.
-    pub(crate) fn of(names: &Names, selection: &Selection, terms: &[NodeTerm]) -> Self {
-        let mut nodes = selection.none();
-        for term in terms {
-            nodes.add(&selection.of_term(names, term));
-        }
-        let for_fresh = terms.iter().filter(|term| term.allows_fresh_nodes(names));
-        Self { nodes, terms: for_fresh.map(|term| term.expressions.clone()).collect() }
     }
 }
 

@@ -12,17 +12,18 @@ use jiff::{SignedDuration, Timestamp};
 use super::claims::back_by_class;
 use super::expression::{Labels, labels};
 use super::nominations::Nominations;
-use super::pod::{Entry, Kind};
+use super::offers::Offers;
+use super::pod::Kind;
 use super::pod_budgets::{Blocking, PodBudgets};
+use super::pod_builder::Entry;
 use super::source::Source;
-use super::volumes::Finder;
+use super::volumes_builder::Finder;
 use super::{
-    Builder, Cluster, DeviceObjects, Node, Options, Pod, PodVolumes, Pool, PoolKind, Resource, Selection, Taint,
-    claims_builder, known_types, node, topology,
+    Builder, Cluster, Node, Options, Pod, PodVolumes, Pool, PoolKind, Resource, Selection, Taint, Volumes,
+    claims_builder, known_types, node_builder, topology,
 };
+use crate::fresh::PredictorInput;
 use crate::fresh::carried::Predictor;
-use crate::fresh::published::Published;
-use crate::fresh::{self, InstanceType};
 use crate::names::Name;
 use crate::node_set::NodeSet;
 use crate::objects::{self, Condition, NodeClaim};
@@ -34,12 +35,6 @@ pub(crate) enum Purpose {
     Plan,
     /// For `fit` and `template`: nodes have room as kube-scheduler reckons it, and node groups grow too.
     Fit,
-}
-
-/// What only those need who make more fresh nodes than the pools' next ones.
-pub(crate) struct PredictorInput {
-    pub(crate) devices: DeviceObjects,
-    pub(crate) types: Vec<InstanceType>,
 }
 
 impl Builder {
@@ -115,7 +110,7 @@ impl Builder {
             volumes,
             devices,
             daemons: daemons.into_iter().map(Arc::new).collect(),
-            offers: fresh::Offers::default(),
+            offers: Offers::default(),
             estimated_types,
             karpenter_failures: self.metrics.failures,
             seen,
@@ -216,14 +211,15 @@ impl Builder {
             let conditions = claim.map_or(&[][..], |claim| &claim.status.conditions);
             let is_true = |type_| Condition::true_one(conditions, type_).is_some();
             let after = pool.and_then(|pool| pools[pool].consolidate_after()).filter(SignedDuration::is_positive);
-            let settled = claim.and_then(node::settled_since);
+            let settled = claim.and_then(node_builder::settled_since);
             let has_settled = after.zip(settled).map(|(after, since)| now.duration_since(since) >= after);
             // Of other pools Karpenter does not look it up (`scheduler.go`, `nodeToNodePool`).
             let is_settling = has_settled == Some(false) && pool.is_some_and(|pool| pools[pool].can_grow());
             let mut label = |key: &str| meta.label(key).map(|value| self.names.intern(value));
             let place = [INSTANCE_TYPE, ZONE, CAPACITY_TYPE];
             let [instance_type, zone, capacity_type] = place.map(&mut label);
-            let capacity_type = capacity_type.or_else(|| node::capacity_type(meta).map(|text| self.names.intern(text)));
+            let capacity_type =
+                capacity_type.or_else(|| node_builder::capacity_type(meta).map(|text| self.names.intern(text)));
             let offering = instance_type.zip(zone).zip(capacity_type);
             let price = if knows_prices {
                 offering.and_then(|((one, zone), capacity_type)| *prices.get(&(one, zone, capacity_type))?)
@@ -238,7 +234,7 @@ impl Builder {
             nodes.push(Node {
                 name: self.names.intern(&meta.name),
                 labels: labels(&mut self.names, &meta.labels),
-                taints: node::taints(&mut self.names, object, claim, is_initialized),
+                taints: node_builder::taints(&mut self.names, object, claim, is_initialized),
                 is_cordoned: object.spec.unschedulable,
                 pool: pool.map(|pool| pool as u32),
                 is_there: source.is_there,
@@ -362,7 +358,7 @@ impl Builder {
         }
     }
 
-    fn all_volumes(&mut self, selection: &Selection, nodes: &[Node], pods: &mut [Pod]) -> super::Volumes {
+    fn all_volumes(&mut self, selection: &Selection, nodes: &[Node], pods: &mut [Pod]) -> Volumes {
         let finder = Finder { storage: &self.storage, seen: &self.seen, selection, nodes };
         let mut users: HashMap<(Name, Name), u32> = HashMap::new();
         for pod in pods.iter() {
@@ -393,32 +389,13 @@ impl Builder {
 }
 
 impl Cluster {
-    /// One who tells what its fresh nodes carry.
-    pub(crate) fn predictor<'a>(&'a mut self, rest: &'a PredictorInput) -> Predictor<'a> {
-        Predictor {
-            names: &mut self.names,
-            devices: &mut self.devices,
-            published: Published::new(&rest.devices),
-            resources: &self.resources,
-            shapes: &self.shapes,
-            nodes: &self.nodes,
-            pods: &self.pods,
-            pools: &self.pools,
-            capacities: &self.capacities,
-            allocatables: &self.allocatables,
-            daemons: &self.daemons,
-            types: &rest.types,
-            machines: HashMap::new(),
-        }
-    }
-
     fn build_offers(&mut self, purpose: Purpose, rest: &PredictorInput) {
         let knows_pools = self.seen.contains(&objects::Kind::NodePool);
         let is_told_by_nodes =
             |pool: &Pool| purpose == Purpose::Fit && (pool.kind == PoolKind::NodeGroup || !knows_pools);
         let groups: Vec<u32> =
             (0..).zip(&self.pools).filter(|(_, pool)| is_told_by_nodes(pool)).map(|(number, _)| number).collect();
-        self.offers = self.predictor(rest).offers(&groups);
+        self.offers = Predictor::new(self, rest).offers(&groups);
     }
 
     fn build_topology(&mut self, purpose: Purpose, namespaces: &HashMap<Name, Labels>) {

@@ -3,26 +3,28 @@
 use std::collections::{HashMap, HashSet};
 
 use super::daemons::Daemon;
-use super::pod::{Entry, Kind};
+use super::pod::Kind;
+use super::pod_builder::Entry;
 use super::shape::Shape;
-use super::{Builder, Cluster, Node, Selection};
-use crate::fit::{FitQuery, NotFound};
+use super::{Builder, Cluster, FitTarget, Node, Selection};
 use crate::names::Name;
-use crate::objects::{self, Expression, NodeTerm, PodSpec};
+use crate::not_found::NotFound;
+use crate::objects::{self, DaemonSet, Expression, NodeTerm, Pod, PodSpec};
 
 /// The one field of a node by which it is selected.
 const NODE_NAME: &str = "metadata.name";
 
-/// Whether `fit` looks for a pod's place.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum FitTarget {
-    /// No.
-    #[default]
-    No,
-    /// Yes, and tells it.
-    Yes,
-    /// Yes, to keep its room: it is a DaemonSet's that is still missing.
-    Silently,
+/// Which pods are asked about; where none is, all that are pending.
+#[derive(Clone, Debug, Default)]
+pub struct FitQuery {
+    /// Pods of the cluster, by namespace and name.
+    pub named: Vec<(String, String)>,
+    /// Pods that do not exist yet, as their controllers would make them, before admission.
+    pub pods: Vec<Pod>,
+    /// DaemonSets that do not exist yet, or would be replaced.
+    pub daemon_sets: Vec<DaemonSet>,
+    /// Manifests were given: pending pods are not asked about, even if these make no pod.
+    pub has_manifests: bool,
 }
 
 impl Builder {
@@ -62,7 +64,7 @@ impl Builder {
         Ok(())
     }
 
-    fn add_new_target(&mut self, mut pod: objects::Pod) {
+    fn add_new_target(&mut self, mut pod: Pod) {
         // A manifest may be what kubectl printed of a pod that runs.
         let meta = &mut pod.metadata;
         (meta.creation_timestamp, meta.deletion_timestamp) = (None, None);

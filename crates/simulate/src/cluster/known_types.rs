@@ -105,7 +105,8 @@ fn of_one(name: &str, nodes: &[&Node]) -> InstanceType {
         }
     }
     // Karpenter's nodes that have started show best what its next one is like.
-    let started: Vec<&Node> = nodes.iter().copied().filter(|node| super::node::is_initialized(node, true)).collect();
+    let started: Vec<&Node> =
+        nodes.iter().copied().filter(|node| super::node_builder::is_initialized(node, true)).collect();
     let models = if started.is_empty() { nodes } else { &started };
     let mut labels: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (key, value) in models.iter().flat_map(|node| &node.metadata.labels) {

@@ -1,25 +1,17 @@
 //! A node in numbers.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::expression::{Labels, value_of};
 use super::taint::Taint;
-use crate::names::{Name, Names};
-use crate::objects::{self, Condition, NodeClaim};
-
-/// Taints that a node has only while it starts (Karpenter, `pkg/scheduling/taints.go`, `KnownEphemeralTaints`).
-const WHILE_STARTING: [&str; 4] = [
-    "node.kubernetes.io/not-ready",
-    "node.kubernetes.io/unreachable",
-    "node.cloudprovider.kubernetes.io/uninitialized",
-    "karpenter.sh/unregistered",
-];
-
-/// Others of that kind, by what their keys begin with.
-const WHILE_STARTING_PREFIX: &str = "readiness.k8s.io/";
+use crate::names::Name;
 
 /// A cordoned node also has this taint, a moment later.
 pub(crate) const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
+
+/// How long Karpenter keeps a node for a pod that it has promised it to: twice the longest time for which it gathers pods
+/// (`pkg/controllers/state/statenode.go`, `nominationWindow`).
+pub(crate) const NOMINATED_FOR: SignedDuration = SignedDuration::from_secs(20);
 
 /// A node.
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own, and most of them occur together")]
@@ -73,56 +65,4 @@ impl Node {
     pub(crate) fn label(&self, key: Name) -> Option<Name> {
         value_of(&self.labels, key)
     }
-}
-
-/// The node has started, as Karpenter tells: it puts a label on it then. One that Karpenter did not make always has.
-pub(super) fn is_initialized(node: &objects::Node, is_managed: bool) -> bool {
-    !is_managed || node.metadata.label("karpenter.sh/initialized") == Some("true")
-}
-
-/// The taints that count for pods that would come: while a node of Karpenter's starts, not those that will be gone then
-/// (`pkg/controllers/state/statenode.go`, `Taints`).
-pub(super) fn taints(
-    names: &mut Names,
-    node: &objects::Node,
-    claim: Option<&NodeClaim>,
-    is_initialized: bool,
-) -> Box<[Taint]> {
-    let is_registered = node.metadata.label("karpenter.sh/registered") == Some("true");
-    let taints = match claim {
-        Some(claim) if !is_registered => &claim.spec.taints,
-        _ => &node.spec.taints,
-    };
-    let passes = |taint: &&objects::Taint| {
-        let startup = claim.map_or(&[][..], |claim| &claim.spec.startup_taints);
-        let is_startup = startup.iter().any(|other| other.key == taint.key && other.effect == taint.effect);
-        is_initialized
-            || !(is_startup || WHILE_STARTING.contains(&&*taint.key) || taint.key.starts_with(WHILE_STARTING_PREFIX))
-    };
-    let mut taints: Vec<Taint> = taints.iter().filter(passes).map(|taint| Taint::of(names, taint)).collect();
-    let cordon = Taint::new(names, UNSCHEDULABLE, "", "NoSchedule");
-    if node.spec.unschedulable && !taints.contains(&cordon) {
-        taints.push(cordon);
-    }
-    taints.into()
-}
-
-/// The time since which nothing has come to a node or gone from it, as Karpenter reckons `consolidateAfter`
-/// (`pkg/utils/disruption/disruption.go`, `IsUnderConsolidateAfter`); absent where it does not reckon it.
-pub(super) fn settled_since(claim: &NodeClaim) -> Option<Timestamp> {
-    let initialized = Condition::true_one(&claim.status.conditions, "Initialized")?;
-    claim.status.last_pod_event_time.or(initialized.last_transition_time)
-}
-
-/// How a node of a node group is paid for, by the labels that EKS, GKE and AKS give it. Karpenter's say it themselves.
-pub(super) fn capacity_type(meta: &objects::Meta) -> Option<&'static str> {
-    const SPOT: [(&str, &str); 4] = [
-        ("eks.amazonaws.com/capacityType", "SPOT"),
-        ("cloud.google.com/gke-spot", "true"),
-        ("cloud.google.com/gke-preemptible", "true"),
-        ("kubernetes.azure.com/scalesetpriority", "spot"),
-    ];
-    let is_karpenters = meta.label(belay_core::node_pool::KARPENTER).is_some();
-    let is_spot = SPOT.iter().any(|(key, value)| meta.label(key) == Some(value));
-    (!is_karpenters).then_some(if is_spot { "spot" } else { "on-demand" })
 }

@@ -2,14 +2,10 @@
 
 use std::collections::HashMap;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
-use super::Builder;
 use super::source::Source;
-
-/// How long Karpenter keeps a node for a pod that it has promised it to: twice the longest time for which it gathers pods
-/// (`pkg/controllers/state/statenode.go`, `nominationWindow`).
-pub(crate) const NOMINATED_FOR: SignedDuration = SignedDuration::from_secs(20);
+use super::{Builder, NOMINATED_FOR};
 
 /// Pods by `node/NAME` and `nodeclaim/NAME`, as Events write them (`scheduling/events.go`, `NominatePodEvent`).
 pub(super) struct Nominations(HashMap<String, String>);

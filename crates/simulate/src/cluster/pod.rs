@@ -1,13 +1,10 @@
 //! A pod in numbers.
 
-use belay_core::PodPhase;
-use belay_core::annotations::{DELETION_COST, EXPENDABLE_BELOW, SAFE_TO_EVICT, SafeToEvict};
+use belay_core::annotations::SafeToEvict;
 use jiff::Timestamp;
 
 use super::claims::ClaimName;
-use super::fit_targets::FitTarget;
-use crate::names::{Name, Names};
-use crate::objects;
+use crate::names::Name;
 
 /// A pod that has not ended.
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own, and most of them occur together")]
@@ -55,7 +52,7 @@ pub(crate) struct Pod {
     /// The numbers of the ResourceClaims that are reserved for it.
     pub(crate) holds: Box<[u32]>,
     /// Its PersistentVolumeClaims, until its volumes are known.
-    pub(super) claims: Box<[Name]>,
+    pub(crate) claims: Box<[Name]>,
     /// The number of its volumes.
     pub(crate) volumes: Option<u32>,
 }
@@ -92,139 +89,14 @@ pub(crate) enum Kind {
     Other,
 }
 
-/// What is kept of a pod until everything else is known too.
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own, and most of them occur together")]
-#[derive(Clone, Debug)]
-pub(super) struct Entry {
-    pub(super) namespace: Name,
-    pub(super) name: Name,
-    pub(super) uid: Name,
-    pub(super) node: Name,
-    pub(super) shape: u32,
-    pub(super) created: Option<Timestamp>,
-    pub(super) started: Option<Timestamp>,
-    pub(super) kind: Kind,
-    /// The DaemonSet, for its pods.
-    pub(super) owner: Name,
-    pub(super) is_terminating: bool,
-    pub(super) is_pending: bool,
-    pub(super) is_waiting: bool,
-    pub(super) is_unready: bool,
-    pub(super) do_not_disrupt: Name,
-    pub(super) not_safe_to_evict: Option<SafeToEvict>,
-    pub(super) cost: f64,
-    pub(super) priority: i32,
-    pub(super) gate: Name,
-    pub(super) asked: FitTarget,
-    pub(super) only_on: Option<u32>,
-    pub(super) claim_names: Box<[ClaimName]>,
-    pub(super) claims: Box<[Name]>,
-    /// It has ended since.
-    pub(super) is_gone: bool,
-}
-
-impl Entry {
-    /// A pod of which nothing else is known.
-    pub(super) fn pending(namespace: Name, name: Name, shape: u32, kind: Kind) -> Self {
-        Self {
-            namespace,
-            name,
-            uid: Name::NONE,
-            node: Name::NONE,
-            shape,
-            created: None,
-            started: None,
-            kind,
-            owner: Name::NONE,
-            is_terminating: false,
-            is_pending: true,
-            is_waiting: false,
-            is_unready: false,
-            do_not_disrupt: Name::NONE,
-            not_safe_to_evict: None,
-            cost: 0.0,
-            priority: 0,
-            gate: Name::NONE,
-            asked: FitTarget::No,
-            only_on: None,
-            claim_names: Box::default(),
-            claims: Box::default(),
-            is_gone: false,
-        }
-    }
-
-    /// Absent for a pod that has ended for good.
-    pub(super) fn new(names: &mut Names, pod: &objects::Pod, shape: u32) -> Option<Self> {
-        let (meta, spec, status) = (&pod.metadata, &pod.spec, &pod.status);
-        let phase = PodPhase::parse(Some(&status.phase));
-        let kind = kind(meta);
-        // A StatefulSet makes the next one as soon as this one is gone (`pkg/utils/pod/scheduling.go`, `IsReschedulable`).
-        let comes_again = kind == Kind::Stateful && meta.deletion_timestamp.is_some();
-        if phase.is_finished() && !comes_again {
-            return None;
-        }
-        let owner = meta.owner_references.iter().find(|owner| owner.kind == "DaemonSet");
-        let condition = |type_: &str| status.conditions.iter().find(|condition| condition.type_ == type_);
-        let found_no_node = condition("PodScheduled").is_some_and(|condition| condition.reason == "Unschedulable");
-        let is_bound = !spec.node_name.is_empty();
-        let is_served = matches!(kind, Kind::Daemon | Kind::Static) || !status.nominated_node_name.is_empty();
-        let claims =
-            spec.volumes.iter().filter_map(|volume| match (&volume.persistent_volume_claim, &volume.ephemeral) {
-                (Some(claim), _) => Some(claim.claim_name.clone()),
-                // The controller that makes the claim calls it so.
-                (None, Some(_)) => Some(format!("{}-{}", meta.name, volume.name)),
-                (None, None) => None,
-            });
-        let mut some = |text: &str| names.intern_some(text);
-        Some(Self {
-            namespace: some(&meta.namespace),
-            name: some(&meta.name),
-            uid: some(&meta.uid),
-            node: some(&spec.node_name),
-            owner: owner.map_or(Name::NONE, |owner| some(&owner.name)),
-            do_not_disrupt: meta.annotation(belay_core::do_not_disrupt::DO_NOT_DISRUPT).map_or(Name::NONE, &mut some),
-            not_safe_to_evict: meta
-                .annotation(SAFE_TO_EVICT)
-                .and_then(SafeToEvict::read)
-                .filter(|hint| *hint != SafeToEvict::True && spec.priority >= EXPENDABLE_BELOW),
-            shape,
-            created: meta.creation_timestamp,
-            started: status.start_time,
-            kind,
-            is_terminating: meta.deletion_timestamp.is_some(),
-            is_pending: phase == PodPhase::Pending,
-            is_waiting: found_no_node && !is_bound && !is_served,
-            is_unready: condition("Ready").is_some_and(|condition| condition.status == "False"),
-            cost: eviction_cost(meta, spec.priority),
-            priority: spec.priority,
-            gate: spec.scheduling_gates.first().map_or(Name::NONE, |gate| names.intern(&gate.name)),
-            asked: FitTarget::No,
-            only_on: None,
-            claim_names: ClaimName::all(names, pod),
-            claims: claims.map(|name| names.intern(&name)).collect(),
-            is_gone: false,
-        })
-    }
-}
-
-fn kind(meta: &objects::Meta) -> Kind {
-    if meta.is_owned_by("apps/v1", "DaemonSet") {
-        Kind::Daemon
-    } else if meta.is_owned_by("v1", "Node") || meta.annotation("kubernetes.io/config.mirror").is_some() {
-        Kind::Static
-    } else if meta.is_owned_by("apps/v1", "StatefulSet") {
-        Kind::Stateful
-    } else if meta.owner_references.is_empty() {
-        Kind::Nobody
-    } else {
-        Kind::Other
-    }
-}
-
-fn eviction_cost(meta: &objects::Meta, priority: i32) -> f64 {
-    let annotation = ["karpenter.sh/disruption-cost", DELETION_COST];
-    let given = annotation.iter().find_map(|key| meta.annotation(key));
-    let given = given.and_then(|cost| cost.parse::<i32>().ok()).unwrap_or(0);
-    let cost = 1.0 + f64::from(given) / f64::from(1 << 27) + f64::from(priority) / f64::from(1 << 25);
-    cost.clamp(-10.0, 10.0)
+/// Whether `fit` looks for a pod's place.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum FitTarget {
+    /// No.
+    #[default]
+    No,
+    /// Yes, and tells it.
+    Yes,
+    /// Yes, to keep its room: it is a DaemonSet's that is still missing.
+    Silently,
 }

@@ -6,7 +6,7 @@
 use crate::objects::Resources;
 
 /// Of AWS: the advertised memory in MiB.
-pub(super) const AWS_MEMORY: &str = "karpenter.k8s.aws/instance-memory";
+pub(crate) const AWS_MEMORY: &str = "karpenter.k8s.aws/instance-memory";
 
 /// EKS Auto Mode has the labels of the provider for AWS under a domain of its own.
 const AUTO_MODE: &str = "eks.amazonaws.com/instance-";
@@ -32,12 +32,12 @@ pub(crate) fn is_instance_type_label(key: &str) -> bool {
         || name.is_some_and(|(_, name)| name.starts_with("instance-") || name.starts_with("sku-"))
 }
 
-pub(super) fn is_of_families(key: &str) -> bool {
+pub(crate) fn is_of_families(key: &str) -> bool {
     OF_FAMILIES.contains(&key)
 }
 
 /// The value of a label, where the name of a type or its capacity tell it.
-pub(super) fn by_name_and_size(key: &str, name: &str, capacity: &Resources) -> Option<String> {
+pub(crate) fn by_name_and_size(key: &str, name: &str, capacity: &Resources) -> Option<String> {
     let cpu = || capacity.get("cpu").map(ToString::to_string);
     let mebibytes = capacity.get("memory").map(|memory| memory.units() >> 20);
     let (family, size) = name.split_once('.').unzip();

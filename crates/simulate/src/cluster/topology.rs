@@ -7,10 +7,10 @@ use std::collections::HashMap;
 use std::hash::Hash;
 
 use super::expression::{Expression, LabelSelector, Labels};
+use super::offers::Offers;
 use super::selection::Selection;
 use super::shape::{NodeTerm, PodSelector, PodTerm, Shape, Spread, Toleration};
 use super::{Node, Pod};
-use crate::fresh::Offers;
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 
@@ -157,13 +157,13 @@ pub(crate) struct Topology {
 }
 
 /// Makes [`Topology`] of the shapes.
-pub(super) struct Maker<'a> {
-    pub(super) names: &'a Names,
-    pub(super) nodes: &'a [Node],
-    pub(super) namespaces: &'a HashMap<Name, Labels>,
-    pub(super) host: Name,
-    pub(super) selection: &'a Selection,
-    pub(super) offers: &'a Offers,
+pub(crate) struct Maker<'a> {
+    pub(crate) names: &'a Names,
+    pub(crate) nodes: &'a [Node],
+    pub(crate) namespaces: &'a HashMap<Name, Labels>,
+    pub(crate) host: Name,
+    pub(crate) selection: &'a Selection,
+    pub(crate) offers: &'a Offers,
 }
 
 /// What tells groups apart.
@@ -196,7 +196,7 @@ fn once<K: Hash + Eq + Clone, V>(
 }
 
 impl Maker<'_> {
-    pub(super) fn make(
+    pub(crate) fn make(
         &self,
         shapes: &[std::sync::Arc<Shape>],
         pods: &[Pod],

@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use belay_core::labels::ZONE;
 
-use super::{Because, FitReport, FreshNode, FreshNodes, PodFit, PodResult};
-use crate::cluster::Cluster;
+use super::{FitReport, FreshNode, FreshNodes, PodFit, PodResult};
 use crate::cluster::claims::{HeldDevices, MOST_RESERVATIONS};
-use crate::cluster::fit_targets::FitTarget;
+use crate::cluster::{Cluster, FitTarget};
 use crate::fresh::{NewNode, Requirement, price};
-use crate::reason::Reason;
+use crate::reason::{Because, Reason};
 use crate::simulation::{Grant, Placement, PoolRefusal, Scheduler};
-use crate::template::words::{self, allocated};
-use crate::template::{AllocatedDevice, Unpredictable};
+use crate::template::words::{self, AllocatedDevice, Unpredictable, allocated};
 use crate::unread::{self, Needs};
 
 /// A fresh node as it is told.

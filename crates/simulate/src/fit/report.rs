@@ -3,9 +3,9 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::plan::Unread;
-use crate::reason::Reason;
-use crate::template::{AllocatedDevice, Unpredictable};
+use crate::reason::Because;
+use crate::template::words::{AllocatedDevice, Unpredictable};
+use crate::unread::Unread;
 
 /// Where pods would run.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
@@ -44,26 +44,6 @@ pub struct PodFit {
     /// Where its place is a fresh node: what keeps it off those that exist, commonest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pending_because: Vec<Because>,
-}
-
-/// What keeps a pod off some nodes, off the fresh nodes of a pool, or off all.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Because {
-    /// The word for it.
-    #[schemars(with = "String")]
-    pub reason: Reason,
-    /// How many nodes refuse it for that first.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub nodes: Option<usize>,
-    /// The one of them of which the message speaks.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub example: Option<String>,
-    /// The pool, where it is about a fresh node.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub node_pool: Option<String>,
-    /// The same for people.
-    pub message: String,
 }
 
 /// The fresh nodes of one pool.

@@ -5,6 +5,7 @@ mod properties;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::objects::Pod;
 use crate::reason::Reason;
 use crate::testing::devices::spec;
 use crate::testing::{Scene, now};

@@ -3,72 +3,22 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::InstanceType;
 use super::machine::{Machine, Origin};
 use super::model::Model;
 use super::published::Published;
-use super::unpredictable::{Uncertainty, UncertaintyCheck};
+use super::unpredictable::UncertaintyCheck;
+use super::{InstanceType, PredictorInput};
 use crate::cluster::claims::{Devices, PodClaims, Reachable, Unallocated};
-use crate::cluster::daemons::Daemon;
+use crate::cluster::daemons::{Daemon, PodSource};
 use crate::cluster::expression::{Expression, Labels};
-use crate::cluster::shape::{HostPort, Shape};
-use crate::cluster::{Node, Pod, Pool, Selection, Taint};
-use crate::devices::{Allocation, Usage};
+use crate::cluster::overhead::{DaemonOverhead, Outcome, Uncertainty};
+use crate::cluster::shape::Shape;
+use crate::cluster::{Cluster, Node, Pod, Pool, Selection, Taint};
+use crate::devices::Usage;
 use crate::names::{Name, Names};
 use crate::objects::ResourceSliceSpec;
 use crate::quantity::humanize;
 use crate::reason::{Reason, Why};
-use crate::template::PodSource;
-
-/// What the pods that come with a fresh node take of it.
-#[derive(Clone, Debug)]
-pub(crate) struct DaemonOverhead {
-    /// By the resources' numbers.
-    pub(crate) requests: Box<[i64]>,
-    pub(crate) ports: Vec<HostPort>,
-    /// In the order in which they are placed.
-    pub(crate) pods: Vec<(Arc<Daemon>, Outcome)>,
-    pub(crate) machine: Arc<Machine>,
-    pub(crate) usage: Usage,
-}
-
-/// What becomes of a pod that comes with a node.
-#[derive(Clone, Debug)]
-pub(crate) enum Outcome {
-    /// It runs; its own claims, by their places, have these devices.
-    Runs(Vec<(usize, Allocation)>),
-    /// It takes its CPU, memory and ports; of its devices nothing can be said.
-    Unpredictable(Uncertainty),
-    /// It stays pending, and takes nothing.
-    NoRoom(Why),
-}
-
-impl Outcome {
-    pub(crate) fn takes_room(&self) -> bool {
-        !matches!(self, Self::NoRoom(_))
-    }
-}
-
-impl DaemonOverhead {
-    /// One of its pods takes devices of which nobody can tell which.
-    pub(crate) fn has_unknown_claims(&self) -> bool {
-        let is_unknown = |outcome: &Outcome| matches!(outcome, Outcome::Unpredictable(uncertainty) if uncertainty.why.reason != Reason::StaticPodClaim);
-        self.pods.iter().any(|(_, outcome)| is_unknown(outcome))
-    }
-
-    /// A node of which pods can have this much has room for it.
-    pub(crate) fn fits_into(&self, allocatable: &[i64]) -> bool {
-        self.requests.iter().zip(allocatable).all(|(taken, has)| taken <= has)
-    }
-
-    pub(super) fn add(&mut self, shape: &Shape) {
-        for (resource, amount) in &shape.requests {
-            let taken = &mut self.requests[resource.0 as usize];
-            *taken = taken.saturating_add(*amount);
-        }
-        self.ports.extend(shape.ports.iter().cloned());
-    }
-}
 
 /// A fresh node of which all labels are known.
 #[derive(Clone, Debug)]
@@ -104,7 +54,26 @@ pub(crate) struct Predictor<'a> {
     pub(crate) machines: HashMap<Name, Arc<Machine>>,
 }
 
-impl Predictor<'_> {
+impl<'a> Predictor<'a> {
+    /// Creates a predictor for the new nodes of this cluster.
+    pub(crate) fn new(cluster: &'a mut Cluster, input: &'a PredictorInput) -> Self {
+        Self {
+            names: &mut cluster.names,
+            devices: &mut cluster.devices,
+            published: Published::new(&input.devices),
+            resources: &cluster.resources,
+            shapes: &cluster.shapes,
+            nodes: &cluster.nodes,
+            pods: &cluster.pods,
+            pools: &cluster.pools,
+            capacities: &cluster.capacities,
+            allocatables: &cluster.allocatables,
+            daemons: &cluster.daemons,
+            types: &input.types,
+            machines: HashMap::new(),
+        }
+    }
+
     /// The DaemonSets that want a pod on such a node.
     pub(crate) fn daemon_sets(&self, likeness: &FreshNodeSpec, model: Option<&Model>) -> Vec<bool> {
         let selection = Selection::new([(likeness.name, &*likeness.labels, &*likeness.taints)].into_iter());

@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 use belay_core::labels::HOSTNAME;
 use belay_core::taints::REMOVING;
 
-use crate::cluster::daemons::Daemon;
+use crate::cluster::daemons::{Daemon, PodSource};
 use crate::cluster::expression::Labels;
 use crate::cluster::{Node, Pod, Taint};
 use crate::names::{Name, Names};
-use crate::template::PodSource;
 
 /// Taints that tell of a node's state, or that it has while it starts (Cluster Autoscaler, `utils/taints/taints.go`).
 const EPHEMERAL_TAINTS: [&str; 3] =

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::carried::DaemonOverhead;
 use super::new_node::satisfies_min_values;
-use super::unpredictable::{Uncertainty, UncertaintyCheck};
+use super::unpredictable::UncertaintyCheck;
 use super::{Machine, NewNode, Refusal};
 use crate::cluster::Cluster;
 use crate::cluster::claims::{ClaimState, PodClaims, Unallocated};
+use crate::cluster::overhead::{DaemonOverhead, Uncertainty};
 use crate::devices::{self, Allocation, Usage};
 
 /// What the pods on a new node have of the devices of one machine that it could be.

@@ -6,9 +6,9 @@ use belay_core::labels::HOSTNAME;
 
 use super::carried::{Empty, FreshNodeSpec, Predictor};
 use super::model::{Model, is_zonal};
-use super::offers::Template;
-use super::{Offer, Offers, Requirement, Requirements, Type, host_name};
+use super::{Requirement, Requirements, host_name};
 use crate::cluster::expression::{Expression, Labels, value_of};
+use crate::cluster::offers::{Offer, Offers, Template, Type};
 use crate::names::{Name, Names};
 
 impl Predictor<'_> {

@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::carried::{DaemonOverhead, Empty, FreshNodeSpec, Outcome, Predictor};
+use super::carried::{Empty, FreshNodeSpec, Predictor};
 use super::model::Model;
-use super::offers::Template;
-use super::{Offer, Offers, Requirement, Requirements, Type};
+use super::{Requirement, Requirements};
 use crate::cluster::claims::is_by_class;
 use crate::cluster::expression::Expression;
+use crate::cluster::offers::{Offer, Offers, Template, Type};
+use crate::cluster::overhead::{DaemonOverhead, Outcome};
 use crate::cluster::shape::Shape;
 use crate::cluster::{Resource, Taint};
 use crate::names::{Name, Names};

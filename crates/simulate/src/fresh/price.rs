@@ -2,8 +2,9 @@
 //! `multinodeconsolidation.go`, `pkg/cloudprovider/types.go`).
 
 use super::new_node::satisfies_min_values;
-use super::{NewNode, Offer, Requirement, Requirements, Type};
+use super::{NewNode, Requirement, Requirements};
 use crate::cluster::Cluster;
+use crate::cluster::offers::{Offer, Type};
 use crate::names::Name;
 
 /// So many types Karpenter hands to the provider.

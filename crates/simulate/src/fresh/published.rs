@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use crate::cluster::DeviceObjects;
+use super::DeviceObjects;
 use crate::objects::{Device, DeviceRequestAllocationResult, ResourceClaim, ResourcePool, ResourceSliceSpec};
 
 /// A pool of devices: its driver and its name.

@@ -2,18 +2,11 @@
 
 use super::machine::{Machine, Origin, pool_of_model};
 use crate::cluster::claims::{Devices, PodClaims, Selects, Unallocated};
+use crate::cluster::overhead::Uncertainty;
 use crate::devices::{DeviceId, Fault, Refusal, Spec};
-use crate::names::{Name, Names};
+use crate::names::Names;
 use crate::objects::Kind;
 use crate::reason::{Reason, Why};
-
-/// What cannot be told of a claim.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Uncertainty {
-    /// What the pod calls it.
-    pub(crate) claim: Name,
-    pub(crate) why: Why,
-}
 
 /// What one request of a claim finds on a fresh node.
 enum Finding {

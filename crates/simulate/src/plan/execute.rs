@@ -4,12 +4,12 @@ use super::candidates::{self, Candidates};
 use super::command::{Command, Refusal};
 use super::describe::obstacle;
 use super::node_claim::{self, NodeClaimNeeds};
-use super::{CommandReport, PlanContext, PlanOptions, Unread, plan, refused_pools};
+use super::{CommandReport, PlanContext, PlanOptions, plan, refused_pools};
 use crate::cluster::Cluster;
 use crate::objects::Object;
 use crate::reason::Reason;
 use crate::simulation::{Place, Simulator};
-use crate::unread::{Needs, unread};
+use crate::unread::{Needs, Unread, unread};
 
 /// So many nodes go at once, as with Karpenter; the record of more would not fit into the ConsolidationPlan beside a large plan.
 const LARGEST_COMMAND: usize = 100;
@@ -127,7 +127,7 @@ pub fn validate(
         return Err(ValidationFailure::NoBudget.because(format!("the budgets have no room ({})", words.join("; "))));
     }
     let mut simulator = Simulator::new(cluster);
-    simulator.limit(&options);
+    simulator.limit(options.placement_limits());
     let numbers: Vec<u32> = set.iter().map(|one| candidates.eligible[*one].node).collect();
     match replaced {
         Replaced::ByNothingNew => without_a_new_node(&context, &mut simulator, &set, &numbers).map(|()| None),

@@ -1,5 +1,7 @@
 //! What a plan is asked for.
 
+use crate::simulation::{Destinations, Isolation, PlacementLimits};
+
 /// How a plan is to be made. The defaults are those of the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlanOptions {
@@ -29,6 +31,19 @@ pub struct PlanOptions {
     pub begin_with: Option<String>,
 }
 
+impl PlanOptions {
+    /// Returns the options that restrict where the simulator places pods.
+    pub(super) fn placement_limits(&self) -> PlacementLimits {
+        PlacementLimits {
+            destinations: self.destinations,
+            isolation: self.isolation,
+            keeps_claims: self.search == Search::Prefixes,
+            avoids_empty_nodes: self.avoids_empty_nodes,
+            only_deletes: self.only_deletes,
+        }
+    }
+}
+
 /// Which candidates are simulated together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Coverage {
@@ -41,28 +56,6 @@ pub enum Coverage {
     NodePoolAz,
     /// All of these side by side.
     Hybrid,
-}
-
-/// Where a replacement may come from.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Isolation {
-    /// From any pool.
-    #[default]
-    None,
-    /// From a pool of which a node goes.
-    NodePoolStrict,
-    /// From such a pool, in the zone of a node of it that goes.
-    NodePoolAzStrict,
-}
-
-/// Where pods may move to.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Destinations {
-    /// Any node that takes them.
-    #[default]
-    Cluster,
-    /// Nodes of their own pool.
-    NodePool,
 }
 
 /// How far a lane is searched.

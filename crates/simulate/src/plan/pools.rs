@@ -103,7 +103,7 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
     // Where time was up, nobody knows that nothing can go.
     if plan.next_lane.is_none() {
         let mut simulator = Simulator::new(cluster);
-        simulator.limit(options);
+        simulator.limit(options.placement_limits());
         for (&pool, summary) in pools.iter_mut().filter(|(_, summary)| !summary.nodes.contains_key(&Outcome::Goes)) {
             let found = closed_budget(&context, pool).or_else(|| single_blocker(&mut simulator, &excluded, pool));
             let found = found.or_else(|| one_pod(&context, plan, pool));

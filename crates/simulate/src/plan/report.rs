@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::reason::Reason;
+use crate::unread::Unread;
 
 /// `status` of a ConsolidationPlan.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -157,14 +158,5 @@ pub struct Excluded {
     #[schemars(with = "String")]
     pub reason: Reason,
     /// The same in a sentence.
-    pub message: String,
-}
-
-/// A kind that was not read.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct Unread {
-    /// The kind.
-    pub kind: String,
-    /// What cannot be told without it.
     pub message: String,
 }

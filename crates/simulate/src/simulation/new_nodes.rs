@@ -2,12 +2,11 @@
 
 use belay_core::labels::ZONE;
 
-use super::{Cause, Level, Place, Simulator};
+use super::{Cause, Isolation, Level, Place, Simulator};
 use crate::cluster::Node;
 use crate::cluster::claims::Reachable;
 use crate::fresh::{ClaimingPod, Launched, NewNode, PodRequirements, Refusal, Requirement, host_name};
 use crate::names::Name;
-use crate::plan::Isolation;
 
 impl Simulator<'_> {
     /// Puts the pod on the new node, launching it where there is none yet. False where no pool has a node for it.

@@ -3,13 +3,13 @@
 use super::Simulator;
 use super::level::Level;
 use super::pending::Scheduler;
+use crate::cluster::offers::Template;
+use crate::cluster::overhead::Uncertainty;
 use crate::cluster::topology::GroupKind;
 use crate::cluster::{Cluster, Pool, PoolKind};
-use crate::fit::Because;
-use crate::fresh::unpredictable::Uncertainty;
-use crate::fresh::{NewNode, Refusal, Template};
+use crate::fresh::{NewNode, Refusal};
 use crate::quantity::humanize;
-use crate::reason::{Reason, Why};
+use crate::reason::{Because, Reason, Why};
 
 /// What keeps a pod off the fresh nodes of a pool.
 #[derive(Clone, Debug)]

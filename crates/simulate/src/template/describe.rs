@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::words::allocated;
-use super::{AllocatedDevice, NoRoom, NodeTemplate, PodSource, Predicted, TemplateDevice, TemplatePod, TemplateTaint};
+use super::words::{AllocatedDevice, allocated};
+use super::{NoRoom, NodeTemplate, Predicted, TemplateDevice, TemplatePod, TemplateTaint};
 use crate::cluster::claims::{HeldDevices, is_by_class};
-use crate::cluster::daemons::Daemon;
-use crate::cluster::{Cluster, PredictorInput, Resource};
+use crate::cluster::daemons::{Daemon, PodSource};
+use crate::cluster::overhead::Outcome;
+use crate::cluster::{Cluster, Resource};
 use crate::devices::Allocation;
-use crate::fresh::carried::Outcome;
+use crate::fresh::PredictorInput;
 use crate::fresh::model::static_name;
 use crate::objects::{Device, DeviceTaint};
 use crate::quantity::exactly;

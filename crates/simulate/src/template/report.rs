@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::plan::Unread;
+use super::words::{AllocatedDevice, Unpredictable};
+use crate::cluster::daemons::PodSource;
 use crate::reason::Reason;
+use crate::unread::Unread;
 
 /// What fresh nodes will carry.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
@@ -58,15 +60,6 @@ pub struct TemplateTaint {
     pub effect: String,
 }
 
-/// Who puts a pod on every node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
-pub enum PodSource {
-    /// The kubelet.
-    Static,
-    /// A DaemonSet.
-    DaemonSet,
-}
-
 /// A pod that comes with the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -97,25 +90,6 @@ pub struct NoRoom {
     pub message: String,
 }
 
-/// A device that a pod gets.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct AllocatedDevice {
-    /// The claim, as the pod calls it; for an extended resource that resource's name.
-    pub claim: String,
-    /// The claim's request, as `main/medium` for the alternative that was taken.
-    pub request: String,
-    /// The driver.
-    pub driver: String,
-    /// The driver's pool.
-    pub pool: String,
-    /// The device.
-    pub device: String,
-    /// The pod only watches it, and takes it from nobody.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub admin_access: bool,
-}
-
 /// A device that a fresh node brings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -139,24 +113,4 @@ pub struct TemplateDevice {
     /// Only an allocation tells of it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inferred: bool,
-}
-
-/// Something that cannot be told of a fresh node.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Unpredictable {
-    /// `NAMESPACE/NAME` of the pod, or of its DaemonSet; left out where it is about a pool of devices.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub pod: Option<String>,
-    /// The claim, as the pod calls it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub claim: Option<String>,
-    /// The pool of the fresh node.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub node_pool: Option<String>,
-    /// The word for it.
-    #[schemars(with = "String")]
-    pub reason: Reason,
-    /// The same for people.
-    pub message: String,
 }

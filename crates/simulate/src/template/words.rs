@@ -1,13 +1,54 @@
 //! How `template` and `fit` both name fresh nodes, devices, and what cannot be told.
 
-use super::{AllocatedDevice, Unpredictable};
+use schemars::JsonSchema;
+use serde::Serialize;
+
 use crate::cluster::Cluster;
+use crate::cluster::overhead::{DaemonOverhead, Outcome, Uncertainty};
 use crate::devices::Allocation;
 use crate::fresh::Machine;
-use crate::fresh::carried::{DaemonOverhead, Outcome};
-use crate::fresh::unpredictable::{Uncertainty, incomplete};
+use crate::fresh::unpredictable::incomplete;
 use crate::names::{Name, Names};
 use crate::reason::Reason;
+
+/// A device that a pod gets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct AllocatedDevice {
+    /// The claim, as the pod calls it; for an extended resource that resource's name.
+    pub claim: String,
+    /// The claim's request, as `main/medium` for the alternative that was taken.
+    pub request: String,
+    /// The driver.
+    pub driver: String,
+    /// The driver's pool.
+    pub pool: String,
+    /// The device.
+    pub device: String,
+    /// The pod only watches it, and takes it from nobody.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub admin_access: bool,
+}
+
+/// Something that cannot be told of a fresh node.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Unpredictable {
+    /// `NAMESPACE/NAME` of the pod, or of its DaemonSet; left out where it is about a pool of devices.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pod: Option<String>,
+    /// The claim, as the pod calls it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub claim: Option<String>,
+    /// The pool of the fresh node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_pool: Option<String>,
+    /// The word for it.
+    #[schemars(with = "String")]
+    pub reason: Reason,
+    /// The same for people.
+    pub message: String,
+}
 
 /// What the fresh nodes of a pool are called, counted from 1.
 pub(crate) fn fresh_name(pool: &str, number: usize) -> String {

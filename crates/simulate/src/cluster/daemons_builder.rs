@@ -1,0 +1,133 @@
+//! Predicts the next pod of each DaemonSet from its template and its running pods.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use belay_core::node_pool::KARPENTER;
+
+use super::claims::ClaimName;
+use super::daemons::{Daemon, PodSource};
+use super::expression::{Expression, value_of};
+use super::pod::Kind;
+use super::pod_builder::Entry;
+use super::shape::{NodeTerm, Shape};
+use super::source::Source;
+use super::{Builder, requests};
+use crate::names::Name;
+use crate::objects::{self, Annotations, DaemonSet, PodSpec, Toleration};
+
+/// The label of a DaemonSet's pod that says of which generation of the template it was made.
+const TEMPLATE_GENERATION: &str = "pod-template-generation";
+
+/// What the controller lets each of its pods tolerate (`pkg/controller/daemon/util/daemonset_util.go`).
+const TOLERATED: [(&str, &str); 6] = [
+    ("node.kubernetes.io/not-ready", "NoExecute"),
+    ("node.kubernetes.io/unreachable", "NoExecute"),
+    ("node.kubernetes.io/disk-pressure", "NoSchedule"),
+    ("node.kubernetes.io/memory-pressure", "NoSchedule"),
+    ("node.kubernetes.io/pid-pressure", "NoSchedule"),
+    ("node.kubernetes.io/unschedulable", "NoSchedule"),
+];
+
+/// And those that use the node's network.
+const TOLERATED_ON_HOST: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
+
+impl Builder {
+    /// The next pod of each DaemonSet, in the order in which kube-scheduler takes them.
+    pub(super) fn daemons(&mut self, sources: &[Source]) -> Vec<Daemon> {
+        let mut live: BTreeMap<(Name, Name), Vec<usize>> = BTreeMap::new();
+        for (number, pod) in self.pods.iter().enumerate().filter(|(_, pod)| pod.kind == Kind::Daemon && !pod.is_gone) {
+            live.entry((pod.namespace, pod.owner)).or_default().push(number);
+        }
+        let mut daemons = Vec::new();
+        for set in std::mem::take(&mut self.daemon_sets).into_values() {
+            let key = (self.names.intern(&set.metadata.namespace), self.names.intern(&set.metadata.name));
+            let pods = live.remove(&key).unwrap_or_default();
+            if set.metadata.deletion_timestamp.is_none() {
+                daemons.push(self.daemon(key, set, &pods));
+            }
+        }
+        if !self.seen.contains(&objects::Kind::DaemonSet) {
+            daemons.extend(self.daemons_by_their_pods(sources, &live));
+        }
+        let names = &self.names;
+        daemons.sort_by_key(|one| (std::cmp::Reverse(one.priority), names.text(one.namespace), names.text(one.name)));
+        daemons
+    }
+
+    /// A pod's node affinity names just its node, so that all NodePools get one but those whose nodes have none.
+    fn daemons_by_their_pods(&mut self, sources: &[Source], live: &BTreeMap<(Name, Name), Vec<usize>>) -> Vec<Daemon> {
+        let nodes = sources.iter().filter(|source| source.is_initialized(false)).map(|source| &source.node.metadata);
+        let pools: HashMap<&str, &str> = nodes.filter_map(|node| Some((&*node.name, node.label(KARPENTER)?))).collect();
+        let all: BTreeSet<&str> = pools.values().copied().collect();
+        let daemons = live.iter().filter_map(|(key, pods)| {
+            let with = pods.iter().filter_map(|pod| pools.get(self.names.text(self.pods[*pod].node)).copied());
+            let without: Vec<String> = all.difference(&with.collect()).map(|pool| (*pool).to_owned()).collect();
+            let newest = self.newest(pods.iter().copied())?.clone();
+            let expressions = [Expression::new(&mut self.names, KARPENTER, "NotIn", &without)].into();
+            let required_terms = Some([NodeTerm { expressions, fields: Box::default() }].into());
+            let shape = Shape { required_terms, ..Shape::clone(&self.shapes[newest.shape as usize]) };
+            Some(Daemon {
+                namespace: key.0,
+                name: key.1,
+                source: PodSource::DaemonSet,
+                shape: self.intern(shape),
+                priority: newest.priority,
+                is_inferred: true,
+                claim_names: newest.claim_names.iter().filter_map(ClaimName::of_next_pod).collect(),
+                claims: None,
+            })
+        });
+        daemons.collect()
+    }
+
+    fn newest(&self, pods: impl Iterator<Item = usize>) -> Option<&Entry> {
+        pods.map(|pod| &self.pods[pod]).max_by_key(|pod| (pod.created, self.names.text(pod.name)))
+    }
+
+    fn daemon(&mut self, (namespace, name): (Name, Name), set: DaemonSet, pods: &[usize]) -> Daemon {
+        let (meta, template) = (set.metadata, set.spec.template);
+        let generation = meta.annotation(Annotations::TEMPLATE_GENERATION);
+        let is_current = |pod: &usize| {
+            let labels = &self.shapes[self.pods[*pod].shape as usize].labels;
+            let its = self.names.find(TEMPLATE_GENERATION).and_then(|key| value_of(labels, key));
+            its.zip(generation).is_none_or(|(its, generation)| self.names.text(its) == generation)
+        };
+        let current = self.newest(pods.iter().copied().filter(is_current)).map(|pod| (pod.shape, pod.priority));
+        let mut spec = template.spec;
+        // The controller asks the template, so that what admission lets the pod tolerate brings it to no more nodes.
+        let tolerations = with_those_of_the_controller(&spec);
+        let needed = self.admission.needed.clone();
+        self.admission.admit(&meta.namespace, &mut spec);
+        spec.tolerations = tolerations;
+        super::fit_targets::pin_to_node_name(&mut spec);
+        let requests = self.requests(&requests::of_spec(&spec));
+        let mut shape = Shape::new(&mut self.names, &meta.namespace, &template.metadata.labels, &spec, requests);
+        if let Some((live, priority)) = current {
+            // What was changed on the way (by webhooks, by an updater of requests) the next one has too.
+            let live = &self.shapes[live as usize];
+            shape.requests.clone_from(&live.requests);
+            shape.node_selector.clone_from(&live.node_selector);
+            let more = live.ports.iter().filter(|port| !shape.ports.contains(port));
+            shape.ports = shape.ports.iter().chain(more).cloned().collect();
+            spec.priority = priority;
+            self.admission.needed = needed;
+        }
+        Daemon {
+            namespace,
+            name,
+            source: PodSource::DaemonSet,
+            shape: self.intern(shape),
+            priority: spec.priority,
+            is_inferred: false,
+            claim_names: spec.resource_claims.iter().map(|claim| ClaimName::of(&mut self.names, claim)).collect(),
+            claims: None,
+        }
+    }
+}
+
+fn with_those_of_the_controller(spec: &PodSpec) -> Vec<Toleration> {
+    let added = TOLERATED.into_iter().chain(spec.host_network.then_some(TOLERATED_ON_HOST)).map(|(key, effect)| {
+        Toleration { key: key.into(), operator: "Exists".into(), value: String::new(), effect: effect.into() }
+    });
+    spec.tolerations.iter().cloned().chain(added).collect()
+}

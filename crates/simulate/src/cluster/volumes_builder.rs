@@ -1,0 +1,301 @@
+//! Resolves each pod's PersistentVolumeClaims to the nodes that can attach the volumes.
+
+use std::collections::{BTreeSet, HashMap};
+
+use belay_core::labels::{HOSTNAME, ZONE};
+
+use super::expression::Expression;
+use super::shape::NodeTerm;
+use super::{Node, Pod, PodVolumes, Selection, Volumes};
+use crate::names::{Name, Names};
+use crate::node_set::NodeSet;
+use crate::objects::{
+    self, CsiDriver, CsiNode, PersistentVolume, PersistentVolumeClaim, StorageClass, VolumeAttachment,
+};
+use crate::quantity::Quantity;
+
+/// Labels of a volume that say where it is (`volumezone/volume_zone.go`), with the names that they have today.
+const ZONE_LABELS: [(&str, &str); 4] = [
+    ("failure-domain.beta.kubernetes.io/zone", ZONE),
+    ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
+    (ZONE, ZONE),
+    ("topology.kubernetes.io/region", "topology.kubernetes.io/region"),
+];
+
+/// Between the zones of one label (`k8s.io/component-helpers/storage/volume`, `LabelZonesToSet`).
+const BETWEEN_ZONES: &str = "__";
+
+/// The storage class of volumes that nobody provisions.
+const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
+
+/// Marks the class of claims that name none.
+const IS_DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
+
+/// Drivers that serve what older provisioners did (`k8s.io/csi-translation-lib`).
+const DRIVERS: [(&str, &str); 6] = [
+    ("kubernetes.io/aws-ebs", "ebs.csi.aws.com"),
+    ("kubernetes.io/gce-pd", "pd.csi.storage.gke.io"),
+    ("kubernetes.io/azure-disk", "disk.csi.azure.com"),
+    ("kubernetes.io/azure-file", "file.csi.azure.com"),
+    ("kubernetes.io/vsphere-volume", "csi.vsphere.vmware.com"),
+    ("kubernetes.io/cinder", "cinder.csi.openstack.org"),
+];
+
+/// What is known of storage.
+#[derive(Debug, Default)]
+pub(super) struct Storage {
+    /// By `NAMESPACE/NAME`.
+    pub(super) claims: HashMap<String, PersistentVolumeClaim>,
+    pub(super) volumes: HashMap<String, PersistentVolume>,
+    pub(super) classes: HashMap<String, StorageClass>,
+    pub(super) csi_nodes: HashMap<String, CsiNode>,
+    pub(super) csi_drivers: HashMap<String, CsiDriver>,
+    pub(super) attachments: Vec<VolumeAttachment>,
+    /// Claims that do not exist yet, by `NAMESPACE/NAME`.
+    new: BTreeSet<String>,
+}
+
+impl Storage {
+    /// A new claim without a class gets the newest default one (`plugin/pkg/admission/storage/storageclass/setdefault`).
+    pub(super) fn admit(&mut self, claim: &mut PersistentVolumeClaim) {
+        let is_default = |class: &&StorageClass| class.metadata.annotation(IS_DEFAULT_CLASS) == Some("true");
+        let defaults = self.classes.values().filter(is_default).map(|class| &class.metadata);
+        let newest = defaults.max_by_key(|meta| (meta.creation_timestamp, std::cmp::Reverse(&meta.name)));
+        if let Some(newest) = newest.filter(|_| claim.spec.storage_class_name.is_empty()) {
+            claim.spec.storage_class_name.clone_from(&newest.name);
+        }
+        self.new.insert(format!("{}/{}", claim.metadata.namespace, claim.metadata.name));
+    }
+}
+
+/// Finds out about the volumes of pods.
+pub(super) struct Finder<'a> {
+    pub(super) storage: &'a Storage,
+    /// The kinds that were read.
+    pub(super) seen: &'a BTreeSet<objects::Kind>,
+    pub(super) selection: &'a Selection,
+    pub(super) nodes: &'a [Node],
+}
+
+impl Finder<'_> {
+    /// The volumes behind a pod's claims; `is_shared` tells that another pod has a claim too.
+    pub(super) fn find(
+        &self,
+        names: &mut Names,
+        namespace: &str,
+        claims: &[Name],
+        is_shared: impl Fn(Name) -> bool,
+    ) -> PodVolumes {
+        let mut found = PodVolumes {
+            problem: None,
+            reachable_from: NodeSet::all(self.nodes.len()),
+            terms: Vec::new(),
+            attached: Vec::new(),
+        };
+        for claim in claims {
+            let name = names.text(*claim).to_owned();
+            let problem = match self.storage.claims.get(&format!("{namespace}/{name}")) {
+                None => Some(self.missing(objects::Kind::PersistentVolumeClaim, &name)),
+                Some(object) if object.metadata.deletion_timestamp.is_some() => {
+                    Some(format!("the PersistentVolumeClaim {name} is being deleted"))
+                }
+                Some(object) if object.status.phase == "Lost" => {
+                    Some(format!("the volume of the PersistentVolumeClaim {name} is gone"))
+                }
+                Some(object)
+                    if is_shared(*claim) && object.spec.access_modes.iter().any(|mode| mode == "ReadWriteOncePod") =>
+                {
+                    Some(format!("the PersistentVolumeClaim {name} is for one pod alone, and another one has it too"))
+                }
+                Some(object) => self.claim(names, object, &mut found).err(),
+            };
+            found.problem = found.problem.or(problem.map(Into::into));
+        }
+        found
+    }
+
+    fn missing(&self, kind: objects::Kind, name: &str) -> String {
+        format!(
+            "the {} {name} {}",
+            kind.name(),
+            if self.seen.contains(&kind) { "is not there" } else { "was not read" }
+        )
+    }
+
+    fn claim(&self, names: &mut Names, claim: &PersistentVolumeClaim, found: &mut PodVolumes) -> Result<(), String> {
+        let (name, spec) = (&claim.metadata.name, &claim.spec);
+        if !spec.volume_name.is_empty() {
+            let volume = self.storage.volumes.get(&spec.volume_name);
+            let volume = volume.ok_or_else(|| self.missing(objects::Kind::PersistentVolume, &spec.volume_name))?;
+            self.volume(names, volume, found);
+            return Ok(());
+        }
+        let class =
+            claim.metadata.annotation("volume.beta.kubernetes.io/storage-class").unwrap_or(&spec.storage_class_name);
+        let Some(class) = self.storage.classes.get(class) else {
+            return Err(format!("the PersistentVolumeClaim {name} has no volume, and its StorageClass is not there"));
+        };
+        // A new one gets its volume at once, in a zone that its class allows.
+        let is_new = || self.storage.new.contains(&format!("{}/{name}", claim.metadata.namespace));
+        if class.volume_binding_mode != "WaitForFirstConsumer" && !is_new() {
+            return Err(format!("the PersistentVolumeClaim {name} has no volume yet"));
+        }
+        if class.provisioner == NO_PROVISIONER {
+            let fitting = self.storage.volumes.values().filter(|volume| fits(volume, claim, &class.metadata.name));
+            let mut any = NodeSet::none(self.nodes.len());
+            for volume in fitting {
+                any.add(&self.reach(names, volume));
+            }
+            found.reachable_from.keep(&any);
+            found.terms.push(Vec::new());
+            return Ok(());
+        }
+        let driver =
+            DRIVERS.iter().find(|(old, _)| *old == class.provisioner).map_or(&*class.provisioner, |(_, new)| new);
+        self.attach(names, &format!("{}/{name}", claim.metadata.namespace), driver, found);
+        if !class.allowed_topologies.is_empty() {
+            let terms: Vec<objects::NodeTerm> = class
+                .allowed_topologies
+                .iter()
+                .map(|term| objects::NodeTerm {
+                    match_expressions: term.match_label_expressions.iter().map(Into::into).collect(),
+                    match_fields: Vec::new(),
+                })
+                .collect();
+            let reachable = self.of_terms(names, &terms);
+            found.reachable_from.keep(&reachable);
+            found.terms.push(for_new_nodes(names, &terms));
+        }
+        Ok(())
+    }
+
+    fn volume(&self, names: &mut Names, volume: &PersistentVolume, found: &mut PodVolumes) {
+        found.reachable_from.keep(&self.reach(names, volume));
+        if let Some(required) = &volume.spec.node_affinity.required {
+            found.terms.push(for_new_nodes(names, &required.node_selector_terms));
+        }
+        for (key, today) in ZONE_LABELS {
+            if let Some(zones) = volume.metadata.label(key) {
+                let values = zones.split(BETWEEN_ZONES).map(str::to_owned).collect();
+                let is_there = objects::Expression { key: today.to_owned(), operator: "In".to_owned(), values };
+                found.terms.push(vec![[Expression::of(names, &is_there)].into()]);
+            }
+        }
+        let driver = match (&volume.spec.csi, &volume.spec.aws_elastic_block_store) {
+            (Some(csi), _) => Some(&*csi.driver),
+            (None, Some(_)) => Some("ebs.csi.aws.com"),
+            (None, None) => None,
+        };
+        if let Some(driver) = driver {
+            self.attach(names, &volume.metadata.name, driver, found);
+        }
+    }
+
+    /// The nodes from which a volume can be reached: those that its node affinity allows, in its zone.
+    fn reach(&self, names: &mut Names, volume: &PersistentVolume) -> NodeSet {
+        let mut set = match &volume.spec.node_affinity.required {
+            Some(required) => self.of_terms(names, &required.node_selector_terms),
+            None => NodeSet::all(self.nodes.len()),
+        };
+        for (key, today) in ZONE_LABELS {
+            let Some(zones) = volume.metadata.label(key) else { continue };
+            let zones: Vec<Name> = zones.split(BETWEEN_ZONES).map(|zone| names.intern(zone)).collect();
+            let keys = [names.intern(key), names.intern(today)];
+            let any: Vec<Name> = ZONE_LABELS.iter().map(|(key, _)| names.intern(key)).collect();
+            set.keep(&NodeSet::of(self.nodes.len(), |node| {
+                let node = &self.nodes[node];
+                let value = keys.iter().find_map(|key| node.label(*key));
+                // Where no node says its zone there is only one.
+                any.iter().all(|key| node.label(*key).is_none()) || value.is_some_and(|value| zones.contains(&value))
+            }));
+        }
+        set
+    }
+
+    fn of_terms(&self, names: &mut Names, terms: &[objects::NodeTerm]) -> NodeSet {
+        let mut any = NodeSet::none(self.nodes.len());
+        for term in terms {
+            let term = NodeTerm::of(names, term);
+            any.add(&self.selection.of_term(names, &term));
+        }
+        any
+    }
+
+    /// A volume is attached by a driver, which has to be there if it says so.
+    fn attach(&self, names: &mut Names, volume: &str, driver: &str, found: &mut PodVolumes) {
+        let is_needed = self.storage.csi_drivers.get(driver);
+        if is_needed.is_some_and(|driver| driver.spec.prevent_pod_scheduling_if_missing) {
+            found.reachable_from.keep(&NodeSet::of(self.nodes.len(), |node| {
+                let node = self.storage.csi_nodes.get(names.text(self.nodes[node].name));
+                node.is_some_and(|node| node.spec.drivers.iter().any(|other| other.name == driver))
+            }));
+        }
+        found.attached.push((names.intern(driver), names.intern(volume)));
+    }
+
+    /// What the nodes have, and how much they can have.
+    pub(super) fn on_nodes(&self, names: &mut Names, of_pods: Vec<PodVolumes>, pods: &[Pod]) -> Volumes {
+        let mut all = Volumes { of_pods, ..Volumes::default() };
+        for (number, node) in (0..).zip(self.nodes) {
+            let csi = self.storage.csi_nodes.get(names.text(node.name));
+            for driver in csi.iter().flat_map(|node| &node.spec.drivers) {
+                if let Some(count) = driver.allocatable.as_ref().and_then(|allocatable| allocatable.count) {
+                    all.limits.insert((number, names.intern(&driver.name)), count);
+                }
+            }
+        }
+        let mut put = |node: u32, driver: Name, volume: Name| {
+            let there = all.on_nodes.entry((node, driver)).or_default();
+            if !there.contains(&volume) {
+                there.push(volume);
+            }
+        };
+        for pod in pods {
+            let Some((node, volumes)) = pod.node.zip(pod.volumes) else { continue };
+            for (driver, volume) in &all.of_pods[volumes as usize].attached {
+                put(node, *driver, *volume);
+            }
+        }
+        let by_name: HashMap<Name, u32> = self.nodes.iter().map(|node| node.name).zip(0..).collect();
+        for attachment in &self.storage.attachments {
+            let node = names.find(&attachment.spec.node_name).and_then(|name| by_name.get(&name));
+            if let Some(node) = node {
+                let volume = names.intern(&attachment.spec.source.persistent_volume_name);
+                put(*node, names.intern(&attachment.spec.attacher), volume);
+            }
+        }
+        let is_overfull = |((node, driver), volumes): (&(u32, Name), &Vec<Name>)| {
+            let limit = all.limits.get(&(*node, *driver))?;
+            (volumes.len() as i32 > *limit).then_some(*node)
+        };
+        let mut overfull = NodeSet::none(self.nodes.len());
+        all.on_nodes.iter().filter_map(is_overfull).for_each(|node| overfull.insert(node));
+        all.overfull = overfull;
+        all
+    }
+}
+
+/// The terms that a node which does not exist yet can match: it has no name that any of them could name.
+fn for_new_nodes(names: &mut Names, terms: &[objects::NodeTerm]) -> Vec<Box<[Expression]>> {
+    let can_match = |term: &&objects::NodeTerm| {
+        let is_host = |one: &objects::Expression| one.key == HOSTNAME && one.operator == "In";
+        term.match_fields.is_empty()
+            && !term.match_expressions.is_empty()
+            && !term.match_expressions.iter().any(is_host)
+    };
+    let terms = terms.iter().filter(can_match);
+    terms.map(|term| term.match_expressions.iter().map(|one| Expression::of(names, one)).collect()).collect()
+}
+
+/// A volume that nobody has could be bound to the claim.
+fn fits(volume: &PersistentVolume, claim: &PersistentVolumeClaim, class: &str) -> bool {
+    let spec = &volume.spec;
+    let storage = |resources: &objects::Resources| resources.get("storage").copied().unwrap_or(Quantity::ZERO);
+    spec.storage_class_name == class
+        && spec
+            .claim_ref
+            .as_ref()
+            .is_none_or(|of| (&of.namespace, &of.name) == (&claim.metadata.namespace, &claim.metadata.name))
+        && storage(&spec.capacity) >= storage(&claim.spec.resources.requests)
+        && claim.spec.access_modes.iter().all(|mode| spec.access_modes.contains(mode))
+}

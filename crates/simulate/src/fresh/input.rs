@@ -1,0 +1,22 @@
+//! The objects that the prediction of new nodes reads and that the cluster model does not store.
+
+use std::collections::BTreeMap;
+
+use super::InstanceType;
+use crate::objects::{DeviceClass, DeviceTaintRule, ResourceClaim, ResourceClaimTemplate, ResourceSlice};
+
+/// What only those need who make more fresh nodes than the pools' next ones.
+pub(crate) struct PredictorInput {
+    pub(crate) devices: DeviceObjects,
+    pub(crate) types: Vec<InstanceType>,
+}
+
+/// The objects of `resource.k8s.io`, by their names.
+#[derive(Debug, Default)]
+pub(crate) struct DeviceObjects {
+    pub(crate) slices: BTreeMap<String, ResourceSlice>,
+    pub(crate) claims: BTreeMap<(String, String), ResourceClaim>,
+    pub(crate) templates: BTreeMap<(String, String), ResourceClaimTemplate>,
+    pub(crate) classes: BTreeMap<String, DeviceClass>,
+    pub(crate) taint_rules: BTreeMap<String, DeviceTaintRule>,
+}
