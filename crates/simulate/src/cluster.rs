@@ -1,48 +1,31 @@
 //! A cluster in numbers: everything that is asked again and again while sets of nodes are simulated.
 //!
-//! It is made once, by a [`Builder`], from objects that come one after the other, and does not change afterwards. Names are
+//! It is made once, by a `Builder`, from objects that come one after the other, and does not change afterwards. Names are
 //! numbers, resources stand in one flat array, pods of one workload are of one [`Shape`](shape::Shape).
 
-mod admission;
-mod builder;
 pub(crate) mod claims;
-mod claims_builder;
 pub(crate) mod daemons;
-mod daemons_builder;
 pub(crate) mod expression;
-mod finish;
-pub(crate) mod fit_targets;
-mod free_resources;
-mod known_types;
+pub(crate) mod machine;
 mod node;
-mod node_builder;
-mod nominations;
 pub(crate) mod offers;
 mod options;
 pub(crate) mod overhead;
-mod pod;
-mod pod_budgets;
-mod pod_builder;
+pub(crate) mod pod;
 mod pool;
 pub(crate) mod provider_labels;
-mod reported_types;
-pub(crate) mod requests;
+pub(crate) mod requirement;
 mod selection;
 pub(crate) mod shape;
-mod source;
-mod starting;
 mod taint;
 pub(crate) mod topology;
 mod volumes;
-mod volumes_builder;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jiff::Timestamp;
 
-pub use builder::Builder;
-pub(crate) use finish::Purpose;
 pub(crate) use node::{NOMINATED_FOR, Node, UNSCHEDULABLE};
 pub use options::{Options, Preferences};
 pub(crate) use pod::{FitTarget, Pod};
@@ -69,7 +52,7 @@ impl Resource {
 }
 
 /// The resources that every cluster has, by whose numbers pods are sorted.
-const WELL_KNOWN_RESOURCES: [&str; 4] = ["cpu", "memory", "pods", "ephemeral-storage"];
+pub(crate) const WELL_KNOWN_RESOURCES: [&str; 4] = ["cpu", "memory", "pods", "ephemeral-storage"];
 
 /// A cluster in numbers.
 #[derive(Debug)]

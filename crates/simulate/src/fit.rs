@@ -13,11 +13,12 @@ use jiff::Timestamp;
 
 pub use report::{FitReport, FreshNode, FreshNodes, PodFit};
 
-pub use crate::cluster::fit_targets::FitQuery;
+pub use crate::builder::FitQuery;
 pub use crate::not_found::NotFound;
 pub use crate::reason::Because;
 
-use crate::cluster::{Builder, Cluster, FitTarget, Options, Purpose};
+use crate::builder::{Builder, Purpose};
+use crate::cluster::{Cluster, FitTarget, Options};
 use crate::simulation::{Placement, PlacementKey, PoolRefusal, Scheduler};
 
 /// What was found for one pod.

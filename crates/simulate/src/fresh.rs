@@ -3,7 +3,6 @@
 pub(crate) mod carried;
 mod input;
 mod instance_type;
-pub(crate) mod machine;
 pub(crate) mod model;
 mod new_claims;
 mod new_node;
@@ -12,12 +11,10 @@ mod node_pool;
 mod offers;
 pub(crate) mod price;
 pub(crate) mod published;
-pub(crate) mod requirement;
 pub(crate) mod unpredictable;
+pub(crate) mod words;
 
 pub(crate) use input::{DeviceObjects, PredictorInput};
 pub use instance_type::{InstanceType, Offering};
-pub(crate) use machine::Machine;
 pub(crate) use new_claims::ClaimingPod;
 pub(crate) use new_node::{Launched, NewNode, PodRequirements, Refusal, host_name};
-pub(crate) use requirement::{Requirement, Requirements};

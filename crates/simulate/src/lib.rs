@@ -3,6 +3,7 @@
 //! A [`objects`] list goes in; what comes out says which nodes could go, and why not the others. Like `belay-decide` this is
 //! pure: no client, no runtime, no clock, no randomness, and the same input gives the same output.
 
+mod builder;
 mod cluster;
 pub mod devices;
 pub mod fit;
@@ -25,7 +26,8 @@ mod version;
 #[cfg(test)]
 mod testing;
 
-pub use cluster::{Builder, Cluster, Options, Preferences};
+pub use builder::Builder;
+pub use cluster::{Cluster, Options, Preferences};
 pub use fresh::{InstanceType, Offering};
 pub use karpenter_metrics::{KarpenterFailures, KarpenterMetrics, ReportedOffering, ReportedType};
 pub use picture::{Amounts, NodePicture, PodPicture};

@@ -5,24 +5,25 @@ mod differences;
 mod report;
 #[cfg(test)]
 mod tests;
-pub(crate) mod words;
 
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
 pub use report::{NoRoom, NodeTemplate, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint};
-pub use words::{AllocatedDevice, Unpredictable};
 
 pub use crate::cluster::daemons::PodSource;
+pub use crate::fresh::words::{AllocatedDevice, Unpredictable};
 
+use crate::builder::{Builder, Purpose};
 use crate::cluster::expression::{Expression, Labels};
 use crate::cluster::offers::Template;
 use crate::cluster::overhead::DaemonOverhead;
-use crate::cluster::{Builder, Cluster, Options, Purpose, Taint};
+use crate::cluster::requirement::Requirements;
+use crate::cluster::{Cluster, Options, Taint};
 use crate::fresh::carried::{Empty, FreshNodeSpec, Predictor};
 use crate::fresh::model::Model;
-use crate::fresh::{PredictorInput, Requirements, price};
+use crate::fresh::{PredictorInput, price, words};
 use crate::names::{Name, Names};
 use crate::not_found::NotFound;
 use crate::unread::{self, Needs};

@@ -9,7 +9,8 @@ use proptest::test_runner::{Config, RngSeed};
 use serde::de::DeserializeSeed as _;
 use serde_json::{Value, json};
 
-use crate::cluster::{Builder, Cluster, Options};
+use crate::builder::Builder;
+use crate::cluster::{Cluster, Options};
 use crate::fit::{FitQuery, FitReport, fit};
 use crate::fresh::{InstanceType, Offering};
 use crate::objects::{Kind, Object};

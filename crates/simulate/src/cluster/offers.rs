@@ -4,9 +4,9 @@ use std::collections::{HashMap, HashSet};
 
 use super::expression::Expression;
 use super::overhead::DaemonOverhead;
+use super::requirement::{Requirement, Requirements};
 use super::shape::Toleration;
 use super::{Resource, Taint};
-use crate::fresh::{Requirement, Requirements};
 use crate::names::{Name, Names};
 
 /// Everything that could be launched.

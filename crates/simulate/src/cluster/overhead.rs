@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::daemons::Daemon;
+use super::machine::Machine;
 use super::shape::{HostPort, Shape};
 use crate::devices::{Allocation, Usage};
-use crate::fresh::machine::Machine;
 use crate::names::Name;
 use crate::reason::{Reason, Why};
 

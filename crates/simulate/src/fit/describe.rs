@@ -6,11 +6,12 @@ use belay_core::labels::ZONE;
 
 use super::{FitReport, FreshNode, FreshNodes, PodFit, PodResult};
 use crate::cluster::claims::{HeldDevices, MOST_RESERVATIONS};
+use crate::cluster::requirement::Requirement;
 use crate::cluster::{Cluster, FitTarget};
-use crate::fresh::{NewNode, Requirement, price};
+use crate::fresh::words::{self, AllocatedDevice, Unpredictable, allocated};
+use crate::fresh::{NewNode, price};
 use crate::reason::{Because, Reason};
 use crate::simulation::{Grant, Placement, PoolRefusal, Scheduler};
-use crate::template::words::{self, AllocatedDevice, Unpredictable, allocated};
 use crate::unread::{self, Needs};
 
 /// A fresh node as it is told.

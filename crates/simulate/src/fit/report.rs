@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::fresh::words::{AllocatedDevice, Unpredictable};
 use crate::reason::Because;
-use crate::template::words::{AllocatedDevice, Unpredictable};
 use crate::unread::Unread;
 
 /// Where pods would run.

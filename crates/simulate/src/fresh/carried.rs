@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::machine::{Machine, Origin};
 use super::model::Model;
 use super::published::Published;
 use super::unpredictable::UncertaintyCheck;
@@ -11,6 +10,7 @@ use super::{InstanceType, PredictorInput};
 use crate::cluster::claims::{Devices, PodClaims, Reachable, Unallocated};
 use crate::cluster::daemons::{Daemon, PodSource};
 use crate::cluster::expression::{Expression, Labels};
+use crate::cluster::machine::{Machine, Origin};
 use crate::cluster::overhead::{DaemonOverhead, Outcome, Uncertainty};
 use crate::cluster::shape::Shape;
 use crate::cluster::{Cluster, Node, Pod, Pool, Selection, Taint};

@@ -8,7 +8,7 @@ use belay_core::taints::REMOVING;
 
 use crate::cluster::daemons::{Daemon, PodSource};
 use crate::cluster::expression::Labels;
-use crate::cluster::{Node, Pod, Taint};
+use crate::cluster::{Node, Pod, Taint, machine};
 use crate::names::{Name, Names};
 
 /// Taints that tell of a node's state, or that it has while it starts (Cluster Autoscaler, `utils/taints/taints.go`).
@@ -112,7 +112,7 @@ impl Model {
 
 /// The label tells a node's zone. Providers and CSI drivers each have their own for it.
 pub(crate) fn is_zonal(key: &str) -> bool {
-    super::machine::id(key).starts_with("zone")
+    machine::id(key).starts_with("zone")
 }
 
 /// What a static pod is called on all nodes: the kubelet adds its node's name (`pkg/kubelet/config/common.go`).

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use super::new_node::satisfies_min_values;
 use super::unpredictable::UncertaintyCheck;
-use super::{Machine, NewNode, Refusal};
+use super::{NewNode, Refusal};
 use crate::cluster::Cluster;
 use crate::cluster::claims::{ClaimState, PodClaims, Unallocated};
+use crate::cluster::machine::{Machine, Origin};
 use crate::cluster::overhead::{DaemonOverhead, Uncertainty};
 use crate::devices::{self, Allocation, Usage};
 
@@ -64,8 +65,7 @@ impl NewNode {
         let mut kinds = self.kinds();
         kinds.sort_by_key(|kind| std::cmp::Reverse(self.carried(cluster, *kind).machine.inventory.devices().count()));
         // Where some of a pool's types are known, the others are those that it has never needed.
-        let is_known =
-            |kind: &(u32, u32)| self.carried(cluster, *kind).machine.origin != super::machine::Origin::Unknown;
+        let is_known = |kind: &(u32, u32)| self.carried(cluster, *kind).machine.origin != Origin::Unknown;
         if kinds.iter().any(is_known) {
             kinds.retain(is_known);
         }

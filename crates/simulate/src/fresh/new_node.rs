@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::new_claims::GrantedDevices;
-use super::{Requirement, Requirements};
 use crate::cluster::expression::Expression;
 use crate::cluster::offers::Type;
+use crate::cluster::requirement::{Requirement, Requirements};
 use crate::cluster::shape::{HostPort, Shape};
 use crate::cluster::{Cluster, Resource};
 use crate::names::Name;

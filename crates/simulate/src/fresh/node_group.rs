@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::labels::HOSTNAME;
 
 use super::carried::{Empty, FreshNodeSpec, Predictor};
+use super::host_name;
 use super::model::{Model, is_zonal};
-use super::{Requirement, Requirements, host_name};
 use crate::cluster::expression::{Expression, Labels, value_of};
 use crate::cluster::offers::{Offer, Offers, Template, Type};
+use crate::cluster::requirement::{Requirement, Requirements};
 use crate::names::{Name, Names};
 
 impl Predictor<'_> {

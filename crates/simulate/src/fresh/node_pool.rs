@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use super::carried::{Empty, FreshNodeSpec, Predictor};
 use super::model::Model;
-use super::{Requirement, Requirements};
 use crate::cluster::claims::is_by_class;
 use crate::cluster::expression::Expression;
+use crate::cluster::machine::Machine;
 use crate::cluster::offers::{Offer, Offers, Template, Type};
 use crate::cluster::overhead::{DaemonOverhead, Outcome};
+use crate::cluster::requirement::{Requirement, Requirements};
 use crate::cluster::shape::Shape;
 use crate::cluster::{Resource, Taint};
 use crate::names::{Name, Names};
@@ -21,7 +22,7 @@ const NODES: &str = "nodes";
 
 /// What tells apart what the types of one pool carry: the DaemonSets, the machine, the resources that it has by their classes,
 /// and the type itself where it is too small for all, or where its labels say whether a shared claim can be had.
-type CarriedKey = (Vec<bool>, *const super::Machine, Vec<bool>, Option<Name>);
+type CarriedKey = (Vec<bool>, *const Machine, Vec<bool>, Option<Name>);
 
 impl Predictor<'_> {
     pub(super) fn of_node_pool(&mut self, offers: &Offers, number: u32, pool: &objects::NodePool) -> Template {

@@ -2,11 +2,12 @@
 
 use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 
+use super::InstanceType;
 use super::carried::Predictor;
-use super::{InstanceType, Requirement, Requirements};
 use crate::cluster::claims::back_by_class;
 use crate::cluster::expression::Expression;
 use crate::cluster::offers::{Offer, Offers, Template, Type};
+use crate::cluster::requirement::{Requirement, Requirements};
 use crate::names::Name;
 use crate::objects;
 

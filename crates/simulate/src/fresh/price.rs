@@ -1,10 +1,11 @@
 //! Whether one new node is cheaper than those that it replaces (Karpenter, `pkg/controllers/disruption/consolidation.go`,
 //! `multinodeconsolidation.go`, `pkg/cloudprovider/types.go`).
 
+use super::NewNode;
 use super::new_node::satisfies_min_values;
-use super::{NewNode, Requirement, Requirements};
 use crate::cluster::Cluster;
 use crate::cluster::offers::{Offer, Type};
+use crate::cluster::requirement::{Requirement, Requirements};
 use crate::names::Name;
 
 /// So many types Karpenter hands to the provider.

@@ -1,7 +1,7 @@
 //! Whether a fresh node that has no devices for a pod's claims really has none, or nobody can tell.
 
-use super::machine::{Machine, Origin, pool_of_model};
 use crate::cluster::claims::{Devices, PodClaims, Selects, Unallocated};
+use crate::cluster::machine::{Machine, Origin, pool_of_model};
 use crate::cluster::overhead::Uncertainty;
 use crate::devices::{DeviceId, Fault, Refusal, Spec};
 use crate::names::Names;

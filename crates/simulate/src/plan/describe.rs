@@ -10,11 +10,11 @@ use super::report::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport,
 };
 use super::{Command, Lane, PlanContext, diagnosis};
-use crate::fresh::Requirement;
+use crate::cluster::requirement::Requirement;
 use crate::fresh::price::{NoReplacement, Replacement};
+use crate::fresh::words::fresh_name;
 use crate::reason::Reason;
 use crate::simulation::{Cause, Place, Simulator};
-use crate::template::words::fresh_name;
 use crate::unread::{Needs, unread};
 
 pub(super) fn describe(

@@ -5,9 +5,9 @@
 //! all pods of a shape.
 
 use crate::cluster::expression::Expression;
+use crate::cluster::requirement::Requirements;
 use crate::cluster::shape::{NodeTerm, Shape};
 use crate::cluster::{Cluster, Preferences};
-use crate::fresh::Requirements;
 use crate::node_set::NodeSet;
 
 /// What a pod insists on at one stage.

@@ -5,7 +5,8 @@ use belay_core::labels::ZONE;
 use super::{Cause, Isolation, Level, Place, Simulator};
 use crate::cluster::Node;
 use crate::cluster::claims::Reachable;
-use crate::fresh::{ClaimingPod, Launched, NewNode, PodRequirements, Refusal, Requirement, host_name};
+use crate::cluster::requirement::Requirement;
+use crate::fresh::{ClaimingPod, Launched, NewNode, PodRequirements, Refusal, host_name};
 use crate::names::Name;
 
 impl Simulator<'_> {

@@ -2,8 +2,8 @@
 
 use super::{Level, Simulator};
 use crate::cluster::Pod;
+use crate::cluster::requirement::{Requirement, Requirements};
 use crate::cluster::topology::{Domains, Group, GroupKind};
-use crate::fresh::{Requirement, Requirements};
 use crate::names::Name;
 use crate::node_set::NodeSet;
 

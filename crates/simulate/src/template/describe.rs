@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::words::{AllocatedDevice, allocated};
 use super::{NoRoom, NodeTemplate, Predicted, TemplateDevice, TemplatePod, TemplateTaint};
 use crate::cluster::claims::{HeldDevices, is_by_class};
 use crate::cluster::daemons::{Daemon, PodSource};
@@ -11,6 +10,7 @@ use crate::cluster::{Cluster, Resource};
 use crate::devices::Allocation;
 use crate::fresh::PredictorInput;
 use crate::fresh::model::static_name;
+use crate::fresh::words::{AllocatedDevice, allocated};
 use crate::objects::{Device, DeviceTaint};
 use crate::quantity::exactly;
 

@@ -7,7 +7,7 @@ use belay_core::labels::{HOSTNAME, INSTANCE_TYPE};
 use super::Predicted;
 use crate::cluster::Cluster;
 use crate::cluster::claims::is_by_class;
-use crate::fresh::machine::id;
+use crate::cluster::machine::id;
 use crate::fresh::model::{is_zonal, static_name};
 use crate::fresh::published::Published;
 use crate::objects::DeviceAttribute;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::words::{AllocatedDevice, Unpredictable};
 use crate::cluster::daemons::PodSource;
+use crate::fresh::words::{AllocatedDevice, Unpredictable};
 use crate::reason::Reason;
 use crate::unread::Unread;
 

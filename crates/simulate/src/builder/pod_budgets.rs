@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use belay_core::pod_disruption_budget::{BudgetStatus, blocks};
 
-use super::expression::LabelSelector;
-use super::shape::Shape;
+use crate::cluster::expression::LabelSelector;
+use crate::cluster::shape::Shape;
 use crate::names::{Name, Names};
 use crate::objects::{IntOrText, PodDisruptionBudget};
 

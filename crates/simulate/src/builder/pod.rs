@@ -4,9 +4,9 @@ use belay_core::PodPhase;
 use belay_core::annotations::{DELETION_COST, EXPENDABLE_BELOW, SAFE_TO_EVICT, SafeToEvict};
 use jiff::Timestamp;
 
-use super::FitTarget;
-use super::claims::ClaimName;
-use super::pod::Kind;
+use crate::cluster::FitTarget;
+use crate::cluster::claims::ClaimName;
+use crate::cluster::pod::Kind;
 use crate::names::{Name, Names};
 use crate::objects;
 

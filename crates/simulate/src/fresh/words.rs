@@ -4,9 +4,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::cluster::Cluster;
+use crate::cluster::machine::Machine;
 use crate::cluster::overhead::{DaemonOverhead, Outcome, Uncertainty};
 use crate::devices::Allocation;
-use crate::fresh::Machine;
 use crate::fresh::unpredictable::incomplete;
 use crate::names::{Name, Names};
 use crate::reason::Reason;

@@ -1,44 +1,64 @@
 //! Takes objects in, in any order, and makes a cluster of them.
 
+mod admission;
+mod claims;
+mod daemons;
+mod finish;
+mod fit_targets;
+mod free_resources;
+mod known_types;
+mod node;
+mod nominations;
+mod pod;
+mod pod_budgets;
+mod reported_types;
+mod requests;
+mod source;
+mod starting;
+mod volumes;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use super::admission::Admission;
-use super::expression::{Labels, labels};
-use super::pod_builder::Entry;
-use super::shape::{Requests, Shape};
-use super::volumes_builder::Storage;
-use super::{Resource, WELL_KNOWN_RESOURCES, requests};
+pub(crate) use finish::Purpose;
+pub use fit_targets::FitQuery;
+
+use crate::cluster::expression::{Labels, labels};
+use crate::cluster::shape::{Requests, Shape};
+use crate::cluster::{Resource, WELL_KNOWN_RESOURCES};
 use crate::fresh::{DeviceObjects, InstanceType};
 use crate::karpenter_metrics::KarpenterMetrics;
 use crate::names::{Name, Names};
 use crate::objects::{DaemonSet, Event, Kind, Node, NodeClaim, NodePool, Object, Pod, PodDisruptionBudget, Resources};
+use admission::Admission;
+use pod::Entry;
+use volumes::Storage;
 
 /// Takes objects in, one after the other, in any order; the last one of a name counts.
 #[derive(Debug, Default)]
 pub struct Builder {
-    pub(super) names: Names,
-    pub(super) resources: Vec<Name>,
-    pub(super) nodes: BTreeMap<String, Node>,
-    pub(super) claims: BTreeMap<String, NodeClaim>,
-    pub(super) pools: BTreeMap<String, NodePool>,
-    pub(super) budgets: BTreeMap<(String, String), PodDisruptionBudget>,
-    pub(super) daemon_sets: BTreeMap<(String, String), DaemonSet>,
-    pub(super) namespaces: HashMap<Name, Labels>,
+    names: Names,
+    resources: Vec<Name>,
+    nodes: BTreeMap<String, Node>,
+    claims: BTreeMap<String, NodeClaim>,
+    pools: BTreeMap<String, NodePool>,
+    budgets: BTreeMap<(String, String), PodDisruptionBudget>,
+    daemon_sets: BTreeMap<(String, String), DaemonSet>,
+    namespaces: HashMap<Name, Labels>,
     /// Those that do not exist as they are here, and that `fit` is asked about.
-    pub(super) asked_daemon_sets: Vec<(Name, Name)>,
-    pub(super) storage: Storage,
-    pub(super) admission: Admission,
-    pub(super) devices: DeviceObjects,
-    pub(super) nominations: Vec<Event>,
-    pub(super) pods: Vec<Entry>,
+    asked_daemon_sets: Vec<(Name, Name)>,
+    storage: Storage,
+    admission: Admission,
+    devices: DeviceObjects,
+    nominations: Vec<Event>,
+    pods: Vec<Entry>,
     pod_numbers: HashMap<(Name, Name), usize>,
-    pub(super) shapes: Vec<Arc<Shape>>,
+    shapes: Vec<Arc<Shape>>,
     shape_numbers: HashMap<Arc<Shape>, u32>,
-    pub(super) types: Vec<InstanceType>,
-    pub(super) metrics: KarpenterMetrics,
+    types: Vec<InstanceType>,
+    metrics: KarpenterMetrics,
     /// Kinds of which there was an object, or that were read and are empty.
-    pub(super) seen: std::collections::BTreeSet<Kind>,
+    seen: std::collections::BTreeSet<Kind>,
 }
 
 impl Builder {
@@ -106,13 +126,13 @@ impl Builder {
     }
 
     /// The number of a pod that has not ended.
-    pub(super) fn pod_number(&self, namespace: &str, name: &str) -> Option<usize> {
+    fn pod_number(&self, namespace: &str, name: &str) -> Option<usize> {
         let number = *self.pod_numbers.get(&self.names.find(namespace).zip(self.names.find(name))?)?;
         (!self.pods[number].is_gone).then_some(number)
     }
 
     /// Absent for a pod that has ended for good.
-    pub(super) fn entry(&mut self, pod: &Pod) -> Option<Entry> {
+    fn entry(&mut self, pod: &Pod) -> Option<Entry> {
         let shape = self.shape(pod, &requests::of_pod(pod));
         Entry::new(&mut self.names, pod, shape)
     }
@@ -138,7 +158,7 @@ impl Builder {
         self.intern(shape)
     }
 
-    pub(super) fn intern(&mut self, shape: Shape) -> u32 {
+    fn intern(&mut self, shape: Shape) -> u32 {
         if let Some(number) = self.shape_numbers.get(&shape) {
             return *number;
         }
@@ -149,7 +169,7 @@ impl Builder {
     }
 
     /// The number of a resource.
-    pub(super) fn resource(&mut self, name: &str) -> Resource {
+    fn resource(&mut self, name: &str) -> Resource {
         if self.resources.is_empty() {
             self.resources = WELL_KNOWN_RESOURCES.iter().map(|name| self.names.intern(name)).collect();
         }
@@ -162,7 +182,7 @@ impl Builder {
     }
 
     /// What a pod asks for, itself among it.
-    pub(super) fn requests(&mut self, requests: &Resources) -> Requests {
+    fn requests(&mut self, requests: &Resources) -> Requests {
         let mut all = vec![(self.resource("pods"), 1000)];
         let asked = requests.iter().filter(|(name, amount)| amount.milli() > 0 && *name != "pods");
         all.extend(asked.map(|(name, amount)| (self.resource(name), amount.milli())));

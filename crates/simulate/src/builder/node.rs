@@ -2,8 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::UNSCHEDULABLE;
-use super::taint::Taint;
+use crate::cluster::{Taint, UNSCHEDULABLE};
 use crate::names::Names;
 use crate::objects::{self, Condition, NodeClaim};
 

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use belay_core::node_pool::KARPENTER;
 
-use super::claims::ClaimName;
-use super::daemons::{Daemon, PodSource};
-use super::expression::{Expression, value_of};
-use super::pod::Kind;
-use super::pod_builder::Entry;
-use super::shape::{NodeTerm, Shape};
+use super::pod::Entry;
 use super::source::Source;
 use super::{Builder, requests};
+use crate::cluster::claims::ClaimName;
+use crate::cluster::daemons::{Daemon, PodSource};
+use crate::cluster::expression::{Expression, value_of};
+use crate::cluster::pod::Kind;
+use crate::cluster::shape::{NodeTerm, Shape};
 use crate::names::Name;
 use crate::objects::{self, Annotations, DaemonSet, PodSpec, Toleration};
 

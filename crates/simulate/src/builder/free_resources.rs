@@ -2,10 +2,11 @@
 
 use std::collections::HashSet;
 
-use super::claims::Unallocated;
-use super::daemons::Daemon;
-use super::shape::Shape;
-use super::{Cluster, Purpose};
+use super::Purpose;
+use crate::cluster::Cluster;
+use crate::cluster::claims::Unallocated;
+use crate::cluster::daemons::Daemon;
+use crate::cluster::shape::Shape;
 use crate::node_set::NodeSet;
 
 impl Cluster {

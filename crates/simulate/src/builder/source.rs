@@ -3,7 +3,8 @@
 use belay_core::node_pool;
 use belay_core::taints::REMOVING;
 
-use super::{Options, PoolKind, node_builder};
+use super::node;
+use crate::cluster::{Options, PoolKind};
 use crate::objects::{self, Condition, NodeClaim};
 
 /// A node and its NodeClaim.
@@ -20,7 +21,7 @@ impl Source {
     }
 
     pub(super) fn is_initialized(&self, knows_claims: bool) -> bool {
-        self.is_there && node_builder::is_initialized(&self.node, self.is_managed(knows_claims))
+        self.is_there && node::is_initialized(&self.node, self.is_managed(knows_claims))
     }
 
     /// It was launched for the pods of a command: it takes them without waiting for `consolidateAfter`, and after all other

@@ -3,12 +3,14 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use super::claims::{ClaimKind, ClaimName, ClaimState, Devices, Held, HeldDevices, PodClaim, PodClaims, Reachable};
-use super::daemons::Daemon;
-use super::expression::Expression;
-use super::shape::{NodeTerm, Shape};
 use super::source::Source;
-use super::{Options, Pod, Resource, Selection};
+use crate::cluster::claims::{
+    ClaimKind, ClaimName, ClaimState, Devices, Held, HeldDevices, PodClaim, PodClaims, Reachable,
+};
+use crate::cluster::daemons::Daemon;
+use crate::cluster::expression::Expression;
+use crate::cluster::shape::{NodeTerm, Shape};
+use crate::cluster::{Options, Pod, Resource, Selection};
 use crate::devices::{Catalog, Inventory, Spec, Usage};
 use crate::fresh::DeviceObjects;
 use crate::names::{Name, Names};

@@ -4,8 +4,9 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 
+use super::Builder;
 use super::source::Source;
-use super::{Builder, NOMINATED_FOR};
+use crate::cluster::NOMINATED_FOR;
 
 /// Pods by `node/NAME` and `nodeclaim/NAME`, as Events write them (`scheduling/events.go`, `NominatePodEvent`).
 pub(super) struct Nominations(HashMap<String, String>);

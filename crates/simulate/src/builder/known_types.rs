@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use belay_core::labels::{CAPACITY_TYPE, INSTANCE_TYPE, ZONE};
 
 use super::source::Source;
-use super::{Builder, Pool, provider_labels, reported_types};
+use super::{Builder, reported_types};
+use crate::cluster::{Pool, provider_labels};
 use crate::fresh::InstanceType;
 use crate::karpenter_metrics::ReportedOffering;
 use crate::objects::{Meta, Node, Requirement, Resources};
@@ -105,8 +106,7 @@ fn of_one(name: &str, nodes: &[&Node]) -> InstanceType {
         }
     }
     // Karpenter's nodes that have started show best what its next one is like.
-    let started: Vec<&Node> =
-        nodes.iter().copied().filter(|node| super::node_builder::is_initialized(node, true)).collect();
+    let started: Vec<&Node> = nodes.iter().copied().filter(|node| super::node::is_initialized(node, true)).collect();
     let models = if started.is_empty() { nodes } else { &started };
     let mut labels: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (key, value) in models.iter().flat_map(|node| &node.metadata.labels) {

@@ -9,18 +9,18 @@ use belay_core::labels::{CAPACITY_TYPE, HOSTNAME, INSTANCE_TYPE, ZONE};
 use belay_core::taints::DISRUPTED;
 use jiff::{SignedDuration, Timestamp};
 
-use super::claims::back_by_class;
-use super::expression::{Labels, labels};
 use super::nominations::Nominations;
-use super::offers::Offers;
-use super::pod::Kind;
+use super::pod::Entry;
 use super::pod_budgets::{Blocking, PodBudgets};
-use super::pod_builder::Entry;
 use super::source::Source;
-use super::volumes_builder::Finder;
-use super::{
-    Builder, Cluster, Node, Options, Pod, PodVolumes, Pool, PoolKind, Resource, Selection, Taint, Volumes,
-    claims_builder, known_types, node_builder, topology,
+use super::volumes::Finder;
+use super::{Builder, claims, known_types, node};
+use crate::cluster::claims::back_by_class;
+use crate::cluster::expression::{Labels, labels};
+use crate::cluster::offers::Offers;
+use crate::cluster::pod::Kind;
+use crate::cluster::{
+    Cluster, Node, Options, Pod, PodVolumes, Pool, PoolKind, Resource, Selection, Taint, Volumes, topology,
 };
 use crate::fresh::PredictorInput;
 use crate::fresh::carried::Predictor;
@@ -77,7 +77,7 @@ impl Builder {
         let (capacities, mut allocatables) =
             (amounts(|status| &status.capacity), amounts(|status| &status.allocatable));
         let Self { mut names, resources, shapes, seen, .. } = self;
-        let maker = claims_builder::Maker {
+        let maker = claims::Maker {
             objects: &self.devices,
             names: &mut names,
             seen: &seen,
@@ -211,15 +211,14 @@ impl Builder {
             let conditions = claim.map_or(&[][..], |claim| &claim.status.conditions);
             let is_true = |type_| Condition::true_one(conditions, type_).is_some();
             let after = pool.and_then(|pool| pools[pool].consolidate_after()).filter(SignedDuration::is_positive);
-            let settled = claim.and_then(node_builder::settled_since);
+            let settled = claim.and_then(node::settled_since);
             let has_settled = after.zip(settled).map(|(after, since)| now.duration_since(since) >= after);
             // Of other pools Karpenter does not look it up (`scheduler.go`, `nodeToNodePool`).
             let is_settling = has_settled == Some(false) && pool.is_some_and(|pool| pools[pool].can_grow());
             let mut label = |key: &str| meta.label(key).map(|value| self.names.intern(value));
             let place = [INSTANCE_TYPE, ZONE, CAPACITY_TYPE];
             let [instance_type, zone, capacity_type] = place.map(&mut label);
-            let capacity_type =
-                capacity_type.or_else(|| node_builder::capacity_type(meta).map(|text| self.names.intern(text)));
+            let capacity_type = capacity_type.or_else(|| node::capacity_type(meta).map(|text| self.names.intern(text)));
             let offering = instance_type.zip(zone).zip(capacity_type);
             let price = if knows_prices {
                 offering.and_then(|((one, zone), capacity_type)| *prices.get(&(one, zone, capacity_type))?)
@@ -234,7 +233,7 @@ impl Builder {
             nodes.push(Node {
                 name: self.names.intern(&meta.name),
                 labels: labels(&mut self.names, &meta.labels),
-                taints: node_builder::taints(&mut self.names, object, claim, is_initialized),
+                taints: node::taints(&mut self.names, object, claim, is_initialized),
                 is_cordoned: object.spec.unschedulable,
                 pool: pool.map(|pool| pool as u32),
                 is_there: source.is_there,

@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use belay_core::labels::{HOSTNAME, ZONE};
 
-use super::expression::Expression;
-use super::shape::NodeTerm;
-use super::{Node, Pod, PodVolumes, Selection, Volumes};
+use crate::cluster::expression::Expression;
+use crate::cluster::shape::NodeTerm;
+use crate::cluster::{Node, Pod, PodVolumes, Selection, Volumes};
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 use crate::objects::{

@@ -2,11 +2,12 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::daemons::Daemon;
-use super::pod::Kind;
-use super::pod_builder::Entry;
-use super::shape::Shape;
-use super::{Builder, Cluster, FitTarget, Node, Selection};
+use super::Builder;
+use super::pod::Entry;
+use crate::cluster::daemons::Daemon;
+use crate::cluster::pod::Kind;
+use crate::cluster::shape::Shape;
+use crate::cluster::{Cluster, FitTarget, Node, Selection};
 use crate::names::Name;
 use crate::not_found::NotFound;
 use crate::objects::{self, DaemonSet, Expression, NodeTerm, Pod, PodSpec};

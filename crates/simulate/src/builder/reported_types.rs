@@ -5,7 +5,7 @@
 
 use belay_core::labels::INSTANCE_TYPE;
 
-use super::provider_labels::{AWS_MEMORY, is_of_families};
+use crate::cluster::provider_labels::{AWS_MEMORY, is_of_families};
 use crate::fresh::InstanceType;
 use crate::karpenter_metrics::{KarpenterMetrics, ReportedType};
 use crate::objects::{Requirement, Resources};

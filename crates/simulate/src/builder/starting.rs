@@ -4,7 +4,7 @@ use belay_core::labels::INSTANCE_TYPE;
 
 use super::Builder;
 use super::source::Source;
-use crate::fresh::machine::with_counts;
+use crate::cluster::machine::with_counts;
 use crate::fresh::published::Published;
 use crate::objects::{Meta, ResourceSlice, ResourceSliceSpec};
 
