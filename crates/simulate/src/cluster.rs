@@ -34,6 +34,7 @@ pub(crate) use selection::Selection;
 pub(crate) use taint::Taint;
 pub(crate) use volumes::{PodVolumes, Volumes};
 
+use crate::ids::{Id, IdVec, NodeId, PodId, PoolId};
 use crate::karpenter_metrics::KarpenterFailures;
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
@@ -63,19 +64,19 @@ pub struct Cluster {
     /// By their numbers.
     pub(crate) resources: Vec<Name>,
     /// In the order in which pods are tried on them: those that have started first, then by name.
-    pub(crate) nodes: Vec<Node>,
+    pub(crate) nodes: IdVec<NodeId, Node>,
     /// What each node has left of each resource.
     pub(crate) free: Vec<i64>,
     /// What each node has.
-    pub(crate) capacities: Vec<Box<[i64]>>,
+    pub(crate) capacities: IdVec<NodeId, Box<[i64]>>,
     /// What pods can have of it.
-    pub(crate) allocatables: Vec<Box<[i64]>>,
+    pub(crate) allocatables: IdVec<NodeId, Box<[i64]>>,
     /// In the order in which they are placed: the largest first.
-    pub(crate) pods: Vec<Pod>,
+    pub(crate) pods: IdVec<PodId, Pod>,
     pub(crate) shapes: Vec<Arc<Shape>>,
     pub(crate) selection: Selection,
     /// By name.
-    pub(crate) pools: Vec<Pool>,
+    pub(crate) pools: IdVec<PoolId, Pool>,
     pub(crate) topology: Topology,
     pub(crate) volumes: Volumes,
     pub(crate) devices: claims::Devices,
@@ -101,19 +102,19 @@ pub struct Cluster {
 impl Cluster {
     /// Karpenter's `RescheduleDisruptionCost` (`pkg/utils/disruption/disruption.go`); at 1 it takes the node for empty.
     pub(crate) fn disruption_cost(&self, node: &Node) -> f64 {
-        let pods = node.pods.iter().map(|pod| &self.pods[*pod as usize]);
+        let pods = node.pods.iter().map(|pod| &self.pods[*pod]);
         1.0 + pods.filter(|pod| pod.is_movable).map(|pod| pod.cost.max(0.0)).sum::<f64>()
     }
 
     /// What a node has left.
-    pub(crate) fn free_of(&self, node: u32) -> &[i64] {
+    pub(crate) fn free_of(&self, node: NodeId) -> &[i64] {
         let width = self.resources.len();
-        &self.free[node as usize * width..][..width]
+        &self.free[node.index() * width..][..width]
     }
 
     /// What a node has.
-    pub(crate) fn capacity_of(&self, node: u32) -> &[i64] {
-        &self.capacities[node as usize]
+    pub(crate) fn capacity_of(&self, node: NodeId) -> &[i64] {
+        &self.capacities[node]
     }
 
     pub(crate) fn shape(&self, pod: &Pod) -> &Shape {
@@ -125,14 +126,14 @@ impl Cluster {
     }
 
     /// `NAMESPACE/NAME`.
-    pub(crate) fn pod_name(&self, pod: u32) -> String {
-        let pod = &self.pods[pod as usize];
+    pub(crate) fn pod_name(&self, pod: PodId) -> String {
+        let pod = &self.pods[pod];
         format!("{}/{}", self.text(pod.namespace), self.text(pod.name))
     }
 
     /// Of these taints one that a pod does not tolerate, a rule before a wish.
-    pub(crate) fn untolerated(&self, taints: &[Taint], pod: u32) -> Option<String> {
-        let tolerations = &self.shape(&self.pods[pod as usize]).tolerations;
+    pub(crate) fn untolerated(&self, taints: &[Taint], pod: PodId) -> Option<String> {
+        let tolerations = &self.shape(&self.pods[pod]).tolerations;
         let untolerated = taints.iter().filter(|taint| !taint.is_tolerated(&self.names, tolerations));
         untolerated.min_by_key(|taint| taint.is_preference(&self.names)).map(|taint| taint.text(&self.names))
     }
@@ -142,11 +143,11 @@ impl Cluster {
         self.pools.iter().map(|pool| self.text(pool.name)).collect()
     }
 
-    pub(crate) fn pool_name(&self, pool: u32) -> &str {
-        self.text(self.pools[pool as usize].name)
+    pub(crate) fn pool_name(&self, pool: PoolId) -> &str {
+        self.text(self.pools[pool].name)
     }
 
-    pub(crate) fn node_name(&self, node: u32) -> &str {
-        self.text(self.nodes[node as usize].name)
+    pub(crate) fn node_name(&self, node: NodeId) -> &str {
+        self.text(self.nodes[node].name)
     }
 }

@@ -19,6 +19,7 @@ pub use crate::reason::Because;
 
 use crate::builder::{Builder, Purpose};
 use crate::cluster::{Cluster, FitTarget, Options};
+use crate::ids::{PodId, PoolId};
 use crate::simulation::{Placement, PlacementKey, PoolRefusal, Scheduler};
 
 /// What was found for one pod.
@@ -27,7 +28,7 @@ struct PodResult {
     seat: Option<Placement>,
     /// What keeps it off the nodes that exist, or off all.
     node_refusals: Rc<[Because]>,
-    pool_refusals: Rc<[(u32, PoolRefusal)]>,
+    pool_refusals: Rc<[(PoolId, PoolRefusal)]>,
 }
 
 /// Where the pods would run, in the cluster as it is at that time.
@@ -37,8 +38,7 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: Fit
     let queue = queue(&cluster);
     let mut run = Run { cluster: &cluster, scheduler: Scheduler::new(&cluster), known: HashMap::new() };
     // The pods of DaemonSets have their room kept, whatever their priority.
-    let (mut waiting, others): (Vec<u32>, Vec<u32>) =
-        queue.iter().partition(|pod| cluster.pods[**pod as usize].is_daemon());
+    let (mut waiting, others): (Vec<PodId>, Vec<PodId>) = queue.iter().partition(|pod| cluster.pods[**pod].is_daemon());
     waiting.extend(others);
     let mut answers = HashMap::new();
     loop {
@@ -61,11 +61,11 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: Fit
 
 /// The pods in the order in which kube-scheduler takes them: higher priority first, then older, then by name, in which numbers
 /// count as such. Those that do not exist yet are the youngest.
-fn queue(cluster: &Cluster) -> Vec<u32> {
-    let asked = (0..).zip(&cluster.pods).filter(|(_, pod)| pod.asked != FitTarget::No);
-    let mut queue: Vec<u32> = asked.map(|(number, _)| number).collect();
+fn queue(cluster: &Cluster) -> Vec<PodId> {
+    let asked = cluster.pods.iter_enumerated().filter(|(_, pod)| pod.asked != FitTarget::No);
+    let mut queue: Vec<PodId> = asked.map(|(number, _)| number).collect();
     queue.sort_by_cached_key(|pod| {
-        let pod = &cluster.pods[*pod as usize];
+        let pod = &cluster.pods[*pod];
         let name = cluster.text(pod.name);
         let stem = if pod.created.is_some() { name } else { name.trim_end_matches(|one: char| one.is_ascii_digit()) };
         (
@@ -89,8 +89,8 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn answer(&mut self, number: u32) -> PodResult {
-        let (pod, scheduler) = (&self.cluster.pods[number as usize], &mut self.scheduler);
+    fn answer(&mut self, number: PodId) -> PodResult {
+        let (pod, scheduler) = (&self.cluster.pods[number], &mut self.scheduler);
         if let Some(node) = pod.node {
             return PodResult { seat: Some(Placement::Node(node)), ..PodResult::default() };
         }

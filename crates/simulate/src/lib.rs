@@ -8,6 +8,7 @@ mod cluster;
 pub mod devices;
 pub mod fit;
 mod fresh;
+mod ids;
 mod karpenter_metrics;
 mod names;
 mod node_set;

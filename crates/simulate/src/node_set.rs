@@ -1,5 +1,7 @@
 //! Sets of nodes, a bit for each.
 
+use crate::ids::{Id, NodeId};
+
 /// A set of nodes of one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NodeSet(Vec<u64>);
@@ -20,18 +22,18 @@ impl NodeSet {
     }
 
     /// Those of so many nodes for which it is so.
-    pub(crate) fn of(nodes: usize, mut is_in: impl FnMut(usize) -> bool) -> Self {
+    pub(crate) fn of(nodes: usize, mut is_in: impl FnMut(NodeId) -> bool) -> Self {
         let mut set = Self::none(nodes);
-        (0..nodes).filter(|&node| is_in(node)).for_each(|node| set.insert(node as u32));
+        NodeId::all(nodes).filter(|&node| is_in(node)).for_each(|node| set.insert(node));
         set
     }
 
-    pub(crate) fn insert(&mut self, node: u32) {
-        self.0[node as usize / 64] |= 1 << (node % 64);
+    pub(crate) fn insert(&mut self, node: NodeId) {
+        self.0[node.index() / 64] |= 1 << (node.index() % 64);
     }
 
-    pub(crate) fn remove(&mut self, node: u32) {
-        self.0[node as usize / 64] &= !(1 << (node % 64));
+    pub(crate) fn remove(&mut self, node: NodeId) {
+        self.0[node.index() / 64] &= !(1 << (node.index() % 64));
     }
 
     pub(crate) fn clear(&mut self) {
@@ -39,14 +41,14 @@ impl NodeSet {
     }
 
     /// Keeps one alone, if it is among them.
-    pub(crate) fn keep_only(&mut self, node: u32) {
+    pub(crate) fn keep_only(&mut self, node: NodeId) {
         let is_in = self.contains(node);
         self.clear();
-        self.0[node as usize / 64] = u64::from(is_in) << (node % 64);
+        self.0[node.index() / 64] = u64::from(is_in) << (node.index() % 64);
     }
 
-    pub(crate) fn contains(&self, node: u32) -> bool {
-        self.0[node as usize / 64] & (1 << (node % 64)) != 0
+    pub(crate) fn contains(&self, node: NodeId) -> bool {
+        self.0[node.index() / 64] & (1 << (node.index() % 64)) != 0
     }
 
     /// Keeps those that are in the other too.
@@ -76,13 +78,13 @@ impl NodeSet {
     }
 
     /// In ascending order.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = u32> + '_ {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.0.iter().enumerate().flat_map(|(place, word)| {
             let mut rest = *word;
             std::iter::from_fn(move || {
                 let bit = rest.trailing_zeros();
                 rest &= rest.wrapping_sub(1);
-                (bit < 64).then_some(place as u32 * 64 + bit)
+                (bit < 64).then_some(NodeId::from_index(place * 64 + bit as usize))
             })
         })
     }

@@ -1,6 +1,7 @@
 //! What stands on the nodes, for pictures of a plan.
 
 use crate::cluster::{Cluster, Resource};
+use crate::ids::PodId;
 use crate::quantity::Quantity;
 
 /// A node with its pods.
@@ -48,10 +49,10 @@ impl Cluster {
             memory: Quantity::from_milli(of(Resource(1))),
         };
         let text = |name: Option<crate::names::Name>| name.map(|name| self.text(name).to_owned());
-        let nodes = (0..).zip(&self.nodes).filter(|(_, node)| node.is_there);
+        let nodes = self.nodes.iter_enumerated().filter(|(_, node)| node.is_there);
         let mut nodes: Vec<NodePicture> = nodes
             .map(|(number, node)| {
-                let pods = node.pods.iter().map(|pod| (*pod, &self.pods[*pod as usize]));
+                let pods = node.pods.iter().map(|pod| (*pod, &self.pods[*pod]));
                 let pods: Vec<PodPicture> = pods
                     .map(|(number, pod)| {
                         let requests = &self.shape(pod).requests;
@@ -62,16 +63,15 @@ impl Cluster {
                     })
                     .collect();
                 let taken = |resource: Resource| -> i64 {
-                    let of = |pod: &u32| {
-                        self.shape(&self.pods[*pod as usize]).requests.iter().find(|(one, _)| *one == resource)
-                    };
+                    let of =
+                        |pod: &PodId| self.shape(&self.pods[*pod]).requests.iter().find(|(one, _)| *one == resource);
                     node.pods.iter().filter_map(of).map(|(_, amount)| amount).sum()
                 };
                 let free = self.free_of(number);
                 let has = |resource: Resource| free.get(resource.0 as usize).map_or(0, |free| free + taken(resource));
                 NodePicture {
                     name: self.text(node.name).to_owned(),
-                    pool: node.pool.map(|pool| self.text(self.pools[pool as usize].name).to_owned()),
+                    pool: node.pool.map(|pool| self.text(self.pools[pool].name).to_owned()),
                     zone: text(node.zone),
                     instance_type: text(node.instance_type),
                     has: amounts(&has),

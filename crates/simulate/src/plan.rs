@@ -42,6 +42,7 @@ pub use crate::simulation::{Destinations, Isolation};
 pub use crate::unread::Unread;
 
 use crate::cluster::Cluster;
+use crate::ids::{NodeId, PoolId};
 use crate::simulation::Simulator;
 use balanced::Totals;
 use budget::{Budgets, UNDERUTILIZED};
@@ -58,7 +59,7 @@ pub(crate) struct PlanContext<'a> {
     pub(crate) budgets: Budgets,
     /// For each candidate the numbers of the limits that it meets.
     pub(crate) limits: Vec<Box<[usize]>>,
-    pub(crate) totals: BTreeMap<u32, Totals>,
+    pub(crate) totals: BTreeMap<PoolId, Totals>,
     pub(crate) room: Room,
 }
 
@@ -146,7 +147,7 @@ fn choose(context: &PlanContext<'_>, lanes: &[Lane], simulator: &mut Simulator<'
             continue;
         }
         // A node that is gone, or that got pods, stays out of it.
-        let is_touched = |node: u32| chosen.iter().any(|earlier| earlier.touches(context, node));
+        let is_touched = |node: NodeId| chosen.iter().any(|earlier| earlier.touches(context, node));
         if command.nodes(context).into_iter().any(is_touched) || !left.clone().take_all(context, &command.set) {
             continue;
         }

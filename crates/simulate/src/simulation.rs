@@ -32,6 +32,7 @@ pub(crate) use pending_reasons::PoolRefusal;
 use crate::cluster::topology::Counts;
 use crate::cluster::{Cluster, Pod, PoolKind};
 use crate::fresh::NewNode;
+use crate::ids::{IdVec, NodeId, PodId, PoolId};
 use crate::names::Name;
 use crate::node_set::NodeSet;
 use crate::reason::{Reason, Why};
@@ -40,7 +41,7 @@ use crate::reason::{Reason, Why};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place {
     /// To this node.
-    Node(u32),
+    Node(NodeId),
     /// To the one new node.
     NewNode,
 }
@@ -49,19 +50,19 @@ pub(crate) enum Place {
 #[derive(Clone, Debug)]
 pub(crate) struct Fit {
     /// The pods of the nodes that go, in the order in which they were placed.
-    pub(crate) moves: Vec<(u32, Place)>,
+    pub(crate) moves: Vec<(PodId, Place)>,
     pub(crate) new_node: Option<NewNode>,
     /// Pods on it that needed a place anyway.
-    also_on_new_node: Vec<u32>,
+    also_on_new_node: Vec<PodId>,
     /// The devices of the pods that move.
-    grants: Vec<(u32, Grant)>,
+    grants: Vec<(PodId, Grant)>,
 }
 
 /// Not all pods have a place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     /// The first pod that has none.
-    pub(crate) pod: u32,
+    pub(crate) pod: PodId,
     pub(crate) cause: Cause,
 }
 
@@ -73,14 +74,14 @@ pub(crate) enum Cause {
     /// It would take a second new node.
     SecondNode,
     /// Only this one takes it, which has not started yet.
-    NotStarted(u32),
+    NotStarted(NodeId),
 }
 
 /// Where pods may go, for whoever wants pools kept apart.
 #[derive(Clone, Debug, Default)]
 struct Bounds {
     /// The nodes of each pool, where pods stay in theirs.
-    pools: Option<Vec<NodeSet>>,
+    pools: Option<IdVec<PoolId, NodeSet>>,
     isolation: Isolation,
     /// Pods that claim devices go nowhere, as with Karpenter by default (`--ignore-dra-requests`).
     keeps_claims: bool,
@@ -101,36 +102,36 @@ pub(crate) struct Simulator<'a> {
     takes_all: NodeSet,
     takes_some: NodeSet,
     /// Pods that look for a place whatever is decided.
-    always: Vec<u32>,
+    always: Vec<PodId>,
     /// Those of them that find one on the nodes that exist, once that is needed. The others keep no node of a node group.
-    placeable: Option<Vec<u32>>,
+    placeable: Option<Vec<PodId>>,
     /// Volumes that came to nodes.
-    attached: HashMap<(u32, Name), Vec<Name>>,
+    attached: HashMap<(NodeId, Name), Vec<Name>>,
     /// Pods with host ports that came to nodes.
-    with_ports: HashMap<u32, Vec<u32>>,
+    with_ports: HashMap<NodeId, Vec<PodId>>,
     claims: Claims,
     /// Where nothing is ever taken back: for the number of what pods claim, the nodes that were found to lack it.
     lacks_devices: Option<HashMap<u32, NodeSet>>,
     /// A selector of the pod failed for which a node was looked for last: no new node helps it.
     is_given_up: bool,
     /// Nodes that were removed for good.
-    gone: Vec<u32>,
+    gone: Vec<NodeId>,
     /// How many new nodes came for them.
     launched: u32,
     /// What is allowed beyond what the scheduler allows.
     bounds: Bounds,
     /// Of this simulation: the nodes that go,
-    removed: Vec<u32>,
+    removed: Vec<NodeId>,
     /// whether they are Karpenter's, whose rules and new nodes count only then,
     is_karpenters: bool,
     /// what was placed,
-    placed: Vec<(u32, Place)>,
+    placed: Vec<(PodId, Place)>,
     /// with which devices,
-    grants: Vec<(u32, Grant)>,
+    grants: Vec<(PodId, Grant)>,
     /// what was counted,
     counted: Vec<(u32, Name, i32)>,
     /// volumes that were attached,
-    attachments: Vec<(u32, Name)>,
+    attachments: Vec<(NodeId, Name)>,
     /// the new node,
     new_node: Option<NewNode>,
     /// and room for sets that are made for each pod.
@@ -143,10 +144,9 @@ impl<'a> Simulator<'a> {
         let takes_some = NodeSet::of(nodes.len(), |node| !nodes[node].is_deleting);
         let mut takes_all = takes_some.clone();
         takes_all.subtract(&NodeSet::of(nodes.len(), |node| nodes[node].is_settling));
-        let moves_anyway = |pod: &Pod| {
-            pod.is_waiting || (pod.moves_anyway && pod.node.is_some_and(|node| nodes[node as usize].is_deleting))
-        };
-        let always = (0..).zip(&cluster.pods).filter(|(_, pod)| moves_anyway(pod)).map(|(number, _)| number);
+        let moves_anyway =
+            |pod: &Pod| pod.is_waiting || (pod.moves_anyway && pod.node.is_some_and(|node| nodes[node].is_deleting));
+        let always = cluster.pods.iter_enumerated().filter(|(_, pod)| moves_anyway(pod)).map(|(number, _)| number);
         Self {
             cluster,
             free: Free::new(cluster.free.clone(), cluster.resources.len()),
@@ -180,20 +180,19 @@ impl<'a> Simulator<'a> {
         let PlacementLimits { destinations, isolation, keeps_claims, avoids_empty_nodes, only_deletes } = limits;
         let (cluster, nodes) = (self.cluster, &self.cluster.nodes);
         // A replacement takes the pods that it was launched for, as it did while it was only planned.
-        let of_pool = |pool: usize| {
-            NodeSet::of(nodes.len(), |node| nodes[node].pool == Some(pool as u32) || nodes[node].is_replacement)
+        let of_pool = |pool: PoolId| {
+            NodeSet::of(nodes.len(), |node| nodes[node].pool == Some(pool) || nodes[node].is_replacement)
         };
         let may_go_as_empty = |node: &crate::cluster::Node| {
             node.is_managed && node.kept_by.is_none() && !node.is_replacement && cluster.disruption_cost(node) <= 1.0
         };
         let avoided = avoids_empty_nodes.then(|| NodeSet::of(nodes.len(), |node| may_go_as_empty(&nodes[node])));
-        let pools =
-            (destinations == Destinations::NodePool).then(|| (0..self.cluster.pools.len()).map(of_pool).collect());
+        let pools = (destinations == Destinations::NodePool).then(|| cluster.pools.ids().map(of_pool).collect());
         self.bounds = Bounds { pools, isolation, keeps_claims, avoided, only_deletes };
     }
 
     /// These nodes are gone from now on, and their pods are where they fit. Nodes that got pods stay as they are.
-    pub(crate) fn carry_out(&mut self, nodes: &[u32], fit: &Fit) {
+    pub(crate) fn carry_out(&mut self, nodes: &[NodeId], fit: &Fit) {
         for node in nodes {
             self.takes_some.remove(*node);
             self.takes_all.remove(*node);
@@ -203,7 +202,7 @@ impl<'a> Simulator<'a> {
             self.claims_of(*pod).into_iter().for_each(|claims| self.claims.grant(self.cluster, claims, grant));
         }
         for (pod, place) in &fit.moves {
-            if let Some(node) = self.cluster.pods[*pod as usize].node {
+            if let Some(node) = self.cluster.pods[*pod].node {
                 self.count(*pod, node, -1);
             }
             match (place, &fit.new_node) {
@@ -227,11 +226,11 @@ impl<'a> Simulator<'a> {
     }
 
     /// What happens if these nodes go.
-    pub(crate) fn remove(&mut self, nodes: &[u32]) -> Result<Fit, Failure> {
+    pub(crate) fn remove(&mut self, nodes: &[NodeId]) -> Result<Fit, Failure> {
         let outcome = self.run(nodes);
         let fit = outcome.map(|()| {
-            let is_moved = |(pod, _): &&(u32, Place)| {
-                self.cluster.pods[*pod as usize].node.is_some_and(|node| self.removed.contains(&node))
+            let is_moved = |(pod, _): &&(PodId, Place)| {
+                self.cluster.pods[*pod].node.is_some_and(|node| self.removed.contains(&node))
             };
             let (moves, others): (Vec<_>, Vec<_>) = self.placed.iter().partition(is_moved);
             let others = others.into_iter().filter(|(_, place)| *place == Place::NewNode).map(|(pod, _)| pod);
@@ -244,7 +243,7 @@ impl<'a> Simulator<'a> {
     }
 
     /// Why a pod had no place when these nodes went.
-    pub(crate) fn explain(&mut self, nodes: &[u32], pod: u32) -> Why {
+    pub(crate) fn explain(&mut self, nodes: &[NodeId], pod: PodId) -> Why {
         let _ = self.run(nodes);
         let why = self.why(pod);
         self.undo();
@@ -252,7 +251,7 @@ impl<'a> Simulator<'a> {
     }
 
     /// The first pod that needs a new node when these nodes go, and what keeps it off all others.
-    pub(crate) fn first_on_new_node(&mut self, nodes: &[u32]) -> Option<(u32, Why)> {
+    pub(crate) fn first_on_new_node(&mut self, nodes: &[NodeId]) -> Option<(PodId, Why)> {
         let _ = self.run(nodes);
         let first = self.placed.iter().find(|(_, place)| *place == Place::NewNode).map(|(pod, _)| *pod);
         let found = first.map(|pod| (pod, self.why(pod)));
@@ -266,23 +265,23 @@ impl<'a> Simulator<'a> {
         *self = Self { levels, bounds, ..Self::new(self.cluster) };
     }
 
-    fn run(&mut self, nodes: &[u32]) -> Result<(), Failure> {
+    fn run(&mut self, nodes: &[NodeId]) -> Result<(), Failure> {
         let cluster = self.cluster;
-        let mut pools = nodes.iter().filter_map(|node| cluster.nodes[*node as usize].pool);
-        self.is_karpenters = pools.any(|pool| cluster.pools[pool as usize].kind == PoolKind::NodePool);
+        let mut pools = nodes.iter().filter_map(|node| cluster.nodes[*node].pool);
+        self.is_karpenters = pools.any(|pool| cluster.pools[pool].kind == PoolKind::NodePool);
         let mut pods = if self.is_karpenters { self.always.clone() } else { self.placeable() };
         self.removed.extend_from_slice(nodes);
         for node in nodes {
             self.takes_some.remove(*node);
             self.takes_all.remove(*node);
-            let movable = cluster.nodes[*node as usize].pods.iter();
-            pods.extend(movable.filter(|pod| cluster.pods[**pod as usize].is_movable));
+            let movable = cluster.nodes[*node].pods.iter();
+            pods.extend(movable.filter(|pod| cluster.pods[**pod].is_movable));
         }
         pods.sort_unstable();
         for pod in &pods {
             self.claims.release(cluster, *pod);
-            if let Some(node) = cluster.pods[*pod as usize].node
-                && !cluster.nodes[node as usize].is_deleting
+            if let Some(node) = cluster.pods[*pod].node
+                && !cluster.nodes[node].is_deleting
             {
                 self.count(*pod, node, -1);
             }
@@ -290,7 +289,7 @@ impl<'a> Simulator<'a> {
         self.place_all(pods)
     }
 
-    fn placeable(&mut self) -> Vec<u32> {
+    fn placeable(&mut self) -> Vec<PodId> {
         let pods = self.placeable.take().unwrap_or_else(|| {
             let mut pods = self.always.clone();
             pods.retain(|pod| self.place(*pod).is_ok());
@@ -301,8 +300,8 @@ impl<'a> Simulator<'a> {
     }
 
     /// Places pod after pod, and those that found no place again, as long as that helps.
-    fn place_all(&mut self, pods: Vec<u32>) -> Result<(), Failure> {
-        let mut queue: VecDeque<(u32, usize)> = pods.into_iter().map(|pod| (pod, 0)).collect();
+    fn place_all(&mut self, pods: Vec<PodId>) -> Result<(), Failure> {
+        let mut queue: VecDeque<(PodId, usize)> = pods.into_iter().map(|pod| (pod, 0)).collect();
         let mut failed = Vec::new();
         while let Some((pod, length)) = queue.pop_front() {
             // All that are left have been tried since one was placed.
@@ -323,18 +322,18 @@ impl<'a> Simulator<'a> {
     }
 
     /// It has waited before.
-    fn may_wait(&self, pod: u32) -> bool {
-        self.cluster.pods[pod as usize].is_waiting
+    fn may_wait(&self, pod: PodId) -> bool {
+        self.cluster.pods[pod].is_waiting
     }
 
     /// Others that are placed later could make a place for it: those that it wants to be with, or that fill up other zones.
-    fn may_fit_later(&self, pod: u32) -> bool {
-        let rules = &self.cluster.topology.rules[self.cluster.pods[pod as usize].shape as usize];
+    fn may_fit_later(&self, pod: PodId) -> bool {
+        let rules = &self.cluster.topology.rules[self.cluster.pods[pod].shape as usize];
         !(rules.affinity.is_empty() && rules.preferred_affinity.is_empty() && rules.spread.is_empty())
     }
 
-    fn place(&mut self, pod: u32) -> Result<(), Cause> {
-        let of = &self.cluster.pods[pod as usize];
+    fn place(&mut self, pod: PodId) -> Result<(), Cause> {
+        let of = &self.cluster.pods[pod];
         if (self.has_claims(pod) && self.bounds.keeps_claims) || self.lacks_an_object(pod).is_some() {
             return Err(Cause::NoPlace);
         }
@@ -344,7 +343,7 @@ impl<'a> Simulator<'a> {
         for level in &*levels {
             if let Some(node) = self.find(pod, level) {
                 // One that is pending may wait for it.
-                if !self.cluster.nodes[node as usize].is_initialized && !self.moves_anyway(of) && !of.is_waiting {
+                if !self.cluster.nodes[node].is_initialized && !self.moves_anyway(of) && !of.is_waiting {
                     return Err(Cause::NotStarted(node));
                 }
                 self.put(pod, node);
@@ -359,8 +358,8 @@ impl<'a> Simulator<'a> {
     }
 
     /// Why a pod can be nowhere, if a claim or a volume of it is not there.
-    fn lacks_an_object(&self, pod: u32) -> Option<Why> {
-        let volumes = self.cluster.pods[pod as usize].volumes;
+    fn lacks_an_object(&self, pod: PodId) -> Option<Why> {
+        let volumes = self.cluster.pods[pod].volumes;
         let problem = volumes.and_then(|of| self.cluster.volumes.of_pods[of as usize].problem.as_ref());
         let of_volumes = problem.map(|problem| Why { reason: Reason::VolumeNotFound, message: problem.to_string() });
         self.claims_of(pod).and_then(|claims| Some(claims.not_found()?.1)).or(of_volumes)
@@ -373,6 +372,6 @@ impl<'a> Simulator<'a> {
 
     /// It is on a node that is being removed already.
     fn moves_anyway(&self, pod: &Pod) -> bool {
-        pod.node.is_some_and(|node| self.cluster.nodes[node as usize].is_deleting)
+        pod.node.is_some_and(|node| self.cluster.nodes[node].is_deleting)
     }
 }

@@ -24,6 +24,7 @@ use crate::cluster::{Cluster, Options, Taint};
 use crate::fresh::carried::{Empty, FreshNodeSpec, Predictor};
 use crate::fresh::model::Model;
 use crate::fresh::{PredictorInput, price, words};
+use crate::ids::{NodeId, PoolId};
 use crate::names::{Name, Names};
 use crate::not_found::NotFound;
 use crate::unread::{self, Needs};
@@ -34,13 +35,13 @@ const NAMED_POOLS: usize = 20;
 /// What a template is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Subject {
-    Pool(u32),
-    Node(u32),
+    Pool(PoolId),
+    Node(NodeId),
 }
 
 /// A fresh node in numbers.
 struct Predicted {
-    pool: Option<u32>,
+    pool: Option<PoolId>,
     /// Absent where it is made of its NodePool and a type.
     model: Option<Model>,
     instance_type: Option<Name>,
@@ -59,7 +60,7 @@ pub fn templates(
 ) -> Result<TemplateReport, NotFound> {
     let (mut cluster, rest) = builder.finish_for(Purpose::Fit, now, options);
     let subjects: Vec<Subject> = match names {
-        [] => (0..cluster.pools.len() as u32).map(Subject::Pool).collect(),
+        [] => cluster.pools.ids().map(Subject::Pool).collect(),
         names => names.iter().map(|name| subject(&cluster, name)).collect::<Result<_, _>>()?,
     };
     let predicted = predict(&mut cluster, &rest, &subjects);
@@ -80,9 +81,9 @@ pub fn templates(
 /// The pool of this name, else the node.
 fn subject(cluster: &Cluster, name: &str) -> Result<Subject, NotFound> {
     let pools = cluster.pool_names();
-    let pool = pools.iter().position(|pool| *pool == name).map(|pool| Subject::Pool(pool as u32));
-    let node = || cluster.nodes.iter().position(|node| node.is_there && cluster.text(node.name) == name);
-    pool.or_else(|| node().map(|node| Subject::Node(node as u32))).ok_or_else(|| {
+    let pool = cluster.pools.position(|pool| cluster.text(pool.name) == name).map(Subject::Pool);
+    let node = || cluster.nodes.position(|node| node.is_there && cluster.text(node.name) == name);
+    pool.or_else(|| node().map(Subject::Node)).ok_or_else(|| {
         let known = match pools.len() {
             0 => "there are no pools (see --group-label)".to_owned(),
             1..=NAMED_POOLS => format!("the pools are {}", pools.join(", ")),
@@ -100,12 +101,12 @@ fn predict(cluster: &mut Cluster, rest: &PredictorInput, subjects: &[Subject]) -
     let mut predictor = Predictor::new(cluster, rest);
     let predicted = sources.into_iter().map(|source| {
         let Source { pool, model, of_pool } = source;
-        let stem = pool.map(|pool| predictor.pools[pool as usize].name);
-        let stem = stem.or_else(|| Some(predictor.nodes[model.as_ref()?.node as usize].name)).unwrap_or(Name::NONE);
+        let stem = pool.map(|pool| predictor.pools[pool].name);
+        let stem = stem.or_else(|| Some(predictor.nodes[model.as_ref()?.node].name)).unwrap_or(Name::NONE);
         let name = words::fresh_name(predictor.names.text(stem), 1);
         let name = predictor.names.intern(&name);
         let (names, nodes) = (&mut *predictor.names, predictor.nodes);
-        let of_object = pool.and_then(|pool| predictor.pools[pool as usize].object.as_ref());
+        let of_object = pool.and_then(|pool| predictor.pools[pool].object.as_ref());
         let taints =
             of_object.map(|pool| pool.spec.template.spec.taints.iter().map(|taint| Taint::of(names, taint)).collect());
         let taints = taints.or_else(|| Some(model.as_ref()?.taints(names, nodes))).unwrap_or_default();
@@ -113,7 +114,7 @@ fn predict(cluster: &mut Cluster, rest: &PredictorInput, subjects: &[Subject]) -
         let (model, mut labels, instance_type, allocatable) = match (of_pool, model) {
             (Some(of_pool), _) => (None, of_pool.labels.into_vec(), of_pool.instance_type, of_pool.allocatable),
             (None, model) => {
-                let (node, allocatable) = (model.as_ref()?.node as usize, predictor.allocatable(model.as_ref()?));
+                let (node, allocatable) = (model.as_ref()?.node, predictor.allocatable(model.as_ref()?));
                 let labels = model.as_ref()?.labels(predictor.names, nodes, name).into_vec();
                 (model, labels, nodes[node].instance_type, Some(allocatable))
             }
@@ -135,7 +136,7 @@ fn predict(cluster: &mut Cluster, rest: &PredictorInput, subjects: &[Subject]) -
 
 /// What a template is made of.
 struct Source {
-    pool: Option<u32>,
+    pool: Option<PoolId>,
     model: Option<Model>,
     /// Where the NodePool says more than any node.
     of_pool: Option<OfPool>,
@@ -151,10 +152,10 @@ struct OfPool {
 fn source(cluster: &Cluster, subject: Subject) -> Option<Source> {
     let number = match subject {
         Subject::Node(node) => {
-            let pool = cluster.nodes[node as usize].pool;
+            let pool = cluster.nodes[node].pool;
             let others = pool.and_then(|pool| Model::of_pool(&cluster.names, &cluster.nodes, pool));
             let others = others.into_iter().flat_map(|model| model.peers).filter(|other| *other != node);
-            let others = others.filter(|other| cluster.nodes[*other as usize].is_healthy());
+            let others = others.filter(|other| cluster.nodes[*other].is_healthy());
             let model = Model { node, peers: [node].into_iter().chain(others).collect() };
             return Some(Source { pool, model: Some(model), of_pool: None });
         }
@@ -164,7 +165,7 @@ fn source(cluster: &Cluster, subject: Subject) -> Option<Source> {
     let of_node_pools = cluster.offers.templates.iter().chain(&cluster.offers.without_types);
     let template = of_node_pools.into_iter().find(|template| template.pool == number && !template.is_of_group);
     let of_pool = template.map(|template| first_launched(cluster, template)).filter(|of_pool| match &model {
-        Some(model) => !cluster.nodes[model.node as usize].is_healthy() && of_pool.allocatable.is_some(),
+        Some(model) => !cluster.nodes[model.node].is_healthy() && of_pool.allocatable.is_some(),
         None => true,
     });
     (model.is_some() || of_pool.is_some()).then_some(Source { pool: Some(number), model, of_pool })

@@ -13,6 +13,7 @@ use crate::cluster::shape::{NodeTerm, Shape};
 use crate::cluster::{Options, Pod, Resource, Selection};
 use crate::devices::{Catalog, Inventory, Spec, Usage};
 use crate::fresh::DeviceObjects;
+use crate::ids::{IdVec, NodeId, PodId};
 use crate::names::{Name, Names};
 use crate::objects::{self, DeviceClass, DeviceTaintRule, Kind, ResourceClaim, ResourceClaimSpec};
 
@@ -56,7 +57,7 @@ impl<'a> Maker<'a> {
         mut self,
         options: &Options,
         sources: &[Source],
-        pods: &mut [Pod],
+        pods: &mut IdVec<PodId, Pod>,
         daemons: &mut [Daemon],
     ) -> Devices {
         let mut devices = self.published(options, sources);
@@ -83,7 +84,7 @@ impl<'a> Maker<'a> {
     }
 
     /// Which pods have which claims.
-    fn index_holders(&self, devices: &mut Devices, known: &mut Lookups<'a>, pods: &mut [Pod]) {
+    fn index_holders(&self, devices: &mut Devices, known: &mut Lookups<'a>, pods: &mut IdVec<PodId, Pod>) {
         let mut holders = vec![0; devices.claims.len()];
         for pod in pods.iter_mut() {
             let mut holds = Vec::new();
@@ -132,7 +133,10 @@ impl<'a> Maker<'a> {
         let backed =
             (0..).zip(self.resources).filter(|(_, name)| is_backed(**name)).map(|(number, _)| Resource(number));
         let mut nodes = self.selection.none();
-        inventory.devices().filter_map(|device| inventory.device(device).node).for_each(|node| nodes.insert(node));
+        inventory
+            .devices()
+            .filter_map(|device| inventory.device(device).node)
+            .for_each(|node| nodes.insert(NodeId::from_raw(node)));
         Devices {
             by_class: backed.collect(),
             usage: Usage::new(&inventory),

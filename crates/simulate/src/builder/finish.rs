@@ -24,6 +24,7 @@ use crate::cluster::{
 };
 use crate::fresh::PredictorInput;
 use crate::fresh::carried::Predictor;
+use crate::ids::{IdVec, NodeId, PodId, PoolId};
 use crate::names::Name;
 use crate::node_set::NodeSet;
 use crate::objects::{self, Condition, NodeClaim};
@@ -66,12 +67,12 @@ impl Builder {
         let read = self.pods.iter().filter(|pod| !pod.is_gone).count();
         let mut pods = self.all_pods(&nodes, now);
         let volumes = self.all_volumes(&selection, &nodes, &mut pods);
-        for (number, pod) in (0..).zip(&pods) {
+        for (number, pod) in pods.iter_enumerated() {
             if let Some(node) = pod.node {
-                nodes[node as usize].pods.push(number);
+                nodes[node].pods.push(number);
             }
         }
-        let amounts = |of: fn(&objects::NodeStatus) -> &objects::Resources| -> Vec<Box<[i64]>> {
+        let amounts = |of: fn(&objects::NodeStatus) -> &objects::Resources| -> IdVec<NodeId, Box<[i64]>> {
             sources.iter().map(|source| self.amounts(source, of)).collect()
         };
         let (capacities, mut allocatables) =
@@ -158,7 +159,7 @@ impl Builder {
     }
 
     /// All pools, by name.
-    fn all_pools(&mut self, sources: &[Source], options: &Options) -> Vec<Pool> {
+    fn all_pools(&mut self, sources: &[Source], options: &Options) -> IdVec<PoolId, Pool> {
         let mut pools: BTreeSet<(String, PoolKind)> =
             self.pools.keys().map(|name| (name.clone(), PoolKind::NodePool)).collect();
         pools.extend(sources.iter().filter_map(|source| source.pool(options)));
@@ -192,11 +193,11 @@ impl Builder {
     fn nodes(
         &mut self,
         sources: &[Source],
-        pools: &[Pool],
+        pools: &IdVec<PoolId, Pool>,
         now: Timestamp,
         options: &Options,
         knows_prices: bool,
-    ) -> Vec<Node> {
+    ) -> IdVec<NodeId, Node> {
         let knows_claims = self.seen.contains(&objects::Kind::NodeClaim);
         let prices = self.prices();
         let nominations = Nominations::new(self, now);
@@ -206,7 +207,7 @@ impl Builder {
             let meta = &object.metadata;
             let pool = source.pool(options);
             let pool = pool.and_then(|(name, kind)| {
-                pools.iter().position(|pool| pool.kind == kind && self.names.text(pool.name) == name)
+                pools.position(|pool| pool.kind == kind && self.names.text(pool.name) == name)
             });
             let conditions = claim.map_or(&[][..], |claim| &claim.status.conditions);
             let is_true = |type_| Condition::true_one(conditions, type_).is_some();
@@ -235,7 +236,7 @@ impl Builder {
                 labels: labels(&mut self.names, &meta.labels),
                 taints: node::taints(&mut self.names, object, claim, is_initialized),
                 is_cordoned: object.spec.unschedulable,
-                pool: pool.map(|pool| pool as u32),
+                pool,
                 is_there: source.is_there,
                 is_managed: source.is_managed(knows_claims),
                 is_initialized,
@@ -261,7 +262,7 @@ impl Builder {
                 pods: Vec::new(),
             });
         }
-        nodes
+        nodes.into()
     }
 
     /// What each type costs in a zone as a capacity type.
@@ -286,8 +287,8 @@ impl Builder {
     }
 
     /// The pods that have not ended, in the order in which Karpenter places them (`queue.go`): the largest first.
-    fn all_pods(&mut self, nodes: &[Node], now: Timestamp) -> Vec<Pod> {
-        let numbers: HashMap<Name, u32> = nodes.iter().map(|node| node.name).zip(0..).collect();
+    fn all_pods(&mut self, nodes: &IdVec<NodeId, Node>, now: Timestamp) -> IdVec<PodId, Pod> {
+        let numbers: HashMap<Name, NodeId> = nodes.iter_enumerated().map(|(id, node)| (node.name, id)).collect();
         let budgets = PodBudgets::new(&mut self.names, self.budgets.values());
         let mut entries = std::mem::take(&mut self.pods);
         // One whose node is gone is gone as well, or will be.
@@ -311,7 +312,7 @@ impl Builder {
     fn finish_pod(
         &self,
         pod: &Entry,
-        numbers: &HashMap<Name, u32>,
+        numbers: &HashMap<Name, NodeId>,
         budgets: &PodBudgets,
         disrupted: Taint,
         now: Timestamp,
@@ -357,7 +358,12 @@ impl Builder {
         }
     }
 
-    fn all_volumes(&mut self, selection: &Selection, nodes: &[Node], pods: &mut [Pod]) -> Volumes {
+    fn all_volumes(
+        &mut self,
+        selection: &Selection,
+        nodes: &IdVec<NodeId, Node>,
+        pods: &mut IdVec<PodId, Pod>,
+    ) -> Volumes {
         let finder = Finder { storage: &self.storage, seen: &self.seen, selection, nodes };
         let mut users: HashMap<(Name, Name), u32> = HashMap::new();
         for pod in pods.iter() {
@@ -366,7 +372,7 @@ impl Builder {
         let mut known: HashMap<(Name, Box<[Name]>), u32> = HashMap::new();
         let mut all: Vec<PodVolumes> = Vec::new();
         for pod in pods.iter_mut().filter(|pod| !pod.claims.is_empty()) {
-            if pod.moves_anyway && pod.node.is_some_and(|node| nodes[node as usize].is_deleting) {
+            if pod.moves_anyway && pod.node.is_some_and(|node| nodes[node].is_deleting) {
                 // No plan saves a volume that is gone, or goes with the node. Karpenter keeps room for such a pod all the same.
                 let namespace = self.names.text(pod.namespace).to_owned();
                 let lasts = |claim: &Name| {
@@ -392,8 +398,8 @@ impl Cluster {
         let knows_pools = self.seen.contains(&objects::Kind::NodePool);
         let is_told_by_nodes =
             |pool: &Pool| purpose == Purpose::Fit && (pool.kind == PoolKind::NodeGroup || !knows_pools);
-        let groups: Vec<u32> =
-            (0..).zip(&self.pools).filter(|(_, pool)| is_told_by_nodes(pool)).map(|(number, _)| number).collect();
+        let groups: Vec<PoolId> =
+            self.pools.iter_enumerated().filter(|(_, pool)| is_told_by_nodes(pool)).map(|(number, _)| number).collect();
         self.offers = Predictor::new(self, rest).offers(&groups);
     }
 
@@ -406,7 +412,7 @@ impl Cluster {
             selection: &self.selection,
             offers: &self.offers,
         };
-        let is_leaving = |pod: &Pod| pod.node.is_some_and(|node| self.nodes[node as usize].is_deleting);
+        let is_leaving = |pod: &Pod| pod.node.is_some_and(|node| self.nodes[node].is_deleting);
         self.topology =
             maker.make(&self.shapes, &self.pods, |pod| purpose == Purpose::Plan && pod.moves_anyway && is_leaving(pod));
     }

@@ -8,6 +8,7 @@ use crate::cluster::daemons::Daemon;
 use crate::cluster::pod::Kind;
 use crate::cluster::shape::Shape;
 use crate::cluster::{Cluster, FitTarget, Node, Selection};
+use crate::ids::{IdVec, NodeId};
 use crate::names::Name;
 use crate::not_found::NotFound;
 use crate::objects::{self, DaemonSet, Expression, NodeTerm, Pod, PodSpec};
@@ -77,7 +78,12 @@ impl Builder {
     }
 
     /// Adds a pod for each node on which a DaemonSet should have one and has none.
-    pub(super) fn add_missing_daemon_pods(&mut self, daemons: &[Daemon], nodes: &[Node], selection: &Selection) {
+    pub(super) fn add_missing_daemon_pods(
+        &mut self,
+        daemons: &[Daemon],
+        nodes: &IdVec<NodeId, Node>,
+        selection: &Selection,
+    ) {
         let mut has = HashSet::new();
         for pod in self.pods.iter_mut().filter(|pod| pod.kind == Kind::Daemon && !pod.is_gone) {
             // Until it is bound, its affinity names its node.
@@ -91,7 +97,7 @@ impl Builder {
         for daemon in daemons.iter().filter(|daemon| !daemon.is_inferred) {
             let is_asked = self.asked_daemon_sets.contains(&(daemon.namespace, daemon.name));
             let wanted = daemon.nodes(&self.names, &self.shapes, selection);
-            let lacks = |node: &u32| !has.contains(&(daemon.namespace, daemon.name, Some(nodes[*node as usize].name)));
+            let lacks = |node: &NodeId| !has.contains(&(daemon.namespace, daemon.name, Some(nodes[*node].name)));
             for (count, node) in (1..).zip(wanted.iter().filter(lacks)) {
                 let (name, asked) = if is_asked {
                     let name = format!("{}-{count}", self.names.text(daemon.name));

@@ -7,6 +7,7 @@ use crate::cluster::Cluster;
 use crate::cluster::claims::Unallocated;
 use crate::cluster::daemons::Daemon;
 use crate::cluster::shape::Shape;
+use crate::ids::NodeId;
 use crate::node_set::NodeSet;
 
 impl Cluster {
@@ -23,8 +24,7 @@ impl Cluster {
         let expected: Vec<(NodeSet, &Daemon)> =
             expected.map(|daemon| (daemon.nodes(&self.names, &self.shapes, &self.selection), &**daemon)).collect();
         self.free = self.free_after_daemons(&expected);
-        self.overcommitted =
-            NodeSet::of(self.nodes.len(), |node| self.free_of(node as u32).iter().any(|left| *left < 0));
+        self.overcommitted = NodeSet::of(self.nodes.len(), |node| self.free_of(node).iter().any(|left| *left < 0));
         for (nodes, daemon) in &expected {
             self.keep_devices(nodes, daemon);
         }
@@ -40,12 +40,12 @@ impl Cluster {
                 *sum = sum.saturating_add(amount * times);
             }
         };
-        for (number, (allocatable, node)) in (0..).zip(self.allocatables.iter().zip(&self.nodes)) {
+        for ((number, node), allocatable) in self.nodes.iter_enumerated().zip(&self.allocatables) {
             let (mut left, mut missing) = (allocatable.to_vec(), vec![0; allocatable.len()]);
             for (_, daemon) in expected.iter().filter(|(nodes, _)| nodes.contains(number)) {
                 add(&mut missing, &self.shapes[daemon.shape as usize], 1);
             }
-            for pod in node.pods.iter().map(|pod| &self.pods[*pod as usize]) {
+            for pod in node.pods.iter().map(|pod| &self.pods[*pod]) {
                 add(&mut left, self.shape(pod), -1);
                 if pod.is_daemon() {
                     add(&mut missing, self.shape(pod), -1);
@@ -59,11 +59,11 @@ impl Cluster {
     /// Takes the devices that a DaemonSet's pods will have on these nodes, where they have yet to come.
     fn keep_devices(&mut self, nodes: &NodeSet, daemon: &Daemon) {
         let Some(claims) = daemon.claims else { return };
-        let has: HashSet<u32> = self.pods.iter().filter(|pod| daemon.owns(pod)).filter_map(|pod| pod.node).collect();
+        let has: HashSet<NodeId> = self.pods.iter().filter(|pod| daemon.owns(pod)).filter_map(|pod| pod.node).collect();
         let (devices, mut unallocated) = (&mut self.devices, Unallocated::default());
         for node in nodes.iter().filter(|node| !has.contains(node)) {
-            unallocated.collect(&devices.of_pods[claims as usize], &devices.claims, &self.allocatables[node as usize]);
-            let found = devices.inventory.allocate(&devices.catalog, &devices.usage, node, &unallocated.specs);
+            unallocated.collect(&devices.of_pods[claims as usize], &devices.claims, &self.allocatables[node]);
+            let found = devices.inventory.allocate(&devices.catalog, &devices.usage, node.raw(), &unallocated.specs);
             found.iter().flatten().for_each(|allocation| devices.usage.take(&devices.inventory, allocation));
         }
     }

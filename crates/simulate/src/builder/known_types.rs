@@ -8,6 +8,7 @@ use super::source::Source;
 use super::{Builder, reported_types};
 use crate::cluster::{Pool, provider_labels};
 use crate::fresh::InstanceType;
+use crate::ids::{IdVec, PoolId};
 use crate::karpenter_metrics::ReportedOffering;
 use crate::objects::{Meta, Node, Requirement, Resources};
 use crate::quantity::Quantity;
@@ -20,7 +21,7 @@ const OF_TYPES: [&str; 3] = [INSTANCE_TYPE, "kubernetes.io/arch", "kubernetes.io
 
 impl Builder {
     /// Adds to the types what nodes, metrics and their names tell. The answer names those whose room is estimated.
-    pub(super) fn complete_types(&mut self, sources: &[Source], pools: &[Pool]) -> BTreeSet<String> {
+    pub(super) fn complete_types(&mut self, sources: &[Source], pools: &IdVec<PoolId, Pool>) -> BTreeSet<String> {
         let live = of_nodes(sources.iter().filter(|source| source.is_there).map(|source| &source.node));
         let are_given = !self.types.is_empty();
         let mut estimated = BTreeSet::new();

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use crate::cluster::FitTarget;
 use crate::cluster::claims::ClaimName;
 use crate::cluster::pod::Kind;
+use crate::ids::NodeId;
 use crate::names::{Name, Names};
 use crate::objects;
 
@@ -34,7 +35,7 @@ pub(super) struct Entry {
     pub(super) priority: i32,
     pub(super) gate: Name,
     pub(super) asked: FitTarget,
-    pub(super) only_on: Option<u32>,
+    pub(super) only_on: Option<NodeId>,
     pub(super) claim_names: Box<[ClaimName]>,
     pub(super) claims: Box<[Name]>,
     /// It has ended since.

@@ -7,6 +7,7 @@ use belay_core::labels::{HOSTNAME, ZONE};
 use crate::cluster::expression::Expression;
 use crate::cluster::shape::NodeTerm;
 use crate::cluster::{Node, Pod, PodVolumes, Selection, Volumes};
+use crate::ids::{IdVec, NodeId, PodId};
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 use crate::objects::{
@@ -74,7 +75,7 @@ pub(super) struct Finder<'a> {
     /// The kinds that were read.
     pub(super) seen: &'a BTreeSet<objects::Kind>,
     pub(super) selection: &'a Selection,
-    pub(super) nodes: &'a [Node],
+    pub(super) nodes: &'a IdVec<NodeId, Node>,
 }
 
 impl Finder<'_> {
@@ -234,9 +235,9 @@ impl Finder<'_> {
     }
 
     /// What the nodes have, and how much they can have.
-    pub(super) fn on_nodes(&self, names: &mut Names, of_pods: Vec<PodVolumes>, pods: &[Pod]) -> Volumes {
+    pub(super) fn on_nodes(&self, names: &mut Names, of_pods: Vec<PodVolumes>, pods: &IdVec<PodId, Pod>) -> Volumes {
         let mut all = Volumes { of_pods, ..Volumes::default() };
-        for (number, node) in (0..).zip(self.nodes) {
+        for (number, node) in self.nodes.iter_enumerated() {
             let csi = self.storage.csi_nodes.get(names.text(node.name));
             for driver in csi.iter().flat_map(|node| &node.spec.drivers) {
                 if let Some(count) = driver.allocatable.as_ref().and_then(|allocatable| allocatable.count) {
@@ -244,7 +245,7 @@ impl Finder<'_> {
                 }
             }
         }
-        let mut put = |node: u32, driver: Name, volume: Name| {
+        let mut put = |node: NodeId, driver: Name, volume: Name| {
             let there = all.on_nodes.entry((node, driver)).or_default();
             if !there.contains(&volume) {
                 there.push(volume);
@@ -256,7 +257,7 @@ impl Finder<'_> {
                 put(node, *driver, *volume);
             }
         }
-        let by_name: HashMap<Name, u32> = self.nodes.iter().map(|node| node.name).zip(0..).collect();
+        let by_name: HashMap<Name, NodeId> = self.nodes.iter_enumerated().map(|(id, node)| (node.name, id)).collect();
         for attachment in &self.storage.attachments {
             let node = names.find(&attachment.spec.node_name).and_then(|name| by_name.get(&name));
             if let Some(node) = node {
@@ -264,7 +265,7 @@ impl Finder<'_> {
                 put(*node, names.intern(&attachment.spec.attacher), volume);
             }
         }
-        let is_overfull = |((node, driver), volumes): (&(u32, Name), &Vec<Name>)| {
+        let is_overfull = |((node, driver), volumes): (&(NodeId, Name), &Vec<Name>)| {
             let limit = all.limits.get(&(*node, *driver))?;
             (volumes.len() as i32 > *limit).then_some(*node)
         };

@@ -7,6 +7,7 @@ use super::expression::Expression;
 use super::shape::NodeTerm;
 use super::{Resource, Selection};
 use crate::devices::{Allocation, Catalog, DeviceId, Inventory, Refusal, Spec, Usage};
+use crate::ids::{NodeId, PodId};
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 use crate::objects;
@@ -128,7 +129,7 @@ pub(crate) enum HeldDevices {
     /// Those that are published.
     Live(Allocation),
     /// Those of the fresh node of this pod, as its claim at this place. Which ones hangs on the type that the node will have.
-    Fresh { pod: u32, place: usize },
+    Fresh { pod: PodId, place: usize },
 }
 
 /// The nodes that a claim's devices can be had from.
@@ -261,7 +262,7 @@ impl Devices {
                 }
                 selects.non_local = selects.non_local.or((!device.is_local).then_some(id));
                 if let Some(node) = device.node {
-                    selects.nodes.insert(node);
+                    selects.nodes.insert(NodeId::from_raw(node));
                 }
             }
             selects
@@ -276,7 +277,8 @@ impl Devices {
         self.capable[claims as usize].get_or_init(|| {
             let specs: Vec<Spec> = self.of_pods[claims as usize].all.iter().map(|claim| claim.spec).collect();
             let mut nodes = self.nodes.clone();
-            let lacks = |node: &u32| self.inventory.allocate(&self.catalog, &self.unused, *node, &specs).is_err();
+            let lacks =
+                |node: &NodeId| self.inventory.allocate(&self.catalog, &self.unused, node.raw(), &specs).is_err();
             self.nodes.iter().filter(lacks).for_each(|node| nodes.remove(node));
             nodes
         })
@@ -289,7 +291,7 @@ impl Devices {
             let all = self.of_pods[claims as usize].all.iter();
             for device in all.flat_map(|claim| self.inventory.failing(&self.catalog, claim.spec)) {
                 let Some(node) = self.inventory.device(device).node else { return selection.all() };
-                nodes.insert(node);
+                nodes.insert(NodeId::from_raw(node));
             }
             nodes
         })

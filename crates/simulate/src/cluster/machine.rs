@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use crate::devices::{Catalog, Inventory};
+use crate::ids::NodeId;
 use crate::objects::{Device, DeviceAttribute, ResourceSliceSpec};
 
 /// Follows the names of a fresh node's pools, and what names its devices. No name of a real pool has a space, so that no
@@ -32,7 +33,7 @@ pub(crate) struct Machine {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// From the node of this name, beside the others of these numbers.
-    Node(String, Vec<u32>),
+    Node(String, Vec<NodeId>),
     /// From the list of instance types.
     InstanceType,
     /// From nowhere: it is taken to have none.

@@ -4,6 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::expression::{Labels, value_of};
 use super::taint::Taint;
+use crate::ids::{PodId, PoolId};
 use crate::names::Name;
 
 /// A cordoned node also has this taint, a moment later.
@@ -25,7 +26,7 @@ pub(crate) struct Node {
     /// There is a Node; else only Karpenter's NodeClaim.
     pub(crate) is_there: bool,
     /// The number of its pool.
-    pub(crate) pool: Option<u32>,
+    pub(crate) pool: Option<PoolId>,
     /// Karpenter made it.
     pub(crate) is_managed: bool,
     /// It has started.
@@ -58,7 +59,7 @@ pub(crate) struct Node {
     /// What it costs an hour, where that is known.
     pub(crate) price: Option<f64>,
     /// All pods on it, as numbers, in their order.
-    pub(crate) pods: Vec<u32>,
+    pub(crate) pods: Vec<PodId>,
 }
 
 impl Node {

@@ -7,6 +7,7 @@ use super::overhead::DaemonOverhead;
 use super::requirement::{Requirement, Requirements};
 use super::shape::Toleration;
 use super::{Resource, Taint};
+use crate::ids::PoolId;
 use crate::names::{Name, Names};
 
 /// Everything that could be launched.
@@ -50,7 +51,7 @@ pub(crate) struct Offer {
 /// The next node of a pool.
 #[derive(Clone, Debug)]
 pub(crate) struct Template {
-    pub(crate) pool: u32,
+    pub(crate) pool: PoolId,
     pub(crate) requirements: Requirements,
     pub(crate) taints: Box<[Taint]>,
     /// The numbers of the types that it could be, each with the number of what it carries then.
@@ -66,7 +67,7 @@ pub(crate) struct Template {
 }
 
 impl Template {
-    pub(crate) fn new(pool: u32, requirements: Requirements, taints: Box<[Taint]>) -> Self {
+    pub(crate) fn new(pool: PoolId, requirements: Requirements, taints: Box<[Taint]>) -> Self {
         let (types, carried, limits) = (Vec::new(), Vec::new(), Vec::new());
         Self {
             pool,

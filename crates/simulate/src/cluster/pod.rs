@@ -4,6 +4,7 @@ use belay_core::annotations::SafeToEvict;
 use jiff::Timestamp;
 
 use super::claims::ClaimName;
+use crate::ids::NodeId;
 use crate::names::Name;
 
 /// A pod that has not ended.
@@ -14,7 +15,7 @@ pub(crate) struct Pod {
     pub(crate) name: Name,
     pub(crate) shape: u32,
     /// Absent until it is bound.
-    pub(crate) node: Option<u32>,
+    pub(crate) node: Option<NodeId>,
     pub(crate) kind: Kind,
     /// It is being deleted.
     pub(crate) is_terminating: bool,
@@ -44,7 +45,7 @@ pub(crate) struct Pod {
     pub(crate) gate: Name,
     pub(crate) asked: FitTarget,
     /// The node for which its DaemonSet would make it, where it does not exist.
-    pub(crate) only_on: Option<u32>,
+    pub(crate) only_on: Option<NodeId>,
     /// Its ResourceClaims, as it names them.
     pub(crate) claim_names: Box<[ClaimName]>,
     /// The number of what it claims where it is placed; if it is bound, what the pod claims that takes its place.

@@ -7,11 +7,12 @@ use std::collections::HashMap;
 use super::Taint;
 use super::expression::{Expression, Operator};
 use super::shape::{NodeTerm, Shape, Toleration};
+use crate::ids::{Id, IdVec, NodeId};
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 
 /// The nodes that have a label, by its values in ascending order.
-type ByValue = Vec<(Name, Vec<u32>)>;
+type ByValue = Vec<(Name, Vec<NodeId>)>;
 
 /// Labels and taints with the nodes that have them.
 #[derive(Debug, Default)]
@@ -19,7 +20,7 @@ pub(crate) struct Selection {
     nodes: usize,
     labels: HashMap<Name, ByValue>,
     /// In the order of the nodes.
-    names: Vec<Name>,
+    names: IdVec<NodeId, Name>,
     taints: Vec<(Taint, NodeSet)>,
 }
 
@@ -27,15 +28,15 @@ impl Selection {
     /// Of nodes with these names, labels and taints.
     pub(crate) fn new<'a>(nodes: impl ExactSizeIterator<Item = (Name, &'a [(Name, Name)], &'a [Taint])>) -> Self {
         let (count, mut names) = (nodes.len(), Vec::new());
-        let mut pairs: Vec<(Name, Name, u32)> = Vec::new();
+        let mut pairs: Vec<(Name, Name, NodeId)> = Vec::new();
         let mut taints: Vec<(Taint, NodeSet)> = Vec::new();
-        for (number, (name, labels, its)) in (0..).zip(nodes) {
+        for (number, (name, labels, its)) in NodeId::all(count).zip(nodes) {
             names.push(name);
             pairs.extend(labels.iter().map(|(key, value)| (*key, *value, number)));
             for taint in its {
                 match taints.iter_mut().find(|(other, _)| other == taint) {
                     Some((_, set)) => set.insert(number),
-                    None => taints.push((*taint, NodeSet::of(count, |node| node as u32 == number))),
+                    None => taints.push((*taint, NodeSet::of(count, |node| node == number))),
                 }
             }
         }
@@ -45,7 +46,7 @@ impl Selection {
             let of_value = alike.iter().map(|(_, _, node)| *node).collect();
             labels.entry(alike[0].0).or_default().push((alike[0].1, of_value));
         }
-        Self { nodes: count, labels, names, taints }
+        Self { nodes: count, labels, names: names.into(), taints }
     }
 
     /// All of the nodes.
@@ -66,7 +67,7 @@ impl Selection {
             set = NodeSet::all(self.nodes);
             by_value.iter().flat_map(|(_, nodes)| nodes).for_each(|node| set.remove(*node));
         }
-        let mut add = |(_, nodes): &(Name, Vec<u32>)| nodes.iter().for_each(|node| set.insert(*node));
+        let mut add = |(_, nodes): &(Name, Vec<NodeId>)| nodes.iter().for_each(|node| set.insert(*node));
         if expression.operator == Operator::In {
             let known = |value: &Name| by_value.binary_search_by_key(value, |(value, _)| *value).ok();
             expression.values.iter().filter_map(known).for_each(|place| add(&by_value[place]));

@@ -11,6 +11,7 @@ use super::offers::Offers;
 use super::selection::Selection;
 use super::shape::{NodeTerm, PodSelector, PodTerm, Shape, Spread, Toleration};
 use super::{Node, Pod};
+use crate::ids::{IdBox, IdVec, NodeId, PodId};
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 
@@ -86,7 +87,7 @@ pub(crate) struct Domains {
     /// Each node has a value of its own.
     pub(crate) is_host: bool,
     /// The value of each node, also of those that do not count.
-    pub(crate) of_node: Box<[Name]>,
+    pub(crate) of_node: IdBox<NodeId, Name>,
     /// Which nodes count.
     pub(crate) counted: NodeSet,
     /// The nodes that have the label.
@@ -103,7 +104,7 @@ pub(crate) struct Domains {
 pub(crate) struct Domain {
     pub(crate) value: Name,
     /// The nodes that have it and count.
-    pub(crate) nodes: Box<[u32]>,
+    pub(crate) nodes: Box<[NodeId]>,
     /// A new node could have it.
     pub(crate) is_offered: bool,
 }
@@ -159,7 +160,7 @@ pub(crate) struct Topology {
 /// Makes [`Topology`] of the shapes.
 pub(crate) struct Maker<'a> {
     pub(crate) names: &'a Names,
-    pub(crate) nodes: &'a [Node],
+    pub(crate) nodes: &'a IdVec<NodeId, Node>,
     pub(crate) namespaces: &'a HashMap<Name, Labels>,
     pub(crate) host: Name,
     pub(crate) selection: &'a Selection,
@@ -199,7 +200,7 @@ impl Maker<'_> {
     pub(crate) fn make(
         &self,
         shapes: &[std::sync::Arc<Shape>],
-        pods: &[Pod],
+        pods: &IdVec<PodId, Pod>,
         is_lifted: impl Fn(&Pod) -> bool,
     ) -> Topology {
         let mut topology = Topology::default();
@@ -222,7 +223,7 @@ impl Maker<'_> {
                 let of = &groups[*group as usize];
                 let domains = &domains[of.domains as usize];
                 let counts_still = !pod.is_terminating || of.kind.counts_leaving();
-                let value = domains.of_node[node as usize];
+                let value = domains.of_node[node];
                 if counts_still && value.is_some() && domains.counted.contains(node) {
                     counts[*group as usize].add(value, 1);
                 }
@@ -311,8 +312,8 @@ impl Maker<'_> {
             // The kubelet may not have put the label there yet.
             node.label(key).unwrap_or(if is_host { node.name } else { Name::NONE })
         };
-        let of_node: Box<[Name]> = self.nodes.iter().map(value).collect();
-        let mut pairs: Vec<(Name, u32)> = counted.iter().map(|node| (of_node[node as usize], node)).collect();
+        let of_node: IdBox<NodeId, Name> = self.nodes.iter().map(value).collect();
+        let mut pairs: Vec<(Name, NodeId)> = counted.iter().map(|node| (of_node[node], node)).collect();
         pairs.retain(|(value, _)| value.is_some());
         pairs.sort_unstable();
         let mut values: Vec<Domain> = pairs

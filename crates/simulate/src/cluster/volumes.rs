@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use super::expression::Expression;
+use crate::ids::NodeId;
 use crate::names::Name;
 use crate::node_set::NodeSet;
 
@@ -25,9 +26,9 @@ pub(crate) struct PodVolumes {
 pub(crate) struct Volumes {
     pub(crate) of_pods: Vec<PodVolumes>,
     /// How many volumes of a driver a node can have.
-    pub(crate) limits: HashMap<(u32, Name), i32>,
+    pub(crate) limits: HashMap<(NodeId, Name), i32>,
     /// Those that a node has, by driver.
-    pub(crate) on_nodes: HashMap<(u32, Name), Vec<Name>>,
+    pub(crate) on_nodes: HashMap<(NodeId, Name), Vec<Name>>,
     /// Nodes that already have more than they can: Karpenter puts nothing there.
     pub(crate) overfull: NodeSet,
 }

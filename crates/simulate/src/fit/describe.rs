@@ -10,6 +10,7 @@ use crate::cluster::requirement::Requirement;
 use crate::cluster::{Cluster, FitTarget};
 use crate::fresh::words::{self, AllocatedDevice, Unpredictable, allocated};
 use crate::fresh::{NewNode, price};
+use crate::ids::{PodId, PoolId};
 use crate::reason::{Because, Reason};
 use crate::simulation::{Grant, Placement, PoolRefusal, Scheduler};
 use crate::unread::{self, Needs};
@@ -26,14 +27,14 @@ struct Named<'a> {
 pub(super) fn describe(
     cluster: &Cluster,
     scheduler: &Scheduler<'_>,
-    queue: &[u32],
-    answers: &HashMap<u32, PodResult>,
+    queue: &[PodId],
+    answers: &HashMap<PodId, PodResult>,
 ) -> FitReport {
-    let mut counts: HashMap<u32, usize> = HashMap::new();
+    let mut counts: HashMap<PoolId, usize> = HashMap::new();
     let fresh: Vec<Named<'_>> = scheduler.fresh.iter().map(|node| name(cluster, node, &mut counts)).collect();
-    let grants: HashMap<u32, &Grant> = scheduler.grants().iter().map(|(pod, grant)| (*pod, grant)).collect();
+    let grants: HashMap<PodId, &Grant> = scheduler.grants().iter().map(|(pod, grant)| (*pod, grant)).collect();
     let mut unpredictable = of_daemons(cluster, scheduler, &fresh, answers);
-    let asked = queue.iter().filter(|pod| cluster.pods[**pod as usize].asked == FitTarget::Yes);
+    let asked = queue.iter().filter(|pod| cluster.pods[**pod].asked == FitTarget::Yes);
     let pods = asked.filter_map(|number| {
         let (answer, pod) = (answers.get(number)?, cluster.pod_name(*number));
         let on = answer.seat.map(|seat| match seat {
@@ -52,7 +53,7 @@ pub(super) fn describe(
             };
             because.push(Because { reason, nodes: None, example: None, node_pool: Some(pool.to_owned()), message });
         }
-        let bound = cluster.pods[*number as usize].node.is_some();
+        let bound = cluster.pods[*number].node.is_some();
         let devices = match grants.get(number) {
             Some(grant) => granted(cluster, *number, grant, &fresh, answers),
             None if bound => held(cluster, *number),
@@ -70,7 +71,7 @@ pub(super) fn describe(
     }
 }
 
-fn name<'a>(cluster: &'a Cluster, node: &'a NewNode, counts: &mut HashMap<u32, usize>) -> Named<'a> {
+fn name<'a>(cluster: &'a Cluster, node: &'a NewNode, counts: &mut HashMap<PoolId, usize>) -> Named<'a> {
     let number = cluster.offers.templates[node.template as usize].pool;
     let (pool, count) = (cluster.pool_name(number), counts.entry(number).or_default());
     *count += 1;
@@ -121,13 +122,14 @@ fn of_daemons(
     cluster: &Cluster,
     scheduler: &Scheduler<'_>,
     fresh: &[Named<'_>],
-    answers: &HashMap<u32, PodResult>,
+    answers: &HashMap<PodId, PodResult>,
 ) -> BTreeSet<Unpredictable> {
     let mut carried: BTreeSet<(u32, u32)> =
         fresh.iter().filter_map(|named| Some((named.node.template, named.kind?.1))).collect();
     let lacks_devices = |off: &PoolRefusal| !matches!(off, PoolRefusal::Sure(why) if why.reason != Reason::Devices);
     let pool_refusals = answers.values().flat_map(|answer| &*answer.pool_refusals);
-    let lacking: BTreeSet<u32> = pool_refusals.filter(|(_, off)| lacks_devices(off)).map(|(pool, _)| *pool).collect();
+    let lacking: BTreeSet<PoolId> =
+        pool_refusals.filter(|(_, off)| lacks_devices(off)).map(|(pool, _)| *pool).collect();
     for (number, template) in
         (0..).zip(&cluster.offers.templates).filter(|(_, template)| lacking.contains(&template.pool))
     {
@@ -156,13 +158,12 @@ fn of_daemons(
 /// The devices that a pod was given.
 fn granted(
     cluster: &Cluster,
-    pod: u32,
+    pod: PodId,
     grant: &Grant,
     fresh: &[Named<'_>],
-    answers: &HashMap<u32, PodResult>,
+    answers: &HashMap<PodId, PodResult>,
 ) -> Vec<AllocatedDevice> {
-    let claims =
-        cluster.pods[pod as usize].devices.iter().flat_map(|number| &cluster.devices.of_pods[*number as usize].all);
+    let claims = cluster.pods[pod].devices.iter().flat_map(|number| &cluster.devices.of_pods[*number as usize].all);
     let of_claims = claims.zip(grant).filter_map(|(claim, held)| match &held.as_ref()?.devices {
         HeldDevices::Live(allocation) => Some(allocated(cluster, claim.name, allocation, None)),
         HeldDevices::Fresh { pod, place } => {
@@ -176,8 +177,8 @@ fn granted(
 }
 
 /// The devices of a pod that is bound.
-fn held(cluster: &Cluster, pod: u32) -> Vec<AllocatedDevice> {
-    let (pod, devices) = (&cluster.pods[pod as usize], &cluster.devices);
+fn held(cluster: &Cluster, pod: PodId) -> Vec<AllocatedDevice> {
+    let (pod, devices) = (&cluster.pods[pod], &cluster.devices);
     let of_claims = pod.holds.iter().filter_map(|number| {
         let name = devices.claim_names[*number as usize];
         let named = pod.claim_names.iter().find(|named| named.claim == name && named.name.is_some());

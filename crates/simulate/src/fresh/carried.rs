@@ -15,6 +15,7 @@ use crate::cluster::overhead::{DaemonOverhead, Outcome, Uncertainty};
 use crate::cluster::shape::Shape;
 use crate::cluster::{Cluster, Node, Pod, Pool, Selection, Taint};
 use crate::devices::Usage;
+use crate::ids::{Id, IdVec, NodeId, PodId, PoolId};
 use crate::names::{Name, Names};
 use crate::objects::ResourceSliceSpec;
 use crate::quantity::humanize;
@@ -43,11 +44,11 @@ pub(crate) struct Predictor<'a> {
     pub(crate) published: Published<'a>,
     pub(crate) resources: &'a [Name],
     pub(crate) shapes: &'a [Arc<Shape>],
-    pub(crate) nodes: &'a [Node],
-    pub(crate) pods: &'a [Pod],
-    pub(crate) pools: &'a [Pool],
-    pub(crate) capacities: &'a [Box<[i64]>],
-    pub(crate) allocatables: &'a [Box<[i64]>],
+    pub(crate) nodes: &'a IdVec<NodeId, Node>,
+    pub(crate) pods: &'a IdVec<PodId, Pod>,
+    pub(crate) pools: &'a IdVec<PoolId, Pool>,
+    pub(crate) capacities: &'a IdVec<NodeId, Box<[i64]>>,
+    pub(crate) allocatables: &'a IdVec<NodeId, Box<[i64]>>,
     pub(crate) daemons: &'a [Arc<Daemon>],
     pub(crate) types: &'a [InstanceType],
     /// Those that no node stands for, by their types' names; without a name, the one that has no devices.
@@ -78,17 +79,15 @@ impl<'a> Predictor<'a> {
     pub(crate) fn daemon_sets(&self, likeness: &FreshNodeSpec, model: Option<&Model>) -> Vec<bool> {
         let selection = Selection::new([(likeness.name, &*likeness.labels, &*likeness.taints)].into_iter());
         let wants = |daemon: &Arc<Daemon>| match model.filter(|_| daemon.is_inferred) {
-            Some(model) => {
-                self.nodes[model.node as usize].pods.iter().any(|pod| daemon.owns(&self.pods[*pod as usize]))
-            }
-            None => daemon.nodes(self.names, self.shapes, &selection).contains(0),
+            Some(model) => self.nodes[model.node].pods.iter().any(|pod| daemon.owns(&self.pods[*pod])),
+            None => daemon.nodes(self.names, self.shapes, &selection).contains(NodeId::from_index(0)),
         };
         self.daemons.iter().map(wants).collect()
     }
 
     /// What pods can have of a node like this one, whose device plugins find all their devices healthy.
     pub(crate) fn allocatable(&self, model: &Model) -> Box<[i64]> {
-        let (has, capacity) = (&self.allocatables[model.node as usize], &self.capacities[model.node as usize]);
+        let (has, capacity) = (&self.allocatables[model.node], &self.capacities[model.node]);
         let amounts = self.resources.iter().zip(has.iter().zip(capacity));
         amounts
             .map(|(name, (has, all))| if self.names.text(*name).contains('/') { *has.max(all) } else { *has })
@@ -115,7 +114,8 @@ impl<'a> Predictor<'a> {
         if let Some(known) = self.machines.get(&name) {
             return Arc::clone(known);
         }
-        let of_type = (0..).zip(self.nodes).filter(|(_, node)| name.is_some() && node.instance_type == instance_type);
+        let of_type =
+            self.nodes.iter_enumerated().filter(|(_, node)| name.is_some() && node.instance_type == instance_type);
         let machine = match Model::among(self.names, self.nodes, of_type.map(|(number, _)| number)) {
             _ if !given.is_empty() => Arc::new(Machine::of_type(&mut self.devices.catalog, given)),
             Some(model) => Arc::new(self.like(&model)),
@@ -134,10 +134,10 @@ impl<'a> Predictor<'a> {
     }
 
     fn like(&mut self, model: &Model) -> Machine {
-        let node = |number: &u32| &self.nodes[*number as usize];
-        let is_alike = |peer: &u32| node(peer).instance_type == node(&model.node).instance_type;
-        let peers: Vec<u32> = model.peers.iter().copied().filter(is_alike).collect();
-        let name = |number: &u32| self.names.text(node(number).name);
+        let node = |number: &NodeId| &self.nodes[*number];
+        let is_alike = |peer: &NodeId| node(peer).instance_type == node(&model.node).instance_type;
+        let peers: Vec<NodeId> = model.peers.iter().copied().filter(is_alike).collect();
+        let name = |number: &NodeId| self.names.text(node(number).name);
         let mut slices: Vec<_> = peers.iter().map(|peer| self.published.of(name(peer))).collect();
         // A driver that all others have has not started on the model yet.
         if let [own, others @ ..] = &mut *slices

@@ -9,6 +9,7 @@ use belay_core::taints::REMOVING;
 use crate::cluster::daemons::{Daemon, PodSource};
 use crate::cluster::expression::Labels;
 use crate::cluster::{Node, Pod, Taint, machine};
+use crate::ids::{IdVec, NodeId, PodId, PoolId};
 use crate::names::{Name, Names};
 
 /// Taints that tell of a node's state, or that it has while it starts (Cluster Autoscaler, `utils/taints/taints.go`).
@@ -35,9 +36,9 @@ const EPHEMERAL_TAINT_SUFFIX: &str = "/agent-not-ready";
 /// A live node, and the others that it stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Model {
-    pub(crate) node: u32,
+    pub(crate) node: NodeId,
     /// All that are healthy, the model first; the model alone where none is.
-    pub(crate) peers: Vec<u32>,
+    pub(crate) peers: Vec<NodeId>,
 }
 
 impl Node {
@@ -49,47 +50,56 @@ impl Node {
 
 impl Model {
     /// The newest of these nodes that is healthy, then by name; where none is, the one that comes nearest.
-    pub(crate) fn among(names: &Names, nodes: &[Node], among: impl Iterator<Item = u32>) -> Option<Self> {
-        let mut peers: Vec<u32> = among.filter(|node| nodes[*node as usize].is_there).collect();
+    pub(crate) fn among(
+        names: &Names,
+        nodes: &IdVec<NodeId, Node>,
+        among: impl Iterator<Item = NodeId>,
+    ) -> Option<Self> {
+        let mut peers: Vec<NodeId> = among.filter(|node| nodes[*node].is_there).collect();
         peers.sort_by_key(|node| {
-            let node = &nodes[*node as usize];
+            let node = &nodes[*node];
             let flaws = (!node.is_initialized, !node.is_ready, node.is_drifted, node.is_deleting);
             (flaws, Reverse(node.created), names.text(node.name))
         });
         let node = *peers.first()?;
-        peers.retain(|peer| *peer == node || nodes[*peer as usize].is_healthy());
+        peers.retain(|peer| *peer == node || nodes[*peer].is_healthy());
         Some(Self { node, peers })
     }
 
     /// That of a pool.
-    pub(crate) fn of_pool(names: &Names, nodes: &[Node], pool: u32) -> Option<Self> {
+    pub(crate) fn of_pool(names: &Names, nodes: &IdVec<NodeId, Node>, pool: PoolId) -> Option<Self> {
         Self::among(
             names,
             nodes,
-            (0..).zip(nodes).filter(|(_, node)| node.pool == Some(pool)).map(|(number, _)| number),
+            nodes.iter_enumerated().filter(|(_, node)| node.pool == Some(pool)).map(|(number, _)| number),
         )
     }
 
     /// Its labels, on a node of this name.
-    pub(crate) fn labels(&self, names: &Names, nodes: &[Node], name: Name) -> Labels {
-        let model = &nodes[self.node as usize];
+    pub(crate) fn labels(&self, names: &Names, nodes: &IdVec<NodeId, Node>, name: Name) -> Labels {
+        let model = &nodes[self.node];
         let is_its_name =
             |key, value| (value == model.name && !is_zonal(names.text(key))) || names.text(key) == HOSTNAME;
         model.labels.iter().map(|(key, value)| (*key, if is_its_name(*key, *value) { name } else { *value })).collect()
     }
 
     /// The taints that come with each node: one that some lack was put there by somebody.
-    pub(crate) fn taints(&self, names: &Names, nodes: &[Node]) -> Box<[Taint]> {
-        let is_of_all = |taint: &Taint| self.peers.iter().all(|peer| nodes[*peer as usize].taints.contains(taint));
-        let taints = nodes[self.node as usize].taints.iter().copied();
+    pub(crate) fn taints(&self, names: &Names, nodes: &IdVec<NodeId, Node>) -> Box<[Taint]> {
+        let is_of_all = |taint: &Taint| self.peers.iter().all(|peer| nodes[*peer].taints.contains(taint));
+        let taints = nodes[self.node].taints.iter().copied();
         taints.filter(|taint| !taint.passes(names) && is_of_all(taint)).collect()
     }
 
     /// Its static pods, and those that all others have: the kubelet may not have told of them yet.
-    pub(crate) fn static_pods(&self, names: &mut Names, nodes: &[Node], pods: &[Pod]) -> Vec<Daemon> {
+    pub(crate) fn static_pods(
+        &self,
+        names: &mut Names,
+        nodes: &IdVec<NodeId, Node>,
+        pods: &IdVec<PodId, Pod>,
+    ) -> Vec<Daemon> {
         let mut found: BTreeMap<(&str, &str), (&Pod, usize)> = BTreeMap::new();
-        for node in self.peers.iter().map(|peer| &nodes[*peer as usize]) {
-            for pod in node.pods.iter().map(|pod| &pods[*pod as usize]).filter(|pod| pod.is_static()) {
+        for node in self.peers.iter().map(|peer| &nodes[*peer]) {
+            for pod in node.pods.iter().map(|pod| &pods[*pod]).filter(|pod| pod.is_static()) {
                 found.entry((names.text(pod.namespace), static_name(names, pod, node))).or_insert((pod, 0)).1 += 1;
             }
         }

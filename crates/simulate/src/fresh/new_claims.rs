@@ -10,19 +10,20 @@ use crate::cluster::claims::{ClaimState, PodClaims, Unallocated};
 use crate::cluster::machine::{Machine, Origin};
 use crate::cluster::overhead::{DaemonOverhead, Uncertainty};
 use crate::devices::{self, Allocation, Usage};
+use crate::ids::PodId;
 
 /// What the pods on a new node have of the devices of one machine that it could be.
 #[derive(Clone, Debug)]
 pub(crate) struct GrantedDevices {
     usage: Usage,
     /// The pod, the place of its claim, and the devices.
-    allocations: Vec<(u32, usize, Arc<Allocation>)>,
+    allocations: Vec<(PodId, usize, Arc<Allocation>)>,
 }
 
 /// A pod that claims devices.
 #[derive(Clone, Copy)]
 pub(crate) struct ClaimingPod<'a> {
-    pub(crate) pod: u32,
+    pub(crate) pod: PodId,
     pub(crate) claims: &'a PodClaims,
     pub(crate) states: &'a [ClaimState],
 }
@@ -85,7 +86,7 @@ impl NewNode {
     }
 
     /// The devices of a pod's claim, if the node is of this type.
-    pub(crate) fn allocation(&self, (_, carried): (u32, u32), pod: u32, place: usize) -> Option<&Allocation> {
+    pub(crate) fn allocation(&self, (_, carried): (u32, u32), pod: PodId, place: usize) -> Option<&Allocation> {
         let mut all = self.given(carried)?.allocations.iter();
         all.find(|(one, other, _)| (*one, *other) == (pod, place)).map(|(_, _, allocation)| &**allocation)
     }

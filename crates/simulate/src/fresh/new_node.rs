@@ -12,6 +12,7 @@ use crate::cluster::offers::Type;
 use crate::cluster::requirement::{Requirement, Requirements};
 use crate::cluster::shape::{HostPort, Shape};
 use crate::cluster::{Cluster, Resource};
+use crate::ids::NodeId;
 use crate::names::Name;
 
 /// Stands for the name that a new node will have, before which so many others were launched.
@@ -96,13 +97,13 @@ impl NewNode {
     pub(crate) fn open(
         cluster: &Cluster,
         template: u32,
-        removed: &[u32],
+        removed: &[NodeId],
         launched: &Launched,
         name: Name,
     ) -> Result<Self, Refusal> {
         let of = &cluster.offers.templates[template as usize];
-        let its: Vec<u32> =
-            removed.iter().copied().filter(|node| cluster.nodes[*node as usize].pool == Some(of.pool)).collect();
+        let its: Vec<NodeId> =
+            removed.iter().copied().filter(|node| cluster.nodes[*node].pool == Some(of.pool)).collect();
         if of.nodes_left.is_some_and(|left| left + its.len() as i64 <= launched.nodes) {
             return Err(Refusal::PoolLimits);
         }

@@ -10,15 +10,16 @@ use super::model::{Model, is_zonal};
 use crate::cluster::expression::{Expression, Labels, value_of};
 use crate::cluster::offers::{Offer, Offers, Template, Type};
 use crate::cluster::requirement::{Requirement, Requirements};
+use crate::ids::PoolId;
 use crate::names::{Name, Names};
 
 impl Predictor<'_> {
     /// Adds a type for each zone to the offers; absent where the pool has no node.
-    pub(super) fn of_node_group(&mut self, offers: &mut Offers, pool: u32) -> Option<Template> {
+    pub(super) fn of_node_group(&mut self, offers: &mut Offers, pool: PoolId) -> Option<Template> {
         let (nodes, host) = (self.nodes, self.names.intern(HOSTNAME));
-        let its = || (0..).zip(nodes).filter(|(_, node)| node.pool == Some(pool));
+        let its = || nodes.iter_enumerated().filter(|(_, node)| node.pool == Some(pool));
         let model = Model::of_pool(self.names, nodes, pool)?;
-        let node = &nodes[model.node as usize];
+        let node = &nodes[model.node];
         let static_pods = self.static_pods(&model);
         let machine = self.machine(Some(&model), node.instance_type);
         let unnamed = self.names.intern("");
@@ -30,7 +31,7 @@ impl Predictor<'_> {
         for (_, zone) in zones.into_iter().filter(|(_, zone)| zone.is_some() == node.zone.is_some()) {
             let there =
                 Model::among(names, nodes, its().filter(|(_, node)| node.zone == zone).map(|(number, _)| number));
-            let Some(there) = there.map(|there| &nodes[there.node as usize]) else { continue };
+            let Some(there) = there.map(|there| &nodes[there.node]) else { continue };
             let labels = in_zone(names, &model.labels(names, nodes, host_name(0)), &there.labels);
             let mut requirements = Requirements::default();
             for (key, value) in labels.iter().filter(|(_, value)| *value != host_name(0)) {
@@ -49,7 +50,7 @@ impl Predictor<'_> {
             offers.types.push(Type {
                 name: node.instance_type.unwrap_or(unnamed),
                 requirements,
-                capacity: self.capacities[model.node as usize].clone(),
+                capacity: self.capacities[model.node].clone(),
                 allocatable: allocatable.clone(),
                 offers: vec![Offer { requirements: Requirements::default(), price: node.price }],
             });

@@ -13,6 +13,7 @@ use crate::cluster::overhead::{DaemonOverhead, Outcome};
 use crate::cluster::requirement::{Requirement, Requirements};
 use crate::cluster::shape::Shape;
 use crate::cluster::{Resource, Taint};
+use crate::ids::{NodeId, PoolId};
 use crate::names::{Name, Names};
 use crate::objects;
 use crate::reason::Reason;
@@ -25,13 +26,13 @@ const NODES: &str = "nodes";
 type CarriedKey = (Vec<bool>, *const Machine, Vec<bool>, Option<Name>);
 
 impl Predictor<'_> {
-    pub(super) fn of_node_pool(&mut self, offers: &Offers, number: u32, pool: &objects::NodePool) -> Template {
+    pub(super) fn of_node_pool(&mut self, offers: &Offers, number: PoolId, pool: &objects::NodePool) -> Template {
         let spec = &pool.spec.template.spec;
         let taints = spec.taints.iter().map(|taint| Taint::of(self.names, taint)).collect();
         let mut template = Template::new(number, self.pool_requirements(pool), taints);
         let (names, nodes) = (&*self.names, self.nodes);
-        let its: Vec<u32> =
-            (0..).zip(nodes).filter(|(_, node)| node.pool == Some(number)).map(|(node, _)| node).collect();
+        let its: Vec<NodeId> =
+            nodes.iter_enumerated().filter(|(_, node)| node.pool == Some(number)).map(|(node, _)| node).collect();
         let model = Model::among(names, nodes, its.iter().copied());
         let static_pods = model.map(|model| self.static_pods(&model)).unwrap_or_default();
         let mut all: Vec<DaemonOverhead> = Vec::new();
@@ -40,12 +41,12 @@ impl Predictor<'_> {
             if !self.can_be(offers, &template, one) {
                 continue;
             }
-            let of_type = its.iter().copied().filter(|node| nodes[*node as usize].instance_type == Some(one.name));
+            let of_type = its.iter().copied().filter(|node| nodes[*node].instance_type == Some(one.name));
             let model = Model::among(self.names, nodes, of_type);
             let machine = self.machine(model.as_ref(), Some(one.name));
             // The labels that an operator gives a node for its devices, a machine of another type with such devices gets too.
             let is_akin =
-                |node: &u32| self.published.has_driver_of(self.names.text(nodes[*node as usize].name), &machine.slices);
+                |node: &NodeId| self.published.has_driver_of(self.names.text(nodes[*node].name), &machine.slices);
             let model = model.or_else(|| Model::among(self.names, nodes, its.iter().copied().filter(is_akin)));
             let wanted = self.possible_daemon_sets(offers, &template, one, model.as_ref());
             let matches = |names: &Names, term: &[Expression]| offers.can_match(names, &template, one, term);
@@ -101,14 +102,14 @@ impl Predictor<'_> {
     }
 
     /// The pool's limits less what its nodes have.
-    fn limit(&self, template: &mut Template, pool: &objects::NodePool, its: &[u32]) {
-        let nodes = || its.iter().filter(|node| !self.nodes[**node as usize].is_deleting);
+    fn limit(&self, template: &mut Template, pool: &objects::NodePool, its: &[NodeId]) {
+        let nodes = || its.iter().filter(|node| !self.nodes[**node].is_deleting);
         let resources = || self.resources.iter().map(|name| self.names.text(*name));
         for (name, limit) in &pool.spec.limits {
             if name == NODES {
                 template.nodes_left = Some(limit.units() - nodes().count() as i64);
             } else if let Some(place) = resources().position(|other| other == name) {
-                let used = nodes().map(|node| self.capacities[*node as usize][place]).fold(0, i64::saturating_add);
+                let used = nodes().map(|node| self.capacities[*node][place]).fold(0, i64::saturating_add);
                 template.limits.push((Resource(place as u16), limit.milli().saturating_sub(used)));
             }
         }
@@ -145,7 +146,7 @@ impl Predictor<'_> {
         };
         let mut wanted: Vec<bool> =
             self.daemons.iter().map(|daemon| could_get(&self.shapes[daemon.shape as usize])).collect();
-        if let Some(model) = model.filter(|model| nodes[model.node as usize].is_healthy()) {
+        if let Some(model) = model.filter(|model| nodes[model.node].is_healthy()) {
             let name = super::host_name(0);
             let mut labels = model.labels(names, nodes, name);
             for (key, value) in &mut labels {

@@ -8,6 +8,7 @@ use crate::cluster::claims::back_by_class;
 use crate::cluster::expression::Expression;
 use crate::cluster::offers::{Offer, Offers, Template, Type};
 use crate::cluster::requirement::{Requirement, Requirements};
+use crate::ids::PoolId;
 use crate::names::Name;
 use crate::objects;
 
@@ -38,7 +39,7 @@ const NORMALIZED: [(&str, &str); 8] = [
 
 impl Predictor<'_> {
     /// What could be launched for the NodePools, and for the pools of these numbers by their nodes.
-    pub(crate) fn offers(mut self, groups: &[u32]) -> Offers {
+    pub(crate) fn offers(mut self, groups: &[PoolId]) -> Offers {
         let (pools, types) = (self.pools, self.types);
         let mut offers = Offers {
             well_known: WELL_KNOWN.iter().map(|key| self.names.intern(key)).collect(),
@@ -52,8 +53,8 @@ impl Predictor<'_> {
             one.requirements.iter().chain(of_offers).map(|(key, _)| key)
         });
         offers.well_known.extend(of_types);
-        let mut open: Vec<(u32, &objects::NodePool)> = (0..)
-            .zip(pools)
+        let mut open: Vec<(PoolId, &objects::NodePool)> = pools
+            .iter_enumerated()
             .filter(|(_, pool)| pool.can_grow())
             .filter_map(|(number, pool)| Some((number, pool.object.as_deref()?)))
             .collect();

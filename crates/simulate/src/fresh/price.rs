@@ -6,6 +6,7 @@ use super::new_node::satisfies_min_values;
 use crate::cluster::Cluster;
 use crate::cluster::offers::{Offer, Type};
 use crate::cluster::requirement::{Requirement, Requirements};
+use crate::ids::NodeId;
 use crate::names::Name;
 
 /// So many types Karpenter hands to the provider.
@@ -88,13 +89,13 @@ impl Type {
 /// its very answer has to do so too (`as_karpenter`).
 pub(crate) fn replace(
     cluster: &Cluster,
-    removed: &[u32],
+    removed: &[NodeId],
     node: &NewNode,
     as_karpenter: bool,
 ) -> Result<Replacement, NoReplacement> {
     let names = &cluster.names;
     let capacity_type = cluster.offers.capacity_type.unwrap_or(Name::NONE);
-    let nodes = removed.iter().map(|node| &cluster.nodes[*node as usize]);
+    let nodes = removed.iter().map(|node| &cluster.nodes[*node]);
     let price: Option<f64> = nodes.clone().map(|node| node.price).sum();
     let price = price.ok_or(NoReplacement::UnknownPrice)? - if as_karpenter { 0.0 } else { PRICE_EPSILON };
     let [spot, on_demand] = ["spot", "on-demand"].map(|text| names.find(text));

@@ -7,11 +7,11 @@ proptest! {
     #![proptest_config(crate::testing::runner(256))]
 
     #[test]
-    fn a_set_is_what_was_put_into_it(nodes in 1_usize..200, one in btree_set(0_u32..200, 0..50), other in btree_set(0_u32..200, 0..50)) {
-        let cut = |set: &std::collections::BTreeSet<u32>| set.iter().copied().filter(|node| (*node as usize) < nodes).collect::<std::collections::BTreeSet<_>>();
+    fn a_set_is_what_was_put_into_it(nodes in 1_usize..200, one in btree_set(0_usize..200, 0..50), other in btree_set(0_usize..200, 0..50)) {
+        let cut = |set: &std::collections::BTreeSet<usize>| set.iter().copied().filter(|node| *node < nodes).collect::<std::collections::BTreeSet<_>>();
         let (one, other) = (cut(&one), cut(&other));
-        let set = |of: &std::collections::BTreeSet<u32>| NodeSet::of(nodes, |node| of.contains(&(node as u32)));
-        let list = |set: &NodeSet| set.iter().collect::<Vec<_>>();
+        let set = |of: &std::collections::BTreeSet<usize>| NodeSet::of(nodes, |node| of.contains(&node.index()));
+        let list = |set: &NodeSet| set.iter().map(NodeId::index).collect::<Vec<_>>();
         let (first, second) = (set(&one), set(&other));
         prop_assert_eq!(list(&first), one.iter().copied().collect::<Vec<_>>());
         let mut both = first.clone();

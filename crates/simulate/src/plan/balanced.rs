@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{Candidate, PlanContext};
 use crate::cluster::{Cluster, Node, Policy};
+use crate::ids::PoolId;
 
 /// A share of the pool's cost that is saved has to be at least this part of the share of its pods that are disturbed
 /// (`BalancedK` is 2).
@@ -18,10 +19,10 @@ pub(crate) struct Totals {
 }
 
 /// The totals of the pools that are consolidated so.
-pub(crate) fn totals(cluster: &Cluster) -> BTreeMap<u32, Totals> {
-    let mut totals: BTreeMap<u32, Totals> = BTreeMap::new();
+pub(crate) fn totals(cluster: &Cluster) -> BTreeMap<PoolId, Totals> {
+    let mut totals: BTreeMap<PoolId, Totals> = BTreeMap::new();
     for node in cluster.nodes.iter().filter(|node| node.is_there) {
-        let Some(pool) = node.pool.filter(|pool| cluster.pools[*pool as usize].policy() == Policy::Balanced) else {
+        let Some(pool) = node.pool.filter(|pool| cluster.pools[*pool].policy() == Policy::Balanced) else {
             continue;
         };
         let of_pool = totals.entry(pool).or_default();
@@ -33,7 +34,7 @@ pub(crate) fn totals(cluster: &Cluster) -> BTreeMap<u32, Totals> {
 
 /// Of a node that cannot go, pods count that would not move either.
 fn disruption(cluster: &Cluster, node: &Node) -> f64 {
-    let pods = || node.pods.iter().map(|pod| &cluster.pods[*pod as usize]);
+    let pods = || node.pods.iter().map(|pod| &cluster.pods[*pod]);
     let can_go = node.is_managed && node.is_initialized && !node.is_deleting && node.nominated_for.is_none();
     if can_go && node.kept_by.is_none() && !pods().any(|pod| pod.do_not_disrupt.is_some() || pod.blocked_by.is_some()) {
         return cluster.disruption_cost(node);
@@ -43,7 +44,7 @@ fn disruption(cluster: &Cluster, node: &Node) -> f64 {
 
 /// Every pool that is consolidated so agrees that this is worth it.
 pub(crate) fn approves(context: &PlanContext<'_>, set: &[usize], savings: f64) -> bool {
-    let mut pools: BTreeMap<u32, Vec<&Candidate>> = BTreeMap::new();
+    let mut pools: BTreeMap<PoolId, Vec<&Candidate>> = BTreeMap::new();
     for candidate in set.iter().map(|candidate| &context.candidates[*candidate]) {
         pools.entry(candidate.pool).or_default().push(candidate);
     }

@@ -8,6 +8,7 @@ use jiff::SignedDuration;
 use super::handed_over::{hands_over, is_handed_over};
 use super::{Candidate, PlanContext, PlanOptions};
 use crate::cluster::{Cluster, Pool, PoolKind};
+use crate::ids::PoolId;
 use crate::names::Name;
 use crate::objects::{Budget, IntOrText};
 use crate::schedule::Schedule;
@@ -24,7 +25,7 @@ pub(super) const EMPTY: &str = "Empty";
 /// One limit: so many nodes of a pool, or of a zone of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Limit {
-    pub(crate) pool: u32,
+    pub(crate) pool: PoolId,
     /// Absent for all zones.
     zone: Option<Name>,
     pub(crate) left: u32,
@@ -45,12 +46,13 @@ struct Count {
 impl Budgets {
     /// Those for disruptions of this reason.
     pub(crate) fn new(cluster: &Cluster, reason: &str, options: &PlanOptions) -> Self {
-        let mut of_pools: BTreeMap<u32, Count> = BTreeMap::new();
-        let mut of_zones: BTreeMap<(u32, Name), Count> = BTreeMap::new();
+        let mut of_pools: BTreeMap<PoolId, Count> = BTreeMap::new();
+        let mut of_zones: BTreeMap<(PoolId, Name), Count> = BTreeMap::new();
         for node in &cluster.nodes {
             // Who is not there yet, or is gone but for its object, does not make a share larger.
-            let is_group = |pool: &u32| cluster.pools[*pool as usize].kind == PoolKind::NodeGroup;
-            let counts = |pool: &u32| (node.is_managed || is_group(pool)) && node.is_initialized && !node.is_terminated;
+            let is_group = |pool: &PoolId| cluster.pools[*pool].kind == PoolKind::NodeGroup;
+            let counts =
+                |pool: &PoolId| (node.is_managed || is_group(pool)) && node.is_initialized && !node.is_terminated;
             let Some(pool) = node.pool.filter(counts) else {
                 continue;
             };
@@ -64,7 +66,7 @@ impl Budgets {
             }
         }
         let mut limits = Vec::new();
-        for (number, pool) in (0..).zip(&cluster.pools) {
+        for (number, pool) in cluster.pools.iter_enumerated() {
             let is_named = options.execute_node_pools.iter().any(|name| name == cluster.text(pool.name));
             let is_ours = reason == UNDERUTILIZED && is_named && is_handed_over(pool);
             let count = of_pools.get(&number).copied().unwrap_or_default();
@@ -86,7 +88,7 @@ impl Budgets {
     /// For each candidate the numbers of the limits that it meets.
     pub(crate) fn met_by(&self, cluster: &Cluster, candidates: &[Candidate]) -> Vec<Box<[usize]>> {
         let meets = |limit: &Limit, candidate: &Candidate| {
-            let zone = cluster.nodes[candidate.node as usize].zone;
+            let zone = cluster.nodes[candidate.node].zone;
             limit.pool == candidate.pool && (limit.zone.is_none() || limit.zone == zone)
         };
         let its = |candidate| self.0.iter().enumerate().filter(move |(_, limit)| meets(limit, candidate));
@@ -150,7 +152,7 @@ impl Left {
 }
 
 /// What the budgets of a NodePool leave; absent where none is in force. One that is handed over (`is_ours`) always has one.
-fn limit(cluster: &Cluster, reason: &str, number: u32, pool: &Pool, count: Count, is_ours: bool) -> Option<Limit> {
+fn limit(cluster: &Cluster, reason: &str, number: PoolId, pool: &Pool, count: Count, is_ours: bool) -> Option<Limit> {
     let object = pool.object.as_ref().filter(|_| pool.kind == PoolKind::NodePool)?;
     let default = [Budget { nodes: Some(IntOrText::Text(DEFAULT.to_owned())), ..Budget::default() }];
     let budgets = object.spec.disruption.budgets.as_deref().unwrap_or(&default);
@@ -181,7 +183,7 @@ fn limit(cluster: &Cluster, reason: &str, number: u32, pool: &Pool, count: Count
     least.map(|(allowed, words)| left(number, allowed, &words, count))
 }
 
-fn left(pool: u32, allowed: u32, words: &str, count: Count) -> Limit {
+fn left(pool: PoolId, allowed: u32, words: &str, count: Count) -> Limit {
     let left = allowed.saturating_sub(count.disrupted);
     let disrupted = match count.disrupted {
         1 => "1 is being disrupted".to_owned(),

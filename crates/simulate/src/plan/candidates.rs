@@ -11,14 +11,15 @@ use belay_core::labels::{CAPACITY_TYPE, CONTROL_PLANE, INSTANCE_TYPE, ZONE};
 
 use super::{PlanOptions, Search};
 use crate::cluster::{Cluster, Node, Pod, Policy, Pool, PoolKind};
+use crate::ids::{NodeId, PodId, PoolId};
 use crate::names::Name;
 use crate::reason::Reason;
 
 /// A node that may go.
 #[derive(Clone, Debug)]
 pub(crate) struct Candidate {
-    pub(crate) node: u32,
-    pub(crate) pool: u32,
+    pub(crate) node: NodeId,
+    pub(crate) pool: PoolId,
     /// For an hour; absent where it is not known.
     pub(crate) price: Option<f64>,
     /// What it costs to disturb its pods: 1, and about 1 for each that has to move.
@@ -37,15 +38,15 @@ pub(crate) struct Candidates {
     /// In Karpenter's order: those that save most for each pod first.
     pub(crate) eligible: Vec<Candidate>,
     /// The numbers of the others, by name.
-    pub(crate) excluded: Vec<(u32, ExclusionReason)>,
+    pub(crate) excluded: Vec<(NodeId, ExclusionReason)>,
 }
 
 pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
     let (mut eligible, mut excluded) = (Vec::new(), Vec::new());
     let number_of = |(namespace, name): &(String, String)| cluster.names.find(namespace).zip(cluster.names.find(name));
     let busy_pods: BTreeSet<(Name, Name)> = options.busy_pods.iter().filter_map(number_of).collect();
-    for (number, node) in (0..).zip(&cluster.nodes).filter(|(_, node)| node.is_there) {
-        let pool = node.pool.map(|pool| &cluster.pools[pool as usize]);
+    for (number, node) in cluster.nodes.iter_enumerated().filter(|(_, node)| node.is_there) {
+        let pool = node.pool.map(|pool| &cluster.pools[pool]);
         let name = pool.map(|pool| cluster.text(pool.name).to_owned());
         if !options.node_pools.is_empty() && name.as_ref().is_none_or(|name| !options.node_pools.contains(name)) {
             continue;
@@ -141,7 +142,7 @@ fn exclusion(cluster: &Cluster, node: &Node, pool: Option<&Pool>, disruption: f6
             return is(Reason::UnknownInstanceType, &message);
         }
     }
-    if !node.pods.iter().any(|pod| cluster.pods[*pod as usize].is_movable) {
+    if !node.pods.iter().any(|pod| cluster.pods[*pod].is_movable) {
         return is(Reason::Empty, "no pod of it would have to run elsewhere");
     }
     if group.is_none() && disruption <= 1.0 {
@@ -180,17 +181,17 @@ pub(super) fn waits(cluster: &Cluster, node: &Node, pool: &Pool) -> Exclusion {
 
 /// What keeps a node: an annotation of it or of a pod, or a budget.
 pub(super) fn keeps(cluster: &Cluster, node: &Node) -> Exclusion {
-    let is_group = node.pool.is_some_and(|pool| cluster.pools[pool as usize].kind == PoolKind::NodeGroup);
+    let is_group = node.pool.is_some_and(|pool| cluster.pools[pool].kind == PoolKind::NodeGroup);
     let own = node.kept_by.filter(|key| is_group || key.starts_with("karpenter.sh/")).map(|key| {
         let by = format!("the annotation of {}", cluster.text(node.name));
         ExclusionReason::new(Reason::DoNotDisrupt, format!("it has the annotation {key}")).by(by)
     });
-    let annotated = |pod: u32, key: &str, value: &str| {
+    let annotated = |pod: PodId, key: &str, value: &str| {
         let pod = format!("the pod {}", cluster.pod_name(pod));
         ExclusionReason::new(Reason::DoNotDisrupt, format!("{pod} has {key}{value}")).by(pod)
     };
-    let pods = || node.pods.iter().copied().map(|number| (number, &cluster.pods[number as usize]));
-    let annotation = |(number, pod): (u32, &Pod)| match pod.do_not_disrupt.map(|value| cluster.text(value)) {
+    let pods = || node.pods.iter().copied().map(|number| (number, &cluster.pods[number]));
+    let annotation = |(number, pod): (PodId, &Pod)| match pod.do_not_disrupt.map(|value| cluster.text(value)) {
         Some("true") => Some(annotated(number, DO_NOT_DISRUPT, "")),
         Some(value) => Some(annotated(number, DO_NOT_DISRUPT, &format!(": {value}"))),
         // Whoever scales node groups down reads this one.
@@ -199,7 +200,7 @@ pub(super) fn keeps(cluster: &Cluster, node: &Node) -> Exclusion {
             .filter(|_| is_group)
             .map(|hint| annotated(number, SAFE_TO_EVICT, &format!(": {:?}", hint.as_str()))),
     };
-    let budget = |(number, pod): (u32, &Pod)| {
+    let budget = |(number, pod): (PodId, &Pod)| {
         let names = pod.blocked_by.as_ref()?;
         let pod = cluster.pod_name(number);
         let (namespace, _) = pod.split_once('/').unwrap_or_default();
@@ -222,8 +223,8 @@ pub(super) fn keeps(cluster: &Cluster, node: &Node) -> Exclusion {
 
 /// A busy pod keeps its node, also where its rule writes no hint that Karpenter reads.
 fn busy(cluster: &Cluster, node: &Node, busy_pods: &BTreeSet<(Name, Name)>) -> Exclusion {
-    let is_busy = |pod: &&u32| {
-        let pod = &cluster.pods[**pod as usize];
+    let is_busy = |pod: &&PodId| {
+        let pod = &cluster.pods[**pod];
         !pod.is_terminating && busy_pods.contains(&(pod.namespace, pod.name))
     };
     let pod = node.pods.iter().filter(is_busy).map(|pod| cluster.pod_name(*pod)).min()?;

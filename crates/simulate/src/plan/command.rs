@@ -5,6 +5,7 @@ use std::cmp::{Ordering, Reverse};
 use super::{PlanContext, Search, balanced};
 use crate::cluster::{Cluster, PoolKind};
 use crate::fresh::price::{self, NoReplacement, Replacement};
+use crate::ids::NodeId;
 use crate::simulation::{Failure, Fit, Place, Simulator};
 
 /// Nodes that can go together.
@@ -41,12 +42,11 @@ impl Command {
         set: &[usize],
     ) -> Result<Self, Refusal> {
         let of = |candidate: &usize| &context.candidates[*candidate];
-        let is_karpenters =
-            |candidate: &usize| context.cluster.pools[of(candidate).pool as usize].kind == PoolKind::NodePool;
+        let is_karpenters = |candidate: &usize| context.cluster.pools[of(candidate).pool].kind == PoolKind::NodePool;
         if context.cluster.offers.is_no_pool_ready && set.iter().any(is_karpenters) {
             return Err(Refusal::NoPoolIsReady);
         }
-        let nodes: Vec<u32> = set.iter().map(|candidate| of(candidate).node).collect();
+        let nodes: Vec<NodeId> = set.iter().map(|candidate| of(candidate).node).collect();
         let fit = simulator.remove(&nodes).map_err(Refusal::Pod)?;
         let as_karpenter = context.options.search == Search::Prefixes;
         let replacement = match &fit.new_node {
@@ -61,12 +61,12 @@ impl Command {
         Ok(Self { lane: String::new(), set: set.to_vec(), fit, replacement, savings })
     }
 
-    pub(crate) fn nodes(&self, context: &PlanContext<'_>) -> Vec<u32> {
+    pub(crate) fn nodes(&self, context: &PlanContext<'_>) -> Vec<NodeId> {
         self.set.iter().map(|candidate| context.candidates[*candidate].node).collect()
     }
 
     /// The node goes by this, or gets pods.
-    pub(crate) fn touches(&self, context: &PlanContext<'_>, node: u32) -> bool {
+    pub(crate) fn touches(&self, context: &PlanContext<'_>, node: NodeId) -> bool {
         self.nodes(context).contains(&node) || self.fit.moves.iter().any(|(_, place)| *place == Place::Node(node))
     }
 

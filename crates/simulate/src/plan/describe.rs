@@ -13,6 +13,7 @@ use super::{Command, Lane, PlanContext, diagnosis};
 use crate::cluster::requirement::Requirement;
 use crate::fresh::price::{NoReplacement, Replacement};
 use crate::fresh::words::fresh_name;
+use crate::ids::NodeId;
 use crate::reason::Reason;
 use crate::simulation::{Cause, Place, Simulator};
 use crate::unread::{Needs, unread};
@@ -21,7 +22,7 @@ pub(super) fn describe(
     context: &PlanContext<'_>,
     lanes: Vec<Lane>,
     commands: &[Command],
-    excluded: &[(u32, ExclusionReason)],
+    excluded: &[(NodeId, ExclusionReason)],
     next_lane: Option<String>,
     simulator: &mut Simulator<'_>,
 ) -> Plan {
@@ -47,11 +48,11 @@ pub(super) fn describe(
     }
 }
 
-fn excluded_report(context: &PlanContext<'_>, node: u32, kept: &ExclusionReason) -> Excluded {
+fn excluded_report(context: &PlanContext<'_>, node: NodeId, kept: &ExclusionReason) -> Excluded {
     let cluster = context.cluster;
     Excluded {
         node: cluster.node_name(node).to_owned(),
-        node_pool: cluster.nodes[node as usize].pool.map(|pool| cluster.pool_name(pool).to_owned()),
+        node_pool: cluster.nodes[node].pool.map(|pool| cluster.pool_name(pool).to_owned()),
         reason: kept.reason,
         message: kept.message.clone(),
     }
@@ -60,11 +61,8 @@ fn excluded_report(context: &PlanContext<'_>, node: u32, kept: &ExclusionReason)
 fn command_report(context: &PlanContext<'_>, command: &Command) -> CommandReport {
     let cluster = context.cluster;
     let text = |name| cluster.text(name).to_owned();
-    let mut pools: Vec<String> = command
-        .set
-        .iter()
-        .map(|candidate| text(cluster.pools[context.candidates[*candidate].pool as usize].name))
-        .collect();
+    let mut pools: Vec<String> =
+        command.set.iter().map(|candidate| text(cluster.pools[context.candidates[*candidate].pool].name)).collect();
     pools.sort_unstable();
     pools.dedup();
     let replacement = command.replacement.as_ref().map(|replacement| replacement_report(context, replacement));
@@ -74,7 +72,7 @@ fn command_report(context: &PlanContext<'_>, command: &Command) -> CommandReport
         .iter()
         .map(|(pod, place)| Move {
             pod: cluster.pod_name(*pod),
-            from: cluster.pods[*pod as usize].node.map_or(String::new(), |node| cluster.node_name(node).to_owned()),
+            from: cluster.pods[*pod].node.map_or(String::new(), |node| cluster.node_name(node).to_owned()),
             to: match place {
                 Place::Node(node) => cluster.node_name(*node).to_owned(),
                 Place::NewNode => fresh_name(replacement.as_ref().map_or("", |replacement| &replacement.node_pool), 1),
@@ -112,7 +110,7 @@ pub(super) fn replacement_report(context: &PlanContext<'_>, replacement: &Replac
     };
     let types = replacement.types.iter().map(|number| cluster.offers.types[*number as usize].name);
     ReplacementReport {
-        node_pool: cluster.text(cluster.pools[pool as usize].name).to_owned(),
+        node_pool: cluster.text(cluster.pools[pool].name).to_owned(),
         instance_types: types.map(|name| cluster.text(name).to_owned()).collect(),
         zones: values(ZONE),
         capacity_types: values(CAPACITY_TYPE),
@@ -177,7 +175,7 @@ impl Lane {
         let left = context.budgets.left().first_of(context, self.candidates.iter().copied()).len();
         let several = limits.len() > 1;
         let words = |limit: &&super::budget::Limit| {
-            let pool = context.cluster.text(context.cluster.pools[limit.pool as usize].name);
+            let pool = context.cluster.text(context.cluster.pools[limit.pool].name);
             if several { format!("{pool}: {}", limit.because) } else { limit.because.clone() }
         };
         Some(LaneBudget { left, because: limits.iter().map(words).collect::<Vec<_>>().join("; ") })
@@ -196,7 +194,7 @@ pub(super) fn obstacle(
     simulator: &mut Simulator<'_>,
 ) -> Obstacle {
     let cluster = context.cluster;
-    let nodes: Vec<u32> = set.iter().map(|candidate| context.candidates[*candidate].node).collect();
+    let nodes: Vec<NodeId> = set.iter().map(|candidate| context.candidates[*candidate].node).collect();
     let names = context.names(set).into_iter().map(str::to_owned).collect();
     // Where new nodes would hold all pods, what keeps the first of them off the nodes that stay.
     let mut needs_new_node = |words: &str| match simulator.first_on_new_node(&nodes) {

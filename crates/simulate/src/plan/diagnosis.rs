@@ -6,6 +6,7 @@ mod lanes;
 
 use super::candidates::ExclusionReason;
 use super::{Command, LaneReport, PlanContext};
+use crate::ids::NodeId;
 use crate::karpenter_metrics::KarpenterFailures;
 use crate::objects::Kind;
 use crate::simulation::Simulator;
@@ -20,7 +21,7 @@ pub(super) fn diagnosis(
     context: &PlanContext<'_>,
     lanes: &[LaneReport],
     commands: &[Command],
-    excluded: &[(u32, ExclusionReason)],
+    excluded: &[(NodeId, ExclusionReason)],
     simulator: &mut Simulator<'_>,
 ) -> Vec<String> {
     let cluster = context.cluster;

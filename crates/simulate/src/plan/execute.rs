@@ -6,6 +6,7 @@ use super::describe::obstacle;
 use super::node_claim::{self, NodeClaimNeeds};
 use super::{CommandReport, PlanContext, PlanOptions, plan, refused_pools};
 use crate::cluster::Cluster;
+use crate::ids::NodeId;
 use crate::objects::Object;
 use crate::reason::Reason;
 use crate::simulation::{Place, Simulator};
@@ -128,7 +129,7 @@ pub fn validate(
     }
     let mut simulator = Simulator::new(cluster);
     simulator.limit(options.placement_limits());
-    let numbers: Vec<u32> = set.iter().map(|one| candidates.eligible[*one].node).collect();
+    let numbers: Vec<NodeId> = set.iter().map(|one| candidates.eligible[*one].node).collect();
     match replaced {
         Replaced::ByNothingNew => without_a_new_node(&context, &mut simulator, &set, &numbers).map(|()| None),
         Replaced::ByNodeOf(pool) => with_a_new_node(&context, &mut simulator, &set, pool).map(Some),
@@ -157,7 +158,7 @@ fn without_a_new_node(
     context: &PlanContext<'_>,
     simulator: &mut Simulator<'_>,
     set: &[usize],
-    nodes: &[u32],
+    nodes: &[NodeId],
 ) -> Result<(), Invalid> {
     let fit = simulator.remove(nodes).map_err(|failure| refused(context, simulator, set, Refusal::Pod(failure)))?;
     match fit.moves.iter().find(|(_, place)| *place == Place::NewNode) {

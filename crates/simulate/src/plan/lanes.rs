@@ -6,6 +6,7 @@ use super::command::Refusal;
 use super::search::{SetResult, Sets};
 use super::{Command, Coverage, PlanContext, Search};
 use crate::cluster::PoolKind;
+use crate::ids::PoolId;
 use crate::simulation::Simulator;
 
 /// So many of the best commands of a lane are kept, for those that stay valid after the winner.
@@ -40,7 +41,7 @@ pub(crate) fn lanes(context: &PlanContext<'_>) -> Vec<Lane> {
         Coverage::Hybrid => (true, true, true),
     };
     let all = || (0..context.candidates.len()).collect::<Vec<_>>();
-    let kind = |candidate: &usize| cluster.pools[context.candidates[*candidate].pool as usize].kind;
+    let kind = |candidate: &usize| cluster.pools[context.candidates[*candidate].pool].kind;
     let mut lanes: Vec<(String, Vec<usize>)> = Vec::new();
     let of_karpenter: Vec<usize> =
         all().into_iter().filter(|candidate| kind(candidate) == PoolKind::NodePool).collect();
@@ -48,10 +49,10 @@ pub(crate) fn lanes(context: &PlanContext<'_>) -> Vec<Lane> {
     if whole && has_karpenter {
         lanes.push(("Cluster".to_owned(), of_karpenter));
     }
-    let with_nodes: BTreeSet<u32> = cluster.nodes.iter().filter_map(|node| node.pool).collect();
+    let with_nodes: BTreeSet<PoolId> = cluster.nodes.iter().filter_map(|node| node.pool).collect();
     let is_asked =
         |name: &str| context.options.node_pools.is_empty() || context.options.node_pools.iter().any(|one| one == name);
-    for (number, pool) in (0..).zip(&cluster.pools) {
+    for (number, pool) in cluster.pools.iter_enumerated() {
         let name = cluster.text(pool.name);
         if !with_nodes.contains(&number) || !is_asked(name) || (pool.kind == PoolKind::NodePool && !pools) {
             continue;
@@ -65,7 +66,7 @@ pub(crate) fn lanes(context: &PlanContext<'_>) -> Vec<Lane> {
         if zones {
             let mut of_zones: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
             for candidate in &its {
-                if let Some(zone) = cluster.nodes[context.candidates[*candidate].node as usize].zone {
+                if let Some(zone) = cluster.nodes[context.candidates[*candidate].node].zone {
                     of_zones.entry(cluster.text(zone)).or_default().push(*candidate);
                 }
             }
@@ -103,7 +104,7 @@ impl Lane {
             }
             Err(refusal) => {
                 let answer = match refusal {
-                    Refusal::Pod(failure) => SetResult::Stuck(context.cluster.pods[failure.pod as usize].node),
+                    Refusal::Pod(failure) => SetResult::Stuck(context.cluster.pods[failure.pod].node),
                     Refusal::Price(_) | Refusal::NotWorthDisruption | Refusal::NoPoolIsReady => SetResult::NotWorthIt,
                 };
                 self.search.record(context, &set, answer);

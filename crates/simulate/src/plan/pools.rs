@@ -9,6 +9,7 @@ use super::candidates::{self, Candidates, ExclusionReason};
 use super::{CommandReport, Plan, PlanContext, PlanOptions};
 use crate::cluster::Cluster;
 use crate::fresh::price::replace;
+use crate::ids::{NodeId, PoolId};
 use crate::reason::Reason;
 use crate::simulation::{Fit, Simulator};
 
@@ -89,9 +90,9 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
         };
         (candidate.node, outcome)
     });
-    let mut pools: BTreeMap<u32, PoolSummary> = BTreeMap::new();
+    let mut pools: BTreeMap<PoolId, PoolSummary> = BTreeMap::new();
     for (node, outcome) in outcomes.chain(excluded.iter().map(|(node, kept)| (*node, Outcome::Stays(kept.reason)))) {
-        let node = &cluster.nodes[node as usize];
+        let node = &cluster.nodes[node];
         let Some(pool) = node.pool else { continue };
         let tally = pools.entry(pool).or_default().nodes.entry(outcome).or_default();
         tally.count += 1;
@@ -122,10 +123,10 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
 }
 
 /// What a command saves, shared among the pools of its nodes by their prices.
-fn shares(context: &PlanContext<'_>, command: &CommandReport) -> Vec<(u32, f64)> {
+fn shares(context: &PlanContext<'_>, command: &CommandReport) -> Vec<(PoolId, f64)> {
     let is_its = |name: &str| command.nodes.binary_search_by(|node| node.as_str().cmp(name)).is_ok();
     let its = context.candidates.iter().filter(|candidate| is_its(context.cluster.node_name(candidate.node)));
-    let prices: Vec<(u32, f64)> = its.filter_map(|candidate| Some((candidate.pool, candidate.price?))).collect();
+    let prices: Vec<(PoolId, f64)> = its.filter_map(|candidate| Some((candidate.pool, candidate.price?))).collect();
     let all: f64 = prices.iter().map(|(_, price)| price).sum();
     let savings = command.savings_per_hour.as_ref().and_then(|savings| savings.parse::<f64>().ok());
     let Some(savings) = savings.filter(|_| all > 0.0) else { return Vec::new() };
@@ -133,7 +134,7 @@ fn shares(context: &PlanContext<'_>, command: &CommandReport) -> Vec<(u32, f64)>
 }
 
 /// A budget lets none of the pool's candidates go.
-fn closed_budget(context: &PlanContext<'_>, pool: u32) -> Option<(String, String)> {
+fn closed_budget(context: &PlanContext<'_>, pool: PoolId) -> Option<(String, String)> {
     let its: Vec<usize> = (0..context.candidates.len()).filter(|one| context.candidates[*one].pool == pool).collect();
     let left = context.budgets.left();
     let limit = context.budgets.of(context, &its).into_iter().find(|limit| limit.left == 0)?;
@@ -144,12 +145,12 @@ fn closed_budget(context: &PlanContext<'_>, pool: u32) -> Option<(String, String
 /// The only annotation or PodDisruptionBudget without which a node of the pool could go.
 fn single_blocker(
     simulator: &mut Simulator<'_>,
-    excluded: &[(u32, ExclusionReason)],
-    pool: u32,
+    excluded: &[(NodeId, ExclusionReason)],
+    pool: PoolId,
 ) -> Option<(String, String)> {
     let cluster = simulator.cluster;
     let mut found: Option<(&String, &String)> = None;
-    for (node, kept) in excluded.iter().filter(|(node, _)| cluster.nodes[*node as usize].pool == Some(pool)) {
+    for (node, kept) in excluded.iter().filter(|(node, _)| cluster.nodes[*node].pool == Some(pool)) {
         let is_keeper = matches!(kept.reason, Reason::DoNotDisrupt | Reason::PodDisruptionBudget);
         let is_new = |by: &&String| is_keeper && found.is_none_or(|(known, _)| known != *by);
         let Some(by) = kept.by.as_ref().filter(is_new) else { continue };
@@ -162,7 +163,7 @@ fn single_blocker(
 }
 
 /// All sets of the pool's nodes failed for the same pod.
-fn one_pod(context: &PlanContext<'_>, plan: &Plan, pool: u32) -> Option<(String, String)> {
+fn one_pod(context: &PlanContext<'_>, plan: &Plan, pool: PoolId) -> Option<(String, String)> {
     let its = context.candidates.iter().filter(|candidate| candidate.pool == pool);
     let its: BTreeSet<&str> = its.map(|candidate| context.cluster.node_name(candidate.node)).collect();
     let obstacles = plan.lanes.iter().flat_map(|lane| &lane.obstacles);

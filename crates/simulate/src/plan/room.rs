@@ -4,6 +4,7 @@
 
 use super::Candidate;
 use crate::cluster::Cluster;
+use crate::ids::NodeId;
 
 /// Amounts of each resource: bytes are kept in thousandths, and those of many nodes together are more than 64 bits hold.
 #[derive(Debug)]
@@ -20,14 +21,14 @@ impl Room {
         // A new node may have so much of one resource and another one so much of another: more than there is, never less.
         let most = |resource: usize| cluster.offers.types.iter().map(|one| one.allocatable[resource]).max();
         let mut left: Vec<i128> = (0..width).map(|resource| i128::from(most(resource).unwrap_or_default())).collect();
-        let free = |node: u32| cluster.free_of(node).iter().map(|amount| i128::from((*amount).max(0)));
-        for node in 0..cluster.nodes.len() as u32 {
+        let free = |node: NodeId| cluster.free_of(node).iter().map(|amount| i128::from((*amount).max(0)));
+        for node in cluster.nodes.ids() {
             left.iter_mut().zip(free(node)).for_each(|(left, free)| *left += free);
         }
         let lost = |candidate: &Candidate| {
             let mut lost: Box<[i128]> = free(candidate.node).collect();
-            for pod in &cluster.nodes[candidate.node as usize].pods {
-                let pod = &cluster.pods[*pod as usize];
+            for pod in &cluster.nodes[candidate.node].pods {
+                let pod = &cluster.pods[*pod];
                 if pod.is_movable {
                     let requests = &cluster.shape(pod).requests;
                     requests.iter().for_each(|(resource, amount)| lost[resource.0 as usize] += i128::from(*amount));

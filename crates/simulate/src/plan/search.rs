@@ -11,6 +11,7 @@ use std::collections::{HashMap, VecDeque};
 use super::budget::Left;
 use super::command::{Command, Score};
 use super::{PlanContext, Search, balanced};
+use crate::ids::{NodeId, PoolId};
 
 /// In a lane of so many candidates all sets are tried: there are a thousand of them.
 const FEW: usize = 10;
@@ -39,7 +40,7 @@ pub(crate) enum SetResult {
     /// All pods have a place, but it is not worth it.
     NotWorthIt,
     /// A pod of this node has no place.
-    Stuck(Option<u32>),
+    Stuck(Option<NodeId>),
 }
 
 /// The sets of one lane.
@@ -284,8 +285,8 @@ fn further(context: &PlanContext<'_>, candidates: &mut [usize]) -> Vec<Part> {
 }
 
 /// The candidates of each pool, by the pools' numbers, which follow their names.
-fn by_pool(context: &PlanContext<'_>, candidates: &[usize]) -> Vec<(u32, Vec<usize>)> {
-    let mut pools: std::collections::BTreeMap<u32, Vec<usize>> = std::collections::BTreeMap::new();
+fn by_pool(context: &PlanContext<'_>, candidates: &[usize]) -> Vec<(PoolId, Vec<usize>)> {
+    let mut pools: std::collections::BTreeMap<PoolId, Vec<usize>> = std::collections::BTreeMap::new();
     for candidate in candidates {
         pools.entry(context.candidates[*candidate].pool).or_default().push(*candidate);
     }

@@ -10,6 +10,7 @@ use crate::cluster::claims::{
 use crate::cluster::expression::Expression;
 use crate::devices::{Allocation, Reach, Refusal, Usage};
 use crate::fresh::NewNode;
+use crate::ids::{NodeId, PodId};
 use crate::node_set::NodeSet;
 
 /// What a placed pod has of each of its claims, by their places. One for a resource that the node has itself has nothing.
@@ -39,8 +40,8 @@ impl Claims {
 
     /// A pod goes: a claim that nobody else has gives its devices back (`pkg/controller/resourceclaim`, `syncClaim`).
     /// One that several have stays where it is even if all of them go: they may go one by one, each waiting for the one before.
-    pub(super) fn release(&mut self, cluster: &Cluster, pod: u32) {
-        for number in cluster.pods[pod as usize].holds.iter().map(|number| *number as usize) {
+    pub(super) fn release(&mut self, cluster: &Cluster, pod: PodId) {
+        for number in cluster.pods[pod].holds.iter().map(|number| *number as usize) {
             let is_alone = cluster.devices.claims[number].reservations == 1;
             let state = self.change(number);
             state.reservations = state.reservations.saturating_sub(1);
@@ -116,11 +117,11 @@ impl Claims {
         &self,
         cluster: &Cluster,
         claims: &PodClaims,
-        node: u32,
+        node: NodeId,
         unallocated: &mut Unallocated,
     ) -> Result<Vec<Allocation>, Refusal> {
-        unallocated.collect(claims, &self.states, &cluster.allocatables[node as usize]);
-        cluster.devices.inventory.allocate(&cluster.devices.catalog, &self.usage, node, &unallocated.specs)
+        unallocated.collect(claims, &self.states, &cluster.allocatables[node]);
+        cluster.devices.inventory.allocate(&cluster.devices.catalog, &self.usage, node.raw(), &unallocated.specs)
     }
 
     /// What a pod has before anything is allocated for it.
@@ -133,17 +134,17 @@ impl Claims {
 
 impl<'a> Simulator<'a> {
     /// What a pod claims, if anything.
-    pub(crate) fn claims_of(&self, pod: u32) -> Option<&'a PodClaims> {
-        self.cluster.pods[pod as usize].devices.map(|number| &self.cluster.devices.of_pods[number as usize])
+    pub(crate) fn claims_of(&self, pod: PodId) -> Option<&'a PodClaims> {
+        self.cluster.pods[pod].devices.map(|number| &self.cluster.devices.of_pods[number as usize])
     }
 
     /// It has ResourceClaims, rather than the resources of a device plugin that a class could back too.
-    pub(super) fn has_claims(&self, pod: u32) -> bool {
-        !self.cluster.pods[pod as usize].holds.is_empty() || self.claims_of(pod).is_some_and(PodClaims::are_named)
+    pub(super) fn has_claims(&self, pod: PodId) -> bool {
+        !self.cluster.pods[pod].holds.is_empty() || self.claims_of(pod).is_some_and(PodClaims::are_named)
     }
 
     /// Gives a pod its devices on a node that was found to have them.
-    pub(super) fn claim_on(&mut self, pod: u32, node: u32) {
+    pub(super) fn claim_on(&mut self, pod: PodId, node: NodeId) {
         let (cluster, Some(claims)) = (self.cluster, self.claims_of(pod)) else { return };
         let mut unallocated = Unallocated::default();
         let allocations = self.claims.allocate(cluster, claims, node, &mut unallocated).unwrap_or_default();
@@ -158,7 +159,7 @@ impl<'a> Simulator<'a> {
     }
 
     /// Notes that a new node has given a pod its devices.
-    pub(super) fn claim_on_new(&mut self, pod: u32, node: &NewNode) {
+    pub(super) fn claim_on_new(&mut self, pod: PodId, node: &NewNode) {
         let (cluster, Some(claims)) = (self.cluster, self.claims_of(pod)) else { return };
         let mut grant = self.claims.allocated(claims);
         for (place, held) in grant.iter_mut().enumerate().filter(|(_, held)| held.is_none()) {
@@ -178,9 +179,10 @@ impl<'a> Simulator<'a> {
 fn reachable(cluster: &Cluster, allocation: &Allocation) -> Option<Reachable> {
     match cluster.devices.inventory.reach(allocation) {
         Reach::Everywhere => None,
-        Reach::Node(node) => {
-            Some(Reachable { nodes: NodeSet::of(cluster.nodes.len(), |other| other as u32 == node), terms: Vec::new() })
-        }
+        Reach::Node(node) => Some(Reachable {
+            nodes: NodeSet::of(cluster.nodes.len(), |other| other == NodeId::from_raw(node)),
+            terms: Vec::new(),
+        }),
         Reach::Selector(selector) => {
             let terms: Vec<_> = selector.node_selector_terms.iter().map(|term| cluster.devices.term(term)).collect();
             Some(Reachable::of(&cluster.names, &cluster.selection, &terms))

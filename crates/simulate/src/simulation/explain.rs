@@ -4,13 +4,14 @@ use super::refusals::ORDER;
 use super::{Level, Place, Simulator};
 use crate::cluster::Pod;
 use crate::fresh::Refusal;
+use crate::ids::{NodeId, PodId};
 use crate::node_set::NodeSet;
 use crate::reason::{Reason, Why};
 
 impl Simulator<'_> {
     /// Why a pod has no place as things stand now. What alone keeps it off a node says more than what keeps it off most.
-    pub(super) fn why(&mut self, pod: u32) -> Why {
-        let of = &self.cluster.pods[pod as usize];
+    pub(super) fn why(&mut self, pod: PodId) -> Why {
+        let of = &self.cluster.pods[pod];
         if self.has_claims(pod) && self.bounds.keeps_claims {
             let message = "it claims devices, and Karpenter leaves such a pod where it is (search: Prefixes)".into();
             return Why { reason: Reason::Devices, message };
@@ -29,16 +30,15 @@ impl Simulator<'_> {
         if let Some(why) = self.held_back(of, &refusals) {
             return why;
         }
-        let mut nodes: Vec<u32> = self.takes_all.iter().collect();
+        let mut nodes: Vec<NodeId> = self.takes_all.iter().collect();
         // Where it is meant for some nodes, what these lack is the news, however many others there are.
         if nodes.iter().any(|node| level.open.contains(*node)) {
             nodes.retain(|node| {
-                level.open.contains(*node)
-                    || (level.selected.contains(*node) && self.cluster.nodes[*node as usize].is_cordoned)
+                level.open.contains(*node) || (level.selected.contains(*node) && self.cluster.nodes[*node].is_cordoned)
             });
         }
         let of_node =
-            |node: u32| refusals.iter().filter(move |(_, open)| !open.contains(node)).map(|(reason, _)| *reason);
+            |node: NodeId| refusals.iter().filter(move |(_, open)| !open.contains(node)).map(|(reason, _)| *reason);
         let (mut alone, mut first) = ([0; ORDER.len()], [0; ORDER.len()]);
         for node in &nodes {
             let mut reasons = of_node(*node);
@@ -51,7 +51,7 @@ impl Simulator<'_> {
         let most = counts.iter().copied().max().unwrap_or_default();
         let reason =
             ORDER.iter().zip(counts).find(|(_, count)| *count == most).map_or(Reason::Resources, |(reason, _)| *reason);
-        let among: Vec<u32> = nodes
+        let among: Vec<NodeId> = nodes
             .into_iter()
             .filter(|node| of_node(*node).next() == Some(reason) && (counts != alone || of_node(*node).count() == 1))
             .collect();
@@ -90,10 +90,10 @@ impl Simulator<'_> {
     }
 
     /// Why no pool has a node for a pod, where that says more than what the nodes that stay lack.
-    fn why_no_pool(&self, pod: u32, level: &Level, is_alone: bool) -> Option<(Reason, String)> {
+    fn why_no_pool(&self, pod: PodId, level: &Level, is_alone: bool) -> Option<(Reason, String)> {
         let (refusal, template) = self.refused_by_pools(pod, level)?;
         let pool = self.cluster.offers.templates[template as usize].pool;
-        let pool = self.cluster.text(self.cluster.pools[pool as usize].name);
+        let pool = self.cluster.text(self.cluster.pools[pool].name);
         Some(match refusal {
             Refusal::PoolLimits => {
                 (Reason::PoolLimits, format!("the limits of the NodePool {pool} leave no room for a new one"))
@@ -120,8 +120,8 @@ impl Simulator<'_> {
     }
 
     /// It would be so without the pod's wishes, too.
-    fn is_rule(&mut self, pod: u32, reason: Reason, nodes: &[u32]) -> bool {
-        let levels = self.levels_of(self.cluster.pods[pod as usize].shape);
+    fn is_rule(&mut self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> bool {
+        let levels = self.levels_of(self.cluster.pods[pod].shape);
         let Some(last) = levels.last() else { return true };
         let refusals = self.refusals(pod, last);
         refusals.iter().any(|(other, open)| *other == reason && nodes.iter().any(|node| !open.contains(*node)))

@@ -7,18 +7,19 @@ use crate::cluster::Pod;
 use crate::cluster::claims::Unallocated;
 use crate::cluster::shape::Shape;
 use crate::devices::Refusal;
+use crate::ids::{NodeId, PodId};
 use crate::names::Name;
 use crate::node_set::NodeSet;
 
 impl Simulator<'_> {
     /// The nodes of a pod's pool, where it may move to no others.
     pub(super) fn own_pool(&self, pod: &Pod) -> Option<&NodeSet> {
-        self.bounds.pools.as_ref()?.get(self.cluster.nodes[pod.node? as usize].pool? as usize)
+        self.bounds.pools.as_ref()?.get(self.cluster.nodes[pod.node?].pool?)
     }
 
     /// The first node that takes a pod.
-    pub(super) fn find(&mut self, pod: u32, level: &Level) -> Option<u32> {
-        let of = &self.cluster.pods[pod as usize];
+    pub(super) fn find(&mut self, pod: PodId, level: &Level) -> Option<NodeId> {
+        let of = &self.cluster.pods[pod];
         let mut open = std::mem::take(&mut self.open);
         open.copy_from(&level.open);
         open.keep(if of.is_pending || self.moves_anyway(of) { &self.takes_some } else { &self.takes_all });
@@ -90,18 +91,18 @@ impl Simulator<'_> {
         }
     }
 
-    pub(super) fn has_ports(&self, node: u32, shape: &Shape) -> bool {
+    pub(super) fn has_ports(&self, node: NodeId, shape: &Shape) -> bool {
         if shape.ports.is_empty() {
             return true;
         }
-        let there = self.cluster.nodes[node as usize].pods.iter().copied();
+        let there = self.cluster.nodes[node].pods.iter().copied();
         let came = self.with_ports.get(&node).into_iter().flatten().copied();
-        let taken = there.chain(came).flat_map(|pod| &self.cluster.shape(&self.cluster.pods[pod as usize]).ports);
+        let taken = there.chain(came).flat_map(|pod| &self.cluster.shape(&self.cluster.pods[pod]).ports);
         !taken.into_iter().any(|taken| shape.ports.iter().any(|port| port.conflicts_with(taken)))
     }
 
     /// The node can have the pod's volumes beside those that it has.
-    pub(super) fn can_attach(&self, node: u32, pod: &Pod) -> bool {
+    pub(super) fn can_attach(&self, node: NodeId, pod: &Pod) -> bool {
         let Some(volumes) = pod.volumes else { return true };
         let wanted = &self.cluster.volumes.of_pods[volumes as usize].attached;
         wanted.iter().all(|(driver, _)| {

@@ -1,6 +1,7 @@
 //! What nodes have left, so that a pod's node is found without asking each.
 
 use crate::cluster::Resource;
+use crate::ids::{Id, NodeId};
 
 /// Nodes that are looked at together: as many as a word of a [`NodeSet`](crate::node_set::NodeSet) has bits.
 const BLOCK: usize = 64;
@@ -25,20 +26,20 @@ impl Free {
     }
 
     /// What is left of one resource on a node.
-    pub(super) fn of(&self, node: u32, resource: Resource) -> i64 {
-        self.of_nodes[node as usize * self.width + resource.0 as usize]
+    pub(super) fn of(&self, node: NodeId, resource: Resource) -> i64 {
+        self.of_nodes[node.index() * self.width + resource.0 as usize]
     }
 
     /// A node has what is asked for.
-    pub(super) fn has(&self, node: u32, requests: &[(Resource, i64)]) -> bool {
-        let free = &self.of_nodes[node as usize * self.width..][..self.width];
+    pub(super) fn has(&self, node: NodeId, requests: &[(Resource, i64)]) -> bool {
+        let free = &self.of_nodes[node.index() * self.width..][..self.width];
         requests.iter().all(|(resource, amount)| *amount <= free[resource.0 as usize])
     }
 
     /// Takes what such a pod asks for from a node, so many times.
-    pub(super) fn take(&mut self, node: u32, requests: &[(Resource, i64)], times: i64) {
-        let block = node as usize / BLOCK;
-        let free = &mut self.of_nodes[node as usize * self.width..][..self.width];
+    pub(super) fn take(&mut self, node: NodeId, requests: &[(Resource, i64)], times: i64) {
+        let block = node.index() / BLOCK;
+        let free = &mut self.of_nodes[node.index() * self.width..][..self.width];
         let peaks = &mut self.peaks[block * self.width..][..self.width];
         for (resource, amount) in requests {
             let (free, peak) = (&mut free[resource.0 as usize], &mut peaks[resource.0 as usize]);
@@ -53,8 +54,8 @@ impl Free {
         &mut self,
         open: &[u64],
         requests: &[(Resource, i64)],
-        mut is_good: impl FnMut(u32) -> bool,
-    ) -> Option<u32> {
+        mut is_good: impl FnMut(NodeId) -> bool,
+    ) -> Option<NodeId> {
         for (block, word) in open.iter().enumerate().filter(|(_, word)| **word != 0) {
             let peaks = &self.peaks[block * self.width..][..self.width];
             if requests.iter().any(|(resource, amount)| *amount > peaks[resource.0 as usize]) {
@@ -62,7 +63,7 @@ impl Free {
             }
             let mut rest = *word;
             while rest != 0 {
-                let node = (block * BLOCK) as u32 + rest.trailing_zeros();
+                let node = NodeId::from_index(block * BLOCK + rest.trailing_zeros() as usize);
                 if self.has(node, requests) && is_good(node) {
                     return Some(node);
                 }

@@ -7,11 +7,12 @@ use crate::cluster::Node;
 use crate::cluster::claims::Reachable;
 use crate::cluster::requirement::Requirement;
 use crate::fresh::{ClaimingPod, Launched, NewNode, PodRequirements, Refusal, host_name};
+use crate::ids::PodId;
 use crate::names::Name;
 
 impl Simulator<'_> {
     /// Puts the pod on the new node, launching it where there is none yet. False where no pool has a node for it.
-    pub(super) fn put_on_new_node(&mut self, pod: u32, level: &Level) -> Result<bool, Cause> {
+    pub(super) fn put_on_new_node(&mut self, pod: PodId, level: &Level) -> Result<bool, Cause> {
         if let Some(node) = &self.new_node
             && let Ok(node) = self.with(node, pod, level)
         {
@@ -29,7 +30,7 @@ impl Simulator<'_> {
     }
 
     /// Why no pool has a node for a pod; absent where there is no pool. What somebody can change comes first.
-    pub(super) fn refused_by_pools(&self, pod: u32, level: &Level) -> Option<(Refusal, u32)> {
+    pub(super) fn refused_by_pools(&self, pod: PodId, level: &Level) -> Option<(Refusal, u32)> {
         let templates = 0..self.cluster.offers.templates.len() as u32;
         let refusals = templates.filter_map(|template| Some((self.on_fresh(template, pod, level).err()?, template)));
         refusals.min_by_key(|(refusal, template)| {
@@ -44,13 +45,13 @@ impl Simulator<'_> {
     }
 
     /// The next node of a pool with the pod on it.
-    pub(super) fn on_fresh(&self, template: u32, pod: u32, level: &Level) -> Result<NewNode, Refusal> {
+    pub(super) fn on_fresh(&self, template: u32, pod: PodId, level: &Level) -> Result<NewNode, Refusal> {
         let name = host_name(self.launched + u32::from(self.new_node.is_some()));
         let mut node =
             NewNode::open(self.cluster, template, &[&*self.gone, &*self.removed].concat(), &Launched::default(), name)?;
         if self.bounds.isolation != Isolation::None && !self.removed.is_empty() {
             let pool = self.cluster.offers.templates[template as usize].pool;
-            let removed = self.removed.iter().map(|node| &self.cluster.nodes[*node as usize]);
+            let removed = self.removed.iter().map(|node| &self.cluster.nodes[*node]);
             let its: Vec<&Node> = removed.filter(|node| node.pool == Some(pool)).collect();
             if its.is_empty() {
                 return Err(Refusal::Isolation);
@@ -66,7 +67,7 @@ impl Simulator<'_> {
     }
 
     /// A new node with one more pod on it.
-    pub(super) fn with(&self, node: &NewNode, pod: u32, level: &Level) -> Result<NewNode, Refusal> {
+    pub(super) fn with(&self, node: &NewNode, pod: PodId, level: &Level) -> Result<NewNode, Refusal> {
         let mut node = self.without_claims(node, pod, level)?;
         let Some(claiming) = self.claiming(pod) else { return Ok(node) };
         // `fit` says what it cannot tell; a plan gives no node up for one whose devices may be taken.
@@ -80,12 +81,12 @@ impl Simulator<'_> {
         self.within_reach(node, claiming)?.with_claims(self.cluster, claiming)
     }
 
-    pub(super) fn claiming(&self, pod: u32) -> Option<ClaimingPod<'_>> {
+    pub(super) fn claiming(&self, pod: PodId) -> Option<ClaimingPod<'_>> {
         Some(ClaimingPod { pod, claims: self.claims_of(pod)?, states: &self.claims.states })
     }
 
     /// Why a claim that is allocated keeps a pod off a new node, where it does.
-    pub(super) fn allocation_conflict_on_fresh(&self, node: &NewNode, pod: u32) -> Option<String> {
+    pub(super) fn allocation_conflict_on_fresh(&self, node: &NewNode, pod: PodId) -> Option<String> {
         let reaches = |reach: &Reachable| reach.terms.iter().any(|term| node.matching(self.cluster, term).is_some());
         self.cluster.devices.allocation_conflict(
             &self.cluster.names,
@@ -104,11 +105,11 @@ impl Simulator<'_> {
     }
 
     /// The same, whatever devices the pod claims.
-    pub(super) fn without_claims(&self, node: &NewNode, pod: u32, level: &Level) -> Result<NewNode, Refusal> {
+    pub(super) fn without_claims(&self, node: &NewNode, pod: PodId, level: &Level) -> Result<NewNode, Refusal> {
         if !level.allows_new_nodes {
             return Err(Refusal::NodeAffinity);
         }
-        let of = &self.cluster.pods[pod as usize];
+        let of = &self.cluster.pods[pod];
         let volumes = of.volumes.map_or(&[][..], |volumes| &self.cluster.volumes.of_pods[volumes as usize].terms);
         let asked = PodRequirements {
             shape: self.cluster.shape(of),
@@ -119,7 +120,7 @@ impl Simulator<'_> {
         node.with(self.cluster, &asked, |requirements| self.narrowed(of, level, requirements).ok())
     }
 
-    fn settle(&mut self, pod: u32, node: NewNode) {
+    fn settle(&mut self, pod: PodId, node: NewNode) {
         self.count_on(&node, pod);
         self.claim_on_new(pod, &node);
         self.new_node = Some(node);
@@ -127,9 +128,9 @@ impl Simulator<'_> {
     }
 
     /// Counts a pod on a new node in all groups that it concerns.
-    pub(super) fn count_on(&mut self, node: &NewNode, pod: u32) {
+    pub(super) fn count_on(&mut self, node: &NewNode, pod: PodId) {
         let topology = &self.cluster.topology;
-        let rules = &topology.rules[self.cluster.pods[pod as usize].shape as usize];
+        let rules = &topology.rules[self.cluster.pods[pod].shape as usize];
         for number in rules.counted_in.iter().chain(&rules.repels) {
             let group = &topology.groups[*number as usize];
             let of = node.requirements.of(topology.domains[group.domains as usize].key);

@@ -1,11 +1,12 @@
 //! What a placed pod changes of the shared state, and how it is taken back.
 
 use super::{Place, Simulator};
+use crate::ids::{NodeId, PodId};
 use crate::names::Name;
 
 impl Simulator<'_> {
-    pub(super) fn put(&mut self, pod: u32, node: u32) {
-        let of = &self.cluster.pods[pod as usize];
+    pub(super) fn put(&mut self, pod: PodId, node: NodeId) {
+        let of = &self.cluster.pods[pod];
         self.take(of.shape, node, 1);
         self.count(pod, node, 1);
         if let Some(volumes) = of.volumes {
@@ -25,21 +26,21 @@ impl Simulator<'_> {
     }
 
     /// Takes what such a pod asks for from a node, so many times.
-    fn take(&mut self, shape: u32, node: u32, times: i64) {
+    fn take(&mut self, shape: u32, node: NodeId, times: i64) {
         self.free.take(node, &self.cluster.shapes[shape as usize].requests, times);
     }
 
     /// Counts a pod on a node in all groups that it concerns, or not any more.
-    pub(super) fn count(&mut self, pod: u32, node: u32, more: i32) {
+    pub(super) fn count(&mut self, pod: PodId, node: NodeId, more: i32) {
         let topology = &self.cluster.topology;
-        let of = &self.cluster.pods[pod as usize];
+        let of = &self.cluster.pods[pod];
         let rules = &topology.rules[of.shape as usize];
         for group in rules.counted_in.iter().chain(&rules.repels) {
             let kind = topology.groups[*group as usize].kind;
             // One that is going may not have been counted.
             let was_counted = !of.is_terminating || kind.counts_leaving();
             let domains = &topology.domains[topology.groups[*group as usize].domains as usize];
-            let value = domains.of_node[node as usize];
+            let value = domains.of_node[node];
             if value.is_some() && domains.counted.contains(node) && (more > 0 || was_counted) {
                 self.add_count(*group, value, more);
             }
@@ -54,8 +55,8 @@ impl Simulator<'_> {
     pub(super) fn undo(&mut self) {
         for (pod, place) in std::mem::take(&mut self.placed) {
             if let Place::Node(node) = place {
-                self.take(self.cluster.pods[pod as usize].shape, node, -1);
-                if !self.cluster.shape(&self.cluster.pods[pod as usize]).ports.is_empty() {
+                self.take(self.cluster.pods[pod].shape, node, -1);
+                if !self.cluster.shape(&self.cluster.pods[pod]).ports.is_empty() {
                     self.with_ports.get_mut(&node).and_then(Vec::pop);
                 }
             }
@@ -64,7 +65,7 @@ impl Simulator<'_> {
             self.counts[group as usize].add(value, -more);
         }
         for node in std::mem::take(&mut self.removed) {
-            let of = &self.cluster.nodes[node as usize];
+            let of = &self.cluster.nodes[node];
             if !of.is_deleting {
                 self.takes_some.insert(node);
                 if !of.is_settling {

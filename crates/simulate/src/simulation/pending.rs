@@ -12,6 +12,7 @@ use crate::cluster::overhead::Outcome;
 use crate::cluster::topology::{Counts, GroupKind};
 use crate::cluster::{Cluster, Pod};
 use crate::fresh::{Launched, NewNode, Refusal, host_name};
+use crate::ids::{NodeId, PodId};
 use crate::names::Name;
 use crate::reason::{Reason, Why};
 
@@ -19,7 +20,7 @@ use crate::reason::{Reason, Why};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Placement {
     /// To the node of this number.
-    Node(u32),
+    Node(NodeId),
     /// To the fresh node of this number.
     Fresh(usize),
 }
@@ -91,26 +92,26 @@ impl<'a> Scheduler<'a> {
     }
 
     /// What each pod that was placed has of its claims.
-    pub(crate) fn grants(&self) -> &[(u32, Grant)] {
+    pub(crate) fn grants(&self) -> &[(PodId, Grant)] {
         &self.simulator.grants
     }
 
     /// Why a pod can be nowhere yet, if so.
-    pub(crate) fn held_back(&self, pod: u32) -> Option<Why> {
+    pub(crate) fn held_back(&self, pod: PodId) -> Option<Why> {
         let cluster = self.simulator.cluster;
-        let gate = cluster.pods[pod as usize].gate;
+        let gate = cluster.pods[pod].gate;
         let message = || format!("it waits for the scheduling gate {} to be removed", cluster.text(gate));
         let gated = gate.is_some().then(|| Why { reason: Reason::SchedulingGates, message: message() });
         gated.or_else(|| self.simulator.lacks_an_object(pod))
     }
 
     /// Others that are placed later could make a place for it.
-    pub(crate) fn may_fit_later(&self, pod: u32) -> bool {
+    pub(crate) fn may_fit_later(&self, pod: PodId) -> bool {
         self.simulator.may_fit_later(pod)
     }
 
-    pub(super) fn levels(&mut self, pod: u32) -> Rc<Levels> {
-        let (cluster, shape) = (self.simulator.cluster, self.simulator.cluster.pods[pod as usize].shape);
+    pub(super) fn levels(&mut self, pod: PodId) -> Rc<Levels> {
+        let (cluster, shape) = (self.simulator.cluster, self.simulator.cluster.pods[pod].shape);
         Rc::clone(self.levels.entry(shape).or_insert_with(|| {
             let mut fresh = level::with_preferences(cluster, shape);
             let without_wishes = fresh.len();
@@ -120,7 +121,7 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Puts a pod on the first node that exists and takes it, one that fulfils its wishes before the others.
-    pub(crate) fn place_on_node(&mut self, pod: u32) -> Option<Placement> {
+    pub(crate) fn place_on_node(&mut self, pod: PodId) -> Option<Placement> {
         let levels = self.levels(pod);
         let any = self.simulator.find(pod, &levels.required)?;
         let wished = levels.fresh[..levels.without_wishes].iter().find_map(|level| self.simulator.find(pod, level));
@@ -131,7 +132,7 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Puts a pod on the first fresh node that takes it, else on one more; but none for which kube-scheduler has just given up.
-    pub(crate) fn place_on_fresh(&mut self, pod: u32) -> Option<Placement> {
+    pub(crate) fn place_on_fresh(&mut self, pod: PodId) -> Option<Placement> {
         if std::mem::take(&mut self.simulator.is_given_up) {
             return None;
         }
@@ -167,12 +168,12 @@ impl<'a> Scheduler<'a> {
 
     fn on_launched(
         &mut self,
-        pod: u32,
+        pod: PodId,
         (number, level): (usize, &Level),
         takes_groups: bool,
     ) -> Option<(usize, NewNode)> {
         let cluster = self.simulator.cluster;
-        let of = &cluster.pods[pod as usize];
+        let of = &cluster.pods[pod];
         let (requests, width) = (&cluster.shape(of).requests, cluster.resources.len());
         let (topology, simulator) = (&cluster.topology, &self.simulator);
         let kind = |group: &u32| topology.groups[*group as usize].kind;
@@ -211,7 +212,7 @@ impl<'a> Scheduler<'a> {
         None
     }
 
-    fn launch(&mut self, pod: u32, level: &Level, takes_groups: bool) -> Option<(usize, NewNode)> {
+    fn launch(&mut self, pod: PodId, level: &Level, takes_groups: bool) -> Option<(usize, NewNode)> {
         let cluster = self.simulator.cluster;
         let templates =
             (0..).zip(&cluster.offers.templates).filter(|(_, template)| takes_groups || !template.is_of_group);

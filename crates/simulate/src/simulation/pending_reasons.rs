@@ -8,6 +8,7 @@ use crate::cluster::overhead::Uncertainty;
 use crate::cluster::topology::GroupKind;
 use crate::cluster::{Cluster, Pool, PoolKind};
 use crate::fresh::{NewNode, Refusal};
+use crate::ids::{NodeId, PodId, PoolId};
 use crate::quantity::humanize;
 use crate::reason::{Because, Reason, Why};
 
@@ -20,7 +21,7 @@ pub(crate) enum PoolRefusal {
 
 impl Scheduler<'_> {
     /// One entry for each reason, the commonest first. A node counts for the first of kube-scheduler's plugins that refuses.
-    pub(crate) fn node_refusals(&mut self, pod: u32) -> Vec<Because> {
+    pub(crate) fn node_refusals(&mut self, pod: PodId) -> Vec<Because> {
         let (levels, cluster) = (self.levels(pod), self.simulator.cluster);
         let mut left = cluster.selection.all();
         let mut because = Vec::new();
@@ -31,7 +32,7 @@ impl Scheduler<'_> {
             let mut refusing = left.clone();
             refusing.subtract(&open);
             left.keep(&open);
-            let nodes: Vec<u32> = refusing.iter().collect();
+            let nodes: Vec<NodeId> = refusing.iter().collect();
             let Some(example) = self.simulator.example(pod, reason, &nodes) else { continue };
             let (reason, message) = match reason {
                 Reason::Deleting => (Reason::Unschedulable, format!("{} is being removed", cluster.node_name(example))),
@@ -50,10 +51,10 @@ impl Scheduler<'_> {
     }
 
     /// For each pool, by name, why it brings no node for the pod.
-    pub(crate) fn pool_refusals(&mut self, pod: u32) -> Vec<(u32, PoolRefusal)> {
+    pub(crate) fn pool_refusals(&mut self, pod: PodId) -> Vec<(PoolId, PoolRefusal)> {
         let (levels, cluster) = (self.levels(pod), self.simulator.cluster);
         let mut all = Vec::new();
-        for (number, pool) in (0..).zip(&cluster.pools) {
+        for (number, pool) in cluster.pools.iter_enumerated() {
             let template = cluster.offers.templates.iter().position(|template| template.pool == number);
             let Some(template) = template else {
                 all.push((number, PoolRefusal::Sure(without_template(cluster, pod, number, pool))));
@@ -106,7 +107,7 @@ fn over_limits() -> Why {
 }
 
 /// Why a pool has no next node at all.
-fn without_template(cluster: &Cluster, pod: u32, number: u32, pool: &Pool) -> Why {
+fn without_template(cluster: &Cluster, pod: PodId, number: PoolId, pool: &Pool) -> Why {
     let without_types = cluster.offers.without_types.iter().find(|template| template.pool == number);
     if let Some(why) = without_types.and_then(|template| untolerated(cluster, template, pod)) {
         return why;
@@ -124,14 +125,14 @@ fn without_template(cluster: &Cluster, pod: u32, number: u32, pool: &Pool) -> Wh
     Why { reason, message: message.to_owned() }
 }
 
-fn untolerated(cluster: &Cluster, template: &Template, pod: u32) -> Option<Why> {
+fn untolerated(cluster: &Cluster, template: &Template, pod: PodId) -> Option<Why> {
     let taint = cluster.untolerated(&template.taints, pod)?;
     Some(Why { reason: Reason::Taints, message: format!("it does not tolerate the taint {taint}") })
 }
 
 impl Simulator<'_> {
     /// What keeps a pod off a fresh node, if anything does.
-    fn fresh_node_refusal(&self, node: &NewNode, pod: u32, level: &Level) -> Option<PoolRefusal> {
+    fn fresh_node_refusal(&self, node: &NewNode, pod: PodId, level: &Level) -> Option<PoolRefusal> {
         let cluster = self.cluster;
         let (reason, message) = match self.with(node, pod, level).err()? {
             Refusal::Taints => {
@@ -160,10 +161,10 @@ impl Simulator<'_> {
         Some(PoolRefusal::Sure(Why { reason, message }))
     }
 
-    fn broken_rule(&self, node: &NewNode, pod: u32, level: &Level) -> (Reason, String) {
+    fn broken_rule(&self, node: &NewNode, pod: PodId, level: &Level) -> (Reason, String) {
         let mut requirements = node.requirements.clone();
         requirements.add_all(&self.cluster.names, &level.requirements);
-        let broken = self.narrowed(&self.cluster.pods[pod as usize], level, &requirements).err();
+        let broken = self.narrowed(&self.cluster.pods[pod], level, &requirements).err();
         let (reason, message) = match broken.map(|group| self.cluster.topology.groups[group as usize].kind) {
             Some(GroupKind::Affinity) => (Reason::PodAffinity, "it has to be with pods that a fresh node is not near"),
             Some(GroupKind::AntiAffinity { .. } | GroupKind::Repelling) => {
@@ -174,7 +175,7 @@ impl Simulator<'_> {
         (reason, message.to_owned())
     }
 
-    fn no_type(&self, node: &NewNode, pod: u32, level: &Level) -> (Reason, String) {
+    fn no_type(&self, node: &NewNode, pod: PodId, level: &Level) -> (Reason, String) {
         let cluster = self.cluster;
         let mut allowed = node.clone();
         allowed.types.retain(|(number, _)| {
@@ -184,7 +185,7 @@ impl Simulator<'_> {
             return (Reason::NodeAffinity, "its node selector or affinity allows none of the pool's types".to_owned());
         }
         let left = allowed.most_left(cluster);
-        let mut requests = cluster.shape(&cluster.pods[pod as usize]).requests.iter();
+        let mut requests = cluster.shape(&cluster.pods[pod]).requests.iter();
         let message = match requests.find(|(resource, amount)| *amount > left[resource.0 as usize]) {
             Some((resource, amount)) => {
                 let name = cluster.text(cluster.resources[resource.0 as usize]);

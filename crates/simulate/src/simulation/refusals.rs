@@ -5,6 +5,7 @@ use crate::cluster::claims::Unallocated;
 use crate::cluster::topology::GroupKind;
 use crate::cluster::{Resource, Taint, UNSCHEDULABLE};
 use crate::devices::Refusal;
+use crate::ids::{NodeId, PodId};
 use crate::node_set::NodeSet;
 use crate::quantity::humanize;
 use crate::reason::Reason;
@@ -26,9 +27,9 @@ pub(super) const ORDER: [Reason; 11] = [
 
 impl Simulator<'_> {
     /// For each reason the nodes that it leaves open.
-    pub(super) fn refusals(&mut self, pod: u32, level: &Level) -> Vec<(Reason, NodeSet)> {
+    pub(super) fn refusals(&mut self, pod: PodId, level: &Level) -> Vec<(Reason, NodeSet)> {
         let cluster = self.cluster;
-        let of = &cluster.pods[pod as usize];
+        let of = &cluster.pods[pod];
         let shape = cluster.shape(of);
         let nodes = cluster.nodes.len();
         let all = || NodeSet::all(nodes);
@@ -37,13 +38,13 @@ impl Simulator<'_> {
         let mut tolerated =
             cluster.selection.by_taints(&cluster.names, &shape.tolerations, !level.tolerates_prefer_no_schedule);
         for node in cluster.cordoned.iter() {
-            let mut cordons = cluster.nodes[node as usize].taints.iter().filter(is_cordon);
+            let mut cordons = cluster.nodes[node].taints.iter().filter(is_cordon);
             if cordons.all(|taint| taint.is_tolerated(&cluster.names, &shape.tolerations)) {
                 continue;
             }
             cordoned.remove(node);
             // A cordon is a taint too, and counts once.
-            let taints = cluster.nodes[node as usize].taints.iter();
+            let taints = cluster.nodes[node].taints.iter();
             if taints.filter(|taint| !taint.is_tolerated(&cluster.names, &shape.tolerations)).count() == 1 {
                 tolerated.insert(node);
             }
@@ -51,10 +52,10 @@ impl Simulator<'_> {
         let (mut reach, mut attachable) = (all(), all());
         attachable.subtract(&cluster.volumes.overfull);
         if let Some(volumes) = of.volumes {
-            attachable.keep(&NodeSet::of(nodes, |node| self.can_attach(node as u32, of)));
+            attachable.keep(&NodeSet::of(nodes, |node| self.can_attach(node, of)));
             reach.keep(&cluster.volumes.of_pods[volumes as usize].reachable_from);
         }
-        let has_room = |node: u32| !cluster.overcommitted.contains(node) && self.free.has(node, &shape.requests);
+        let has_room = |node: NodeId| !cluster.overcommitted.contains(node) && self.free.has(node, &shape.requests);
         let mut selected = level.selected.clone();
         of.only_on.into_iter().for_each(|node| selected.keep_only(node));
         let mut refusals = vec![
@@ -63,13 +64,9 @@ impl Simulator<'_> {
             (Reason::NodeAffinity, selected),
             (
                 Reason::HostPorts,
-                if shape.ports.is_empty() {
-                    all()
-                } else {
-                    NodeSet::of(nodes, |node| self.has_ports(node as u32, shape))
-                },
+                if shape.ports.is_empty() { all() } else { NodeSet::of(nodes, |node| self.has_ports(node, shape)) },
             ),
-            (Reason::Resources, NodeSet::of(nodes, |node| has_room(node as u32))),
+            (Reason::Resources, NodeSet::of(nodes, has_room)),
             (Reason::VolumeLimits, attachable),
             (Reason::VolumeAffinity, reach),
         ];
@@ -99,15 +96,15 @@ impl Simulator<'_> {
     }
 
     /// All nodes but those of these that lack a pod's devices.
-    fn with_devices(&mut self, pod: u32, asked: &NodeSet) -> NodeSet {
+    fn with_devices(&mut self, pod: PodId, asked: &NodeSet) -> NodeSet {
         let (cluster, mut open) = (self.cluster, self.cluster.selection.all());
         let Some(claims) = self.claims_of(pod) else { return open };
         self.claims.keep_reachable(cluster, &mut open, claims);
-        let known = self.take_lacking(&cluster.pods[pod as usize]);
+        let known = self.take_lacking(&cluster.pods[pod]);
         if let Some(lacking) = &known {
             open.subtract(lacking);
         }
-        self.keep_lacking(&cluster.pods[pod as usize], known);
+        self.keep_lacking(&cluster.pods[pod], known);
         let mut unallocated = Unallocated::default();
         for node in asked.iter() {
             match open.contains(node).then(|| self.claims.allocate(cluster, claims, node, &mut unallocated)) {
@@ -120,8 +117,8 @@ impl Simulator<'_> {
     }
 
     /// The one of these nodes that says most of why they refuse a pod.
-    pub(super) fn example(&self, pod: u32, reason: Reason, nodes: &[u32]) -> Option<u32> {
-        let shape = self.cluster.shape(&self.cluster.pods[pod as usize]);
+    pub(super) fn example(&self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> Option<NodeId> {
+        let shape = self.cluster.shape(&self.cluster.pods[pod]);
         let telling = match reason {
             Reason::Resources => self.missing(shape, nodes).map(|(node, _)| node),
             Reason::Devices => self.nearest_to_devices(pod, nodes),
@@ -131,10 +128,10 @@ impl Simulator<'_> {
     }
 
     /// A node on which a selector fails, else one that has such devices at all.
-    fn nearest_to_devices(&self, pod: u32, nodes: &[u32]) -> Option<u32> {
-        let (cluster, number, claims) = (self.cluster, self.cluster.pods[pod as usize].devices?, self.claims_of(pod)?);
+    fn nearest_to_devices(&self, pod: PodId, nodes: &[NodeId]) -> Option<NodeId> {
+        let (cluster, number, claims) = (self.cluster, self.cluster.pods[pod].devices?, self.claims_of(pod)?);
         let among = |set: &'_ NodeSet| nodes.iter().copied().find(|node| set.contains(*node));
-        let fails = |node: &u32| {
+        let fails = |node: &NodeId| {
             let refusal = self.claims.allocate(cluster, claims, *node, &mut Unallocated::default()).err();
             refusal.is_some_and(Refusal::is_for_all_nodes) && nodes.binary_search(node).is_ok()
         };
@@ -143,7 +140,7 @@ impl Simulator<'_> {
     }
 
     /// Why a node has no devices for a pod.
-    fn no_devices(&self, pod: u32, node: u32) -> Option<String> {
+    fn no_devices(&self, pod: PodId, node: NodeId) -> Option<String> {
         let (names, devices, claims) = (&self.cluster.names, &self.cluster.devices, self.claims_of(pod)?);
         if devices.unknown.contains(node) {
             return Some("the ResourceClaims were not read, so nobody knows which devices its pods have".to_owned());
@@ -154,7 +151,7 @@ impl Simulator<'_> {
                 let refusal = self.claims.allocate(self.cluster, claims, node, &mut unallocated).err()?;
                 Some(devices.explain(
                     names,
-                    (&devices.inventory, &self.claims.usage, node),
+                    (&devices.inventory, &self.claims.usage, node.raw()),
                     (claims, &unallocated),
                     refusal,
                 ))
@@ -162,9 +159,9 @@ impl Simulator<'_> {
         )
     }
 
-    pub(super) fn words(&self, pod: u32, reason: Reason, nodes: &[u32]) -> String {
+    pub(super) fn words(&self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> String {
         let cluster = self.cluster;
-        let shape = cluster.shape(&cluster.pods[pod as usize]);
+        let shape = cluster.shape(&cluster.pods[pod]);
         let Some(node) = self.example(pod, reason, nodes) else { return "no other node is open to it".to_owned() };
         let example = cluster.node_name(node);
         let such =
@@ -176,7 +173,7 @@ impl Simulator<'_> {
             Reason::Devices => self.no_devices(pod, node).unwrap_or_else(|| format!("its devices are not on {such}")),
             Reason::Unschedulable => format!("a cordon keeps it off {such}"),
             Reason::Taints => {
-                let taint = cluster.untolerated(&cluster.nodes[node as usize].taints, pod).unwrap_or_default();
+                let taint = cluster.untolerated(&cluster.nodes[node].taints, pod).unwrap_or_default();
                 format!("it does not tolerate the taint {taint} of {such}")
             }
             Reason::NodeAffinity => format!("its node selector or affinity does not allow {such}"),
@@ -194,8 +191,8 @@ impl Simulator<'_> {
     }
 
     /// What the pod asks for, and how much of it is left on the node where most is.
-    fn missing(&self, shape: &crate::cluster::shape::Shape, nodes: &[u32]) -> Option<(u32, String)> {
-        let left = |node: u32, resource: Resource| self.free.of(node, resource);
+    fn missing(&self, shape: &crate::cluster::shape::Shape, nodes: &[NodeId]) -> Option<(NodeId, String)> {
+        let left = |node: NodeId, resource: Resource| self.free.of(node, resource);
         let lacks = |resource: Resource, amount: i64| nodes.iter().all(|node| left(*node, resource) < amount);
         let (resource, amount) = shape.requests.iter().copied().find(|(resource, amount)| lacks(*resource, *amount))?;
         let roomiest = nodes.iter().copied().max_by_key(|node| (left(*node, resource), std::cmp::Reverse(*node)))?;

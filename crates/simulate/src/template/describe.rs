@@ -11,6 +11,7 @@ use crate::devices::Allocation;
 use crate::fresh::PredictorInput;
 use crate::fresh::model::static_name;
 use crate::fresh::words::{AllocatedDevice, allocated};
+use crate::ids::NodeId;
 use crate::objects::{Device, DeviceTaint};
 use crate::quantity::exactly;
 
@@ -65,9 +66,9 @@ fn pod(cluster: &Cluster, one: &Predicted, daemon: &Daemon, outcome: &Outcome) -
 }
 
 /// A live node has such a pod.
-pub(super) fn runs_on(cluster: &Cluster, daemon: &Daemon, node: u32) -> bool {
-    let node = &cluster.nodes[node as usize];
-    node.pods.iter().map(|pod| &cluster.pods[*pod as usize]).any(|pod| match daemon.source {
+pub(super) fn runs_on(cluster: &Cluster, daemon: &Daemon, node: NodeId) -> bool {
+    let node = &cluster.nodes[node];
+    node.pods.iter().map(|pod| &cluster.pods[*pod]).any(|pod| match daemon.source {
         PodSource::DaemonSet => daemon.owns(pod),
         PodSource::Static => {
             pod.is_static()

@@ -10,6 +10,7 @@ use crate::cluster::claims::is_by_class;
 use crate::cluster::machine::id;
 use crate::fresh::model::{is_zonal, static_name};
 use crate::fresh::published::Published;
+use crate::ids::NodeId;
 use crate::objects::DeviceAttribute;
 use crate::quantity::humanize;
 
@@ -29,8 +30,8 @@ type Facts = BTreeMap<(u8, String), String>;
 pub(super) fn differences(cluster: &Cluster, published: &Published<'_>, one: &Predicted) -> Vec<String> {
     let Some(model) = &one.model else { return Vec::new() };
     let own = facts(cluster, published, one, model.node, true);
-    let mut others: BTreeMap<(u8, String), BTreeMap<String, Vec<u32>>> = BTreeMap::new();
-    let of_pool = (0..).zip(&cluster.nodes).filter(|(_, node)| node.pool.is_some() && node.pool == one.pool);
+    let mut others: BTreeMap<(u8, String), BTreeMap<String, Vec<NodeId>>> = BTreeMap::new();
+    let of_pool = cluster.nodes.iter_enumerated().filter(|(_, node)| node.pool.is_some() && node.pool == one.pool);
     for (number, node) in of_pool.filter(|(number, node)| *number != model.node && node.is_there && node.is_initialized)
     {
         // Machines of another type differ in all that comes with it, which says nothing more.
@@ -42,7 +43,7 @@ pub(super) fn differences(cluster: &Cluster, published: &Published<'_>, one: &Pr
             others.entry(topic.clone()).or_default().entry(value).or_default().push(number);
         }
     }
-    let sentence = |(topic, values): (&(u8, String), &BTreeMap<String, Vec<u32>>)| {
+    let sentence = |(topic, values): (&(u8, String), &BTreeMap<String, Vec<NodeId>>)| {
         let mut values: Vec<_> = values.iter().collect();
         values.sort_by_key(|(_, nodes)| std::cmp::Reverse(nodes.len()));
         let named = values.iter().take(NAMED_VALUES).map(|(value, nodes)| match nodes.len() {
@@ -61,14 +62,14 @@ pub(super) fn differences(cluster: &Cluster, published: &Published<'_>, one: &Pr
 /// Topics from this one on come with a machine's type.
 const OF_TYPE: u8 = 3;
 
-fn facts(cluster: &Cluster, published: &Published<'_>, one: &Predicted, number: u32, is_alike: bool) -> Facts {
-    let (node, names) = (&cluster.nodes[number as usize], &cluster.names);
+fn facts(cluster: &Cluster, published: &Published<'_>, one: &Predicted, number: NodeId, is_alike: bool) -> Facts {
+    let (node, names) = (&cluster.nodes[number], &cluster.names);
     let mut facts = Facts::new();
     facts.extend(node.instance_type.map(|name| ((0, "instance type".to_owned()), cluster.text(name).to_owned())));
     for taint in node.taints.iter().filter(|taint| !taint.passes(names)) {
         facts.insert((1, format!("taint {}", taint.text(names))), "set".to_owned());
     }
-    for pod in node.pods.iter().map(|pod| &cluster.pods[*pod as usize]) {
+    for pod in node.pods.iter().map(|pod| &cluster.pods[*pod]) {
         let namespace = cluster.text(pod.namespace);
         if pod.is_static() {
             facts.insert((2, format!("static pod {namespace}/{}", static_name(names, pod, node))), "one".to_owned());
@@ -81,7 +82,7 @@ fn facts(cluster: &Cluster, published: &Published<'_>, one: &Predicted, number: 
         return facts;
     }
     devices(&mut facts, published, one, cluster.text(node.name));
-    let allocatable = &cluster.allocatables[number as usize];
+    let allocatable = &cluster.allocatables[number];
     for ((resource, name), amount) in (0..).map(crate::cluster::Resource).zip(&cluster.resources).zip(allocatable) {
         if *amount > 0 && !is_by_class(allocatable, resource) {
             facts.insert((5, format!("allocatable {}", cluster.text(*name))), humanize(cluster.text(*name), *amount));

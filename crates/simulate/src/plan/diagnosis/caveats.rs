@@ -14,7 +14,7 @@ use crate::version::KubernetesVersion;
 pub(super) fn lost(context: &PlanContext<'_>, commands: &[Command]) -> Option<String> {
     let pods = commands.iter().flat_map(|command| &command.fit.moves).map(|(pod, _)| *pod);
     let mut names: Vec<String> = pods
-        .filter(|pod| context.cluster.pods[*pod as usize].is_unmanaged_and_movable())
+        .filter(|pod| context.cluster.pods[*pod].is_unmanaged_and_movable())
         .map(|pod| context.cluster.pod_name(pod))
         .collect();
     names.sort_unstable();
@@ -32,7 +32,7 @@ pub(super) fn misnamed(context: &PlanContext<'_>) -> Vec<String> {
     let cluster = context.cluster;
     let has_nodes = |budget: &&ZoneBudget| {
         let zone = |node: &Node| node.zone.map(|zone| cluster.text(zone));
-        let pool = |node: &Node| node.pool.map(|pool| cluster.text(cluster.pools[pool as usize].name));
+        let pool = |node: &Node| node.pool.map(|pool| cluster.text(cluster.pools[pool].name));
         let is_its = |node: &Node| pool(node) == Some(&budget.node_pool);
         cluster.nodes.iter().any(|node| is_its(node) && (budget.zone.is_none() || zone(node) == budget.zone.as_deref()))
     };
@@ -79,7 +79,7 @@ pub(super) fn pending(cluster: &Cluster) -> Option<String> {
 
 pub(super) fn unknown_prices(context: &PlanContext<'_>) -> Option<String> {
     let unknown: Vec<usize> = (0..context.candidates.len()).filter(|one| context.price(&[*one]).is_none()).collect();
-    let first = &context.cluster.nodes[context.candidates[*unknown.first()?].node as usize];
+    let first = &context.cluster.nodes[context.candidates[*unknown.first()?].node];
     let remedy =
         match [first.instance_type, first.zone, first.capacity_type].map(|name| Some(context.cluster.text(name?))) {
             [Some(of_type), Some(zone), Some(paid)] => {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{MAX_SHOWN, an_hour, counted, few};
 use crate::cluster::{Cluster, Node, PoolKind};
 use crate::fresh::price::replace;
+use crate::ids::{NodeId, PoolId};
 use crate::plan::budget::{Budgets, EMPTY};
 use crate::plan::candidates::{self, ExclusionReason};
 use crate::plan::{Command, PlanContext};
@@ -13,7 +14,7 @@ use crate::reason::Reason;
 use crate::simulation::{Fit, Place, Simulator};
 
 /// Where there is no candidate or a single one, the rule that keeps most of the others.
-pub(super) fn few_candidates(context: &PlanContext<'_>, excluded: &[(u32, ExclusionReason)]) -> Option<String> {
+pub(super) fn few_candidates(context: &PlanContext<'_>, excluded: &[(NodeId, ExclusionReason)]) -> Option<String> {
     let who = match context.candidates {
         [] => "No node".to_owned(),
         [one] => format!("Only {}", context.cluster.node_name(one.node)),
@@ -29,14 +30,14 @@ pub(super) fn few_candidates(context: &PlanContext<'_>, excluded: &[(u32, Exclus
 }
 
 /// What somebody could change, so that a node could go; what keeps most money first.
-pub(super) fn blockers(simulator: &mut Simulator<'_>, excluded: &[(u32, ExclusionReason)]) -> Vec<String> {
+pub(super) fn blockers(simulator: &mut Simulator<'_>, excluded: &[(NodeId, ExclusionReason)]) -> Vec<String> {
     let cluster = simulator.cluster;
     let mut blockers: BTreeMap<(Reason, &str), Vec<&Node>> = BTreeMap::new();
     // Those without which at least one of their nodes could go.
     let mut worth_it = BTreeSet::new();
     for (node, kept) in excluded {
         let Some(key) = kept.by.as_deref().map(|by| (kept.reason, by)) else { continue };
-        blockers.entry(key).or_default().push(&cluster.nodes[*node as usize]);
+        blockers.entry(key).or_default().push(&cluster.nodes[*node]);
         let saves = |fit: Fit| fit.new_node.is_none_or(|new| replace(cluster, &[*node], &new, false).is_ok());
         if !worth_it.contains(&key) && simulator.remove(&[*node]).is_ok_and(saves) {
             worth_it.insert(key);
@@ -81,16 +82,20 @@ fn which(cluster: &Cluster, nodes: &[&Node]) -> String {
 }
 
 /// What empty nodes cost, and whether anything removes them.
-pub(super) fn empty_nodes(cluster: &Cluster, commands: &[Command], excluded: &[(u32, ExclusionReason)]) -> Vec<String> {
+pub(super) fn empty_nodes(
+    cluster: &Cluster,
+    commands: &[Command],
+    excluded: &[(NodeId, ExclusionReason)],
+) -> Vec<String> {
     // Those that a plan moves pods to are empty no more.
     let filled: BTreeSet<Place> = commands.iter().flat_map(|one| &one.fit.moves).map(|(_, to)| *to).collect();
     let budgets = Budgets::new(cluster, EMPTY, &crate::plan::PlanOptions::default());
     // By who removes them; each with the words for the first.
     let mut fates: BTreeMap<Option<PoolKind>, (String, Vec<&Node>)> = BTreeMap::new();
     for (number, _) in excluded.iter().filter(|(_, kept)| kept.reason == Reason::Empty) {
-        let node = &cluster.nodes[*number as usize];
+        let node = &cluster.nodes[*number];
         let Some(pool) = node.pool.filter(|_| !filled.contains(&Place::Node(*number))) else { continue };
-        let kind = cluster.pools[pool as usize].kind;
+        let kind = cluster.pools[pool].kind;
         let (remover, words) = match (stays_empty(cluster, &budgets, node, pool), kind) {
             (Some(why), _) => (None, format!("nothing removes {} now, since {why}", cluster.text(node.name))),
             (None, PoolKind::NodePool) => (Some(kind), "Karpenter removes such nodes without a plan".to_owned()),
@@ -109,9 +114,9 @@ pub(super) fn empty_nodes(cluster: &Cluster, commands: &[Command], excluded: &[(
 }
 
 /// Why an empty node is not removed (Karpenter, `pkg/controllers/disruption/emptiness.go`).
-fn stays_empty(cluster: &Cluster, budgets: &Budgets, node: &Node, pool: u32) -> Option<String> {
+fn stays_empty(cluster: &Cluster, budgets: &Budgets, node: &Node, pool: PoolId) -> Option<String> {
     let kept = candidates::keeps(cluster, node);
-    let kept = kept.or_else(|| candidates::waits(cluster, node, &cluster.pools[pool as usize]));
+    let kept = kept.or_else(|| candidates::waits(cluster, node, &cluster.pools[pool]));
     kept.map(|kept| kept.message).or_else(|| {
         let closed = budgets.limits().iter().find(|limit| limit.pool == pool && limit.left == 0)?;
         Some(format!("the budgets of {} let no empty node go ({})", cluster.pool_name(pool), closed.because))
