@@ -2,6 +2,19 @@
 //!
 //! A [`objects`] list goes in; what comes out says which nodes could go, and why not the others. Like `belay-decide` this is
 //! pure: no client, no runtime, no clock, no randomness, and the same input gives the same output.
+//!
+//! # Layers
+//!
+//! A top-level module imports only from lower layers, and always from the module that defines the item, not from the
+//! re-exports of this file. From the bottom up:
+//!
+//! 1. `ids`, `names`, `quantity`, `reason`, `version`, `schedule`, `karpenter_metrics`, `not_found`: value types.
+//! 2. [`objects`], `node_set`: the Kubernetes objects that are the input, and bit sets of nodes.
+//! 3. [`devices`]: dynamic resource allocation for one pod on one node.
+//! 4. `cluster`: the data model, with nodes, pods, pools and what each pool could launch.
+//! 5. `fresh`, `unread`, `picture`: what is derived from the model: new nodes, missing input, and node contents.
+//! 6. `builder`, `simulation`: building a [`Cluster`] from objects, and placing pods on it.
+//! 7. [`plan`], [`fit`], [`template`]: the three queries and their reports.
 
 mod builder;
 mod cluster;
