@@ -96,6 +96,6 @@ fn an_upgrade_to_advise_may_undo_a_command_though_no_pool_is_named_any_more() {
     for (mode, expected) in [("Advise", true), ("Off", false)] {
         let text =
             chart::template(&json!({"consolidation": {"mode": mode}}), &["--is-upgrade"]).expect("it is rendered");
-        assert_eq!(text.contains("Undoes what is left of a consolidation"), expected, "{mode}");
+        assert_eq!(text.contains("Reverts an unfinished consolidation"), expected, "{mode}");
     }
 }

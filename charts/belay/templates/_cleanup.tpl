@@ -48,3 +48,13 @@ these objects, whose pods cannot be changed, so another spec has another name. 5
 {{- define "belay.hookName" -}}
 {{ printf "%s-%s" (include "belay.fullname" .root) .component | trunc 54 | trimSuffix "-" }}-{{ sha256sum .spec | trunc 8 }}
 {{- end -}}
+
+{{/*
+"true" if the previous consolidation mode may have been Execute. The controller then lacks permission to revert an
+unfinished command, so a cleanup Job must do it. The chart does not use `lookup`, so it infers this from an upgrade to
+Advise, or from executeNodePools still being set.
+*/}}
+{{- define "belay.executedBefore" -}}
+{{- $mode := toString .Values.consolidation.mode -}}
+{{- if or (and (eq $mode "Advise") .Release.IsUpgrade) (and (ne $mode "Execute") .Values.consolidation.executeNodePools) -}}true{{- end -}}
+{{- end -}}

@@ -156,7 +156,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: belay-0.1.0
 rules:
-  # Keeps the caBundle of the configurations right.
+  # Keeps the caBundle of the webhook configurations up to date.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
     resourceNames: ["belay"]
@@ -164,10 +164,11 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch]
-  # Those that take themselves out by their label.
+  # Finds namespaces that opt out with the belay.dev/ignore label.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch]
+  # Eviction hold: the objects that determine whether an eviction is allowed.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch]
@@ -177,7 +178,7 @@ rules:
   - apiGroups: [belay.dev]
     resources: [handoverpolicies, evictionholds]
     verbs: [get, list, watch]
-  # What says how many replicas a Deployment has. KEDA's kind is granted whether or not it is there: it may come later.
+  # The objects that control replica counts. KEDA and Argo Rollouts can be installed after Belay.
   - apiGroups: [autoscaling]
     resources: [horizontalpodautoscalers]
     verbs: [list, watch]
@@ -187,39 +188,40 @@ rules:
   - apiGroups: [argoproj.io]
     resources: [rollouts]
     verbs: [list, watch]
-  # Tell why a handover cannot work: a volume that one node has at a time, a kind that is opted in in vain.
+  # Explains why a handover cannot work: a single-node volume, or an opted-in StatefulSet.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [list, watch]
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [list, watch]
-  # Deleted when their history's time is over; made for evictions that are not asked of the webhook.
+  # Creates holds for evictions that do not reach the webhook, and deletes holds after historyTTL.
   - apiGroups: [belay.dev]
     resources: [evictionholds]
     verbs: [create, delete]
   - apiGroups: [belay.dev]
     resources: [evictionholds/status]
     verbs: [patch]
-  # Granted whether or not the API server serves EvictionRequests, which an upgrade may switch on.
+  # A cluster upgrade can enable the EvictionRequest API after Belay is installed.
   - apiGroups: [lifecycle.k8s.io]
     resources: [evictions]
     verbs: [list, watch]
   - apiGroups: [lifecycle.k8s.io]
     resources: [evictions/status]
     verbs: [patch]
-  # Events tell the owner of the workload, in the workload's namespace.
+  # Events are created in the namespace of the workload.
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  # The handover: one annotation of the pod template, or the number of replicas, or what governs that; and the record of it.
+  # A handover changes a pod template annotation or the replica count, and records the change.
   - apiGroups: [apps]
     resources: [deployments]
     verbs: [patch]
-  # The empty one that a restart leaves of the same release, to which `kubectl rollout undo` would go.
+  # Deletes the empty ReplicaSet that a restart leaves, which `kubectl rollout undo` would otherwise select.
   - apiGroups: [apps]
     resources: [replicasets]
     verbs: [delete]
+  # A Scale handover changes the object that controls the replica count.
   - apiGroups: [argoproj.io]
     resources: [rollouts]
     verbs: [patch]
@@ -232,7 +234,7 @@ rules:
   - apiGroups: [belay.dev]
     resources: [handoverpolicies/status]
     verbs: [patch]
-  # The hints of the pods that a busy rule selects; deletion costs, of all pods or of those that are handed over.
+  # Sets busy hints and deletion costs. A Scale handover also sets a deletion cost.
   - apiGroups: [""]
     resources: [pods]
     verbs: [patch]
@@ -294,7 +296,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: belay-0.1.0
 rules:
-  # Readiness: the certificate must verify against the caBundle of the live configurations.
+  # The readiness check verifies the serving certificate against the live caBundle.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
     resourceNames: ["belay"]
@@ -302,10 +304,11 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch]
-  # Those that take themselves out by their label.
+  # Finds namespaces that opt out with the belay.dev/ignore label.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get, list, watch]
+  # Eviction hold: the objects that determine whether an eviction is allowed.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch]
@@ -315,7 +318,7 @@ rules:
   - apiGroups: [belay.dev]
     resources: [handoverpolicies, evictionholds]
     verbs: [get, list, watch]
-  # What says how many replicas a Deployment has. KEDA's kind is granted whether or not it is there: it may come later.
+  # The objects that control replica counts. KEDA and Argo Rollouts can be installed after Belay.
   - apiGroups: [autoscaling]
     resources: [horizontalpodautoscalers]
     verbs: [list, watch]
@@ -325,22 +328,22 @@ rules:
   - apiGroups: [argoproj.io]
     resources: [rollouts]
     verbs: [list, watch]
-  # Tell why a handover cannot work: a volume that one node has at a time, a kind that is opted in in vain.
+  # Explains why a handover cannot work: a single-node volume, or an opted-in StatefulSet.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [list, watch]
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [list, watch]
-  # The durable record of a hold, made by whichever replica was asked.
+  # The replica that receives an eviction request records the hold.
   - apiGroups: [belay.dev]
     resources: [evictionholds]
     verbs: [create]
-  # The hold of a pod's next drain takes the name of the one before.
+  # A later drain of the same pod reuses the name of the previous hold.
   - apiGroups: [belay.dev]
     resources: [evictionholds]
     verbs: [delete]
-  # Notes when the eviction was last asked for: a handover that nobody waits for ends.
+  # Records when the eviction was last requested, so that an abandoned handover can end.
   - apiGroups: [belay.dev]
     resources: [evictionholds/status]
     verbs: [patch]
@@ -407,7 +410,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: belay-0.1.0
 rules:
-  # Makes the CA and renews it.
+  # Creates and renews the CA.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [belay-ca]
@@ -415,11 +418,12 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     verbs: [create]
-  # Asks whether evictions come to the webhook: a dry run, and no pod has this name.
+  # The probe sends a dry-run eviction for a pod that does not exist.
   - apiGroups: [""]
     resources: [pods/eviction]
     resourceNames: [belay-canary]
     verbs: [create]
+  # Leader election.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     resourceNames: [belay-controller]
@@ -444,6 +448,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: belay-0.1.0
 rules:
+  # Reads the CA to issue the serving certificate.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [belay-ca]
@@ -1168,11 +1173,11 @@ metadata:
     helm.sh/hook-weight: "-5"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 rules:
-  # Takes off what belay.dev/managed records; pods of the release namespace tell when the last writer is gone.
+  # Removes the fields listed in belay.dev/managed, and waits until Belay's old pods have terminated.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, patch]
-  # Puts replicas back that a handover added.
+  # Restores replica counts that a handover raised.
   - apiGroups: [apps]
     resources: [deployments]
     verbs: [get, list, patch]
@@ -1185,10 +1190,11 @@ rules:
   - apiGroups: [argoproj.io]
     resources: [rollouts]
     verbs: [get, list, patch]
-  # Holds that nobody carries on count for nothing when Belay is back.
+  # Deletes holds, so that they have no effect if Belay is enabled again.
   - apiGroups: [belay.dev]
     resources: [evictionholds]
     verbs: [list, delete]
+  # Deletes the webhook configurations, so that the webhook stops modifying pods.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
     resourceNames: ["belay"]
@@ -1213,13 +1219,13 @@ metadata:
     helm.sh/hook-weight: "-5"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 rules:
-  # Takes off what belay.dev/managed records; pods of the release namespace tell when the last writer is gone.
+  # Removes the fields listed in belay.dev/managed, and waits until Belay's old pods have terminated.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, patch]
 
 ---
-# Source: belay/templates/tests/probe.yaml
+# Source: belay/templates/tests/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -1237,7 +1243,7 @@ metadata:
     helm.sh/hook-weight: "-5"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 rules:
-  # Compares where evictions are sent with where the probe is.
+  # The probe checks which Service receives eviction requests.
   - apiGroups: [admissionregistration.k8s.io]
     resources: [validatingwebhookconfigurations]
     resourceNames: ["belay"]
@@ -1298,7 +1304,7 @@ subjects:
     namespace: "belay-system"
 
 ---
-# Source: belay/templates/tests/probe.yaml
+# Source: belay/templates/tests/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
@@ -1344,10 +1350,12 @@ metadata:
     helm.sh/hook-weight: "-5"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 rules:
+  # Waits for the controller's rollout.
   - apiGroups: [apps]
     resources: [deployments]
     resourceNames: [belay-controller]
     verbs: [get]
+  # Scales the controller to zero.
   - apiGroups: [apps]
     resources: [deployments/scale]
     resourceNames: [belay-controller]
@@ -1373,13 +1381,14 @@ metadata:
     helm.sh/hook-weight: "-5"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 rules:
+  # Waits for the controller's rollout.
   - apiGroups: [apps]
     resources: [deployments]
     resourceNames: [belay-controller]
     verbs: [get]
 
 ---
-# Source: belay/templates/tests/probe.yaml
+# Source: belay/templates/tests/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -1398,7 +1407,7 @@ metadata:
     helm.sh/hook-weight: "-5"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 rules:
-  # Asks whether evictions come to the webhook: a dry run, and no pod has this name.
+  # The probe sends a dry-run eviction for a pod that does not exist.
   - apiGroups: [""]
     resources: [pods/eviction]
     resourceNames: [belay-canary]
@@ -1461,7 +1470,7 @@ subjects:
     namespace: "belay-system"
 
 ---
-# Source: belay/templates/tests/probe.yaml
+# Source: belay/templates/tests/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:

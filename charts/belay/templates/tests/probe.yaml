@@ -15,8 +15,6 @@ metadata:
     {{- include "belay.cleanup.annotations" (dict "job" $hook "weight" "-10") | nindent 4 }}
 automountServiceAccountToken: false
 ---
-{{ include "belay.rbac" (dict "root" $ "component" "probe" "annotations" (include "belay.cleanup.annotations" (dict "job" $hook "weight" "-5"))) }}
----
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,4 +1,168 @@
 {{- include "belay.defaults" . -}}
-{{- if include "belay.enabled" . }}
-{{ include "belay.rbac" (dict "root" . "component" "webhook") }}
+{{- /*
+The webhook's permissions. A capability's rules are rendered only while the capability is enabled.
+Both components run the same caches, so keep the read rules in sync with controller/rbac.yaml.
+*/ -}}
+{{- if and .Values.rbac.create (include "belay.enabled" .) }}
+{{- $component := dict "root" . "component" "webhook" }}
+{{- $name := include "belay.webhookName" . }}
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "belay.labels" $component | nindent 4 }}
+rules:
+  # The readiness check verifies the serving certificate against the live caBundle.
+  - apiGroups: [admissionregistration.k8s.io]
+    resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
+    resourceNames: [{{ include "belay.fullname" . | quote }}]
+    verbs: [get, list, watch]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [get, list, watch]
+  {{- if include "belay.holds" . }}
+  # Finds namespaces that opt out with the belay.dev/ignore label.
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [get, list, watch]
+  {{- end }}
+  {{- if .Values.evictionHold.enabled }}
+  # Eviction hold: the objects that determine whether an eviction is allowed.
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get, list, watch]
+  - apiGroups: [apps]
+    resources: [deployments, replicasets]
+    verbs: [get, list, watch]
+  - apiGroups: [belay.dev]
+    resources: [handoverpolicies, evictionholds]
+    verbs: [get, list, watch]
+  # The objects that control replica counts. KEDA and Argo Rollouts can be installed after Belay.
+  - apiGroups: [autoscaling]
+    resources: [horizontalpodautoscalers]
+    verbs: [list, watch]
+  - apiGroups: [keda.sh]
+    resources: [scaledobjects]
+    verbs: [list, watch]
+  - apiGroups: [argoproj.io]
+    resources: [rollouts]
+    verbs: [list, watch]
+  # Explains why a handover cannot work: a single-node volume, or an opted-in StatefulSet.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    verbs: [list, watch]
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    verbs: [list, watch]
+  {{- end }}
+  {{- if .Values.busyHints.enabled }}
+  {{- if not (or .Values.evictionHold.enabled .Values.deletionCost.enabled) }}
+  # Busy hints: detects drains that request no eviction.
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [list, watch]
+  {{- end }}
+  {{- if not .Values.evictionHold.enabled }}
+  - apiGroups: [belay.dev]
+    resources: [evictionholds]
+    verbs: [list, watch]
+  {{- end }}
+  {{- range $group, $resources := include "belay.ownerResources" (dict "root" .) | fromJson }}
+  # Pod owners that the busy rules read.
+  - apiGroups: [{{ $group | quote }}]
+    resources: {{ toJson $resources }}
+    verbs: [get, list, watch]
+  {{- end }}
+  {{- end }}
+  {{- if .Values.deletionCost.enabled }}
+  # Deletion cost: nodes, and the objects that can prevent a node from being emptied.
+  {{- if not .Values.evictionHold.enabled }}
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [list, watch]
+  - apiGroups: [apps]
+    resources: [deployments, replicasets]
+    verbs: [list, watch]
+  {{- end }}
+  - apiGroups: [""]
+    resources: [replicationcontrollers]
+    verbs: [list, watch]
+  - apiGroups: [policy]
+    resources: [poddisruptionbudgets]
+    verbs: [list, watch]
+  # Karpenter can be installed after Belay.
+  - apiGroups: [karpenter.sh]
+    resources: [nodeclaims, nodepools]
+    verbs: [list, watch]
+  {{- if include "belay.plans" . }}
+  # Nodes in the consolidation plan are emptied first.
+  - apiGroups: [belay.dev]
+    resources: [consolidationplans]
+    verbs: [list, watch]
+  {{- end }}
+  {{- end }}
+  {{- if include "belay.holds" . }}
+  # The replica that receives an eviction request records the hold.
+  - apiGroups: [belay.dev]
+    resources: [evictionholds]
+    verbs: [create]
+  {{- end }}
+  {{- if .Values.evictionHold.enabled }}
+  # A later drain of the same pod reuses the name of the previous hold.
+  - apiGroups: [belay.dev]
+    resources: [evictionholds]
+    verbs: [delete]
+  # Records when the eviction was last requested, so that an abandoned handover can end.
+  - apiGroups: [belay.dev]
+    resources: [evictionholds/status]
+    verbs: [patch]
+  {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "belay.labels" $component | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ $name }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "belay.serviceAccountName" $component }}
+    namespace: {{ .Release.Namespace | quote }}
+{{- if eq .Values.certs.mode "auto" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "belay.labels" $component | nindent 4 }}
+rules:
+  # Reads the CA to issue the serving certificate.
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [{{ include "belay.caSecretName" . }}]
+    verbs: [get, list, watch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "belay.labels" $component | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: {{ $name }}
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "belay.serviceAccountName" $component }}
+    namespace: {{ .Release.Namespace | quote }}
+{{- end }}
 {{- end }}
