@@ -19,7 +19,6 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
 FROM scratch
 LABEL org.opencontainers.image.title="belay" \
       org.opencontainers.image.description="Holds a pod in place until it is safe to leave" \
-      org.opencontainers.image.source="https://github.com/belay-dev/belay" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /rootfs /
 # By number, so that `runAsNonRoot` can be checked without /etc/passwd.

@@ -7,9 +7,6 @@ version: 0.1.0
 appVersion: 0.1.0
 # The oldest server that the API objects and the admission behaviour were tested on.
 kubeVersion: ">=1.33.0-0"
-home: https://github.com/belay-dev/belay
-sources:
-  - https://github.com/belay-dev/belay
 keywords:
   - drain
   - eviction

@@ -442,8 +442,9 @@ prometheusRule:
   overrides: {}
   # Labels by which alerts are kept apart besides the namespace, e.g. `[cluster]` where the Prometheus that evaluates them has the metrics of several clusters. `BelayWebhookAbsent` then fires only where no cluster has any.
   groupBy: []
-  # The page that the alerts' `runbook_url` leads to; each alert has a heading of its name there.
-  runbookUrl: https://github.com/belay-dev/belay/blob/main/docs/operations.md
+  # URL of the runbook page. Each alert's `runbook_url` is this value plus the alert's anchor.
+  # The default is the page's path in the repository; set the URL of your copy to get working links.
+  runbookUrl: docs/operations.md
 
 dashboard:
   # Create a ConfigMap with a Grafana dashboard, for Grafana's sidecar. One shows all releases that its Prometheus knows.

@@ -42,10 +42,7 @@ fn every_alert_says_what_is_wrong_how_bad_it_is_and_where_to_read_on() {
         assert!(text("summary").ends_with('.') && !text("summary").contains("{{"), "{alert}");
         assert!(text("description").len() > text("summary").len(), "{alert}");
         let anchor = name(&alert).to_lowercase();
-        assert_eq!(
-            text("runbook_url"),
-            format!("https://github.com/belay-dev/belay/blob/main/docs/operations.md#{anchor}")
-        );
+        assert_eq!(text("runbook_url"), format!("docs/operations.md#{anchor}"));
     }
 }
 
