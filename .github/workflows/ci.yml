@@ -1,0 +1,132 @@
+# Runs each stage of `cargo xtask test` as a separate job. xtask provides the list of stages.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 3 * * *"
+  workflow_dispatch:
+  # The release workflow calls this one for the tagged commit.
+  workflow_call:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+defaults:
+  run:
+    shell: bash
+
+env:
+  GO_VERSION: "1.26"
+
+jobs:
+  quick:
+    name: format, lint, unit
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo xtask test --quick
+
+  # Builds the control plane and the oracles once for all stages, and lists the stages.
+  programs:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 75
+    outputs:
+      stages: ${{ steps.list.outputs.stages }}
+      cache-key: ${{ steps.key.outputs.key }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      - uses: Swatinem/rust-cache@v2
+      - uses: actions/setup-go@v6
+        with:
+          go-version: ${{ env.GO_VERSION }}
+          cache: false
+      - name: Compute the cache key
+        id: key
+        env:
+          HASH: ${{ hashFiles('tests/go/**', 'tests/src/programs.rs', 'tests/src/programs/**') }}
+        run: echo "key=programs-$RUNNER_OS-$RUNNER_ARCH-go$GO_VERSION-$HASH" >> "$GITHUB_OUTPUT"
+      - uses: actions/cache@v5
+        with:
+          path: ~/.cache/belay
+          key: ${{ steps.key.outputs.key }}
+      - run: cargo xtask test programs
+      - name: List the stages that the other jobs do not cover
+        id: list
+        env:
+          ALL: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag' }}
+        run: |
+          flags=(--list)
+          if [[ $ALL == true ]]; then flags=(--all --list); fi
+          stages=$(cargo xtask test "${flags[@]}" | jq -Rnc '[inputs] - ["format", "lint", "unit", "programs"]')
+          echo "stages=$stages" >> "$GITHUB_OUTPUT"
+
+  stage:
+    name: ${{ matrix.stage }}
+    needs: programs
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: ${{ fromJSON(needs.programs.outputs.stages) }}
+    env:
+      STAGE: ${{ matrix.stage }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          # The upgrade tests build earlier commits.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/rust
+      - uses: Swatinem/rust-cache@v2
+        with:
+          # The stages have the same dependencies. One cache per stage would exceed the repository's cache quota.
+          shared-key: stages
+          save-if: ${{ matrix.stage == 'e2e' }}
+      - uses: actions/setup-go@v6
+        with:
+          go-version: ${{ env.GO_VERSION }}
+          cache: false
+      - uses: actions/cache/restore@v5
+        with:
+          path: ~/.cache/belay
+          key: ${{ needs.programs.outputs.cache-key }}
+      - name: Run the stage
+        if: matrix.stage != 'image'
+        run: cargo xtask test "$STAGE"
+      - name: Run the stage as root
+        if: matrix.stage == 'image'
+        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask test "$STAGE"
+      - uses: actions/upload-artifact@v6
+        if: failure()
+        with:
+          name: logs-${{ matrix.stage }}
+          path: target/xtask/*.log
+          overwrite: true
+
+  # One check with a fixed name, for branch protection.
+  passed:
+    if: always()
+    needs: [quick, programs, stage]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - env:
+          RESULTS: ${{ toJSON(needs.*.result) }}
+        run: jq --exit-status 'all(. == "success")' <<< "$RESULTS"
