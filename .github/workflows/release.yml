@@ -15,6 +15,8 @@ defaults:
 env:
   IMAGE: ${{ vars.REGISTRY }}/${{ vars.IMAGE_REPOSITORY }}
   REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
+  # The version that the chart tests use (tests/go/control-plane/go.mod).
+  HELM_VERSION: v4.3.1
 
 jobs:
   check:
@@ -112,7 +114,9 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
+        with:
+          version: ${{ env.HELM_VERSION }}
       - uses: actions/download-artifact@v7
         with:
           pattern: cli-*
@@ -202,7 +206,9 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
+        with:
+          version: ${{ env.HELM_VERSION }}
       - uses: sigstore/cosign-installer@v4.0.0
       - uses: docker/setup-buildx-action@v4
       # Helm and cosign read Docker's credentials too.
