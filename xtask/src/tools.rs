@@ -44,7 +44,7 @@ impl Tool {
     }
 }
 
-/// What Chromium is called, by who packages it; the tests look for the same (`tests/page/browser.rs`).
+/// What Chromium is called, by who packages it; the tests look for the same (`tests/suites/page/browser.rs`).
 const CHROMIUM: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
 
 /// Whether there is a Chromium. Where it is missing, it is installed for root by apt-get.

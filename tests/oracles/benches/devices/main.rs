@@ -1,0 +1,191 @@
+//! How fast devices are allocated, beside kube-scheduler's allocator on the same cases in the same run.
+//! `cargo xtask bench devices` runs it.
+
+#![expect(clippy::expect_used, reason = "a measurement that cannot go on says why")]
+#![allow(dead_code, reason = "the modules are the oracles', and not every word is needed here")]
+
+#[path = "../../src/allocators.rs"]
+mod allocators;
+mod fit;
+#[path = "../../../../benches/figures/table.rs"]
+mod table;
+#[path = "../../src/upstream.rs"]
+mod upstream;
+
+use std::hint::black_box;
+
+use allocators::{Case, Kubernetes};
+use belay_simulate::devices::Features;
+use serde_json::{Value, json};
+use table::Table;
+
+const DRIVER: &str = "gpu.example.com";
+const NODES: usize = 200;
+const GPUS: usize = 8;
+
+/// A measurement is repeated for so many seconds: the kernel counts a thread's time in ticks of some milliseconds.
+const SECONDS: f64 = 0.5;
+
+const SELECTOR: &str = "device.attributes['gpu.example.com'].model == 'H100' && \
+    device.capacity['gpu.example.com'].memory.compareTo(quantity('40Gi')) >= 0";
+
+/// Seconds for which this thread has run, which a busy machine does not add to.
+fn processor_time() -> f64 {
+    let counts = std::fs::read_to_string("/proc/thread-self/schedstat").expect("the kernel tells it");
+    counts.split(' ').next().and_then(|nanoseconds| nanoseconds.parse::<f64>().ok()).expect("a number") / 1e9
+}
+
+/// Seconds of one time.
+fn time(mut work: impl FnMut()) -> f64 {
+    let (began, mut times) = (processor_time(), 0.0);
+    while processor_time() - began < SECONDS {
+        work();
+        times += 1.0;
+    }
+    (processor_time() - began) / times
+}
+
+fn gpu(node: usize, index: usize) -> Value {
+    json!({
+        "name": format!("gpu-{index}"),
+        "attributes": {"uuid": {"string": format!("GPU-{node:08x}-{index:04x}")}, "model": {"string": "H100"},
+            "index": {"int": index}, "numa": {"int": index % 2}, "driverVersion": {"version": "580.65.6"}},
+        "capacity": {"memory": {"value": "80Gi"}},
+    })
+}
+
+fn shared_gpu(node: usize, index: usize) -> Value {
+    let mut device = gpu(node, index);
+    device["allowMultipleAllocations"] = true.into();
+    device
+}
+
+/// Four of them share a counter that is enough for two.
+fn partition(node: usize, index: usize) -> Value {
+    let mut device = gpu(node, index);
+    device["consumesCounters"] =
+        json!([{"counterSet": format!("gpu-{}", index / 4), "counters": {"slices": {"value": "3"}}}]);
+    device
+}
+
+fn claim(count: usize, more: &Value, constraints: &Value) -> Value {
+    let mut request = json!({"deviceClassName": "gpu", "allocationMode": "ExactCount", "count": count});
+    request.as_object_mut().expect("an object").extend(more.as_object().cloned().unwrap_or_default());
+    json!({"spec": {"devices": {"requests": [{"name": "gpu", "exactly": request}], "constraints": constraints}}})
+}
+
+/// So many pods for each node. One that searches is refused by nine full nodes first, or by as many as there are.
+fn cluster(device: fn(usize, usize) -> Value, claims: &[Value], pods: usize, searches: bool) -> Value {
+    let slices = (0..NODES).flat_map(|node| {
+        let devices: Vec<_> = (0..GPUS).map(|index| device(node, index)).collect();
+        let sets = [0, 1].map(|set| json!({"name": format!("gpu-{set}"), "counters": {"slices": {"value": "7"}}}));
+        let count = 1 + usize::from(devices[0].get("consumesCounters").is_some());
+        [("devices", json!(devices)), ("sharedCounters", json!(sets))].into_iter().take(count).map(move |(key, value)| {
+            let name = format!("node-{node}");
+            let spec = json!({"driver": DRIVER, "nodeName": name, "pool": {"name": name, "resourceSliceCount": count}, key: value});
+            json!({"metadata": {"name": format!("{name}-{key}")}, "spec": spec})
+        })
+    });
+    let pods = (0..NODES * pods).map(|pod| pod / pods).map(|node| {
+        let first = if searches { node.saturating_sub(9) } else { node };
+        json!({"nodes": (first..=node).collect::<Vec<_>>(), "claims": claims})
+    });
+    let gates = Features::GATES.map(|gate| (gate.to_owned(), Value::from(gate != "DRAListTypeAttributes")));
+    json!({
+        "gates": Value::from_iter(gates),
+        "nodes": (0..NODES).map(|node| json!({"metadata": {"name": format!("node-{node}")}})).collect::<Value>(),
+        "classes": [{"metadata": {"name": "gpu"}, "spec": {"selectors": [{"cel": {"expression": format!("device.driver == '{DRIVER}'")}}]}}],
+        "slices": slices.collect::<Value>(),
+        "pods": pods.collect::<Value>(),
+        "patience": u32::MAX,
+    })
+}
+
+/// Pods a second, ours and upstream's. Ours include making the inventory and compiling the selectors.
+fn rates(kubernetes: &mut Kubernetes, question: &Value) -> (f64, f64) {
+    let case = Case::of(question);
+    // The first time fills its cache of selectors.
+    let (placements, first) = kubernetes.place(question);
+    assert!(case.place().iter().zip(&placements).all(|(ours, theirs)| ours.is_like(theirs)), "they do not do the same");
+    let theirs = kubernetes.place(question).1.min(first);
+    let ours = time(|| {
+        let mut belay = case.prepare();
+        for pod in &case.pods {
+            let _ = black_box(belay.place(pod));
+        }
+    });
+    (case.pods.len() as f64 / ours, case.pods.len() as f64 / theirs)
+}
+
+/// Evaluations a second, ours and upstream's, of a selector that reads what each device has for itself.
+fn evaluations(kubernetes: &mut Kubernetes) -> (f64, f64) {
+    let expression = format!("{SELECTOR} && device.attributes['{DRIVER}'].uuid != ''");
+    let claim = claim(1, &json!({"selectors": [{"cel": {"expression": expression}}]}), &Value::Null);
+    let spec = serde_json::from_value(claim["spec"].clone()).expect("a claim");
+    let devices: Vec<_> = (0..5_000 * GPUS).map(|index| gpu(index, index)).collect();
+    let slice = json!({"driver": DRIVER, "devices": devices});
+    let case =
+        Case::of(&json!({"classes": [{"metadata": {"name": "gpu"}}], "slices": [{"metadata": {}, "spec": slice}]}));
+    let (mut seconds, mut evaluations) = (0.0, 0);
+    while seconds < SECONDS {
+        let mut belay = case.prepare();
+        let spec = belay.catalog.claim(&spec);
+        let began = processor_time();
+        black_box(belay.inventory.selected(&belay.catalog, spec));
+        seconds += processor_time() - began;
+        evaluations += belay.catalog.evaluations();
+    }
+    (evaluations as f64 / seconds, devices.len() as f64 / kubernetes.evaluate(&[expression], &slice).1)
+}
+
+/// Nanoseconds in which a full node is refused.
+fn refusal(question: &Value) -> f64 {
+    const ROUNDS: usize = 1000;
+    let case = Case::of(question);
+    let mut belay = case.prepare();
+    assert!(case.pods.iter().all(|pod| belay.place(pod).is_ok()));
+    let claims = belay.specs(&case.pods[0]);
+    let seconds = time(|| {
+        for node in (0..ROUNDS).flat_map(|_| 0..NODES as u32) {
+            assert!(belay.inventory.allocate(&belay.catalog, &belay.usage, black_box(node), &claims).is_err());
+        }
+    });
+    seconds * 1e9 / (ROUNDS * NODES) as f64
+}
+
+fn main() {
+    let (mut table, mut kubernetes) = (Table::default(), Kubernetes::start());
+    let plain = |count| claim(count, &Value::Null, &Value::Null);
+    let selected = claim(2, &json!({"selectors": [{"cel": {"expression": SELECTOR}}]}), &Value::Null);
+    let share = claim(1, &json!({"capacity": {"requests": {"memory": "40Gi"}}}), &Value::Null);
+    let aligned = |count| claim(count, &Value::Null, &json!([{"matchAttribute": format!("{DRIVER}/numa")}]));
+    let first = claim(
+        1,
+        &json!({"selectors": [{"cel": {"expression": "device.attributes[device.driver].index == 0"}}]}),
+        &Value::Null,
+    );
+    let cases = [
+        ("one GPU, on the first node asked", 20.0, cluster(gpu, &[plain(1)], GPUS, false)),
+        ("one GPU, on the tenth node asked", 20.0, cluster(gpu, &[plain(1)], GPUS, true)),
+        ("two GPUs by model and memory", 20.0, cluster(gpu, &[selected], GPUS / 2, true)),
+        ("four GPUs of one NUMA node", 20.0, cluster(gpu, &[aligned(4)], 2, true)),
+        ("half of a GPU's capacity", 20.0, cluster(shared_gpu, &[share], 2 * GPUS, true)),
+        ("a partition with shared counters", 20.0, cluster(partition, &[plain(1)], GPUS / 2, true)),
+        ("backtracking: four GPUs, then the first one", 1.0, cluster(gpu, &[plain(4), first], 1, false)),
+        ("backtracking: five of one NUMA node, refused", 1.0, cluster(gpu, &[aligned(5)], 1, false)),
+        ("backtracking: three claims of three GPUs, refused", 1.0, cluster(gpu, &vec![plain(3); 3], 1, false)),
+    ];
+    for (what, least, case) in &cases {
+        let (ours, theirs) = rates(&mut kubernetes, case);
+        let what = format!("devices for pods, {what}: {ours:.0} a second; kube-scheduler's allocator: {theirs:.0}");
+        table.at_least(&what, ours / theirs, *least, "times as fast");
+    }
+    table.note("devices: a full node is refused in", format!("{:.0} ns", refusal(&cases[0].2)));
+    let (ours, theirs) = evaluations(&mut kubernetes);
+    let what = format!(
+        "devices: evaluations of a selector of three terms, none remembered; in Kubernetes: {theirs:.0} a second"
+    );
+    table.note(&what, format!("{ours:.0} a second"));
+    fit::measure(&mut table);
+    print!("{table}");
+}

@@ -1,0 +1,189 @@
+//! The page of a plan in a real browser: what people see there, can do, and are safe from.
+//!
+//! The pages are those that the program's own tests compare with what it would write (`crates/report/src/html/tests.rs`):
+//! `usual.html` shows one of everything, and `hostile.html` the same with markup before every text.
+
+#![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
+
+mod browser;
+
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{TryRecvError, channel};
+
+use browser::Browser;
+use serde_json::{Value, json};
+
+fn page(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("page/pages").join(name)
+}
+
+fn open(name: &str) -> Browser {
+    Browser::open(&page(name)).unwrap()
+}
+
+/// Unfolds everything.
+const UNFOLD: &str = "document.querySelectorAll('details').forEach((one) => { one.open = true; })";
+
+#[test]
+fn the_answer_comes_first_and_then_what_it_rests_on() {
+    let text = open("usual.html").evaluate("document.body.innerText").unwrap();
+    let text = text.as_str().unwrap();
+    let mut rest = text;
+    for words in [
+        "4 nodes can go",
+        "saved an hour",
+        "1. Delete 2 nodes of general",
+        "node-a goes",
+        "node-c takes 2 pods",
+        "2. Replace 2 nodes of batch by a new one",
+        "batch (new 1) comes",
+        "NodePool/spot the budgets let no node go",
+        "DoNotDisrupt 1 node",
+        "What to change first if more should go",
+        "whether pods may be evicted is not known",
+    ] {
+        let Some((_, after)) = rest.split_once(words) else { panic!("{words:?} is not there, or too early:\n{text}") };
+        rest = after;
+    }
+}
+
+#[test]
+fn a_pod_that_moves_is_as_wide_as_what_it_takes_by_the_measure_that_is_chosen() {
+    let mut browser = open("usual.html");
+    // Of the node's 3.92 cores and 14 GiB it takes one, and two.
+    let share = "(() => { const pod = document.querySelector('.bar [title=\"shop/search-0\"]'); \
+                 return pod.offsetWidth / pod.parentElement.clientWidth; })()";
+    let mut is_near = |expected: f64| {
+        let found = browser.evaluate(share).unwrap().as_f64().unwrap();
+        assert!((found - expected).abs() < 0.01, "{found} and not {expected}");
+        browser.evaluate("document.getElementById('by-memory').click()").unwrap();
+    };
+    is_near(1.0 / 3.92);
+    is_near(2.0 / 14.0);
+}
+
+#[test]
+fn names_that_are_markup_stay_text() {
+    let mut browser = open("usual.html");
+    let elements = "[...document.querySelectorAll('*')].map((one) => [one.tagName, ...one.getAttributeNames()].join())";
+    let usual = browser.evaluate(elements).unwrap();
+    browser.show(&page("hostile.html")).unwrap();
+    assert_eq!(browser.evaluate(elements).unwrap(), usual);
+    let title = browser.evaluate("document.querySelector('.who strong').textContent").unwrap();
+    assert!(title.as_str().unwrap().contains("<script>alert(1)</script>\" onfocus='alert(2)' <!--"), "{title}");
+    assert_eq!(browser.requests().len(), 1, "{:?}", browser.requests());
+}
+
+/// What a text would do that came into the page as markup: run a script, and ask a server for an image.
+fn intrude(browser: &mut Browser, server: SocketAddr) -> Value {
+    let image = format!("http://{server}/");
+    browser.evaluate(&format!("({})({image:?})", include_str!("page/intrude.js"))).unwrap()
+}
+
+#[test]
+fn nothing_that_gets_into_the_page_can_load_or_run_anything() {
+    let mut browser = open("usual.html");
+    let server = TcpListener::bind((browser.instance.address(1), 0)).unwrap();
+    let address = server.local_addr().unwrap();
+    let (asked, requests) = channel();
+    std::thread::spawn(move || server.incoming().try_for_each(|request| asked.send(request.is_ok())));
+    assert_eq!(intrude(&mut browser, address), json!(false));
+    assert_eq!(requests.try_recv(), Err(TryRecvError::Empty));
+    // Without its policy the same page lets both through.
+    let unguarded = std::fs::read_to_string(page("usual.html")).unwrap().replace("Content-Security-Policy", "");
+    let file = browser.instance.folder().join("unguarded.html");
+    std::fs::write(&file, unguarded).unwrap();
+    browser.show(&file).unwrap();
+    assert_eq!(intrude(&mut browser, address), json!(true));
+    assert_eq!(requests.try_recv(), Ok(true));
+}
+
+#[test]
+fn the_keyboard_reaches_each_control_and_shows_where_it_is() {
+    let mut browser = open("usual.html");
+    // The browser itself reaches one of several radio buttons, and from there the others by arrows.
+    let controls = "const controls = [...document.querySelectorAll('a, summary, input:checked')]; controls.length";
+    let count = browser.evaluate(controls).unwrap().as_u64().unwrap();
+    let mut reached = BTreeSet::new();
+    for _ in 0..count {
+        browser.press("Tab", 9).unwrap();
+        let at = "[controls.indexOf(document.activeElement), getComputedStyle(document.activeElement).outlineStyle]";
+        let at = browser.evaluate(at).unwrap();
+        assert_eq!(at[1], "solid", "{at}");
+        reached.insert(at[0].as_i64().unwrap());
+    }
+    assert_eq!(reached, (0..i64::try_from(count).unwrap()).collect());
+    browser.evaluate("document.getElementById('by-cpu').focus()").unwrap();
+    browser.press("ArrowRight", 39).unwrap();
+    assert_eq!(browser.evaluate("document.getElementById('by-memory').checked").unwrap(), json!(true));
+}
+
+#[test]
+fn who_hears_the_page_is_told_the_same() {
+    let mut browser = open("usual.html");
+    browser.evaluate(UNFOLD).unwrap();
+    let tree = browser.ask("Accessibility.getFullAXTree", &json!({})).unwrap();
+    let nodes: Vec<(&str, &str)> = tree["nodes"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|node| node["ignored"] == Value::Bool(false))
+        .map(|node| (node["role"]["value"].as_str().unwrap(), node["name"]["value"].as_str().unwrap_or_default()))
+        .collect();
+    for expected in [
+        ("banner", ""),
+        ("main", ""),
+        ("navigation", "On this page"),
+        ("heading", "4 nodes can go"),
+        ("radio", "Memory"),
+        ("columnheader", "Pod"),
+        ("rowheader", "4 shop/search-0"),
+    ] {
+        assert!(nodes.contains(&expected), "{expected:?} is not among {nodes:?}");
+    }
+    let controls = ["link", "radio", "DisclosureTriangle"];
+    let nameless = nodes.iter().find(|(role, name)| controls.contains(role) && name.is_empty());
+    assert_eq!(nameless, None);
+}
+
+#[test]
+fn every_text_stands_out_in_light_and_in_dark() {
+    for name in ["usual.html", "hostile.html"] {
+        let mut browser = open(name);
+        browser.evaluate(UNFOLD).unwrap();
+        let mut grounds = BTreeSet::new();
+        for scheme in ["light", "dark"] {
+            browser.emulate("screen", scheme).unwrap();
+            let found = browser.evaluate(include_str!("page/contrast.js")).unwrap();
+            assert!(found["seen"].as_u64().unwrap() > 100, "{found}");
+            assert_eq!(found["faint"], json!([]), "{scheme}");
+            grounds.insert(browser.evaluate("getComputedStyle(document.body).backgroundColor").unwrap().to_string());
+        }
+        assert_eq!(grounds.len(), 2, "{grounds:?}");
+    }
+}
+
+#[test]
+fn nothing_is_wider_than_the_window() {
+    for name in ["usual.html", "hostile.html"] {
+        let mut browser = open(name);
+        browser.evaluate(UNFOLD).unwrap();
+        for width in [360, 700, 1200, 2000] {
+            browser.resize(width).unwrap();
+            let found = browser.evaluate("document.documentElement.scrollWidth").unwrap().as_u64().unwrap();
+            assert!(found <= u64::from(width), "{name} is {found} wide in {width}");
+        }
+    }
+}
+
+#[test]
+fn paper_shows_which_pods_move_also_where_they_are_folded() {
+    let mut browser = open("usual.html");
+    browser.evaluate("document.querySelectorAll('details').forEach((one) => { one.open = false; })").unwrap();
+    let is_seen = "[...document.querySelectorAll('.moves table')].map((one) => one.checkVisibility())";
+    assert_eq!(browser.evaluate(is_seen).unwrap(), json!([false, false]));
+    browser.emulate("print", "light").unwrap();
+    assert_eq!(browser.evaluate(is_seen).unwrap(), json!([true, true]));
+}

@@ -1,0 +1,105 @@
+//! Rollouts are handed over by Scale, beside Argo Rollouts' own controller.
+
+#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
+#[path = "busy_support.rs"]
+mod busy_support;
+#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
+#[path = "support.rs"]
+mod support;
+
+use anyhow::ensure;
+use belay_e2e::availability::Availability;
+use belay_e2e::programs;
+use belay_e2e::tools::Tool;
+use belay_e2e::world::{Namespace, test};
+use serde_json::{Value, json};
+
+use support::{SOON, condition, hold_in_phase, protected};
+
+/// A test with a protected Rollout of two replicas, whose template is that of a Deployment of the same name.
+fn with_rollout(name: &str, strategy: &Value, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
+    test(name, async |ns: &Namespace| {
+        let cluster = ns.cluster();
+        let (program, definitions) = tokio::task::spawn_blocking(programs::argo_rollouts).await??;
+        cluster.crds(&definitions).await?;
+        cluster.belay_with(json!({"admissionPolicy": {"enabled": true}})).await?;
+        // It would listen on all addresses; on a port that there is not it listens nowhere, and goes on.
+        let args = ["--namespaced", "-n", ns.name(), "--leader-elect=false", "--metricsPort=-1", "--healthzPort=-1"];
+        let controller = Tool::new(cluster.control_plane().spawner().clone(), &program, args);
+        let _controller = controller.env("KUBECONFIG", cluster.kubeconfig()).start().await?;
+        ns.nodes(1).await?;
+        ns.web("web").replicas(0).pre_stop(4).create().await?;
+        let template = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"});
+        let spec = json!({"replicas": 2, "workloadRef": template, "strategy": strategy});
+        apply(ns, "argoproj.io/v1alpha1", "Rollout", spec).await?;
+        let spec = json!({"targetRef": {"kind": "Rollout", "name": "web"}, "handover": "Scale"});
+        apply(ns, "belay.dev/v1alpha1", "HandoverPolicy", spec).await?;
+        at_rest(ns).await?;
+        protected(ns, "web").await?;
+        body(ns).await
+    });
+}
+
+async fn apply(ns: &Namespace, version: &str, kind: &str, spec: Value) -> anyhow::Result<()> {
+    ns.apply(&json!({"apiVersion": version, "kind": kind, "metadata": {"name": "web"}, "spec": spec}).to_string()).await
+}
+
+async fn at_rest(ns: &Namespace) -> anyhow::Result<()> {
+    ns.eventually("the Rollout is healthy at its first revision", SOON, async || {
+        let rollout = ns.get("rollout", "web").await?;
+        ensure!(rollout["status"]["phase"] == "Healthy" && rollout["spec"]["replicas"] == 2, "{rollout}");
+        ensure!(rollout["metadata"]["annotations"]["rollout.argoproj.io/revision"] == "1", "{rollout}");
+        ensure!(!rollout["metadata"].to_string().contains("belay.dev/surge"), "{rollout}");
+        Ok(())
+    })
+    .await
+}
+
+async fn drained_without_a_loss(ns: &Namespace) -> anyhow::Result<()> {
+    let pods = ns.pods("app=web").await?;
+    let (availability, load) = (Availability::watch(ns, "web").await?, ns.load("web", 20).await?);
+    ns.nodes(1).await?;
+    let exit = ns.drain(&pods[0].node, &[]).await?.exit(SOON * 3).await?;
+    ensure!(exit.success() && exit.text().contains("Rollout web"), "{exit}");
+    for pod in &pods {
+        let hold = hold_in_phase(ns, pod, "Completed").await?;
+        ensure!(hold["status"]["outcome"] == "HandedOver" && hold["spec"]["workload"]["kind"] == "Rollout", "{hold}");
+    }
+    at_rest(ns).await?;
+    let served = load.stop().await;
+    ensure!(served.failed() == 0, "{served}");
+    availability.ensure_never_fewer_than(2)
+}
+
+fn canary() -> Value {
+    json!({"canary": {"steps": [{"setWeight": 50}, {"pause": {}}]}})
+}
+
+#[test]
+fn a_canary_rollout_is_handed_over_at_rest_and_says_that_it_is_not_between_two_revisions() {
+    with_rollout("canary", &canary(), async |ns| {
+        drained_without_a_loss(ns).await?;
+        ns.kubectl(["set", "env", "deployment/web", "RELEASE=2"]).ok().await?;
+        condition(ns, "web", "Protected", "False", "RolloutInProgress").await?;
+        ns.kubectl(["annotate", "rollout/web", "belay.dev/handover=Restart"]).ok().await?;
+        condition(ns, "web", "Protected", "False", "RolloutNeedsScale").await
+    });
+}
+
+#[test]
+fn a_blue_green_rollout_is_handed_over() {
+    with_rollout("blue-green", &json!({"blueGreen": {"activeService": "web"}}), drained_without_a_loss);
+}
+
+#[test]
+fn a_rollout_is_handed_over_by_the_minimum_of_its_autoscaler() {
+    with_rollout("autoscaled", &canary(), async |ns| {
+        let target = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Rollout", "name": "web"});
+        let spec = json!({"scaleTargetRef": target, "minReplicas": 2, "maxReplicas": 5});
+        apply(ns, "autoscaling/v2", "HorizontalPodAutoscaler", spec).await?;
+        drained_without_a_loss(ns).await?;
+        let told = support::events_with(ns, "web", &["HandoverStarted: Raising minReplicas"]).await?;
+        ensure!(ns.get("horizontalpodautoscaler", "web").await?["spec"]["minReplicas"] == 2, "{told:#?}");
+        Ok(())
+    });
+}
