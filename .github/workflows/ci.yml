@@ -59,7 +59,7 @@ jobs:
       - name: Compute the cache key
         id: key
         env:
-          HASH: ${{ hashFiles('tests/go/**', 'tests/src/programs.rs', 'tests/src/programs/**') }}
+          HASH: ${{ hashFiles('tests/go/**', 'tests/programs/**') }}
         run: echo "key=programs-$RUNNER_OS-$RUNNER_ARCH-go$GO_VERSION-$HASH" >> "$GITHUB_OUTPUT"
       - uses: actions/cache@v5
         with:

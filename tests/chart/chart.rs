@@ -24,7 +24,7 @@ static HELM: LazyLock<PathBuf> = LazyLock::new(|| Programs::ensure().expect("Hel
 
 /// The chart's folder.
 pub(crate) fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts/belay")
+    belay_testing::repository().join("charts/belay")
 }
 
 /// The text of one of the chart's files.

@@ -7,7 +7,6 @@ mod scenes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
-use std::path::Path;
 use std::process::Stdio;
 
 use belay_e2e::{process, programs};
@@ -101,7 +100,7 @@ fn labels(cell: &str) -> BTreeSet<String> {
 
 /// The page with the runbooks.
 fn operations() -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations.md");
+    let path = belay_testing::repository().join("docs/operations.md");
     std::fs::read_to_string(path).expect("the page can be read")
 }
 

@@ -59,7 +59,7 @@ fn lint_is_clean() {
 
 #[test]
 fn the_default_render_is_the_golden_one() {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("chart/golden/default.yaml");
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/default.yaml");
     // Without the CRDs, which are golden files themselves.
     chart::assert_generated(&golden, &rendered(&json!({ "crds": { "enabled": false } })));
 }

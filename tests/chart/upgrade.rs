@@ -28,7 +28,7 @@ const DUE: &[&str] = &[
 const DUE_VARIABLES: &[&str] = &["BELAY_VALIDATING_CONFIGURATION", "BELAY_STANDBY_PODS"];
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("chart/upgrade")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade")
 }
 
 fn values() -> Value {

@@ -1,6 +1,6 @@
 //! The cases of this run: the same ones each time, unless others are asked for.
 
-use belay_e2e::chance::Chance;
+use belay_testing::chance::Chance;
 
 /// The numbers of `BELAY_ORACLE_SEED`, or of 1.
 pub(crate) fn chance() -> Chance {

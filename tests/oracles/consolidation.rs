@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::chance::chance;
-use crate::karpenter::{Answer, Candidate, Command, Karpenter, Measured};
-use crate::snapshots::{Recipe, Snapshot, grid};
+use belay_oracles::karpenter::{Answer, Candidate, Command, Karpenter, Measured};
+use belay_oracles::snapshots::{Recipe, Snapshot, grid};
 
 /// Two equal nodes with little on them. As one may go at a time, it is the one with fewer pods, and the other takes them.
 fn pair() -> Snapshot {

@@ -1,16 +1,16 @@
 //! Which nodes get a DaemonSet's pod, held against its controller: the program `daemon-placement`.
 
-use belay_e2e::chance::Chance;
-use belay_e2e::programs;
 use belay_simulate::fit::{FitQuery, fit};
 use belay_simulate::objects::{DaemonSet, Node};
 use belay_simulate::template::templates;
 use belay_simulate::{Builder, Options};
+use belay_test_programs as programs;
+use belay_testing::chance::Chance;
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 use crate::chance::chance;
-use crate::upstream::Upstream;
+use belay_oracles::upstream::Upstream;
 
 const CASES: usize = 2000;
 const NODES: [&str; 4] = ["node-a", "node-b", "node-c", "node-d"];

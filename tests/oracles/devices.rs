@@ -1,6 +1,5 @@
 //! Belay's allocator of devices against kube-scheduler's (`k8s.io/dynamic-resource-allocation`).
 
-mod allocators;
 mod cases;
 mod expressions;
 
@@ -8,8 +7,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use self::allocators::{Case, Kubernetes, Outcome, Placement};
 use crate::chance::chance;
+use belay_oracles::allocators::{Case, Kubernetes, Outcome, Placement};
 
 /// How many clusters are generated, unless `BELAY_ORACLE_DEVICES` says it. Each has some ten pods.
 const CASES: usize = 300;

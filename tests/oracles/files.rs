@@ -5,8 +5,8 @@ use belay_snapshot::Cluster;
 use serde_json::{Value, json};
 
 use crate::chance::chance;
-use crate::planned;
-use crate::snapshots::{Recipe, Snapshot};
+use belay_oracles::planned;
+use belay_oracles::snapshots::{Recipe, Snapshot};
 
 fn status(cluster: &belay_simulate::Cluster) -> Value {
     json!(plan(cluster, &PlanOptions { coverage: Coverage::NodePool, ..PlanOptions::default() }, &mut || true))

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::scheduler::{Scheduler, Step, Verdict};
-use crate::snapshots::Snapshot;
+use belay_oracles::snapshots::Snapshot;
 
 /// Two nodes in two zones with a pod each; `web-0` of `node-a` looks for a new one.
 fn cluster() -> Snapshot {

@@ -7,9 +7,9 @@ use belay_simulate::{Options, Reason};
 use serde_json::{Value, json};
 
 use crate::chance::chance;
-use crate::planned;
 use crate::scheduler::{Scheduler, Step, Verdict};
-use crate::snapshots::{Recipe, Snapshot, name};
+use belay_oracles::planned;
+use belay_oracles::snapshots::{Recipe, Snapshot, name};
 
 /// As many as are quick; `BELAY_ORACLE_SNAPSHOTS` asks for more.
 const SNAPSHOTS: usize = 150;

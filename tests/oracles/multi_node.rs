@@ -5,10 +5,10 @@ use belay_simulate::plan::Search;
 use serde_json::json;
 
 use crate::consolidation::{apart, in_words};
-use crate::karpenter::Karpenter;
 use crate::plan::command;
 use crate::simulation::status;
-use crate::snapshots::{Snapshot, ZONE};
+use belay_oracles::karpenter::Karpenter;
+use belay_oracles::snapshots::{Snapshot, ZONE};
 
 /// What it is; type of the nodes, their number, millicores of each one's pod; what else; and what is done.
 type Case = (&'static str, (&'static str, usize, usize), fn(&mut Snapshot), &'static str);

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::karpenter::{Answer, Command, NEW};
-use crate::snapshots::{Snapshot, name};
+use belay_oracles::karpenter::{Answer, Command, NEW};
+use belay_oracles::snapshots::{Snapshot, name};
 
 /// Texts of a list.
 fn texts(list: &Value) -> Vec<String> {

@@ -2,14 +2,14 @@
 
 use std::cell::RefCell;
 
-use belay_e2e::chance::Chance;
+use belay_testing::chance::Chance;
 use serde_json::{Value, json};
 
 use crate::chance::chance;
-use crate::karpenter::Karpenter;
 use crate::plan;
 use crate::referee::{Referee, Verdict};
-use crate::snapshots::{FEATURES, Feature, Recipe, Snapshot};
+use belay_oracles::karpenter::Karpenter;
+use belay_oracles::snapshots::{FEATURES, Feature, Recipe, Snapshot};
 
 #[test]
 fn karpenter_itself_is_right_but_for_volumes_that_are_local_or_gone() {

@@ -9,10 +9,10 @@ use std::fmt;
 
 use serde_json::Value;
 
-use crate::karpenter::{Answer, Command, Karpenter, NEW};
 use crate::plan;
 use crate::scheduler::{Scheduler, Step};
-use crate::snapshots::{Recipe, Snapshot, ZONE, name};
+use belay_oracles::karpenter::{Answer, Command, Karpenter, NEW};
+use belay_oracles::snapshots::{Recipe, Snapshot, ZONE, name};
 
 /// How often Karpenter decides at first, and where it has not done what the planner would.
 const TRIES: [usize; 2] = [3, 60];

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use belay_decide::cost::{CostOwner, CostPod, Readiness, removal};
 use belay_decide::ownership::Record;
 use belay_decide::view::PodPhase;
-use belay_e2e::chance::Chance;
+use belay_testing::chance::Chance;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::ask::{self, Answer, Pod, Question};

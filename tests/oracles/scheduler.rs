@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use belay_e2e::programs;
+use belay_test_programs as programs;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::upstream::Upstream;
+use belay_oracles::upstream::Upstream;
 
 /// A pod that looks for a node, and where it is put then.
 #[derive(Clone, Debug, Serialize)]

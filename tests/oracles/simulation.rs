@@ -7,11 +7,11 @@ use belay_simulate::plan::{PlanOptions, Search, plan};
 use serde_json::Value;
 
 use crate::chance::chance;
-use crate::karpenter::Karpenter;
 use crate::plan::command;
-use crate::planned::cluster;
 use crate::referee::Referee;
-use crate::snapshots::{Recipe, Snapshot};
+use belay_oracles::karpenter::Karpenter;
+use belay_oracles::planned::cluster;
+use belay_oracles::snapshots::{Recipe, Snapshot};
 
 /// Asks for other numbers of snapshots than usual.
 const SNAPSHOTS: &str = "BELAY_ORACLE_SNAPSHOTS";

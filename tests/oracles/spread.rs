@@ -14,7 +14,7 @@ use belay_decide::cost::{
     SkipReason, ValueContext, at_bind, pass, removal,
 };
 use belay_decide::view::{NodeView, PodPhase};
-use belay_e2e::chance::Chance;
+use belay_testing::chance::Chance;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::ask::{self, Pod, Question};

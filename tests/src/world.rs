@@ -1,6 +1,6 @@
 //! What a test says: a cluster, a namespace of its own, workloads, a drain, a load, and what is awaited.
 //!
-//! A control plane is started once a process and shared by all tests in it; each test has a namespace and simulated
+//! A control plane is started once per suite and shared by its tests; each test has a namespace and simulated
 //! nodes of its own. Tests are plain `#[test]` functions, whose body runs on the test's own thread while everything
 //! else runs on the cluster's runtime:
 //!
@@ -33,6 +33,7 @@ mod obstacles;
 mod processes;
 mod replica;
 mod report;
+mod resources;
 mod waiting;
 mod workload;
 
@@ -50,13 +51,13 @@ pub use workload::{PodInfo, Web, Workload, merge};
 
 pub use crate::control_plane::{Component, Options};
 
-/// Runs a test in a namespace of its own on the process's shared cluster. `name` is the namespace's, with a number
+/// Runs a test in a namespace of its own on the default shared cluster. `name` is the namespace's, with a number
 /// behind it.
 ///
 /// # Panics
 /// When the body fails or panics, after a report of what the cluster looked like; or when no cluster can be started.
 pub fn test(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
-    test_on(&Cluster::shared(), name, body);
+    test_on(&Cluster::shared("default"), name, body);
 }
 
 /// As [`test`], with Belay installed by its chart's own defaults.
@@ -64,7 +65,7 @@ pub fn test(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>
 /// # Panics
 /// As [`test`], and when Belay cannot be installed.
 pub fn test_with_belay(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
-    let cluster = Cluster::shared();
+    let cluster = Cluster::shared("default");
     test_on(&cluster, name, async |namespace: &Namespace| {
         namespace.cluster().belay().await?;
         body(namespace).await

@@ -4,9 +4,6 @@
 //! in a pool of its own, to which Belay is limited (see [`stage`]).
 
 mod bind;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "busy_support.rs"]
-mod busy_support;
 mod explained;
 mod named;
 mod order;
@@ -15,8 +12,5 @@ mod owners;
 mod rest;
 mod stage;
 mod stand_down;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "support.rs"]
-mod support;
 mod values;
 mod zones;

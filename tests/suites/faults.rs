@@ -8,23 +8,11 @@
 mod api_server;
 mod attack;
 mod busy;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "busy_support.rs"]
-mod busy_support;
 mod deadline;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "handover/scene.rs"]
-mod handover_scene;
 mod leader;
 mod probe;
 mod record;
 mod stage;
 mod standby;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "support.rs"]
-mod support;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "handover/surge.rs"]
-mod surge;
 mod surges;
 mod webhook;

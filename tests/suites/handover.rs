@@ -6,9 +6,6 @@
 //! phase of a surge are in `faults`, and Karpenter's own node termination is in `karpenter`.
 
 mod autoscalers;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "busy_support.rs"]
-mod busy_support;
 mod cordons;
 mod drain;
 mod evictors;
@@ -17,9 +14,6 @@ mod leaving;
 mod node_removal;
 mod policies;
 mod refused;
-mod scene;
+pub(crate) mod scene;
 mod stage;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "support.rs"]
-mod support;
-mod surge;
+pub(crate) mod surge;

@@ -5,22 +5,10 @@
 
 #![expect(clippy::expect_used, reason = "a helper that cannot go on fails the test that called it")]
 
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "busy_support.rs"]
-mod busy_support;
 mod empty;
 mod give_way;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "handover/scene.rs"]
-mod handover_scene;
 mod plan;
-mod scene;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "support.rs"]
-mod support;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "handover/surge.rs"]
-mod surge;
+pub(crate) mod scene;
 mod termination;
-mod values;
+pub(crate) mod values;
 mod writes;

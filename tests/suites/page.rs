@@ -16,7 +16,7 @@ use browser::Browser;
 use serde_json::{Value, json};
 
 fn page(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("page/pages").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("suites/page/pages").join(name)
 }
 
 fn open(name: &str) -> Browser {

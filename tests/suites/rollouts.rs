@@ -1,24 +1,17 @@
 //! Rollouts are handed over by Scale, beside Argo Rollouts' own controller.
 
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "busy_support.rs"]
-mod busy_support;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "support.rs"]
-mod support;
-
 use anyhow::ensure;
 use belay_e2e::availability::Availability;
 use belay_e2e::programs;
 use belay_e2e::tools::Tool;
-use belay_e2e::world::{Namespace, test};
+use belay_e2e::world::{Cluster, Namespace, test_on};
 use serde_json::{Value, json};
 
-use support::{SOON, condition, hold_in_phase, protected};
+use crate::support::{SOON, condition, hold_in_phase, protected};
 
 /// A test with a protected Rollout of two replicas, whose template is that of a Deployment of the same name.
 fn with_rollout(name: &str, strategy: &Value, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
-    test(name, async |ns: &Namespace| {
+    test_on(&Cluster::shared("rollouts"), name, async |ns: &Namespace| {
         let cluster = ns.cluster();
         let (program, definitions) = tokio::task::spawn_blocking(programs::argo_rollouts).await??;
         cluster.crds(&definitions).await?;
@@ -98,7 +91,7 @@ fn a_rollout_is_handed_over_by_the_minimum_of_its_autoscaler() {
         let spec = json!({"scaleTargetRef": target, "minReplicas": 2, "maxReplicas": 5});
         apply(ns, "autoscaling/v2", "HorizontalPodAutoscaler", spec).await?;
         drained_without_a_loss(ns).await?;
-        let told = support::events_with(ns, "web", &["HandoverStarted: Raising minReplicas"]).await?;
+        let told = crate::support::events_with(ns, "web", &["HandoverStarted: Raising minReplicas"]).await?;
         ensure!(ns.get("horizontalpodautoscaler", "web").await?["spec"]["minReplicas"] == 2, "{told:#?}");
         Ok(())
     });

@@ -4,19 +4,10 @@
 //! come first by their names.
 
 mod abandoned;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "busy_support.rs"]
-mod busy_support;
 mod history;
 mod interference;
 mod recreate;
 mod removers;
 mod stage;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "support.rs"]
-mod support;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "handover/surge.rs"]
-mod surge;
 mod switches;
 mod told;

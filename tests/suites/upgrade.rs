@@ -1,40 +1,15 @@
-//! A release of the commit that compatibility is promised with upgrades with its values, and rolls back. That commit's chart
-//! and program come from the repository's history.
+//! Upgrades from each released commit with the same values, and rolls back. The old chart and binary come from the
+//! repository's history.
 
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "busy_support.rs"]
-mod busy_support;
-#[allow(dead_code, reason = "the words are shared with other test binaries, and not every word is needed here")]
-#[path = "support.rs"]
-mod support;
-
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 use anyhow::ensure;
-use belay_e2e::programs::promised::{self, COMMIT as PROMISED};
+use belay_e2e::programs::released::{self, Release};
 use belay_e2e::world::{Belay, Namespace, PodInfo, test_alone};
+use serde_json::Value;
 
-use busy_support::{WORKING, held_as, told, worker};
-use support::{SOON, evict, hold_in_phase, protected_web};
-
-/// The folder of that commit, with its program as `belay` in it.
-fn promised() -> anyhow::Result<PathBuf> {
-    let folder = promised::source()?;
-    if folder.join("belay").is_file() {
-        return Ok(folder);
-    }
-    // In this tree's target folder, which has the dependencies. Its own program is put back by the next build.
-    // Without line tables, or Cargo would take this tree's packages of the same names for those of that commit.
-    let script = r#"cd "$1" &&
-        cargo build --quiet --locked --bin belay --target-dir "$2" --config profile.dev.debug=false &&
-        cp "$2/debug/belay" belay.new && mv belay.new belay"#;
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("..");
-    let mut command = Command::new("sh");
-    command.args(["-c", script, PROMISED]).arg(&folder).arg(target);
-    ensure!(command.status()?.success(), "commit {PROMISED} cannot be built");
-    Ok(folder)
-}
+use crate::busy_support::{self, WORKING, held_as, told, worker};
+use crate::support::{SOON, evict, hold_in_phase, protected_web};
 
 async fn helm(ns: &Namespace, args: &[&str]) -> anyhow::Result<()> {
     let values = busy_support::values()?.to_string();
@@ -70,14 +45,75 @@ async fn goes_on(ns: &Namespace, victim: &PodInfo) -> anyhow::Result<()> {
 }
 
 #[test]
-fn holds_and_surges_go_on_through_an_upgrade_and_through_a_rollback() {
-    let old = promised().unwrap();
+fn holds_and_surges_survive_upgrade_and_rollback_from_first_release() {
+    upgrade_and_roll_back(released::FIRST);
+}
+
+#[test]
+fn holds_and_surges_survive_upgrade_and_rollback_from_latest_release() {
+    upgrade_and_roll_back(released::LATEST);
+}
+
+#[test]
+fn plans_and_snapshots_are_compatible_with_latest_release() {
+    let (source, old) = (released::LATEST.source().unwrap(), released::LATEST.binary().unwrap());
+    test_alone("formats", async |ns: &Namespace| {
+        Belay::prepare(ns.cluster()).await?;
+        Belay::play(ns.cluster(), "old", old.clone());
+        for definitions in busy_support::SYSTEMS {
+            ns.cluster().crds(definitions).await?;
+        }
+        let chart = source.join("charts/belay").display().to_string();
+        let values = "--set=image.repository=old,consolidation.mode=Advise";
+        helm(ns, &["install", "belay", &chart, "--create-namespace", values, "--values=-"]).await?;
+        let uid = plan_with_one_more_node(ns).await?;
+        helm(ns, &["upgrade", "belay", &Belay::chart()?, "--reset-then-reuse-values", "--set=image.repository=belay"])
+            .await?;
+        ensure!(plan_with_one_more_node(ns).await? == uid, "the upgrade replaced the plan");
+        helm(ns, &["rollback", "belay", "1"]).await?;
+        ensure!(plan_with_one_more_node(ns).await? == uid, "the rollback replaced the plan");
+
+        let new = ns.cluster().command_line().await?;
+        let file = ns.cluster().control_plane().folder().join("snapshot.json.gz").display().to_string();
+        for (writer, reader) in [(&old, &new), (&new, &old)] {
+            run(ns, writer, &["snapshot", "--file", &file]).await?;
+            let nodes =
+                nodes_in(&serde_json::from_str(&run(ns, reader, &["plan", "--from", &file, "-o", "json"]).await?)?);
+            ensure!(nodes == ns.list("nodes").await?.len(), "{} found {nodes} nodes", reader.display());
+        }
+        Ok(())
+    });
+}
+
+async fn run(ns: &Namespace, binary: &Path, args: &[&str]) -> anyhow::Result<String> {
+    ns.cluster().tool(binary, args).ok().await
+}
+
+/// Counts the nodes of a plan in which no node belongs to a pool, so that all of them are excluded.
+fn nodes_in(plan: &Value) -> usize {
+    plan["status"]["excluded"].as_array().map_or(0, Vec::len)
+}
+
+/// Adds a node, waits until the controller has updated the plan, and returns the plan's UID.
+async fn plan_with_one_more_node(ns: &Namespace) -> anyhow::Result<Value> {
+    ns.nodes(1).await?;
+    ns.eventually("the plan lists every node", SOON, async || {
+        let plan = ns.get("consolidationplan", "cluster").await?;
+        ensure!(nodes_in(&plan) == ns.list("nodes").await?.len(), "{plan}");
+        Ok(plan["metadata"]["uid"].clone())
+    })
+    .await
+}
+
+#[expect(clippy::unwrap_used, reason = "it is the body of two tests")]
+fn upgrade_and_roll_back(release: Release) {
+    let (old, binary) = (release.source().unwrap(), release.binary().unwrap());
     test_alone("upgraded", async |ns: &Namespace| {
         for definitions in busy_support::SYSTEMS {
             ns.cluster().crds(definitions).await?;
         }
         Belay::prepare(ns.cluster()).await?;
-        Belay::play(ns.cluster(), "old", old.join("belay"));
+        Belay::play(ns.cluster(), "old", binary);
         let chart = old.join("charts/belay").display().to_string();
         helm(ns, &["install", "belay", &chart, "--create-namespace", "--set=image.repository=old", "--values=-"])
             .await?;

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::programs;
+use belay_test_programs as programs;
 use clap::Args;
-use serde_json::Value;
 
 use crate::workspace;
 
@@ -17,7 +16,8 @@ const MARKS: [&str; 2] = ["<!-- figures: cargo xtask bench --write -->\n", "<!--
 /// What to measure.
 #[derive(Args)]
 pub(crate) struct BenchArgs {
-    /// Only these figures: load, waits, costs, baseline, ready, memory, planner, plan, devices, advise.
+    /// Only these benchmarks.
+    #[arg(value_parser = ["load", "waits", "costs", "baseline", "ready", "memory", "planner", "plan", "devices", "advise"])]
     parts: Vec<String>,
     /// Put the table into docs/measurements.md. On a machine that does nothing else meanwhile.
     #[arg(long, conflicts_with = "parts")]
@@ -44,33 +44,46 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
         table.push_str(&measure("belay", "figures", &others, &peers)?);
     }
     for part in BESIDE_UPSTREAM.iter().filter(|part| args.parts.is_empty() || beside.contains(part)) {
-        let lines = measure("belay-e2e", part, &[], &[])?;
+        let lines = measure(if *part == "advise" { "belay-e2e" } else { "belay-oracles" }, part, &[], &[])?;
         // Its head is there already.
         let head = if table.is_empty() { 0 } else { 2 };
         table.extend(lines.split_inclusive('\n').skip(head));
     }
     print!("{table}");
-    if !args.write {
-        return Ok(());
+    if args.write {
+        write(&table)?;
     }
+    let failed = failed_rows(&table);
+    ensure!(failed.is_empty(), "these targets were missed or not measured:\n{}", failed.join("\n"));
+    Ok(())
+}
+
+/// Returns the rows whose target was missed or that could not be measured.
+fn failed_rows(table: &str) -> Vec<&str> {
+    table.lines().filter(|row| row.ends_with("| missed |") || row.contains("| not measured: ")).collect()
+}
+
+/// Replaces the table in docs/measurements.md.
+fn write(table: &str) -> anyhow::Result<()> {
     let path = workspace::folder().join("docs/measurements.md");
     let page = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let written = put(&page, &table).with_context(|| format!("{} has no place for figures", path.display()))?;
+    let written = put(&page, table).with_context(|| format!("{} has no place for figures", path.display()))?;
     fs::write(&path, written).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// The benchmark of the promised commit, built from its source.
+/// The benchmark of the first release, built from its source.
 fn baseline() -> anyhow::Result<PathBuf> {
-    let source = programs::promised::source()?;
+    let source = programs::released::FIRST.source()?;
     let mut command = workspace::cargo();
     command.args(["bench", "--no-run", "--locked", "--package=belay", "--bench=figures"]);
     // A target folder of its own: in ours Cargo would take its packages for ours of the same names.
-    command.args(["--message-format=json-render-diagnostics", "--target-dir=target"]).current_dir(&source);
-    let output = command.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
-    ensure!(output.status.success(), "the benchmark in {} cannot be built ({})", source.display(), output.status);
-    let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>().flatten();
-    let mut built = messages.filter(|message| message["target"]["name"] == "figures");
-    built.find_map(|message| message["executable"].as_str().map(PathBuf::from)).context("cargo names no program")
+    let built = workspace::build(command.arg("--target-dir=target").current_dir(&source))
+        .with_context(|| format!("cannot build the benchmark in {}", source.display()))?;
+    built
+        .into_iter()
+        .find(|one| one.target == "figures")
+        .map(|one| one.path)
+        .context("cargo did not build the benchmark")
 }
 
 /// The table that a benchmark prints. It finds the programs of its `peers` in these variables.

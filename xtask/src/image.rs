@@ -13,13 +13,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail, ensure};
-use belay_e2e::programs::which;
+use belay_test_programs::which;
 use serde_json::{Value, json};
 
 use crate::workspace;
 
 /// Largest size of the image, uncompressed, in bytes: what a node has to unpack before a webhook replica starts.
-const MOST_BYTES: u64 = 48 << 20;
+/// The binary may have 30 MiB, and the CA certificates have less than 1 MiB.
+const MOST_BYTES: u64 = 31 << 20;
 
 /// Every file that is in it, and its permissions.
 const FILES: [(&str, u32); 2] = [("etc/ssl/certs/ca-certificates.crt", 0o644), ("usr/local/bin/belay", 0o755)];
@@ -43,14 +44,7 @@ pub(crate) fn run(log: &Path) -> anyhow::Result<String> {
     };
     let program = said(script("build.sh").env("CARGO_TARGET_DIR", &target), log)?;
     said(script("rootfs.sh").arg(&program).arg(&layout), log)?;
-    // Without root there is neither chroot nor an image whose files belong to root.
-    let Some(builder) = is_root(log)?.then(|| buildah(log)).flatten() else {
-        let size = mebibytes(check_files(&layout)?);
-        let version = check_version(&said(Command::new(&program).arg("--version"), log)?)?;
-        return Ok(format!(
-            "{version}, {size}; only its files: an image takes root, and buildah or apt-get to install it"
-        ));
-    };
+    let builder = which("buildah").context("buildah is not in $PATH")?;
     fs::write(context.join("Dockerfile"), last_stage(&dockerfile()?)?)?;
     let builder = Builder { program: builder, folder: &folder, log };
     // No namespaces: that works without any right that a container lacks.
@@ -61,22 +55,6 @@ pub(crate) fn run(log: &Path) -> anyhow::Result<String> {
     let size = mebibytes(check_files(&root)?);
     let version = check_program(&root, log)?;
     Ok(format!("{version}, {size}"))
-}
-
-fn is_root(log: &Path) -> anyhow::Result<bool> {
-    Ok(said(Command::new("id").arg("--user"), log)? == "0")
-}
-
-/// The image builder, installed where that can be done; absent where it cannot, and the log says why.
-fn buildah(log: &Path) -> Option<PathBuf> {
-    if let Some(found) = which("buildah") {
-        return Some(found);
-    }
-    let apt = which("apt-get")?;
-    said(Command::new(&apt).arg("update"), log).ok()?;
-    let install = ["install", "--yes", "--no-install-recommends", "buildah"];
-    said(Command::new(&apt).args(install).env("DEBIAN_FRONTEND", "noninteractive"), log).ok()?;
-    which("buildah")
 }
 
 fn dockerfile() -> anyhow::Result<String> {

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::programs::{Programs, which};
+use belay_test_programs::{Programs, which};
 
 use crate::workspace;
 
@@ -30,7 +30,7 @@ pub(crate) fn run(image: &str) -> anyhow::Result<()> {
 }
 
 /// Helm's arguments for an image written as `REPOSITORY:TAG` or `REPOSITORY@DIGEST`.
-pub(crate) fn image_values(image: &str) -> anyhow::Result<Vec<String>> {
+pub fn image_values(image: &str) -> anyhow::Result<Vec<String>> {
     let tagged = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map(|parts| ("tag", parts));
     let found = image.split_once('@').map(|parts| ("digest", parts)).or(tagged);
     let (key, (repository, value)) = found.with_context(|| format!("--image {image} is not REPOSITORY:TAG"))?;

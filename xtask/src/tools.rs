@@ -1,64 +1,77 @@
-//! Programs for developers. Those that Cargo installs are pinned, built once, and kept beside the test cluster's; Chromium is
-//! the system's.
+//! Pinned developer tools. They are installed once, into the same cache as the test cluster's programs.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::programs::{cache_folder, which};
+use belay_test_programs::{cache_folder, which};
 
 use crate::workspace;
 
-/// A package whose program is of the same name.
+/// A package with a binary of the same name.
 pub(crate) struct Tool {
     name: &'static str,
     version: &'static str,
+    /// conda-forge has this version. Installing it from there takes seconds instead of minutes.
+    is_on_conda_forge: bool,
+    /// Its Go package, or `None` for a crate.
+    go_package: Option<&'static str>,
 }
 
-/// Checks licences, crates and sources.
-pub(crate) const DENY: Tool = Tool { name: "cargo-deny", version: "0.20.2" };
+/// Checks licenses, banned crates and sources.
+pub(crate) const DENY: Tool = Tool { name: "cargo-deny", version: "0.19.0", is_on_conda_forge: true, go_package: None };
+/// Checks the GitHub workflows.
+pub(crate) const ACTIONLINT: Tool = Tool {
+    name: "actionlint",
+    version: "1.7.12",
+    is_on_conda_forge: true,
+    go_package: Some("github.com/rhysd/actionlint/cmd/actionlint"),
+};
 /// Builds and runs fuzz targets.
-pub(crate) const FUZZ: Tool = Tool { name: "cargo-fuzz", version: "0.13.2" };
+pub(crate) const FUZZ: Tool =
+    Tool { name: "cargo-fuzz", version: "0.13.2", is_on_conda_forge: false, go_package: None };
 /// Writes an SBOM.
-pub(crate) const CYCLONEDX: Tool = Tool { name: "cargo-cyclonedx", version: "0.5.9" };
+pub(crate) const CYCLONEDX: Tool =
+    Tool { name: "cargo-cyclonedx", version: "0.5.9", is_on_conda_forge: false, go_package: None };
 
 impl Tool {
-    /// The path of its program, built where it is missing, in some minutes.
+    /// Returns the path of the binary, and installs the tool first if necessary.
     pub(crate) fn ensure(&self) -> anyhow::Result<PathBuf> {
-        let Self { name, version } = self;
+        let Self { name, version, .. } = self;
         let root = cache_folder()?.join("tools").join(format!("{name}-{version}"));
-        let program = root.join("bin").join(name);
-        if program.is_file() {
-            return Ok(program);
+        let binary = root.join("bin").join(name);
+        if binary.is_file() {
+            return Ok(binary);
         }
-        // Installing is one rename at the end, so what was cut short is not taken for a program. Not optimised: that
-        // would take twice as long, and each of them runs for seconds or waits for others.
-        let output = workspace::cargo()
-            .args(["install", name, "--version", version, "--locked", "--debug", "--root"])
-            .arg(&root)
-            .output()
-            .context("cannot run cargo")?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "cargo install {name} failed:\n{said}");
-        Ok(program)
+        if let Some(micromamba) = which("micromamba").filter(|_| self.is_on_conda_forge) {
+            let mut command = Command::new(micromamba);
+            command.args(["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge", "--prefix"]);
+            match install(command.arg(&root).arg(format!("{name}={version}")), &root) {
+                Ok(()) => return Ok(binary),
+                Err(error) => eprintln!("building {name} from source, because conda-forge failed: {error:#}"),
+            }
+        }
+        let mut command;
+        if let Some(package) = self.go_package {
+            command = Command::new("go");
+            command.args(["install", &format!("{package}@v{version}")]).env("GOBIN", root.join("bin"));
+        } else {
+            // An optimized build takes twice as long, and each tool runs for seconds or waits for other programs.
+            command = workspace::cargo();
+            command.args(["install", name, "--version", version, "--locked", "--debug", "--root"]).arg(&root);
+        }
+        install(&mut command, &root).with_context(|| format!("cannot install {name} {version}"))?;
+        Ok(binary)
     }
 }
 
-/// What Chromium is called, by who packages it; the tests look for the same (`tests/suites/page/browser.rs`).
-const CHROMIUM: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
-
-/// Whether there is a Chromium. Where it is missing, it is installed for root by apt-get.
-pub(crate) fn ensure_chromium() -> anyhow::Result<bool> {
-    let is_there = || CHROMIUM.iter().any(|name| which(name).is_some());
-    let id = Command::new("id").arg("--user").output().context("cannot run id")?;
-    let is_root = id.stdout.trim_ascii() == b"0";
-    let Some(apt) = which("apt-get").filter(|_| is_root && !is_there()) else { return Ok(is_there()) };
-    for arguments in [&["update"][..], &["install", "--yes", "--no-install-recommends", "chromium"]] {
-        let mut command = Command::new(&apt);
-        command.args(arguments).env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null());
-        let output = command.output().context("cannot run apt-get")?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "apt-get {} failed:\n{said}", arguments.join(" "));
+/// Runs an installer, after removing what an interrupted one left in `root`.
+fn install(installer: &mut Command, root: &Path) -> anyhow::Result<()> {
+    if root.exists() {
+        std::fs::remove_dir_all(root).with_context(|| format!("cannot remove {}", root.display()))?;
     }
-    Ok(is_there())
+    let program = installer.get_program().display().to_string();
+    let output = installer.stdin(Stdio::null()).output().with_context(|| format!("cannot run {program}"))?;
+    ensure!(output.status.success(), "{program} failed:\n{}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
 }

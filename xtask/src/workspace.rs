@@ -1,10 +1,13 @@
 //! Where things are in the work tree, as Cargo knows it.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
+
+/// The environment variable that tells the test harness which `belay` binary to run.
+pub(crate) const BELAY_BIN: &str = "BELAY_BIN";
 
 /// The work tree.
 pub(crate) fn folder() -> PathBuf {
@@ -26,20 +29,53 @@ pub(crate) fn target_folder() -> anyhow::Result<PathBuf> {
     Ok(target.into())
 }
 
-/// The names of a package's integration tests.
-pub(crate) fn test_targets(package: &str) -> anyhow::Result<Vec<String>> {
+/// Returns the names of all integration test targets.
+pub(crate) fn test_targets() -> anyhow::Result<Vec<String>> {
     let metadata = metadata()?;
-    let packages = metadata["packages"].as_array();
-    let package = packages
-        .into_iter()
-        .flatten()
-        .find(|known| known["name"] == package)
-        .with_context(|| format!("the workspace has no package {package}"))?;
-    let targets = package["targets"].as_array().into_iter().flatten();
-    Ok(targets
-        .filter(|target| target["kind"].as_array().is_some_and(|kinds| kinds.contains(&Value::from("test"))))
-        .filter_map(|target| target["name"].as_str().map(str::to_owned))
-        .collect())
+    let packages = metadata["packages"].as_array().into_iter().flatten();
+    let targets = packages.flat_map(|package| package["targets"].as_array().into_iter().flatten());
+    let tests = targets.filter(|target| target["kind"][0] == "test");
+    Ok(tests.filter_map(|target| target["name"].as_str().map(str::to_owned)).collect())
+}
+
+/// An executable that Cargo built.
+#[derive(Debug)]
+pub(crate) struct Executable {
+    /// The name of its Cargo target.
+    pub(crate) target: String,
+    /// The directory of its package, in which `cargo test` would run it.
+    pub(crate) package: PathBuf,
+    pub(crate) path: PathBuf,
+    pub(crate) is_test: bool,
+}
+
+/// Runs a Cargo command that builds, and returns the executables. Diagnostics go to the command's standard error.
+pub(crate) fn build(cargo: &mut Command) -> anyhow::Result<Vec<Executable>> {
+    let child = cargo.arg("--message-format=json-render-diagnostics").stdout(Stdio::piped()).spawn();
+    let output = child.and_then(std::process::Child::wait_with_output).context("cannot run cargo")?;
+    ensure!(output.status.success(), "the build failed ({})", output.status);
+    let executable = |message: Value| {
+        Some(Executable {
+            target: message["target"]["name"].as_str()?.to_owned(),
+            package: Path::new(message["manifest_path"].as_str()?).parent()?.to_owned(),
+            path: message["executable"].as_str()?.into(),
+            is_test: message["profile"]["test"].as_bool()?,
+        })
+    };
+    let messages: Result<Vec<Value>, _> = serde_json::Deserializer::from_slice(&output.stdout).into_iter().collect();
+    Ok(messages.context("cargo wrote no JSON")?.into_iter().filter_map(executable).collect())
+}
+
+/// Returns a path to the `belay` binary that stays the same file when another build replaces `target/debug/belay`.
+pub(crate) fn pin(belay: &Path, user: &str) -> anyhow::Result<PathBuf> {
+    let directory = target_folder()?.join("xtask").join(user);
+    let (pinned, temporary) = (directory.join("belay"), directory.join(format!("belay.{}", std::process::id())));
+    // A rename leaves the previous file intact for processes that still run it.
+    std::fs::create_dir_all(&directory)
+        .and_then(|()| std::fs::copy(belay, &temporary))
+        .and_then(|_| std::fs::rename(&temporary, &pinned))
+        .with_context(|| format!("cannot copy {} to {}", belay.display(), pinned.display()))?;
+    Ok(pinned)
 }
 
 /// A package of the workspace.

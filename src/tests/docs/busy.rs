@@ -17,8 +17,8 @@ const PAGE: &str = "docs/busy.md";
 const PRESETS: &str = "charts/belay/files/presets";
 
 /// The sources in which the words of the busy part stand that users meet: reasons of answers, holds and Events.
-const ANSWERS: &str = "decide/src/busy/eviction.rs";
-const CONTROLLER: [&str; 2] = ["decide/src/busy/reconcile.rs", "decide/src/busy/reconcile/holds.rs"];
+const ANSWERS: &str = "crates/decide/src/busy/eviction.rs";
+const CONTROLLER: [&str; 2] = ["crates/decide/src/busy/reconcile.rs", "crates/decide/src/busy/reconcile/holds.rs"];
 
 fn states() -> Vec<State> {
     let all = successors(Some(State::Done), |last| match last {
@@ -173,7 +173,7 @@ fn every_evictor_has_a_row_as_the_program_knows_it() {
 /// Writes are counted by the kind that the applier names.
 #[test]
 fn every_kind_of_a_counted_write_is_explained() {
-    let kinds: BTreeSet<_> = ["src/cluster/apply.rs", "src/controllers/policies.rs", "src/controllers/certificates.rs"]
+    let kinds: BTreeSet<_> = ["crates/cluster/src/apply.rs", "crates/controllers/src/policies.rs", "crates/controllers/src/certificates.rs"]
         .into_iter()
         .flat_map(|file| {
             let source = read(file);

@@ -18,10 +18,10 @@ use belay_api::config::{Config, DeletionCost};
 const PAGE: &str = "docs/deletion-cost.md";
 
 /// Where the reasons stand that people are told.
-const EXPLAIN: &str = "src/cli/explain/node.rs";
+const EXPLAIN: &str = "src/explain/node.rs";
 
 /// Where Events are made.
-const TELLERS: [&str; 3] = ["src/controllers/costs.rs", "src/controllers/costs/events.rs", "decide/src/cost/write.rs"];
+const TELLERS: [&str; 3] = ["crates/controllers/src/costs.rs", "crates/controllers/src/costs/events.rs", "crates/decide/src/cost/write.rs"];
 
 /// The page's text in one line, since sentences go on in the next one.
 fn page() -> String {
@@ -238,9 +238,9 @@ fn constant(file: &str, name: &str) -> i64 {
 
 #[test]
 fn every_constant_that_the_page_names_is_the_programs() {
-    const CODE: &str = "decide/src/cost/code.rs";
-    const RIVALS: &str = "decide/src/cost/cluster/other_writers.rs";
-    const TELL: &str = "src/controllers/costs/events.rs";
+    const CODE: &str = "crates/decide/src/cost/code.rs";
+    const RIVALS: &str = "crates/decide/src/cost/cluster/other_writers.rs";
+    const TELL: &str = "crates/controllers/src/costs/events.rs";
     let ranks = constant(CODE, "RANKS");
     assert!(read(CODE).contains("const TALL: i32 = BOUND - (1 << 17);"), "{CODE}: TALL is reckoned otherwise");
     let tiers = (i64::from(BOUND) - (1 << 17)) / ranks - 1;
@@ -252,23 +252,23 @@ fn every_constant_that_the_page_names_is_the_programs() {
         ("LOWEST_PRIORITY", format!("below {LOWEST_PRIORITY}")),
         ("RANKS", format!("a number below 0 and above -{ranks}")),
         ("RANKS", format!("the rank less {ranks} for each tier")),
-        ("STEP", format!("({}, where there is room)", constant("decide/src/cost/number.rs", "STEP"))),
+        ("STEP", format!("({}, where there is room)", constant("crates/decide/src/cost/number.rs", "STEP"))),
         ("TIERS", format!("More than {tiers} pods in one domain")),
-        ("RESERVE", format!("more than a {} of the places", ordinal(constant("decide/src/cost/order.rs", "RESERVE")))),
+        ("RESERVE", format!("more than a {} of the places", ordinal(constant("crates/decide/src/cost/order.rs", "RESERVE")))),
         ("PODS", format!("where {} pods are rewritten", in_words(constant(RIVALS, "PODS")))),
         ("MOST_DOUBLINGS", format!("up to {} times the first", 1 << constant(RIVALS, "MOST_DOUBLINGS"))),
-        ("REMOVALS", format!("the {} time within an hour", ordinal(constant("decide/src/ownership.rs", "REMOVALS")))),
+        ("REMOVALS", format!("the {} time within an hour", ordinal(constant("crates/decide/src/ownership.rs", "REMOVALS")))),
         ("NAMED", format!("the first {}", in_words(constant(TELL, "NAMED")))),
-        ("READ_TIMEOUT", format!("within 0.{} s", constant("src/cluster/live/pods.rs", "READ_TIMEOUT") / 100)),
+        ("READ_TIMEOUT", format!("within 0.{} s", constant("crates/cluster/src/live/pods.rs", "READ_TIMEOUT") / 100)),
     ];
     let page = page();
     let missing: Vec<_> = table.iter().filter(|(_, words)| !page.contains(words)).collect();
     assert!(missing.is_empty(), "{PAGE} does not say {missing:?}");
     let as_told = [
-        ("decide/src/cost/order.rs", "1 + pods / 8", "off by one, and one more for each eight"),
+        ("crates/decide/src/cost/order.rs", "1 + pods / 8", "off by one, and one more for each eight"),
         (TELL, "const TOLD_EVERY: SignedDuration = SignedDuration::from_mins(1);", "at most once a minute"),
         (
-            "decide/src/ownership.rs",
+            "crates/decide/src/ownership.rs",
             "REMOVED_WITHIN: SignedDuration = SignedDuration::from_hours(1);",
             "within an hour",
         ),
@@ -292,7 +292,7 @@ fn the_pictures_values_are_made_as_it_says() {
         line.rsplit_once("</text>").and_then(|(line, _)| line.rsplit_once('>')).map(|found| found.1.to_owned())
     };
     let lines: Vec<_> = picture.lines().filter_map(text).collect();
-    let ranks = constant("decide/src/cost/code.rs", "RANKS");
+    let ranks = constant("crates/decide/src/cost/code.rs", "RANKS");
     let mut values = Vec::new();
     for (value, made) in lines.iter().zip(lines.iter().skip(1)) {
         let Some((rest, range)) = made.split_once(" × ") else { continue };

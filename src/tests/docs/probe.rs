@@ -43,7 +43,7 @@ fn every_finding_of_a_probe_and_its_reason_is_explained() {
 
 #[test]
 fn every_event_of_the_probe_is_explained() {
-    let mut words = words("src/controllers/probe.rs");
+    let mut words = words("crates/controllers/src/probe.rs");
     assert!(words.remove("Probe"), "the action, which is no reason");
     assert_eq!(words.len(), 2, "{words:?}");
     assert_documented(OPERATIONS_PAGE, words.iter().map(String::as_str));

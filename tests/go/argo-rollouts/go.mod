@@ -1,4 +1,4 @@
-// Argo Rollouts' controller, which tests run beside Belay. `tests/src/programs` builds it; nothing here is linked into Belay.
+// Argo Rollouts' controller, which tests run beside Belay. `tests/programs` builds it; nothing here is linked into Belay.
 module belay.dev/tests/argo-rollouts
 
 go 1.26.1

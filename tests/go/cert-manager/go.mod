@@ -1,4 +1,4 @@
-// cert-manager, whose definitions tests install. `tests/src/programs` takes them from the module; nothing of it is
+// cert-manager, whose definitions tests install. `tests/programs` takes them from the module; nothing of it is
 // compiled, and nothing here is linked into Belay.
 module belay.dev/tests/cert-manager
 

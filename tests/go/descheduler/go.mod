@@ -1,4 +1,4 @@
-// The descheduler, which tests run beside Belay. `tests/src/programs` builds it; nothing here is linked into Belay. A module
+// The descheduler, which tests run beside Belay. `tests/programs` builds it; nothing here is linked into Belay. A module
 // of its own: it asks for older libraries of Kubernetes than the programs of the control plane do.
 module belay.dev/tests/descheduler
 

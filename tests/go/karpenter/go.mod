@@ -1,5 +1,5 @@
 // Karpenter with its kwok provider, which tests run beside Belay, and its consolidation alone, which they hold Belay's
-// plans against. `tests/src/programs` builds both; nothing here is linked into Belay. A module of its own: it asks for a
+// plans against. `tests/programs` builds both; nothing here is linked into Belay. A module of its own: it asks for a
 // newer Go than the programs of the control plane do.
 module belay.dev/tests/karpenter
 

@@ -1,4 +1,4 @@
-// KEDA, whose definition of ScaledObjects tests install. `tests/src/programs` takes it from the module; nothing of it is
+// KEDA, whose definition of ScaledObjects tests install. `tests/programs` takes it from the module; nothing of it is
 // compiled, and nothing here is linked into Belay.
 module belay.dev/tests/keda
 

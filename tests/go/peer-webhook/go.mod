@@ -1,4 +1,4 @@
-// A webhook on controller-runtime, the peer of `cargo xtask bench load`. `tests/src/programs` builds it; nothing here is
+// A webhook on controller-runtime, the peer of `cargo xtask bench load`. `tests/programs` builds it; nothing here is
 // linked into Belay.
 module belay.dev/tests/peer-webhook
 

@@ -1,4 +1,4 @@
-// The Prometheus Operator, whose definitions tests install. `tests/src/programs` takes them from the module; nothing of it is
+// The Prometheus Operator, whose definitions tests install. `tests/programs` takes them from the module; nothing of it is
 // compiled, and nothing here is linked into Belay.
 module belay.dev/tests/prometheus-operator
 

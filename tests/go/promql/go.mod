@@ -1,5 +1,5 @@
 // Prometheus' own parsers and engine, asked directly: a small program that tests hold the alerts and the dashboard of the
-// chart against. `tests/src/programs` builds it; nothing here is linked into Belay.
+// chart against. `tests/programs` builds it; nothing here is linked into Belay.
 module belay.dev/tests/promql
 
 go 1.26.7

@@ -1,5 +1,5 @@
 // Kubernetes' API types of one version, with which a small program says whether they have every field that the chart
-// renders. `tests/src/programs` builds it; nothing here is linked into Belay.
+// renders. `tests/programs` builds it; nothing here is linked into Belay.
 module belay.dev/tests/schemas
 
 go 1.26.0

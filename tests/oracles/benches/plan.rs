@@ -1,27 +1,17 @@
 //! How long a plan takes, beside Karpenter's own code on the same clusters in the same run. `cargo xtask bench plan` runs it.
 
 #![expect(clippy::expect_used, reason = "a measurement that cannot go on says why")]
-#![allow(dead_code, unused_imports, reason = "the modules are the oracles', and not every word is needed here")]
 
-#[path = "../src/karpenter.rs"]
-mod karpenter;
-#[path = "../src/planned.rs"]
-mod planned;
-#[path = "../oracles"]
-mod oracles {
-    pub(crate) mod snapshots;
-}
-use oracles::snapshots;
+#[allow(dead_code, reason = "the module is shared with the other benchmarks")]
 #[path = "../../../benches/figures/table.rs"]
 mod table;
-#[path = "../src/upstream.rs"]
-mod upstream;
 
+use belay_oracles::karpenter::Karpenter;
+use belay_oracles::planned;
+use belay_oracles::snapshots::{Snapshot, grid};
 use belay_simulate::plan::{PlanOptions, Search, plan};
 use belay_simulate::{Cluster, Options};
-use karpenter::Karpenter;
 use serde_json::json;
-use snapshots::{Snapshot, grid};
 use table::{Table, Times, millis};
 
 const NODES: [usize; 4] = [10, 50, 100, 500];

@@ -3,8 +3,8 @@
 //! They are valid objects, and leave out where Belay differs on purpose (`belay_simulate::devices`): no admin access beside
 //! shared counters, and no pool of which a node's own slices say something else than all of them.
 
-use belay_e2e::chance::Chance;
 use belay_simulate::devices::Features;
+use belay_testing::chance::Chance;
 use serde_json::{Value, json};
 
 const DRIVERS: [&str; 2] = ["gpu.example.com", "nic.example.com"];

@@ -6,8 +6,8 @@ use belay_simulate::devices::{Catalog, Features, Inventory, Usage};
 use belay_simulate::objects::{DeviceClass, ResourceSliceSpec};
 use serde_json::{Value, json};
 
-use super::allocators::Kubernetes;
 use crate::chance::chance;
+use belay_oracles::allocators::Kubernetes;
 
 /// What `%` stands for in the file.
 const VALUE: &str = "device.attributes['gpu.example.com'].value";

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use belay_e2e::programs;
 use belay_simulate::devices::{Allocation, Catalog, Features, Inventory, Reach, Spec, Usage};
 use belay_simulate::objects::{
     AllocationResult, DeviceClass, DeviceTaintRule, Expression, Node, NodeSelector, NodeTerm,
     ResourceClaimTemplateSpec, ResourceSlice,
 };
+use belay_test_programs as programs;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -17,7 +17,7 @@ use crate::upstream::Upstream;
 const PATIENCE: u32 = 20_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     Allocated,
     Refused,
     /// With an error, for all nodes.
@@ -27,8 +27,8 @@ pub(crate) enum Outcome {
 
 /// What became of a pod.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Placement {
-    pub(crate) outcome: Outcome,
+pub struct Placement {
+    pub outcome: Outcome,
     node: u32,
     #[serde(rename = "error")]
     _why: String,
@@ -38,14 +38,14 @@ pub(crate) struct Placement {
 
 impl Placement {
     /// For each device its claim, request, driver, pool, name and admin access.
-    pub(crate) fn devices(&self) -> impl Iterator<Item = (usize, [&String; 4], bool)> {
+    pub fn devices(&self) -> impl Iterator<Item = (usize, [&String; 4], bool)> {
         self.allocations.iter().enumerate().flat_map(|(claim, allocation)| {
             let results = allocation.devices.results.iter();
             results.map(move |one| (claim, [&one.request, &one.driver, &one.pool, &one.device], one.admin_access))
         })
     }
 
-    pub(crate) fn is_like(&self, other: &Self) -> bool {
+    pub fn is_like(&self, other: &Self) -> bool {
         let reach =
             |placement: &Self| placement.allocations.iter().map(|one| one.node_selector.clone()).collect::<Vec<_>>();
         (self.outcome, self.node) == (other.outcome, other.node)
@@ -55,15 +55,15 @@ impl Placement {
 }
 
 /// The program `device-allocator`.
-pub(crate) struct Kubernetes(Upstream);
+pub struct Kubernetes(Upstream);
 
 impl Kubernetes {
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         Self(Upstream::start(&programs::device_allocator().expect("the program can be built")))
     }
 
     /// With the seconds of processor time that it took.
-    pub(crate) fn place(&mut self, case: &Value) -> (Vec<Placement>, f64) {
+    pub fn place(&mut self, case: &Value) -> (Vec<Placement>, f64) {
         #[derive(Deserialize)]
         struct Answer {
             pods: Vec<Placement>,
@@ -78,7 +78,7 @@ impl Kubernetes {
     }
 
     /// For each expression `invalid`, or for each device `t`, `f` or `e`; and the seconds of the evaluations.
-    pub(crate) fn evaluate(&mut self, expressions: &[String], slice: &Value) -> (Vec<String>, f64) {
+    pub fn evaluate(&mut self, expressions: &[String], slice: &Value) -> (Vec<String>, f64) {
         #[derive(Deserialize)]
         struct Answer {
             verdicts: Vec<String>,
@@ -92,37 +92,37 @@ impl Kubernetes {
 /// The question, as Belay reads it.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Case {
+pub struct Case {
     gates: BTreeMap<String, bool>,
     nodes: Vec<Node>,
     classes: Vec<DeviceClass>,
     rules: Vec<DeviceTaintRule>,
     slices: Vec<ResourceSlice>,
     held: Vec<AllocationResult>,
-    pub(crate) pods: Vec<Pod>,
+    pub pods: Vec<Pod>,
 }
 
 #[derive(Deserialize)]
-pub(crate) struct Pod {
+pub struct Pod {
     nodes: Vec<u32>,
     claims: Vec<ResourceClaimTemplateSpec>,
 }
 
 /// Belay's allocator on a case.
-pub(crate) struct Belay {
-    pub(crate) catalog: Catalog,
-    pub(crate) inventory: Inventory,
-    pub(crate) usage: Usage,
+pub struct Belay {
+    pub catalog: Catalog,
+    pub inventory: Inventory,
+    pub usage: Usage,
 }
 
 impl Case {
-    pub(crate) fn of(case: &Value) -> Self {
+    pub fn of(case: &Value) -> Self {
         let mut case = Self::deserialize(case).expect("a case");
         case.slices.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
         case
     }
 
-    pub(crate) fn prepare(&self) -> Belay {
+    pub fn prepare(&self) -> Belay {
         let mut features = Features::default();
         for (gate, on) in &self.gates {
             assert!(features.set(gate, *on), "{gate}");
@@ -138,7 +138,7 @@ impl Case {
         Belay { catalog, inventory, usage }
     }
 
-    pub(crate) fn place(&self) -> Vec<Placement> {
+    pub fn place(&self) -> Vec<Placement> {
         let mut belay = self.prepare();
         let before = belay.usage.clone();
         let mut all = Vec::new();
@@ -179,11 +179,11 @@ impl Case {
 }
 
 impl Belay {
-    pub(crate) fn specs(&mut self, pod: &Pod) -> Vec<Spec> {
+    pub fn specs(&mut self, pod: &Pod) -> Vec<Spec> {
         pod.claims.iter().map(|claim| self.catalog.claim(&claim.spec)).collect()
     }
 
-    pub(crate) fn place(&mut self, pod: &Pod) -> Result<(u32, Vec<Allocation>), Outcome> {
+    pub fn place(&mut self, pod: &Pod) -> Result<(u32, Vec<Allocation>), Outcome> {
         let claims = self.specs(pod);
         for node in &pod.nodes {
             match self.inventory.allocate(&self.catalog, &self.usage, *node, &claims) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use belay_e2e::programs;
+use belay_test_programs as programs;
 use serde::{Deserialize, Serialize};
 
 use crate::snapshots::Snapshot;
@@ -20,19 +20,19 @@ struct Question<'a> {
 
 /// What Karpenter says of a snapshot.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Answer {
+pub struct Answer {
     /// It decides nothing before it knows all nodes, and there is one that it cannot know.
-    pub(crate) waits: bool,
+    pub waits: bool,
     /// In the order in which it takes them.
-    pub(crate) candidates: Vec<Candidate>,
+    pub candidates: Vec<Candidate>,
     /// How many nodes of each pool may go.
-    pub(crate) budgets: BTreeMap<String, usize>,
+    pub budgets: BTreeMap<String, usize>,
     /// What it does where it takes pools by name.
-    pub(crate) command: Option<Command>,
+    pub command: Option<Command>,
     /// All that it could do.
-    pub(crate) commands: Vec<Option<Command>>,
+    pub commands: Vec<Option<Command>>,
     /// Why it leaves nodes alone.
-    pub(crate) notes: BTreeMap<String, String>,
+    pub notes: BTreeMap<String, String>,
     #[serde(default)]
     nanoseconds: BTreeMap<String, u64>,
 }
@@ -40,55 +40,55 @@ pub(crate) struct Answer {
 /// A node that may go.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Candidate {
-    pub(crate) name: String,
-    pub(crate) savings_ratio: f64,
-    pub(crate) disruption_cost: f64,
-    pub(crate) price: f64,
+pub struct Candidate {
+    pub name: String,
+    pub savings_ratio: f64,
+    pub disruption_cost: f64,
+    pub price: f64,
 }
 
 /// A decision.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Command {
+pub struct Command {
     /// `multi` or `single`.
-    pub(crate) method: String,
+    pub method: String,
     /// `delete` or `replace`.
-    pub(crate) decision: String,
-    pub(crate) nodes: Vec<String>,
+    pub decision: String,
+    pub nodes: Vec<String>,
     /// That of the replacement.
     #[serde(default)]
-    pub(crate) node_pool: String,
+    pub node_pool: String,
     #[serde(default)]
-    pub(crate) instance_types: Vec<String>,
+    pub instance_types: Vec<String>,
     #[serde(default)]
-    pub(crate) zones: Vec<String>,
+    pub zones: Vec<String>,
     #[serde(default)]
-    pub(crate) capacity_types: Vec<String>,
-    pub(crate) savings: f64,
+    pub capacity_types: Vec<String>,
+    pub savings: f64,
     /// From pods to nodes, or to [`NEW`].
-    pub(crate) moves: BTreeMap<String, String>,
+    pub moves: BTreeMap<String, String>,
 }
 
 /// Where a pod moves that goes to the replacement.
-pub(crate) const NEW: &str = "(new)";
+pub const NEW: &str = "(new)";
 
 /// Karpenter, for any number of snapshots.
 #[derive(Debug)]
-pub(crate) struct Karpenter(Upstream);
+pub struct Karpenter(Upstream);
 
 impl Karpenter {
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         Self(Upstream::start(&programs::consolidation().expect("the program can be built")))
     }
 
     /// Its decision, made so many times: what it leaves to chance differs from one to the next.
-    pub(crate) fn decide(&mut self, snapshot: &Snapshot, tries: usize) -> Answer {
+    pub fn decide(&mut self, snapshot: &Snapshot, tries: usize) -> Answer {
         self.0.ask(&Question { snapshot, tries, repeat: 0 })
     }
 
     /// What a decision takes, as the median of so many.
-    pub(crate) fn measure(&mut self, snapshot: &Snapshot, repeat: usize) -> Measured {
+    pub fn measure(&mut self, snapshot: &Snapshot, repeat: usize) -> Measured {
         let Answer { command, nanoseconds, .. } = self.0.ask(&Question { snapshot, tries: 0, repeat });
         let took = |method| Duration::from_nanos(nanoseconds[method]);
         Measured { multi: took("multi"), single: took("single"), command }
@@ -97,10 +97,10 @@ impl Karpenter {
 
 /// What Karpenter took to decide, and what it decided.
 #[derive(Clone, Debug)]
-pub(crate) struct Measured {
+pub struct Measured {
     /// Multi-node consolidation.
-    pub(crate) multi: Duration,
+    pub multi: Duration,
     /// Single-node consolidation, which it comes to where that finds nothing.
-    pub(crate) single: Duration,
-    pub(crate) command: Option<Command>,
+    pub single: Duration,
+    pub command: Option<Command>,
 }

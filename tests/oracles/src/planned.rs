@@ -8,7 +8,7 @@ use serde::de::DeserializeSeed as _;
 use crate::snapshots::Snapshot;
 
 /// Knows the instance types of a snapshot, and that its cluster is read whole.
-pub(crate) fn builder(snapshot: &Snapshot) -> Builder {
+pub fn builder(snapshot: &Snapshot) -> Builder {
     let mut builder = Builder::default();
     for kind in Kind::ALL {
         builder.has_read(*kind);
@@ -20,12 +20,12 @@ pub(crate) fn builder(snapshot: &Snapshot) -> Builder {
 }
 
 /// The cluster of a snapshot, as the program reads it.
-pub(crate) fn cluster(snapshot: &Snapshot) -> Cluster {
+pub fn cluster(snapshot: &Snapshot) -> Cluster {
     finish(filled(snapshot), snapshot)
 }
 
 /// Has taken in all objects of a snapshot.
-pub(crate) fn filled(snapshot: &Snapshot) -> Builder {
+pub fn filled(snapshot: &Snapshot) -> Builder {
     let mut builder = builder(snapshot);
     for object in &snapshot.objects {
         if let Some(kind) = Kind::ALL.iter().find(|kind| object["kind"] == kind.name()) {
@@ -36,7 +36,7 @@ pub(crate) fn filled(snapshot: &Snapshot) -> Builder {
 }
 
 /// The cluster at the moment of a snapshot, and by its rules.
-pub(crate) fn finish(builder: Builder, snapshot: &Snapshot) -> Cluster {
+pub fn finish(builder: Builder, snapshot: &Snapshot) -> Cluster {
     let options = Options {
         preferences: if snapshot.preferences == "Ignore" { Preferences::Ignore } else { Preferences::Respect },
         spot_to_spot: snapshot.spot_to_spot,

@@ -16,32 +16,32 @@ mod topology;
 mod volumes;
 mod workloads;
 
-use belay_e2e::chance::Chance;
+use belay_testing::chance::Chance;
 use serde::Serialize;
 use serde_json::Value;
 
-pub(crate) use objects::{ZONE, name};
-pub(crate) use plain::grid;
+pub use objects::{ZONE, name};
+pub use plain::grid;
 
 /// What Karpenter and Belay are both asked about.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Snapshot {
+pub struct Snapshot {
     /// Each with its kind.
-    pub(crate) objects: Vec<Value>,
+    pub objects: Vec<Value>,
     /// In the format of Karpenter's kwok provider.
-    pub(crate) instance_types: Vec<Value>,
+    pub instance_types: Vec<Value>,
     /// RFC 3339.
-    pub(crate) now: String,
+    pub now: String,
     /// Karpenter's `PREFERENCE_POLICY`.
-    pub(crate) preferences: &'static str,
+    pub preferences: &'static str,
     /// Karpenter's feature gate `SpotToSpotConsolidation`.
-    pub(crate) spot_to_spot: bool,
+    pub spot_to_spot: bool,
 }
 
 /// Something that clusters have.
-pub(crate) struct Feature {
-    pub(crate) name: &'static str,
+pub struct Feature {
+    pub name: &'static str,
     put: fn(&mut Snapshot, &mut Chance),
 }
 
@@ -55,7 +55,7 @@ impl std::fmt::Debug for Feature {
 const FULL: &str = "no new nodes";
 
 /// All of them, in the order in which they are put on a cluster: what comes late finds what earlier ones made.
-pub(crate) static FEATURES: &[Feature] = &[
+pub static FEATURES: &[Feature] = &[
     Feature { name: FULL, put: pools::full },
     Feature { name: "node affinity", put: scheduling::node_affinity },
     Feature { name: "preferred node affinity", put: scheduling::preferred_node_affinity },
@@ -108,14 +108,14 @@ pub(crate) static FEATURES: &[Feature] = &[
 
 /// How a snapshot is made.
 #[derive(Clone, Debug)]
-pub(crate) struct Recipe {
-    pub(crate) seed: u64,
-    pub(crate) features: Vec<&'static Feature>,
+pub struct Recipe {
+    pub seed: u64,
+    pub features: Vec<&'static Feature>,
 }
 
 impl Recipe {
     /// A plain cluster with a few features.
-    pub(crate) fn draw(chance: &mut Chance) -> Self {
+    pub fn draw(chance: &mut Chance) -> Self {
         let wanted = chance.of(&[0, 1, 2, 2, 2, 3, 3, 3, 5]);
         let mut drawn = vec![false; FEATURES.len()];
         for _ in 0..wanted {
@@ -129,7 +129,7 @@ impl Recipe {
     }
 
     /// The snapshot: the same one each time.
-    pub(crate) fn snapshot(&self) -> Snapshot {
+    pub fn snapshot(&self) -> Snapshot {
         let mut snapshot = plain::cluster(&mut Chance::of_seed(self.seed));
         for feature in &self.features {
             let own = feature.name.bytes().fold(self.seed, |seed, byte| seed.rotate_left(7) ^ u64::from(byte));
@@ -141,12 +141,12 @@ impl Recipe {
 
 impl Snapshot {
     /// The objects of a kind.
-    pub(crate) fn of(&self, kind: &str) -> impl Iterator<Item = &Value> {
+    pub fn of(&self, kind: &str) -> impl Iterator<Item = &Value> {
         self.objects.iter().filter(move |object| object["kind"] == kind)
     }
 
     /// The same, to be changed.
-    pub(crate) fn of_mut(&mut self, kind: &str) -> impl Iterator<Item = &mut Value> {
+    pub fn of_mut(&mut self, kind: &str) -> impl Iterator<Item = &mut Value> {
         self.objects.iter_mut().filter(move |object| object["kind"] == kind)
     }
 }

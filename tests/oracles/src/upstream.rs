@@ -4,20 +4,20 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 
-use belay_e2e::process;
+use belay_test_programs::process;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// A program that runs. It ends with the thread that started it.
 #[derive(Debug)]
-pub(crate) struct Upstream {
+pub struct Upstream {
     child: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
 }
 
 impl Upstream {
-    pub(crate) fn start(program: &Path) -> Self {
+    pub fn start(program: &Path) -> Self {
         let mut command = process::guarded(program);
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the program can be started");
@@ -26,7 +26,7 @@ impl Upstream {
         Self { child, input, output }
     }
 
-    pub(crate) fn ask<A: DeserializeOwned>(&mut self, question: &impl Serialize) -> A {
+    pub fn ask<A: DeserializeOwned>(&mut self, question: &impl Serialize) -> A {
         let mut line = serde_json::to_vec(question).expect("a question is JSON");
         line.push(b'\n');
         self.input.write_all(&line).expect("the program reads its questions");

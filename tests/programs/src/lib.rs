@@ -8,8 +8,9 @@
 //! are taken, from `tests/go/keda`, `tests/go/cert-manager` and `tests/go/prometheus-operator`.
 
 mod definitions;
-pub mod promised;
+pub mod process;
 mod ready_made;
+pub mod released;
 mod workshop;
 
 use std::path::{Path, PathBuf};
@@ -64,6 +65,8 @@ struct Own {
     folder: &'static str,
     /// The file there that says which versions it is built of.
     go_mod: &'static str,
+    /// The time to build it matters more than its speed. Go compiles faster without optimization.
+    is_unoptimized: bool,
     /// The files that it is built from, besides the modules that these pin.
     files: &'static [&'static str],
 }
@@ -73,6 +76,7 @@ static REMOVAL_ORDER: Own = Own {
     source: Source { program: "removal-order", package: "./removal-order", module: KUBERNETES },
     folder: "oracles",
     go_mod: GO_MOD,
+    is_unoptimized: false,
     files: &[GO_MOD, "go.sum", "removal-order/main.go"],
 };
 
@@ -81,6 +85,7 @@ static SCHEDULER_FILTERS: Own = Own {
     source: Source { program: "scheduler-filters", package: "./scheduler-filters", module: KUBERNETES },
     folder: "oracles",
     go_mod: GO_MOD,
+    is_unoptimized: false,
     files: &[
         GO_MOD,
         "go.sum",
@@ -95,6 +100,7 @@ static DAEMON_PLACEMENT: Own = Own {
     source: Source { program: "daemon-placement", package: "./daemon-placement", module: KUBERNETES },
     folder: "oracles",
     go_mod: GO_MOD,
+    is_unoptimized: false,
     files: &[GO_MOD, "go.sum", "daemon-placement/main.go"],
 };
 
@@ -103,6 +109,7 @@ static DEVICE_ALLOCATOR: Own = Own {
     source: Source { program: "device-allocator", package: "./device-allocator", module: KUBERNETES },
     folder: "oracles",
     go_mod: GO_MOD,
+    is_unoptimized: false,
     files: &[
         GO_MOD,
         "go.sum",
@@ -117,6 +124,7 @@ static KARPENTER_KWOK: Own = Own {
     source: Source { program: "karpenter-kwok", package: "./kwok", module: KARPENTER },
     folder: "karpenter",
     go_mod: GO_MOD,
+    is_unoptimized: false,
     files: &[GO_MOD, "go.sum", "kwok/main.go"],
 };
 
@@ -125,6 +133,7 @@ static CONSOLIDATION: Own = Own {
     source: Source { program: "consolidation", package: "./consolidation", module: KARPENTER },
     folder: "karpenter",
     go_mod: GO_MOD,
+    is_unoptimized: false,
     files: &[
         GO_MOD,
         "go.sum",
@@ -143,6 +152,7 @@ static THE_DESCHEDULER: Own = Own {
     source: Source { program: "descheduler", package: "sigs.k8s.io/descheduler/cmd/descheduler", module: DESCHEDULER },
     folder: "descheduler",
     go_mod: GO_MOD,
+    is_unoptimized: true,
     files: &[GO_MOD, "go.sum"],
 };
 
@@ -155,6 +165,7 @@ static ROLLOUTS_CONTROLLER: Own = Own {
     },
     folder: "argo-rollouts",
     go_mod: GO_MOD,
+    is_unoptimized: true,
     files: &[GO_MOD, "go.sum"],
 };
 
@@ -163,6 +174,7 @@ static PROMQL: Own = Own {
     source: Source { program: "promql", package: ".", module: PROMETHEUS },
     folder: "promql",
     go_mod: GO_MOD,
+    is_unoptimized: true,
     files: &[GO_MOD, "go.sum", "main.go"],
 };
 
@@ -171,6 +183,7 @@ static PEER_WEBHOOK: Own = Own {
     source: Source { program: "peer-webhook", package: ".", module: "sigs.k8s.io/controller-runtime" },
     folder: "peer-webhook",
     go_mod: GO_MOD,
+    is_unoptimized: false,
     files: &[GO_MOD, "go.sum", "main.go"],
 };
 
@@ -179,11 +192,41 @@ const SCHEMAS: Source = Source { program: "schemas", package: ".", module: KUBER
 
 /// See [`schemas`]: that of each Kubernetes version, the newest being the control plane's.
 static ALL_SCHEMAS: [Own; 5] = [
-    Own { source: SCHEMAS, folder: "schemas", go_mod: "v1.33.mod", files: &["v1.33.mod", "v1.33.sum", "main.go"] },
-    Own { source: SCHEMAS, folder: "schemas", go_mod: "v1.34.mod", files: &["v1.34.mod", "v1.34.sum", "main.go"] },
-    Own { source: SCHEMAS, folder: "schemas", go_mod: "v1.35.mod", files: &["v1.35.mod", "v1.35.sum", "main.go"] },
-    Own { source: SCHEMAS, folder: "schemas", go_mod: "v1.36.mod", files: &["v1.36.mod", "v1.36.sum", "main.go"] },
-    Own { source: SCHEMAS, folder: "schemas", go_mod: GO_MOD, files: &[GO_MOD, "go.sum", "main.go"] },
+    Own {
+        source: SCHEMAS,
+        folder: "schemas",
+        go_mod: "v1.33.mod",
+        is_unoptimized: true,
+        files: &["v1.33.mod", "v1.33.sum", "main.go"],
+    },
+    Own {
+        source: SCHEMAS,
+        folder: "schemas",
+        go_mod: "v1.34.mod",
+        is_unoptimized: true,
+        files: &["v1.34.mod", "v1.34.sum", "main.go"],
+    },
+    Own {
+        source: SCHEMAS,
+        folder: "schemas",
+        go_mod: "v1.35.mod",
+        is_unoptimized: true,
+        files: &["v1.35.mod", "v1.35.sum", "main.go"],
+    },
+    Own {
+        source: SCHEMAS,
+        folder: "schemas",
+        go_mod: "v1.36.mod",
+        is_unoptimized: true,
+        files: &["v1.36.mod", "v1.36.sum", "main.go"],
+    },
+    Own {
+        source: SCHEMAS,
+        folder: "schemas",
+        go_mod: GO_MOD,
+        is_unoptimized: true,
+        files: &[GO_MOD, "go.sum", "main.go"],
+    },
 ];
 
 /// The path of the program that answers in which order Kubernetes removes pods, built where it is missing. Blocks, as
@@ -282,6 +325,16 @@ pub fn schemas() -> anyhow::Result<Vec<(String, PathBuf)>> {
     ALL_SCHEMAS.iter().map(|own| Ok((own.version()?, own.ensure()?))).collect()
 }
 
+/// Builds or downloads every program and definition that the default test run needs.
+pub fn ensure_all() -> anyhow::Result<()> {
+    Programs::ensure()?;
+    let oracles = [&REMOVAL_ORDER, &SCHEDULER_FILTERS, &DEVICE_ALLOCATOR, &DAEMON_PLACEMENT, &CONSOLIDATION];
+    for own in oracles.into_iter().chain([&KARPENTER_KWOK, &THE_DESCHEDULER, &PROMQL]).chain(&ALL_SCHEMAS) {
+        own.ensure()?;
+    }
+    [scaled_objects, cert_manager, prometheus_operator].iter().try_for_each(|definitions| definitions().map(drop))
+}
+
 impl Own {
     fn workshop(&self) -> anyhow::Result<Workshop> {
         Workshop::new(folder(self.folder), self.go_mod, cache_folder()?.join("programs"), which("go"))
@@ -344,7 +397,7 @@ pub fn cache_folder() -> anyhow::Result<PathBuf> {
 
 /// The folder of a Go module.
 fn folder(module: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("go").join(module)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../go").join(module)
 }
 
 /// A program of `PATH`.

@@ -39,6 +39,7 @@ struct Wanted {
     path: PathBuf,
     /// `None` for a program that somebody else provides.
     version: Option<String>,
+    is_unoptimized: bool,
 }
 
 impl Workshop {
@@ -90,7 +91,12 @@ impl Workshop {
         }
         let version = format!("{}-{:016x}", self.version_of(own.source.module)?, source.finish());
         let path = self.cache.join(format!("{}-{version}", own.source.program));
-        self.build_missing(&[Wanted { source: &own.source, path: path.clone(), version: Some(version) }])?;
+        self.build_missing(&[Wanted {
+            source: &own.source,
+            path: path.clone(),
+            version: Some(version),
+            is_unoptimized: own.is_unoptimized,
+        }])?;
         Ok(path)
     }
 
@@ -99,11 +105,11 @@ impl Workshop {
         for source in &SOURCES {
             let provided = assets.map(|assets| assets.join(source.program));
             wanted.push(match provided.filter(|path| path.is_file()) {
-                Some(path) => Wanted { source, path, version: None },
+                Some(path) => Wanted { source, path, version: None, is_unoptimized: false },
                 None => {
                     let version = self.version_of(source.module)?;
                     let path = self.cache.join(format!("{}-{version}", source.program));
-                    Wanted { source, path, version: Some(version) }
+                    Wanted { source, path, version: Some(version), is_unoptimized: false }
                 }
             });
         }
@@ -155,9 +161,13 @@ impl Workshop {
         let output = command
             .current_dir(&self.module)
             .env("CGO_ENABLED", "0")
+            // The compiler runs faster if it collects garbage less often.
+            .env("GOGC", "400")
             .args(["build", "-trimpath", "-ldflags", flags, "-o"])
             .arg(&unfinished)
             .arg(format!("-modfile={}", self.modfile))
+            // The linker drops the debug information, so the compiler need not write it.
+            .arg(format!("-gcflags=all=-dwarf=false{}", if wanted.is_unoptimized { " -N -l" } else { "" }))
             .arg(package)
             .stdin(Stdio::null())
             .output()

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::chance::Chance;
+use belay_testing::chance::Chance;
 
 /// Drains on one set of workloads before they make room for new ones: enough that handovers follow each other on the
 /// same Deployment, and few enough that many kinds of workloads are met.

@@ -1,10 +1,10 @@
 //! A whole test cluster: control plane, played nodes and network, tools. On a runtime of its own.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -12,12 +12,14 @@ use anyhow::{Context as _, anyhow};
 use k8s_openapi::api::core::v1::{Namespace as NamespaceObject, ServiceAccount};
 use kube::Api;
 use kube::api::PostParams;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{OnceCell, oneshot};
 
 use super::belay::{self, Belay};
 use super::namespace::{self, Namespace};
+use super::resources::Resources;
 use super::{report, waiting};
 use crate::audit;
 use crate::control_plane::{ControlPlane, Identity, Options};
@@ -46,6 +48,7 @@ struct Inner {
     belay: OnceCell<()>,
     /// The CustomResourceDefinitions that tests have installed, as they were given.
     definitions: tokio::sync::Mutex<BTreeSet<String>>,
+    resources: Resources,
     end: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -59,16 +62,25 @@ struct Parts {
 }
 
 impl Cluster {
-    /// The cluster of this process, started by whoever asks first. Blocks.
+    /// Returns the cluster that the tests of a suite share. The first caller starts it. Blocks.
     ///
     /// # Panics
-    /// When it cannot be started, with the reason.
-    #[expect(clippy::panic, reason = "without a cluster every test of the process fails, for the same reason")]
-    pub fn shared() -> Self {
-        static SHARED: OnceLock<Result<Cluster, String>> = OnceLock::new();
-        let shared = SHARED.get_or_init(|| Self::start(Options::default()).map_err(|error| format!("{error:#}")));
+    /// If the cluster cannot be started.
+    pub fn shared(suite: &'static str) -> Self {
+        Self::shared_with(suite, Options::default())
+    }
+
+    /// Like [`Cluster::shared`]. The first caller's options apply.
+    ///
+    /// # Panics
+    /// If the cluster cannot be started.
+    #[expect(clippy::panic, reason = "without a cluster every test of the suite fails, for the same reason")]
+    pub fn shared_with(suite: &'static str, options: Options) -> Self {
+        static SHARED: Mutex<BTreeMap<&str, Result<Cluster, String>>> = Mutex::new(BTreeMap::new());
+        let start = || Self::start(options).map_err(|error| format!("{error:#}"));
+        let shared = SHARED.lock().entry(suite).or_insert_with(start).clone();
         match shared {
-            Ok(cluster) => cluster.clone(),
+            Ok(cluster) => cluster,
             Err(error) => panic!("no test cluster: {error}"),
         }
     }
@@ -99,6 +111,7 @@ impl Cluster {
             namespaces: AtomicUsize::new(0),
             belay: OnceCell::new(),
             definitions: tokio::sync::Mutex::default(),
+            resources: Resources::default(),
             end: Some(end),
             thread: Some(thread),
         })))
@@ -168,7 +181,7 @@ impl Cluster {
     }
 
     /// A program of cluster administrators.
-    pub(super) fn tool<S: AsRef<str>>(&self, program: &Path, args: impl IntoIterator<Item = S>) -> Tool {
+    pub fn tool<S: AsRef<str>>(&self, program: &Path, args: impl IntoIterator<Item = S>) -> Tool {
         // Their caches and settings go to the work folder: nothing of the user's is read or left behind.
         let home = self.control_plane().folder().join("home");
         Tool::new(self.control_plane().spawner().clone(), program, args)
@@ -233,6 +246,10 @@ impl Cluster {
         let install = async || self.install_belay(values).await.map(drop);
         self.0.belay.get_or_try_init(install).await?;
         Ok(Belay::of(self))
+    }
+
+    pub(super) fn resources(&self) -> &Resources {
+        &self.0.resources
     }
 
     pub(super) fn definitions(&self) -> &tokio::sync::Mutex<BTreeSet<String>> {

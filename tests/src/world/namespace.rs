@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{Namespace as NamespaceObject, Node, Pod, PodSpec, Service, Toleration};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use kube::api::{DeleteParams, ListParams, PostParams};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, PostParams, TypeMeta};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -120,26 +120,31 @@ impl Namespace {
         self.kubectl(["apply", "-f", "-"]).stdin(yaml).ok().await.map(drop)
     }
 
-    /// `kubectl get RESOURCE NAME -o json`.
+    /// Returns what `kubectl get RESOURCE NAME -o json` prints.
     ///
     /// # Errors
     /// When there is no such object.
     pub async fn get(&self, resource: &str, name: &str) -> anyhow::Result<Value> {
-        let text = self.kubectl(["get", resource, name, "-o", "json"]).ok().await?;
-        serde_json::from_str(&text).context("kubectl wrote no JSON")
+        let (api, _) = self.cluster.resources().api(&self.cluster, &self.name, resource).await?;
+        let mut object = api.get(name).await.with_context(|| format!("cannot get {resource} {name}"))?;
+        object.metadata.managed_fields = None;
+        Ok(serde_json::to_value(object)?)
     }
 
-    /// `kubectl get RESOURCE -o json`, its items.
+    /// Returns the items that `kubectl get RESOURCE -o json` prints.
     ///
     /// # Errors
     /// When there is no such resource.
     pub async fn list(&self, resource: &str) -> anyhow::Result<Vec<Value>> {
-        let text = self.kubectl(["get", resource, "-o", "json"]).ok().await?;
-        let mut list: Value = serde_json::from_str(&text).context("kubectl wrote no JSON")?;
-        match list["items"].take() {
-            Value::Array(items) => Ok(items),
-            other => bail!("kubectl listed no items but {other}"),
-        }
+        let (api, ApiResource { api_version, kind, .. }) =
+            self.cluster.resources().api(&self.cluster, &self.name, resource).await?;
+        let list = api.list(&ListParams::default()).await.with_context(|| format!("cannot list {resource}"))?;
+        let as_json = |mut object: DynamicObject| {
+            object.types = Some(TypeMeta { api_version: api_version.clone(), kind: kind.clone() });
+            object.metadata.managed_fields = None;
+            Ok(serde_json::to_value(object)?)
+        };
+        list.into_iter().map(as_json).collect()
     }
 
     /// kubectl in this namespace.

@@ -7,11 +7,11 @@ use belay_e2e::arc::{Listener, Player};
 use belay_e2e::world::{Belay, Namespace, PodInfo};
 use serde_json::json;
 
+use crate::busy::stage::{PATIENCE, lifecycle, off};
 use crate::busy_support::{
     BUSY, IDLE, KARPENTER, NOTHING, RECORD, SAFE, WORKING, ensure_told, mark, patch_metadata, record, told, values,
     worker, written,
 };
-use crate::stage::{PATIENCE, lifecycle, off};
 
 /// Labels and annotations, those of labels with `label:` before.
 type Metadata = BTreeMap<String, String>;

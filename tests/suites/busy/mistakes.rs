@@ -4,8 +4,8 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace};
 use serde_json::json;
 
+use crate::busy::stage::{PATIENCE, lifecycle, off};
 use crate::busy_support::PRESETS;
-use crate::stage::{PATIENCE, lifecycle, off};
 
 /// Only the cluster has the schema that shows it.
 const NAMED: &str = "rule typo: states[0] (Busy): owner.status has no field stat; did you mean state?";

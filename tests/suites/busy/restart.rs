@@ -5,8 +5,8 @@ use belay_e2e::arc::{Listener, Player};
 use belay_e2e::world::{Belay, Namespace};
 use serde_json::json;
 
+use crate::busy::stage::{PATIENCE, all_told, ensure_written, leads, lifecycle};
 use crate::busy_support::{IDLE, KARPENTER, WORKING, told, values, written};
-use crate::stage::{PATIENCE, all_told, ensure_written, leads, lifecycle};
 
 #[test]
 fn controllers_that_start_again_write_nothing_but_what_changed_while_they_were_away() {

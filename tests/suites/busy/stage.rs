@@ -24,7 +24,7 @@ pub(crate) fn off() -> Value {
 pub(crate) fn lifecycle(name: &str, values: &Value, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
     // A test that failed has poisoned the lock; the next one installs anew what it needs.
     let _alone = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
-    let cluster = Cluster::shared();
+    let cluster = Cluster::shared("busy");
     test_on(&cluster, name, async |ns: &Namespace| {
         for definitions in SYSTEMS {
             cluster.crds(definitions).await?;

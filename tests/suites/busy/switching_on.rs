@@ -6,8 +6,8 @@ use belay_e2e::world::{Belay, Namespace};
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
+use crate::busy::stage::{PATIENCE, all_told, ensure_written, lifecycle, off};
 use crate::busy_support::{IDLE, NOTHING, WORKING, ensure_told, patch_metadata, told, values, written};
-use crate::stage::{PATIENCE, all_told, ensure_written, lifecycle, off};
 
 #[test]
 fn a_hundred_runners_that_were_there_before_are_told_within_one_pass_and_then_follow_their_jobs() {

@@ -11,7 +11,7 @@ use webhook_certs::ca::CA_LIFETIME;
 use webhook_certs::secret::SecretData;
 use webhook_certs::{CaSecret, Step};
 
-use crate::stage::NAME;
+use crate::certificates::stage::NAME;
 
 /// How long old authorities are still good for. A leaf begins an hour before it is signed and never outlives its
 /// authority, so with less than half an hour left two thirds of a leaf's life are over as soon as it is signed: a replica

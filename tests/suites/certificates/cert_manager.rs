@@ -25,7 +25,7 @@ use rcgen::{
 use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::stage::SYSTEM;
+use crate::certificates::stage::SYSTEM;
 
 /// The annotation by which a configuration asks for the authority of a Certificate, `namespace/name`.
 const INJECT: &str = "cert-manager.io/inject-ca-from";

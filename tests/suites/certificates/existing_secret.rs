@@ -1,14 +1,16 @@
 //! Certificates of a Secret that somebody else keeps (`certs.mode: existingSecret`): pairs that signed themselves.
-//! Pairs of an authority are in [`modes`](crate::modes).
+//! Pairs of an authority are in [`modes`](crate::certificates::modes).
 
 use anyhow::ensure;
 use belay_e2e::world::{Namespace, test_alone};
 use serde_json::json;
 use webhook_certs::secret::SecretData;
 
-use crate::authorities::self_signed;
-use crate::hammer::Hammer;
-use crate::stage::{PATIENCE, read, rolling_restart, serves, system_namespace, trusted_are, values, victim, write};
+use crate::certificates::authorities::self_signed;
+use crate::certificates::hammer::Hammer;
+use crate::certificates::stage::{
+    PATIENCE, read, rolling_restart, serves, system_namespace, trusted_are, values, victim, write,
+};
 
 const SECRET: &str = "somebody-elses";
 

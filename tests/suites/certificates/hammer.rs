@@ -35,7 +35,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::task::AbortOnDropHandle;
 use webhook_certs::crypto::provider;
 
-use crate::stage::{NAME, SYSTEM};
+use crate::certificates::stage::{NAME, SYSTEM};
 use crate::support::SOON;
 
 /// Clients that call at the same moment: more than the 25 connections that the API server keeps idle

@@ -4,10 +4,10 @@ use anyhow::ensure;
 use belay_e2e::world::{Namespace, test_alone};
 use serde_json::{Value, json};
 
-use crate::authorities::Authority;
-use crate::cert_manager::CertManager;
-use crate::hammer::Hammer;
-use crate::stage::{read, served_by, serves, trusted_are, values, victim, write};
+use crate::certificates::authorities::Authority;
+use crate::certificates::cert_manager::CertManager;
+use crate::certificates::hammer::Hammer;
+use crate::certificates::stage::{read, served_by, serves, trusted_are, values, victim, write};
 
 /// The Secrets of cert-manager's certificates: the authority and the leaf.
 const AUTHORITY: &str = "belay-webhook-ca";

@@ -7,9 +7,9 @@ use serde_json::json;
 use webhook_certs::CaSecret;
 use webhook_certs::leaf::LEAF_LIFETIME;
 
-use crate::authorities;
-use crate::hammer::Hammer;
-use crate::stage::{
+use crate::certificates::authorities;
+use crate::certificates::hammer::Hammer;
+use crate::certificates::stage::{
     PATIENCE, SYSTEM, ago, read, rolling_restart, served_by, set, system_namespace, trusted, values, victim, write,
 };
 use crate::support::SOON;

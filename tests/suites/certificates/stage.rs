@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use webhook_certs::secret::SecretData;
 use webhook_certs::verify::verify;
 
-use crate::hammer::Seen;
+use crate::certificates::hammer::Seen;
 use crate::support::{SOON, protected_web};
 
 /// Where Belay runs.

@@ -16,10 +16,10 @@ use serde_json::json;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::busy_support::{COST, mark, written};
-use crate::stage::{PATIENCE, nodes, rested_in, settling_in, with_values};
+use crate::cost::stage::{PATIENCE, nodes, rested_in, settling_in, with_values};
+use crate::cost::values::{cost, only_on, ours, ranked_in_order, resize, steady};
+use crate::cost::zones::over_zones;
 use crate::support::SOON;
-use crate::values::{cost, only_on, ours, ranked_in_order, resize, steady};
-use crate::zones::over_zones;
 
 /// How long Belay takes what is new for still changing, in these tests: as long as a busy machine may need to bind a pod
 /// and make it Ready. One that takes longer is down.

@@ -7,10 +7,10 @@ use kube::Api;
 use kube::api::ListParams;
 use serde_json::Value;
 
-use crate::stage::{PATIENCE, POOL, cost, nodes, rested};
+use crate::cost::stage::{PATIENCE, POOL, cost, nodes, rested};
+use crate::cost::values::{order, ours, sheet, shrink, steady};
+use crate::cost::zones::over_zones;
 use crate::support::SOON;
-use crate::values::{order, ours, sheet, shrink, steady};
-use crate::zones::over_zones;
 
 #[test]
 fn whatever_a_scale_down_takes_is_what_an_explanation_said_would_go_next() {

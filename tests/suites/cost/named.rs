@@ -4,9 +4,9 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace, Workload};
 
 use crate::busy_support::COST;
-use crate::stage::{after_passes, cost, nodes};
+use crate::cost::stage::{after_passes, cost, nodes};
+use crate::cost::values::{self, order, ours, resize, steady, told};
 use crate::support::SOON;
-use crate::values::{self, order, ours, resize, steady, told};
 
 /// The recipe: marks the pod that would go last, and takes a replica away.
 async fn name_one(ns: &Namespace, agents: &Workload, value: &str, flags: &[&str]) -> anyhow::Result<()> {

@@ -5,9 +5,9 @@ use belay_e2e::world::{Belay, Namespace};
 use serde_json::{Value, json};
 
 use crate::busy_support::{SAFE, patch_metadata, written};
-use crate::stage::{cost, nodes};
+use crate::cost::stage::{cost, nodes};
+use crate::cost::values::{by_node, only_on, order, ours, placement, ranked_in_order, resize, shrink, steady};
 use crate::support::SOON;
-use crate::values::{by_node, only_on, order, ours, placement, ranked_in_order, resize, shrink, steady};
 
 #[test]
 fn a_workload_that_shrinks_and_grows_empties_one_node_after_the_other_and_nothing_is_written_for_it() {

@@ -4,9 +4,9 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace};
 
 use crate::busy_support::written;
-use crate::stage::{PATIENCE, after_passes, all_writes, at_work, cost, nodes, passes};
+use crate::cost::stage::{PATIENCE, after_passes, all_writes, at_work, cost, nodes, passes};
+use crate::cost::values::{order, resize, steady};
 use crate::support::SOON;
-use crate::values::{order, resize, steady};
 
 #[test]
 fn pods_that_are_bound_while_no_webhook_runs_get_their_value_by_one_patch_each() {

@@ -6,10 +6,10 @@ use anyhow::{Context as _, bail, ensure};
 use belay_e2e::world::{Belay, Namespace, PodInfo, Workload};
 
 use crate::busy_support::{COST, RECORD, mark, record, written};
-use crate::stage::{PATIENCE, after_passes, at_work, counted, nodes, off, on, with_values};
+use crate::cost::stage::{PATIENCE, after_passes, at_work, counted, nodes, off, on, with_values};
+use crate::cost::values::{by_node, ours, resize, steady, told};
+use crate::cost::zones::over_zones;
 use crate::support::SOON;
-use crate::values::{by_node, ours, resize, steady, told};
-use crate::zones::over_zones;
 
 /// What the Event about a value that was given up is called.
 const CONFLICT: &str = "DeletionCostConflict";

@@ -7,8 +7,8 @@ use belay_e2e::node_agent::IDLE_IMAGE;
 use belay_e2e::world::{Belay, Namespace, PodInfo, Web, Workload};
 
 use crate::busy_support::written;
-use crate::stage::{PATIENCE, after_passes, all_writes, at_work, counted, nodes, off, on, on_own_cluster};
-use crate::values::ours;
+use crate::cost::stage::{PATIENCE, after_passes, all_writes, at_work, counted, nodes, off, on, on_own_cluster};
+use crate::cost::values::ours;
 
 const NODES: usize = 100;
 const PODS_A_NODE: usize = 30;

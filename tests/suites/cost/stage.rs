@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use belay_e2e::audit::Write;
 use belay_e2e::clock;
-use belay_e2e::world::{Belay, Namespace, test, test_alone};
+use belay_e2e::world::{Belay, Cluster, Namespace, test_alone, test_on};
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::core::v1::Node;
 use kube::Api;
@@ -37,7 +37,7 @@ pub(crate) fn cost(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> any
 pub(crate) fn with_values(name: &str, values: Value, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
     // A test that failed has poisoned the lock; the next one installs anew what it needs.
     let _alone = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
-    test(name, async |ns: &Namespace| installed(ns, values, body).await);
+    test_on(&Cluster::shared("cost"), name, async |ns: &Namespace| installed(ns, values, body).await);
 }
 
 /// As [`with_values`], on a cluster of its own: for so many pods that they would take long to leave.

@@ -7,9 +7,9 @@ use belay_e2e::world::{Belay, Namespace, PodInfo, Workload};
 use serde_json::json;
 
 use crate::busy_support::{COST, mark, patch_metadata, record};
-use crate::stage::{PATIENCE, STAND_DOWN, cost, counted, nodes};
+use crate::cost::stage::{PATIENCE, STAND_DOWN, cost, counted, nodes};
+use crate::cost::values::{only_on, order, ours, steady, told};
 use crate::support::SOON;
-use crate::values::{only_on, order, ours, steady, told};
 
 /// The other controller writes what is greater than this.
 const LEAST: i32 = 5;

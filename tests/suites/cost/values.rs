@@ -7,7 +7,7 @@ use belay_e2e::world::{Belay, Namespace, PodInfo, Web, Workload};
 use serde_json::Value;
 
 use crate::busy_support::{COST, mark, record};
-use crate::stage::{PATIENCE, rested};
+use crate::cost::stage::{PATIENCE, rested};
 use crate::support::SOON;
 
 /// Every value of Belay's lies within this of 0.

@@ -6,9 +6,9 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace, PodInfo, Web, Workload};
 use k8s_openapi::api::core::v1::TopologySpreadConstraint;
 
-use crate::stage::{PATIENCE, cost, nodes, rested};
+use crate::cost::stage::{PATIENCE, cost, nodes, rested};
+use crate::cost::values::{ours, rank, resize, sheet, shrink, steady};
 use crate::support::SOON;
-use crate::values::{ours, rank, resize, sheet, shrink, steady};
 
 /// The label that says a node's zone.
 const ZONE: &str = "topology.kubernetes.io/zone";

@@ -10,10 +10,10 @@ use belay_e2e::world::{Belay, Namespace, USERS, test_on};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::scene::{PATIENCE, cluster};
-use crate::stage::{
+use crate::execute::stage::{
     ensure_nothing_is_left, install, kill_the_leader, launching, open, singleton, start_node, start_nodes, status, told,
 };
+use crate::karpenter::scene::{PATIENCE, cluster};
 
 /// A write of Belay's that waits in the API server, in words; it is made if the sender says so.
 type Asked = (String, oneshot::Sender<()>);

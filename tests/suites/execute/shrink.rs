@@ -9,10 +9,10 @@ use belay_e2e::karpenter::{Consolidation, Karpenter, Pool, USER};
 use belay_e2e::world::{Cluster, Namespace, USERS, Workload, policy, test_on};
 use jiff::Timestamp;
 
-use crate::scene::{NEVER, PATIENCE, PODS_PER_NODE, Scene, cluster, counted};
-use crate::stage::{
+use crate::execute::stage::{
     ensure_nothing_is_left, install, launching, nodes_and_money, open, singleton, start_nodes, status, told,
 };
+use crate::karpenter::scene::{NEVER, PATIENCE, PODS_PER_NODE, Scene, cluster, counted};
 
 /// Set: larger pools are watched for ten minutes, beside the same cluster with Karpenter alone.
 const LONG: &str = "BELAY_EXECUTE_LONG";

@@ -8,7 +8,7 @@ use belay_e2e::world::{Belay, Cluster, Namespace, Workload};
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
-use crate::scene::{NEVER, PATIENCE};
+use crate::karpenter::scene::{NEVER, PATIENCE};
 
 const TAINT: &str = "belay.dev/consolidating";
 const STARTING: &str = "example.com/starting";

@@ -6,11 +6,11 @@ use belay_e2e::world::{Belay, Namespace, test_on};
 use k8s_openapi::api::core::v1::PodSpec;
 use serde_json::{Value, json};
 
-use crate::scene::{PATIENCE, cluster, counted};
-use crate::stage::{
+use crate::execute::stage::{
     ensure_nodes_are_clean, ensure_nothing_is_left, install, kill_the_leader, launching, open, patch, singleton,
     start_nodes, values, withdrawn,
 };
+use crate::karpenter::scene::{PATIENCE, cluster, counted};
 
 #[test]
 fn whatever_ends_a_command_before_its_nodes_are_deleted_keeps_them_and_leaves_nothing_behind() {

@@ -6,9 +6,9 @@ use anyhow::ensure;
 use belay_e2e::tools::Running;
 use belay_e2e::world::{Belay, Namespace};
 
-use crate::stage::{PATIENCE, Scene, fault, metric};
+use crate::faults::stage::{PATIENCE, Scene, fault, metric};
+use crate::faults::webhook::failed_open;
 use crate::support::{SOON, hold_in_phase, restarts};
-use crate::webhook::failed_open;
 
 #[test]
 fn a_handover_survives_an_api_server_that_is_killed_and_comes_back_at_once() {

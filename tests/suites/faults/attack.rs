@@ -14,9 +14,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::stage::{PATIENCE, Scene, fault};
+use crate::faults::stage::{PATIENCE, Scene, fault};
+use crate::faults::webhook::failed_open;
 use crate::support::SOON;
-use crate::webhook::failed_open;
 
 /// Attackers of each kind at each replica. All of them together stay below the connections that a replica takes.
 const EACH: usize = 20;

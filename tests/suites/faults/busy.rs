@@ -8,11 +8,11 @@ use belay_e2e::arc::{Listener, Player};
 use belay_e2e::world::{Belay, Namespace};
 use serde_json::json;
 
-use crate::api_server::{die, rise};
 use crate::busy_support::{IDLE, WORKING, ensure_told, held_as, marks, succeeded, written};
-use crate::stage::{PATIENCE, SYSTEM, fault, finally, scale};
+use crate::faults::api_server::{die, rise};
+use crate::faults::stage::{PATIENCE, SYSTEM, fault, finally, scale};
+use crate::faults::webhook::kill_and_await;
 use crate::support::SOON;
-use crate::webhook::kill_and_await;
 
 #[test]
 fn a_leader_that_is_killed_while_it_annotates_a_hundred_pods_leaves_none_out_and_none_is_written_twice() {

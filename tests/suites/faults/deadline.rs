@@ -6,9 +6,9 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::tools::Running;
 use belay_e2e::world::{Belay, Namespace};
 
-use crate::stage::{PATIENCE, Scene, fault, finally, metric, strand_controllers};
+use crate::faults::stage::{PATIENCE, Scene, fault, finally, metric, strand_controllers};
+use crate::faults::webhook::kill_and_await;
 use crate::support::{SOON, hold_in_phase, restarts};
-use crate::webhook::kill_and_await;
 
 /// Refuses after Belay has let go, so that the victim is there to be asked for again.
 const BUDGET: &str = "apiVersion: policy/v1\nkind: PodDisruptionBudget\nmetadata: {name: web}\nspec:\n  minAvailable: \

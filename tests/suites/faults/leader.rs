@@ -6,7 +6,7 @@ use anyhow::ensure;
 use belay_e2e::world::{Belay, Namespace, Paused, PodInfo};
 use serde_json::Value;
 
-use crate::stage::{PATIENCE, Right, Scene, fault, finally, metric, scale, strand_controllers};
+use crate::faults::stage::{PATIENCE, Right, Scene, fault, finally, metric, scale, strand_controllers};
 use crate::support::{SOON, events, hold_in_phase};
 
 #[test]

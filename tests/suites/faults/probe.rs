@@ -9,7 +9,7 @@ use kube::Api;
 use kube::client::Body;
 use serde_json::{Value, json};
 
-use crate::stage::{PATIENCE, SYSTEM, fault, finally, metric, scale};
+use crate::faults::stage::{PATIENCE, SYSTEM, fault, finally, metric, scale};
 use crate::support::SOON;
 
 /// Selects the Pod of `helm test`.

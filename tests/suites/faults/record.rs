@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use belay_e2e::world::{Belay, Namespace};
 
-use crate::stage::{PATIENCE, Right, Scene, fault, finally, metric_sum};
+use crate::faults::stage::{PATIENCE, Right, Scene, fault, finally, metric_sum};
 use crate::support::{SOON, holds, restarts};
 
 /// Each replica holds an unrecorded victim for half a minute, and kubectl asks every five seconds, at 0 s for the

@@ -40,7 +40,7 @@ fn values() -> anyhow::Result<Value> {
 pub(crate) fn fault(name: &str, body: impl AsyncFnOnce(&Namespace, &Belay) -> anyhow::Result<()>) {
     // A test that failed has poisoned the lock, and has put right what it broke all the same.
     let mut installed = STAGE.lock().unwrap_or_else(PoisonError::into_inner);
-    let cluster = Cluster::shared();
+    let cluster = Cluster::shared("faults");
     test_on(&cluster, name, async |ns: &Namespace| {
         if installed.is_none() {
             for definitions in busy_support::SYSTEMS {

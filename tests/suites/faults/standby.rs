@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Belay, Namespace, Paused};
 
-use crate::stage::{PATIENCE, Scene, fault, finally, scale};
+use crate::faults::stage::{PATIENCE, Scene, fault, finally, scale};
 use crate::support::{SOON, evict};
 
 #[test]

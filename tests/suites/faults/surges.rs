@@ -7,10 +7,10 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::tools::Running;
 use belay_e2e::world::{Belay, Namespace, PodInfo};
 
-use crate::handover_scene::{Scene, spread, web};
-use crate::stage::{CONTROLLER, PATIENCE, Right, fault, finally};
+use crate::faults::stage::{CONTROLLER, PATIENCE, Right, fault, finally};
+use crate::handover::scene::{Scene, spread, web};
+use crate::handover::surge::{up_and_back, written_by_belay};
 use crate::support::{hold_in_phase, hold_of};
-use crate::surge::{up_and_back, written_by_belay};
 
 /// How long a stand-in takes: long enough for a death in the meantime.
 const SLOW: Duration = Duration::from_secs(6);

@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::stage::{PATIENCE, SYSTEM, Scene, fault, finally, metric_sum, scale};
+use crate::faults::stage::{PATIENCE, SYSTEM, Scene, fault, finally, metric_sum, scale};
 use crate::support::{SOON, holds, restarts};
 
 /// The API server's count of evictions that it let pass because it got no answer.

@@ -7,7 +7,7 @@ use belay_e2e::node_agent::IDLE_IMAGE;
 use belay_e2e::world::{Namespace, test_alone};
 use serde_json::{Value, json};
 
-use crate::scene::{
+use crate::fit::scene::{
     CPUS, GPU, GPUS, answer, belay, claim_template, documents, items, milli, node, prepare, settled, text, workload,
 };
 

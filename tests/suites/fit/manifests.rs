@@ -6,7 +6,9 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Namespace, test_alone};
 use serde_json::{Value, json};
 
-use crate::scene::{SOON, answer, belay, claim_template, documents, items, node, prepare, settled, text, workload};
+use crate::fit::scene::{
+    SOON, answer, belay, claim_template, documents, items, node, prepare, settled, text, workload,
+};
 
 /// What a configuration cannot be without; Belay is not installed here.
 const CONFIG: &str = "certs: {secretName: ca, dnsNames: [b]}\nwebhookConfigurations: {validating: b, mutating: b}\n";

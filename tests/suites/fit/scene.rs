@@ -7,7 +7,6 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::node_agent::IDLE_IMAGE;
 use belay_e2e::tools::{Exit, Tool};
 use belay_e2e::world::{Namespace, merge};
-use belay_simulate::Quantity;
 use serde_json::{Value, json};
 
 /// For controllers and the scheduler, on a machine that is busy.
@@ -137,8 +136,14 @@ pub(crate) fn text(value: &Value) -> &str {
 }
 
 /// Thousandths of an amount; 0 where there is none.
+#[expect(clippy::expect_used, reason = "an amount that cannot be parsed fails the test")]
 pub(crate) fn milli(amount: &Value) -> i64 {
-    Quantity::parse(text(amount)).map_or(0, Quantity::milli)
+    const UNITS: [(&str, i64); 6] =
+        [("m", 1), ("k", 1_000_000), ("Ki", 1000 << 10), ("Mi", 1000 << 20), ("Gi", 1000 << 30), ("Ti", 1000 << 40)];
+    let amount = amount.as_str().unwrap_or("0");
+    let with_unit = UNITS.iter().find_map(|(suffix, factor)| Some((amount.strip_suffix(suffix)?, *factor)));
+    let (number, factor) = with_unit.unwrap_or((amount, 1000));
+    number.parse::<i64>().expect("a whole number with a known unit") * factor
 }
 
 /// Runs the program as cluster administrator, with this on its standard input.

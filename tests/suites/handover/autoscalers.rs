@@ -6,10 +6,10 @@ use anyhow::ensure;
 use belay_e2e::keda::Keda;
 use belay_e2e::world::{Namespace, Workload};
 
-use crate::scene::{Scene, handed_over, only_node, web};
-use crate::stage::handover;
+use crate::handover::scene::{Scene, handed_over, only_node, web};
+use crate::handover::stage::handover;
+use crate::handover::surge::{self, PATIENCE, written_by_belay};
 use crate::support::{SOON, condition, evict, evict_until_it_passes, holds, policy, protected};
-use crate::surge::{self, PATIENCE, written_by_belay};
 
 /// A HorizontalPodAutoscaler of the Deployment `web`. Nobody serves metrics here, so it keeps the bounds and nothing
 /// else.

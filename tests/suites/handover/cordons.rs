@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::ensure;
 use belay_e2e::world::Namespace;
 
-use crate::scene::{Scene, handed_over, only_node, web};
-use crate::stage::handover;
+use crate::handover::scene::{Scene, handed_over, only_node, web};
+use crate::handover::stage::handover;
+use crate::handover::surge::{PATIENCE, up_and_back, written_by_belay};
 use crate::support::{SOON, hold_of};
-use crate::surge::{PATIENCE, up_and_back, written_by_belay};
 
 #[test]
 fn an_uncordon_in_mid_surge_does_not_end_it() {

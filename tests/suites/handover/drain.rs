@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::Namespace;
 
-use crate::scene::{Scene, handed_over, only_node, spread, web};
-use crate::stage::handover;
+use crate::handover::scene::{Scene, handed_over, only_node, spread, web};
+use crate::handover::stage::handover;
+use crate::handover::surge::{PATIENCE, up_and_back, written_by_belay};
 use crate::support::{SOON, asked_to_go, events_with, holds, ready_since};
-use crate::surge::{PATIENCE, up_and_back, written_by_belay};
 
 const SCALE: &str = "handover: Scale";
 

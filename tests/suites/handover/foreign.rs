@@ -7,10 +7,10 @@ use belay_e2e::tools::Running;
 use belay_e2e::world::{Namespace, PodInfo};
 use serde_json::{Value, json};
 
-use crate::scene::{Scene, handed_over, spread, web};
-use crate::stage::handover;
+use crate::handover::scene::{Scene, handed_over, spread, web};
+use crate::handover::stage::handover;
+use crate::handover::surge::{self, PATIENCE, written_by_belay};
 use crate::support::{SOON, events, hold_of};
-use crate::surge::{self, PATIENCE, written_by_belay};
 
 /// How long a stand-in takes: long enough for somebody to come in between.
 const SLOW: Duration = Duration::from_secs(12);

@@ -7,10 +7,10 @@ use belay_e2e::keda::Keda;
 use belay_e2e::world::{Cluster, Namespace, Options, PodInfo, Workload, test_on};
 use kube::ResourceExt as _;
 
-use crate::scene::web;
-use crate::stage::values;
+use crate::handover::scene::web;
+use crate::handover::stage::values;
+use crate::handover::surge::{self, PATIENCE};
 use crate::support::{SOON, evict, policy, protected};
-use crate::surge::{self, PATIENCE};
 
 /// What Belay writes on a pod is recorded there.
 const MANAGED: &str = "belay.dev/managed";

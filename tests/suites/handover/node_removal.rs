@@ -9,10 +9,10 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
-use crate::scene::{Scene, handed_over, only_node, web};
-use crate::stage::{STABILITY, handover};
+use crate::handover::scene::{Scene, handed_over, only_node, web};
+use crate::handover::stage::{STABILITY, handover};
+use crate::handover::surge::{up_and_back, written_by_belay};
 use crate::support::{SOON, hold_of, holds, policy, protected, restarts};
-use crate::surge::{up_and_back, written_by_belay};
 
 /// Cluster Autoscaler's taint of a node that it may take later, and does not schedule to if it need not.
 const SOFT: &str = "DeletionCandidateOfClusterAutoscaler";

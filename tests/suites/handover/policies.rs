@@ -9,10 +9,10 @@ use belay_e2e::world::{Cluster, Namespace, Options, Web, merge, test_on};
 use serde_json::{Value, json};
 
 use crate::busy_support;
-use crate::scene::{Scene, only_node, web};
-use crate::stage::values;
+use crate::handover::scene::{Scene, only_node, web};
+use crate::handover::stage::values;
+use crate::handover::surge::{self, PATIENCE};
 use crate::support::{SOON, hold_in_phase, protected_web, restarts};
-use crate::surge::{self, PATIENCE};
 
 /// The user that the controller is to the API server.
 const CONTROLLER: &str = "system:serviceaccount:belay-system:belay-controller";

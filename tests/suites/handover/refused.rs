@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::ensure;
 use belay_e2e::world::Namespace;
 
-use crate::scene::{Scene, only_node, web};
-use crate::stage::handover;
+use crate::handover::scene::{Scene, only_node, web};
+use crate::handover::stage::handover;
+use crate::handover::surge::{self, written_by_belay};
 use crate::support::{SOON, condition, holds, policy};
-use crate::surge::{self, written_by_belay};
 
 #[test]
 fn a_workload_of_which_two_copies_must_never_run_is_refused() {

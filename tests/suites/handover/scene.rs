@@ -8,8 +8,8 @@ use belay_e2e::load::Load;
 use belay_e2e::world::{Namespace, PodInfo, Web, Workload};
 use serde_json::{Value, json};
 
+use crate::handover::surge::{self, PATIENCE};
 use crate::support::{SOON, hold_in_phase, policy, protected};
-use crate::surge::{self, PATIENCE};
 
 /// Seconds that pods serve on after they were asked to go, while endpoints catch up on a machine that is busy.
 const PRE_STOP: i64 = 4;

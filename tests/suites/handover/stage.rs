@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use belay_e2e::keda;
-use belay_e2e::world::{Namespace, test};
+use belay_e2e::world::{Cluster, Namespace, test_on};
 use serde_json::{Value, json};
 
 /// How long a signal has to last in these tests, for a handover to begin by it: long enough for several looks at what must
@@ -17,7 +17,7 @@ pub(crate) fn values() -> Value {
 
 /// A test in a namespace of its own, with the Belay that all of them share.
 pub(crate) fn handover(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
-    test(name, async |ns: &Namespace| {
+    test_on(&Cluster::shared("handover"), name, async |ns: &Namespace| {
         // Belay finds a kind half a minute after its definition, where it was there before it.
         keda::define(ns.cluster()).await?;
         ns.cluster().belay_with(values()).await?;

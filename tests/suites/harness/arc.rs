@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::arc::{Listener, Player, RUNNER_LABEL};
-use belay_e2e::world::{self, Namespace};
+use belay_e2e::world::Namespace;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, EvictParams};
 use serde_json::json;
@@ -13,7 +13,7 @@ const SOON: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_runner_has_the_pod_of_its_name_and_goes_with_its_job() {
-    world::test("job", async |ns: &Namespace| {
+    super::test("job", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let arc = Player::start(ns).await?;
         let template = json!({ "metadata": { "annotations": { "example.com/of": "the template" } } });
@@ -53,7 +53,7 @@ fn a_runner_has_the_pod_of_its_name_and_goes_with_its_job() {
 
 #[test]
 fn a_deleted_runner_goes_at_once_when_it_is_idle_and_only_after_its_job_when_it_is_busy() {
-    world::test("deleted", async |ns: &Namespace| {
+    super::test("deleted", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let arc = Player::start(ns).await?;
         let set = arc.set("linux", &json!({})).await?;
@@ -85,7 +85,7 @@ fn a_deleted_runner_goes_at_once_when_it_is_idle_and_only_after_its_job_when_it_
 
 #[test]
 fn an_evicted_runner_loses_its_job_and_gets_another_pod_of_its_name() {
-    world::test("evicted", async |ns: &Namespace| {
+    super::test("evicted", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let arc = Player::start(ns).await?;
         let set = arc.set("linux", &json!({ "spec": { "terminationGracePeriodSeconds": 1 } })).await?;

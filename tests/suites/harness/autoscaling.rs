@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use belay_e2e::keda::{Keda, scaled_objects};
-use belay_e2e::world::{self, Namespace};
+use belay_e2e::world::Namespace;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
@@ -12,7 +12,7 @@ const SOON: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_workload_gets_the_replicas_that_its_scaled_object_asks_for_at_least() {
-    world::test("scaled", async |ns: &Namespace| {
+    super::test("scaled", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = ns.web("web").create().await?;
         let keda = Keda::play(ns).await?;

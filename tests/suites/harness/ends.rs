@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::node_agent::Program;
 use belay_e2e::programs::which;
 use belay_e2e::tools::Exit;
-use belay_e2e::world::{self, Namespace};
+use belay_e2e::world::Namespace;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ const SOON: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_played_pod_ends_with_the_code_that_it_is_told_and_may_do_so_container_by_container() {
-    world::test("ends", async |ns: &Namespace| {
+    super::test("ends", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let containers = json!([{ "name": "job", "image": "belay.dev/idle" }, { "name": "log", "image": "other" }]);
         for (pod, exit_code, phase) in [("good", 0, "Succeeded"), ("bad", 3, "Failed")] {
@@ -44,7 +44,7 @@ fn a_played_pod_ends_with_the_code_that_it_is_told_and_may_do_so_container_by_co
 
 #[test]
 fn a_container_that_is_restarted_after_its_end_runs_on() {
-    world::test("runs-on", async |ns: &Namespace| {
+    super::test("runs-on", async |ns: &Namespace| {
         ns.nodes(1).await?;
         ns.pod(json!({ "metadata": { "name": "worker" } })).await?;
         ns.ready("worker", SOON).await?;
@@ -76,7 +76,7 @@ async fn phase_of(ns: &Namespace, pod: &str) -> anyhow::Result<String> {
 
 #[test]
 fn helm_waits_for_the_end_of_a_hooks_program_and_fails_with_it() {
-    world::test("hooks", async |ns: &Namespace| {
+    super::test("hooks", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let program = Program { path: which("sh").context("no sh")?, environment: Vec::new() };
         ns.cluster().node_agent().play("hook", program);

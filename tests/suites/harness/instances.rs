@@ -56,7 +56,7 @@ fn two_clusters_run_side_by_side_and_leave_nothing() {
 #[test]
 fn nothing_outlives_an_owner_that_is_killed() {
     let mut owner = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "instances::owner_of_a_cluster", "--ignored", "--nocapture"])
+        .args(["--exact", "harness::instances::owner_of_a_cluster", "--ignored", "--nocapture"])
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();

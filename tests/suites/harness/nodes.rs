@@ -12,7 +12,7 @@ const SOON: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_drain_evicts_the_pods_of_its_node_and_of_no_other() {
-    world::test("drain", async |ns: &Namespace| {
+    super::test("drain", async |ns: &Namespace| {
         let nodes = ns.nodes(2).await?;
         ns.cordon(&nodes[1]).await?;
         let web = ns.web("web").create().await?;
@@ -32,7 +32,7 @@ fn a_drain_evicts_the_pods_of_its_node_and_of_no_other() {
 
 #[test]
 fn two_hundred_pods_become_ready() {
-    world::test("many", async |ns: &Namespace| {
+    super::test("many", async |ns: &Namespace| {
         ns.nodes(4).await?;
         let began = Instant::now();
         let web = ns.web("web").replicas(200).create().await?;
@@ -53,7 +53,7 @@ fn two_hundred_pods_become_ready() {
 
 #[test]
 fn what_runs_on_a_deleted_node_dies_with_it() {
-    world::test("lost-node", async |ns: &Namespace| {
+    super::test("lost-node", async |ns: &Namespace| {
         let nodes = ns.nodes(1).await?;
         let web = ns.web("web").create().await?;
         web.available(SOON).await?;

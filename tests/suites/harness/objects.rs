@@ -1,7 +1,7 @@
 //! CustomResourceDefinitions and audit records.
 
 use anyhow::ensure;
-use belay_e2e::world::{self, Namespace};
+use belay_e2e::world::Namespace;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::GroupVersionKind;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ const SHAPES: [(&str, &str, &str, &str); 4] = [
 
 #[test]
 fn definitions_keep_the_fields_that_tell_what_a_pod_is_doing() {
-    world::test("shapes", async |ns: &Namespace| {
+    super::test("shapes", async |ns: &Namespace| {
         for (definitions, group, version, kind) in SHAPES {
             // Twice at once: several tests of one run do so.
             let (one, two) = tokio::join!(ns.cluster().crds(definitions), ns.cluster().crds(definitions));
@@ -71,7 +71,7 @@ fn shape(kind: &str) -> (Value, Value, bool) {
 
 #[test]
 fn writes_to_pods_are_told_by_namespace() {
-    world::test("writes", async |ns: &Namespace| {
+    super::test("writes", async |ns: &Namespace| {
         ns.apply("{apiVersion: v1, kind: ServiceAccount, metadata: {name: other}}").await?;
         ns.pod(json!({ "metadata": { "name": "one" } })).await?;
         // Nobody of Belay's is here.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use belay_e2e::node_agent::Program;
 use belay_e2e::programs::which;
-use belay_e2e::world::{self, Namespace};
+use belay_e2e::world::Namespace;
 use k8s_openapi::api::core::v1::{ConfigMap, ContainerStatus, Pod};
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
@@ -60,7 +60,7 @@ pub(crate) async fn run_a_sleeper(ns: &Namespace) -> anyhow::Result<String> {
 
 #[test]
 fn a_program_is_told_what_its_pod_says() {
-    world::test("told", async |ns: &Namespace| {
+    super::test("told", async |ns: &Namespace| {
         ns.nodes(1).await?;
         play_shell(ns)?;
         ns.apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {a.yaml: 'hello: world'}}")
@@ -102,7 +102,7 @@ fn a_program_is_told_what_its_pod_says() {
 
 #[test]
 fn kubectl_shows_and_follows_a_programs_log() {
-    world::test("logs", async |ns: &Namespace| {
+    super::test("logs", async |ns: &Namespace| {
         ns.nodes(1).await?;
         play_shell(ns)?;
         let script = "echo one; echo two; while [ ! -e go ]; do sleep 0.05; done; echo three";
@@ -129,7 +129,7 @@ fn kubectl_shows_and_follows_a_programs_log() {
 
 #[test]
 fn a_program_speaks_with_its_own_service_accounts_rights() {
-    world::test("rights", async |ns: &Namespace| {
+    super::test("rights", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let kubectl = Program {
             path: ns.cluster().programs().kubectl.clone(),
@@ -170,7 +170,7 @@ fn a_program_speaks_with_its_own_service_accounts_rights() {
 
 #[test]
 fn a_program_is_ready_while_its_probe_says_so_and_restarted_when_it_is_killed() {
-    world::test("probed", async |ns: &Namespace| {
+    super::test("probed", async |ns: &Namespace| {
         ns.nodes(1).await?;
         play_shell(ns)?;
         // A real server with a health endpoint that is always at hand.
@@ -231,7 +231,7 @@ fn signal(name: &str, process: &str) -> anyhow::Result<()> {
 
 #[test]
 fn a_program_that_fails_its_liveness_probe_is_asked_to_stop_and_restarted() {
-    world::test("dead", async |ns: &Namespace| {
+    super::test("dead", async |ns: &Namespace| {
         ns.nodes(1).await?;
         play_shell(ns)?;
         let script = "trap 'echo asked; exit 0' TERM; while :; do sleep 0.05; done";
@@ -254,7 +254,7 @@ fn a_program_that_fails_its_liveness_probe_is_asked_to_stop_and_restarted() {
 
 #[test]
 fn a_program_is_asked_to_stop_and_killed_only_after_its_grace_period() {
-    world::test("stopped", async |ns: &Namespace| {
+    super::test("stopped", async |ns: &Namespace| {
         ns.nodes(1).await?;
         play_shell(ns)?;
         for (name, script, least, most) in [
@@ -286,7 +286,7 @@ fn a_program_is_asked_to_stop_and_killed_only_after_its_grace_period() {
 
 #[test]
 fn a_mounted_config_map_is_awaited_and_followed() {
-    world::test("followed", async |ns: &Namespace| {
+    super::test("followed", async |ns: &Namespace| {
         ns.nodes(1).await?;
         play_shell(ns)?;
         let script = "while :; do cat /etc/settings/value; sleep 0.05; done";

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{self, Namespace, PodInfo};
+use belay_e2e::world::{Namespace, PodInfo};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;
@@ -12,7 +12,7 @@ const SOON: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_deployment_becomes_available_and_serves() {
-    world::test("serves", async |ns: &Namespace| {
+    super::test("serves", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let ready_after = Duration::from_millis(700);
         let web = ns.web("web").replicas(2).ready_after(ready_after).create().await?;
@@ -31,7 +31,7 @@ fn a_deployment_becomes_available_and_serves() {
 
 #[test]
 fn a_load_awaits_the_first_endpoint_of_its_service() {
-    world::test("awaits", async |ns: &Namespace| {
+    super::test("awaits", async |ns: &Namespace| {
         ns.nodes(1).await?;
         ns.web("web").ready_after(Duration::from_secs(2)).create().await?;
         let load = ns.load("web", 50).await?;
@@ -44,7 +44,7 @@ fn a_load_awaits_the_first_endpoint_of_its_service() {
 
 #[test]
 fn deleting_the_only_pod_is_counted_as_failures() {
-    world::test("outage", async |ns: &Namespace| {
+    super::test("outage", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let outage = Duration::from_secs(2);
         let web = ns.web("web").ready_after(outage).create().await?;
@@ -74,7 +74,7 @@ fn deleting_the_only_pod_is_counted_as_failures() {
 
 #[test]
 fn a_rolling_update_with_a_pre_stop_sleep_loses_no_request() {
-    world::test("rolling", async |ns: &Namespace| {
+    super::test("rolling", async |ns: &Namespace| {
         ns.nodes(2).await?;
         let web = ns.web("web").rolling(1, 0).pre_stop(3).create().await?;
         web.available(SOON).await?;
@@ -95,7 +95,7 @@ fn a_rolling_update_with_a_pre_stop_sleep_loses_no_request() {
 
 #[test]
 fn a_pod_serves_through_pre_stop_and_is_gone_before_its_grace_period_ends() {
-    world::test("graceful", async |ns: &Namespace| {
+    super::test("graceful", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = ns.web("web").pre_stop(2).grace(20).create().await?;
         web.available(SOON).await?;
@@ -126,7 +126,7 @@ fn a_pod_serves_through_pre_stop_and_is_gone_before_its_grace_period_ends() {
 
 #[test]
 fn a_readiness_that_another_controller_took_away_is_put_back() {
-    world::test("put-back", async |ns: &Namespace| {
+    super::test("put-back", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = ns.web("web").create().await?;
         web.available(SOON).await?;
@@ -145,7 +145,7 @@ fn a_readiness_that_another_controller_took_away_is_put_back() {
 
 #[test]
 fn a_killed_pod_stops_serving_and_is_restarted_in_place() {
-    world::test("crash", async |ns: &Namespace| {
+    super::test("crash", async |ns: &Namespace| {
         ns.nodes(1).await?;
         let web = ns.web("web").create().await?;
         web.available(SOON).await?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::admission::Webhook;
-use belay_e2e::world::{self, Namespace};
+use belay_e2e::world::Namespace;
 use k8s_openapi::api::admissionregistration::v1::ValidatingWebhookConfiguration;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
@@ -55,7 +55,7 @@ async fn create_config_map(ns: &Namespace) -> kube::Result<ConfigMap> {
 
 #[test]
 fn a_webhook_behind_a_service_is_called_by_the_api_server() {
-    world::test("hook", async |ns: &Namespace| {
+    super::test("hook", async |ns: &Namespace| {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(ns.client());
         let hook = serve_hook(ns, "hook").await?;
         let object = configuration(ns, &hook.server.client_config)?;
@@ -76,7 +76,7 @@ fn a_webhook_behind_a_service_is_called_by_the_api_server() {
 
 #[test]
 fn a_webhook_whose_service_has_no_endpoints_fails_by_its_policy() {
-    world::test("no-hook", async |ns: &Namespace| {
+    super::test("no-hook", async |ns: &Namespace| {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(ns.client());
         ns.apply("{apiVersion: v1, kind: Service, metadata: {name: hook}, spec: {ports: [{port: 443}]}}").await?;
         let authority = rcgen::generate_simple_self_signed(["unused".to_owned()])?.cert.pem();

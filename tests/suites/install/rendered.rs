@@ -4,7 +4,7 @@ use anyhow::ensure;
 use belay_e2e::world::{Belay, Namespace, test_alone};
 use serde_json::json;
 
-use crate::stage::{SYSTEM, belay_is_stopped, belay_works, job_succeeds, kubectl};
+use crate::install::stage::{SYSTEM, belay_is_stopped, belay_works, job_succeeds, kubectl};
 
 async fn template(ns: &Namespace, tag: &str) -> anyhow::Result<String> {
     let (chart, image) = (Belay::chart()?, format!("--set=image.pullPolicy=Never,image.tag={tag}"));
@@ -27,7 +27,7 @@ fn a_rendered_chart_installs_belay_again_without_a_difference_and_upgrades_it() 
         let manifest = template(ns, "one").await?;
         apply(ns, &manifest).await?;
         job_succeeds(ns, "cleanup").await?;
-        Belay::of(ns.cluster()).whole(crate::stage::PATIENCE).await?;
+        Belay::of(ns.cluster()).whole(crate::install::stage::PATIENCE).await?;
         apply(ns, &manifest).await?;
         let diff = ns.cluster().kubectl(["diff", "--server-side", "--filename=-"]).stdin(&manifest).output().await?;
         ensure!(diff.success(), "{diff}");

@@ -6,7 +6,7 @@ use belay_e2e::world::{Belay, Namespace, test_alone};
 use serde_json::json;
 
 use crate::busy_support::{self, WORKING, told, worker};
-use crate::stage::{PATIENCE, SYSTEM, belay_is_stopped, belay_works, kubectl};
+use crate::install::stage::{PATIENCE, SYSTEM, belay_is_stopped, belay_works, kubectl};
 use crate::support::{SOON, evict};
 
 const REFUSAL: &str = "every change needs a ticket";

@@ -7,8 +7,8 @@ use anyhow::ensure;
 use belay_e2e::karpenter::{Consolidation, Decision, Karpenter};
 use belay_e2e::world::{Namespace, test_on};
 
-use crate::scene::{NEVER, PATIENCE, PODS_PER_NODE, Scene, cluster, on};
-use crate::values::{COST, annotate, ensure_ranked_but, is_belays};
+use crate::karpenter::scene::{NEVER, PATIENCE, PODS_PER_NODE, Scene, cluster, on};
+use crate::karpenter::values::{COST, annotate, ensure_ranked_but, is_belays};
 
 const NODES: usize = 3;
 

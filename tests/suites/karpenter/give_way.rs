@@ -11,9 +11,9 @@ use k8s_openapi::api::core::v1::{Event, Pod};
 use kube::Api;
 use kube::api::{DeleteParams, ListParams};
 
-use crate::scene::{PATIENCE, Scene, counted};
-use crate::values::{cost, ensure_ranked_but, is_belays, record};
-use crate::writes::{GATE, passes};
+use crate::karpenter::scene::{PATIENCE, Scene, counted};
+use crate::karpenter::values::{cost, ensure_ranked_but, is_belays, record};
+use crate::karpenter::writes::{GATE, passes};
 
 /// Belay's values stand on all pods when this begins.
 pub(crate) async fn belay_gives_way(scene: &Scene<'_>, belay: &Belay, period: Duration) -> anyhow::Result<()> {

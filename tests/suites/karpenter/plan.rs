@@ -13,7 +13,7 @@ use kube::api::{DynamicObject, ListParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
-use crate::scene::{PATIENCE, PODS_PER_NODE, Scene, cluster};
+use crate::karpenter::scene::{PATIENCE, PODS_PER_NODE, Scene, cluster};
 
 const NODES: usize = 4;
 

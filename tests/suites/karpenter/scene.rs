@@ -9,7 +9,7 @@ use belay_e2e::world::{Belay, Cluster, Namespace, Options, PodInfo, Workload};
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
-use crate::values::COST;
+use crate::karpenter::values::COST;
 
 /// For nodes and pods to come and go, on a machine that is busy.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(2);

@@ -9,10 +9,10 @@ use belay_e2e::karpenter::{Consolidation, Karpenter, Pool, USER};
 use belay_e2e::world::{Namespace, test_on};
 use serde_json::json;
 
-use crate::handover_scene::{Scene, only_node, web};
-use crate::scene::{NEVER, PATIENCE, cluster};
+use crate::handover::scene::{Scene, only_node, web};
+use crate::handover::surge::{up_and_back, written_by_belay};
+use crate::karpenter::scene::{NEVER, PATIENCE, cluster};
 use crate::support::hold_in_phase;
-use crate::surge::{up_and_back, written_by_belay};
 
 /// Three of them fill a node of Karpenter's one type, so a fourth needs another.
 const CPU: &str = "1200m";

@@ -8,9 +8,9 @@ use belay_e2e::audit::Write;
 use belay_e2e::karpenter::{ANNOTATION_DO_NOT_DISRUPT, Karpenter};
 use belay_e2e::world::{Belay, Namespace, test_on};
 
-use crate::give_way;
-use crate::scene::{PATIENCE, PODS_PER_NODE, Scene, cluster, counted, off, on};
-use crate::values::{annotate, ensure_ranked_but, is_belays};
+use crate::karpenter::give_way;
+use crate::karpenter::scene::{PATIENCE, PODS_PER_NODE, Scene, cluster, counted, off, on};
+use crate::karpenter::values::{annotate, ensure_ranked_but, is_belays};
 
 const NODES: usize = 10;
 

@@ -4,7 +4,7 @@ use anyhow::ensure;
 use belay_e2e::world::{Namespace, test_alone};
 use serde_json::json;
 
-use crate::stage::{SOON, advise, published};
+use crate::plan::stage::{SOON, advise, published};
 
 const COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::busy_support::{DOING, does, worker};
-use crate::stage::{
+use crate::requests::stage::{
     REQUESTER, RESPONDER, eviction, evictions_answered, is, protected_before, report, requested, responders,
 };
 use crate::support::{SOON, hold_in_phase, hold_of, restarts};

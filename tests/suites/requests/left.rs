@@ -5,7 +5,7 @@ use belay_e2e::eviction_requests::{IMPERATIVE, Player};
 use belay_e2e::world::Namespace;
 use serde_json::{Value, json};
 
-use crate::stage::{
+use crate::requests::stage::{
     REQUESTER, RESPONDER, eviction, evictions_answered, is, protected_before, report, requested, responders,
 };
 use crate::support::{SOON, hold_in_phase, holds};

@@ -1,7 +1,5 @@
 //! The stage of these tests: a cluster that serves `lifecycle.k8s.io`, with Belay, and workloads whose pods name it.
 
-use std::sync::OnceLock;
-
 use anyhow::{Context as _, ensure};
 use belay_e2e::eviction_requests::Player;
 use belay_e2e::world::{Cluster, Namespace, Options, PodInfo, Web, Workload, test_on};
@@ -17,18 +15,13 @@ pub(crate) const RESPONDER: &str = "belay.dev/hold";
 pub(crate) const REQUESTER: &str = "acme.io/upgrade";
 
 /// The cluster of these tests, started by whoever asks first.
-#[expect(clippy::panic, reason = "without a cluster every test of the process fails, for the same reason")]
 fn cluster() -> Cluster {
-    static SHARED: OnceLock<Result<Cluster, String>> = OnceLock::new();
-    let options = || Options {
+    let options = Options {
         feature_gates: vec!["EvictionRequestAPI=true".into()],
         runtime_config: vec!["lifecycle.k8s.io/v1alpha1=true".into()],
         ..Options::default()
     };
-    match SHARED.get_or_init(|| Cluster::start(options()).map_err(|error| format!("{error:#}"))) {
-        Ok(cluster) => cluster.clone(),
-        Err(error) => panic!("no test cluster: {error}"),
-    }
+    Cluster::shared_with("requests", options)
 }
 
 /// Runs a test in a namespace of its own, with Belay and an evictionrequest-controller.

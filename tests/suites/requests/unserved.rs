@@ -1,15 +1,15 @@
 //! An API server that does not serve EvictionRequests, as every one of today.
 
 use anyhow::ensure;
-use belay_e2e::world::{Namespace, test};
+use belay_e2e::world::{Cluster, Namespace, test_on};
 
 use crate::busy_support::{self, worker};
-use crate::stage::responders;
+use crate::requests::stage::responders;
 use crate::support::{SOON, hold_in_phase, policy, protected};
 
 #[test]
 fn without_the_api_no_pod_names_a_responder_nothing_fails_and_a_drain_is_held_as_ever() {
-    test("unserved", async |ns: &Namespace| {
+    test_on(&Cluster::shared("requests-unserved"), "unserved", async |ns: &Namespace| {
         for definitions in busy_support::SYSTEMS {
             ns.cluster().crds(definitions).await?;
         }

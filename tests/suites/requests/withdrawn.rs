@@ -8,7 +8,9 @@ use belay_e2e::node_agent::READY_AFTER;
 use belay_e2e::world::Namespace;
 use serde_json::{Value, json};
 
-use crate::stage::{REQUESTER, RESPONDER, eviction, evictions_answered, is, protected_before, report, requested};
+use crate::requests::stage::{
+    REQUESTER, RESPONDER, eviction, evictions_answered, is, protected_before, report, requested,
+};
 use crate::support::{SOON, events, hold_in_phase, hold_of, holds, restarts};
 
 fn is_taken_up(eviction: &Value) -> bool {

@@ -5,7 +5,7 @@ use belay_e2e::node_agent::SIMULATED;
 use belay_e2e::world::{Namespace, PodInfo};
 use serde_json::json;
 
-use crate::stage::{
+use crate::setbacks::stage::{
     A_WHILE, ABANDONED_WITHIN, at_rest, ends_as, handed_over_with_room, held_with, rehearsal_says, setback,
     status_says, without_room,
 };

@@ -4,11 +4,11 @@ use anyhow::ensure;
 use belay_e2e::world::{Namespace, Workload};
 use kube::ResourceExt as _;
 
-use crate::stage::{
+use crate::handover::surge;
+use crate::setbacks::stage::{
     A_WHILE, at_rest, ends_as, handed_over_with_room, held_with, released, rollout, setback, stays_held,
 };
 use crate::support::{SOON, protected_web};
-use crate::surge;
 
 /// Of the releases `first`, `good` and `bad` each has one revision, and an undo brings the good one.
 async fn undo_brings_the_good_release(ns: &Namespace, web: &Workload) -> anyhow::Result<()> {
@@ -118,7 +118,7 @@ fn what_a_deleted_autoscaler_had_raised_is_put_back() {
         ns.nodes(1).await?;
         let (web, victim) = protected_web(ns.web("web"), "handover: Scale").await?;
         ns.kubectl(["autoscale", "deployment/web", "--min=1", "--max=4"]).ok().await?;
-        crate::stage::status_says(ns, "HorizontalPodAutoscaler").await?;
+        crate::setbacks::stage::status_says(ns, "HorizontalPodAutoscaler").await?;
         ns.cordon(&victim.node).await?;
         held_with(ns, &victim, "no node fits").await?;
         surge::begun(ns, "horizontalpodautoscaler", "web").await?;

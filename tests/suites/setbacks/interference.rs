@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use belay_e2e::world::{Namespace, PodInfo, Workload};
 
-use crate::stage::{ends_as, handed_over_with_room, held_with, rollout, setback, stays_held, without_room};
+use crate::setbacks::stage::{ends_as, handed_over_with_room, held_with, rollout, setback, stays_held, without_room};
 use crate::support::{events_with, evict_until_it_passes, hold_in_phase};
 
 /// Does something while the replacement waits for a node; the pod stays held, and is handed over when there is one.

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, ensure};
 use belay_e2e::world::{Namespace, PodInfo, Workload};
 
-use crate::stage::{A_WHILE, ends_as, explained, held_with, setback};
+use crate::setbacks::stage::{A_WHILE, ends_as, explained, held_with, setback};
 use crate::support::{SOON, evict, holds, policy, protected, protected_web};
 
 async fn running_and_not_ready(ns: &Namespace) -> anyhow::Result<(Workload, PodInfo)> {

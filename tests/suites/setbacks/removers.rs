@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{Pod, Toleration};
 use kube::api::EvictParams;
 use serde_json::json;
 
-use crate::stage::{explained, held_with, setback, status_says, without_room};
+use crate::setbacks::stage::{explained, held_with, setback, status_says, without_room};
 use crate::support::{SOON, hold_in_phase};
 
 async fn preemption(ns: &Namespace, node: &str, message: &str) -> anyhow::Result<()> {

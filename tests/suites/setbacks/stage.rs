@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use belay_e2e::world::{Namespace, PodInfo, Web, Workload, test};
+use belay_e2e::world::{Cluster, Namespace, PodInfo, Web, Workload, test_on};
 use serde_json::{Value, json};
 
 use crate::support::{SOON, evict, hold_of, protected_web};
@@ -16,7 +16,7 @@ pub(crate) const A_WHILE: Duration = Duration::from_secs(4);
 
 /// A test in a namespace of its own, with the Belay that all of them share.
 pub(crate) fn setback(name: &str, body: impl AsyncFnOnce(&Namespace) -> anyhow::Result<()>) {
-    test(name, async |ns: &Namespace| {
+    test_on(&Cluster::shared("setbacks"), name, async |ns: &Namespace| {
         let hold = json!({ "scale": { "abandonAfter": "4m30s" }, "doom": { "signalStability": "1s" } });
         ns.cluster().belay_with(json!({ "evictionHold": hold, "admissionPolicy": { "enabled": true } })).await?;
         body(ns).await

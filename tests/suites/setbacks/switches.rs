@@ -4,7 +4,7 @@ use anyhow::ensure;
 use belay_e2e::world::{Namespace, USERS, test_alone};
 use serde_json::json;
 
-use crate::stage::{at_rest, handed_over_with_room, held_with, rehearsal_says, without_room};
+use crate::setbacks::stage::{at_rest, handed_over_with_room, held_with, rehearsal_says, without_room};
 use crate::support::{SOON, condition, hold_in_phase, holds, policy, protected};
 
 #[test]

@@ -4,7 +4,7 @@ use anyhow::ensure;
 use belay_e2e::world::{FROZEN, Namespace, PodInfo};
 use serde_json::json;
 
-use crate::stage::{at_rest, ends_as, held_with, rehearsal_says, setback, status_says, without_room};
+use crate::setbacks::stage::{at_rest, ends_as, held_with, rehearsal_says, setback, status_says, without_room};
 use crate::support::{SOON, events_with, evict_until_it_passes, protected_web};
 
 async fn told_everywhere(ns: &Namespace, victim: &PodInfo, event: &str, words: &str) -> anyhow::Result<()> {

@@ -5,33 +5,7 @@ use std::time::Instant;
 use anyhow::bail;
 use belay_e2e::instance;
 use belay_e2e::standing::{self, Record, Running};
-
-/// What can be done with it.
-#[derive(clap::Subcommand)]
-pub(crate) enum Command {
-    /// Start a cluster that stands until `down`; writes the path of its kubeconfig to standard output.
-    ///
-    /// The first time, the programs are built from source, which takes minutes. Pods of the image `belay.dev/web` serve
-    /// HTTP, and pods of any other image run without doing anything.
-    Up {
-        /// How many simulated nodes.
-        #[arg(long, default_value_t = 3)]
-        nodes: usize,
-    },
-    /// Show the clusters that run.
-    Status,
-    /// Stop the clusters that `up` started, and remove what crashed ones left behind.
-    Down {
-        /// Stop only the one with this number.
-        number: Option<u8>,
-    },
-    /// Own a cluster until SIGTERM; what `up` runs in the background.
-    #[command(hide = true)]
-    Serve {
-        #[arg(long)]
-        nodes: usize,
-    },
-}
+use xtask::cluster::ControlPlane as Command;
 
 pub(crate) fn run(command: &Command) -> anyhow::Result<()> {
     match command {

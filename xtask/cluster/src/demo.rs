@@ -7,12 +7,11 @@ mod narrator;
 mod requests;
 mod stage;
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use belay_e2e::tools::Running;
-use clap::Args;
+use xtask::cluster::DemoArgs;
 
 use narrator::Narrator;
 use requests::Tally;
@@ -26,26 +25,6 @@ const LOOK: Duration = Duration::from_millis(100);
 
 /// The Deployment that is drained.
 const WORKLOAD: &str = "web";
-
-#[derive(Debug, Args)]
-pub(crate) struct DemoArgs {
-    /// Leave everything running afterwards, for a look around, until Ctrl-C.
-    #[arg(long)]
-    keep: bool,
-    /// Use this cluster instead of starting one. Its node under the demo's pod is cordoned for the time of a drain that
-    /// evicts the demo's pods alone.
-    #[arg(long, value_name = "FILE")]
-    kubeconfig: Option<PathBuf>,
-    /// Belay's image, as the cluster of --kubeconfig can pull it (needed there unless Belay is installed already).
-    #[arg(long, requires = "kubeconfig", value_name = "REPOSITORY:TAG")]
-    image: Option<String>,
-    /// The web server's image in the cluster of --kubeconfig.
-    #[arg(long, requires = "kubeconfig", value_name = "IMAGE", default_value = "nginx:alpine")]
-    web_image: String,
-    /// The port that this image listens on.
-    #[arg(long, requires = "kubeconfig", value_name = "PORT", default_value_t = 80)]
-    web_port: u16,
-}
 
 pub(crate) fn run(args: &DemoArgs) -> anyhow::Result<()> {
     println!("Belay demo: one drain of one node, twice. A single-replica Deployment runs on it, and a client asks it");

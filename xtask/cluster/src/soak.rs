@@ -1,33 +1,10 @@
 //! `cargo xtask soak`: a soak at the length of one's choice, with its table.
 
 use std::io::Write as _;
-use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
 use belay_e2e::soak::{self, Entries, Soak};
-use clap::Args;
-
-#[derive(Debug, Args)]
-pub(crate) struct SoakArgs {
-    /// How many drains.
-    #[arg(long, default_value_t = 1000)]
-    drains: usize,
-    /// What all that happens is drawn from: the workloads, whom each drain is for, the faults.
-    #[arg(long, default_value_t = 1)]
-    seed: u64,
-    /// How many sets of workloads are drained at a time.
-    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=32))]
-    parallel: u8,
-    /// Run with `failurePolicy: Ignore`, kill one webhook replica at a time, and count the evictions that pass unasked.
-    #[arg(long)]
-    ignore: bool,
-    /// The same without the standby entries.
-    #[arg(long, requires = "ignore")]
-    no_standby: bool,
-    /// Write the table to this file, too.
-    #[arg(long, value_name = "FILE")]
-    report: Option<PathBuf>,
-}
+use xtask::cluster::SoakArgs;
 
 /// Runs it; Ctrl-C ends it in order, and a second one at once.
 pub(crate) fn run(args: &SoakArgs) -> anyhow::Result<()> {

@@ -15,3 +15,16 @@ fn a_table_takes_the_place_of_the_one_before() {
     assert_eq!(put(&once, "| a |\n").unwrap(), once);
     assert_eq!(put("one", "| a |\n"), None);
 }
+
+#[test]
+fn missed_and_unmeasured_targets_fail_the_run() {
+    for (row, fails) in [
+        ("| Figure | Measured | Target | |", false),
+        ("| memory | 40.00 MiB | at most 64 MiB | kept |", false),
+        ("| cache misses | 3 missed |  |  |", false),
+        ("| memory | 70.00 MiB | at most 64 MiB | missed |", true),
+        ("| load | not measured: h2load is not installed |  |  |", true),
+    ] {
+        assert_eq!(!failed_rows(row).is_empty(), fails, "{row}");
+    }
+}

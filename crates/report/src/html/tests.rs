@@ -30,11 +30,11 @@ fn markup(page: &str) -> [usize; 4] {
     ['<', '>', '"', '\''].map(|letter| page.matches(letter).count())
 }
 
-/// The browser's tests show these (`tests/page`), and everybody can.
+/// The browser's tests show these (`tests/suites/page`), and everybody can.
 #[test]
 fn the_pages_that_the_browser_shows_are_as_they_would_be_written_now() {
     for (name, before) in [("usual", ""), ("hostile", HOSTILE)] {
-        let file = belay_testing::repository().join(format!("tests/page/pages/{name}.html"));
+        let file = belay_testing::repository().join(format!("tests/suites/page/pages/{name}.html"));
         let expected = rendered(&Sample(before));
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
             std::fs::write(&file, &expected).unwrap();

@@ -2,19 +2,15 @@
 //! `cargo xtask bench devices` runs it.
 
 #![expect(clippy::expect_used, reason = "a measurement that cannot go on says why")]
-#![allow(dead_code, reason = "the modules are the oracles', and not every word is needed here")]
 
-#[path = "../../src/allocators.rs"]
-mod allocators;
 mod fit;
+#[allow(dead_code, reason = "the module is shared with the other benchmarks")]
 #[path = "../../../../benches/figures/table.rs"]
 mod table;
-#[path = "../../src/upstream.rs"]
-mod upstream;
 
 use std::hint::black_box;
 
-use allocators::{Case, Kubernetes};
+use belay_oracles::allocators::{Case, Kubernetes};
 use belay_simulate::devices::Features;
 use serde_json::{Value, json};
 use table::Table;

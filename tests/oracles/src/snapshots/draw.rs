@@ -1,6 +1,6 @@
 //! Whom a feature is about.
 
-use belay_e2e::chance::Chance;
+use belay_testing::chance::Chance;
 use serde_json::{Value, json};
 
 use super::Snapshot;
@@ -8,7 +8,7 @@ use super::objects::name;
 
 impl Snapshot {
     /// The names of all objects of a kind.
-    pub(crate) fn names(&self, kind: &str) -> Vec<String> {
+    pub fn names(&self, kind: &str) -> Vec<String> {
         self.of(kind).map(|object| name(object).to_owned()).collect()
     }
 
@@ -19,7 +19,7 @@ impl Snapshot {
     }
 
     /// The object of this kind and name.
-    pub(crate) fn the(&mut self, kind: &str, wanted: &str) -> &mut Value {
+    pub fn the(&mut self, kind: &str, wanted: &str) -> &mut Value {
         self.of_mut(kind).find(|object| name(object) == wanted).expect("it is one of them")
     }
 

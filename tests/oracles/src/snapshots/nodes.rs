@@ -1,6 +1,6 @@
 //! What befalls nodes.
 
-use belay_e2e::chance::Chance;
+use belay_testing::chance::Chance;
 use serde_json::{Value, json};
 
 use super::Snapshot;

@@ -11,7 +11,7 @@ pub(crate) const EARLIER: &str = "2026-12-24T02:00:00Z";
 pub(crate) const NODE_POOL: &str = "karpenter.sh/nodepool";
 pub(crate) const CAPACITY_TYPE: &str = "karpenter.sh/capacity-type";
 pub(crate) const INSTANCE_TYPE: &str = "node.kubernetes.io/instance-type";
-pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";
+pub const ZONE: &str = "topology.kubernetes.io/zone";
 pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
 
 /// The zones of all clusters.
@@ -74,7 +74,7 @@ impl Machine {
 }
 
 /// The name of an object.
-pub(crate) fn name(object: &Value) -> &str {
+pub fn name(object: &Value) -> &str {
     object["metadata"]["name"].as_str().unwrap_or_default()
 }
 

@@ -1,6 +1,6 @@
 //! Clusters without any feature: pools, nodes, and Deployments that need less than there is.
 
-use belay_e2e::chance::Chance;
+use belay_testing::chance::Chance;
 use serde_json::Value;
 
 use super::Snapshot;
@@ -27,7 +27,7 @@ fn machines() -> Vec<Machine> {
 
 impl Snapshot {
     /// No object, and all instance types.
-    pub(crate) fn empty() -> Self {
+    pub fn empty() -> Self {
         Self {
             objects: Vec::new(),
             instance_types: machines().iter().map(Machine::instance_type).collect(),
@@ -38,19 +38,19 @@ impl Snapshot {
     }
 
     /// Adds an object, and returns it to be changed.
-    pub(crate) fn add(&mut self, object: Value) -> &mut Value {
+    pub fn add(&mut self, object: Value) -> &mut Value {
         let at = self.objects.len();
         self.objects.push(object);
         &mut self.objects[at]
     }
 
     /// Adds a pool whose nodes may all go at once.
-    pub(crate) fn add_pool(&mut self, name: &str) -> &mut Value {
+    pub fn add_pool(&mut self, name: &str) -> &mut Value {
         self.add(objects::node_pool(name))
     }
 
     /// Adds a node of an instance type with its NodeClaim, and returns the node.
-    pub(crate) fn add_node(&mut self, name: &str, pool: &str, machine: &str, zone: &str) -> &mut Value {
+    pub fn add_node(&mut self, name: &str, pool: &str, machine: &str, zone: &str) -> &mut Value {
         let machine = machines().into_iter().find(|one| one.name == machine).expect("there is such a type");
         let [node, claim] = objects::node(name, pool, &machine, zone);
         self.add(claim);
@@ -58,7 +58,7 @@ impl Snapshot {
     }
 
     /// The node that a pool would add, of the first of these types and zones.
-    pub(crate) fn new_node(&self, name: &str, pool: &str, types: &[String], zones: &[String]) -> Option<Value> {
+    pub fn new_node(&self, name: &str, pool: &str, types: &[String], zones: &[String]) -> Option<Value> {
         let machine = machines().into_iter().find(|machine| Some(&machine.name) == types.first())?;
         let [mut node, _] = objects::node(name, pool, &machine, zones.first()?);
         let template = &self.of("NodePool").find(|one| objects::name(one) == pool)?["spec"]["template"];
@@ -70,7 +70,7 @@ impl Snapshot {
     }
 
     /// Adds a running pod of a Deployment, that needs so many millicores and twice as many MiB.
-    pub(crate) fn add_pod(&mut self, app: &str, number: usize, node: &str, cpu: usize) -> &mut Value {
+    pub fn add_pod(&mut self, app: &str, number: usize, node: &str, cpu: usize) -> &mut Value {
         self.add(objects::pod(app, number, node, cpu, cpu * 2))
     }
 }
@@ -129,7 +129,7 @@ pub(super) fn cluster(chance: &mut Chance) -> Snapshot {
 }
 
 /// A cluster for measurements: each pool has as many nodes, each node as many pods, and they need about half of it.
-pub(crate) fn grid(nodes: usize, pods_per_node: usize, pools: usize) -> Snapshot {
+pub fn grid(nodes: usize, pods_per_node: usize, pools: usize) -> Snapshot {
     let chance = &mut Chance::of_seed(1);
     let machines = machines();
     let mut snapshot = Snapshot::empty();

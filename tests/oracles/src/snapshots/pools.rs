@@ -1,6 +1,6 @@
 //! What NodePools say.
 
-use belay_e2e::chance::Chance;
+use belay_testing::chance::Chance;
 use serde_json::json;
 
 use super::Snapshot;

@@ -9,7 +9,7 @@ use super::{Recipe, Snapshot};
 
 impl Recipe {
     /// Leaves out features, then nodes, then single objects, for as long as the snapshot still shows it.
-    pub(crate) fn shrink(&self, shows: &mut dyn FnMut(&Snapshot) -> bool) -> (Self, Snapshot) {
+    pub fn shrink(&self, shows: &mut dyn FnMut(&Snapshot) -> bool) -> (Self, Snapshot) {
         let mut recipe = self.clone();
         let mut at = 0;
         while at < recipe.features.len() {
@@ -62,7 +62,7 @@ impl Snapshot {
         }
     }
 
-    pub(crate) fn without(&self, left_out: impl FnMut(&Value) -> bool) -> Self {
+    pub fn without(&self, left_out: impl FnMut(&Value) -> bool) -> Self {
         let mut left_out = left_out;
         let mut without = self.clone();
         without.objects.retain(|object| !left_out(object));

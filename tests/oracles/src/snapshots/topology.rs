@@ -1,6 +1,6 @@
 //! What pods want of each other: to be spread, together, or apart.
 
-use belay_e2e::chance::Chance;
+use belay_testing::chance::Chance;
 use serde_json::{Value, json};
 
 use super::Snapshot;

@@ -1,6 +1,6 @@
 //! Volumes: where they are, how many a node takes, who may have them.
 
-use belay_e2e::chance::Chance;
+use belay_testing::chance::Chance;
 use serde_json::{Value, json};
 
 use super::Snapshot;

@@ -1,6 +1,6 @@
 //! Pods of others than Deployments, and pods that do not run.
 
-use belay_e2e::chance::Chance;
+use belay_testing::chance::Chance;
 use serde_json::{Value, json};
 
 use super::Snapshot;

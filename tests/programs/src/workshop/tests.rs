@@ -20,7 +20,7 @@ impl Fake {
         Self { folder }
     }
 
-    /// `$6` is the path that Go is told to write to, and `$8` the package.
+    /// `$6` is the path that Go is told to write to, and `$9` the package.
     fn workshop(&self, script: &str) -> Workshop {
         let go = self.folder.join("go");
         std::fs::write(&go, format!("#!/bin/sh\n{script}\n")).unwrap();
@@ -45,7 +45,7 @@ impl Drop for Fake {
 #[test]
 fn programs_are_built_once_and_called_by_their_version() {
     let fake = Fake::new("once");
-    let workshop = fake.workshop("echo \"$8\" > \"$6\"; echo built >> built");
+    let workshop = fake.workshop("echo \"$9\" > \"$6\"; echo built >> built");
     let programs = workshop.ensure(None).unwrap();
     assert_eq!(programs.etcd, fake.folder.join("cache/etcd-v3.7.3"));
     assert_eq!(std::fs::read_to_string(&programs.helm).unwrap(), "helm.sh/helm/v4/cmd/helm\n");
@@ -102,7 +102,7 @@ fn a_program_of_our_own_is_built_again_when_its_source_changes() {
     let fake = Fake::new("own");
     std::fs::create_dir_all(fake.folder.join("removal-order")).unwrap();
     std::fs::write(fake.folder.join("go.sum"), "").unwrap();
-    let workshop = fake.workshop("echo \"$8\" > \"$6\"; echo built >> built");
+    let workshop = fake.workshop("echo \"$9\" > \"$6\"; echo built >> built");
     let build = |source: &str| {
         std::fs::write(fake.folder.join("removal-order/main.go"), source).unwrap();
         workshop.own(&REMOVAL_ORDER).unwrap()

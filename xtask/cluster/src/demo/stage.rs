@@ -212,7 +212,7 @@ impl Stage {
                         "Belay is not installed in this cluster: name its image with --image, as the cluster can pull it"
                     )
                 };
-                let (values, chart) = (crate::manifest::image_values(image)?, Belay::chart()?);
+                let (values, chart) = (xtask::manifest::image_values(image)?, Belay::chart()?);
                 println!("Installing Belay: helm upgrade --install belay charts/belay --namespace {BELAY_NAMESPACE}");
                 let mut args = vec!["upgrade", "--install", "belay", &chart, "--namespace", BELAY_NAMESPACE];
                 args.extend(["--create-namespace", "--wait"].into_iter().chain(values.iter().map(String::as_str)));

@@ -3,13 +3,6 @@ use std::process::Command;
 use super::*;
 
 #[test]
-fn tests_are_counted_over_all_summaries() {
-    let log = "running 2 tests\ntest result: ok. 2 passed; 0 failed; 0 ignored\n\ntest result: ok. 40 passed; 0 failed";
-    assert_eq!(count_tests(log), "42 tests");
-    assert_eq!(count_tests("Checking belay"), "");
-}
-
-#[test]
 fn a_process_is_found_by_its_mark() {
     let mark = format!("{RUN}=test-of-{}", std::process::id());
     let (name, value) = mark.split_once('=').unwrap();

@@ -1,0 +1,15 @@
+//! Generated clusters, and clients for the Go programs around upstream code. The oracle tests and benchmarks share them.
+
+#![expect(clippy::expect_used, reason = "a helper that cannot go on fails the test that called it")]
+#![allow(
+    missing_docs,
+    clippy::missing_panics_doc,
+    clippy::return_self_not_must_use,
+    reason = "only tests call this code"
+)]
+
+pub mod allocators;
+pub mod karpenter;
+pub mod planned;
+pub mod snapshots;
+pub mod upstream;

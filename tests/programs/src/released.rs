@@ -1,0 +1,80 @@
+//! The released commits, whose behaviour and stored data every later commit keeps compatible.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+
+use super::{cache_folder, which};
+
+/// A released commit.
+#[derive(Clone, Copy, Debug)]
+pub struct Release(&'static str);
+
+/// The first release.
+pub const FIRST: Release = Release("78c12ca");
+
+/// The most recent release.
+pub const LATEST: Release = Release("2513dd4");
+
+/// The dev profile of today's `Cargo.toml`, with which Cargo can reuse the dependencies that it has already built.
+const PROFILE: [&str; 4] = [
+    r#"profile.dev.package."*".opt-level=0"#,
+    "profile.dev.package.memchr.opt-level=1",
+    "profile.dev.package.serde_json.opt-level=1",
+    "profile.dev.debug=false",
+];
+
+fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+impl Release {
+    /// Returns the directory with the commit's files. Extracts them from the repository the first time.
+    pub fn source(self) -> anyhow::Result<PathBuf> {
+        let Self(commit) = self;
+        let directory = cache_folder()?.join(commit);
+        if directory.is_dir() {
+            return Ok(directory);
+        }
+        let script = r#"mkdir -p "$1.new" && git archive --output "$1.tar" "$0" && tar -xf "$1.tar" -C "$1.new" &&
+            rm "$1.tar" && mv "$1.new" "$1""#;
+        let mut command = Command::new("sh");
+        command.args(["-c", script, commit]).arg(&directory).current_dir(repository());
+        let status = command.status().context("cannot run sh")?;
+        ensure!(status.success(), "cannot extract commit {commit}; a shallow clone needs `git fetch --unshallow`");
+        Ok(directory)
+    }
+
+    /// Returns the commit's `belay` binary. Builds it the first time, which takes minutes.
+    pub fn binary(self) -> anyhow::Result<PathBuf> {
+        let Self(commit) = self;
+        let source = self.source()?;
+        let binary = source.join("belay");
+        if binary.is_file() {
+            return Ok(binary);
+        }
+        eprintln!("building belay at commit {commit} (once, some minutes)");
+        // Cargo would confuse the commit's crates with today's crates of the same name. The path of a workspace wrapper is
+        // part of their hash, so a wrapper that does nothing keeps them apart.
+        let wrapper = source.join("env");
+        if !wrapper.exists() {
+            std::os::unix::fs::symlink(which("env").context("env is not in $PATH")?, &wrapper)
+                .with_context(|| format!("cannot create {}", wrapper.display()))?;
+        }
+        let shared = repository().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
+        let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+            .current_dir(&source)
+            .args(["build", "--quiet", "--locked", "--bin=belay", "--target-dir=output"])
+            .args(PROFILE.map(|setting| format!("--config={setting}")))
+            .env("CARGO_BUILD_BUILD_DIR", shared)
+            .env("CARGO_INCREMENTAL", "0")
+            .env("RUSTC_WORKSPACE_WRAPPER", wrapper)
+            .output()
+            .context("cannot run cargo")?;
+        ensure!(output.status.success(), "cannot build commit {commit}:\n{}", String::from_utf8_lossy(&output.stderr));
+        std::fs::rename(source.join("output/debug/belay"), &binary)
+            .with_context(|| format!("cannot create {}", binary.display()))?;
+        Ok(binary)
+    }
+}

@@ -1,0 +1,25 @@
+//! The end-to-end suites, in one test binary.
+//!
+//! Each module is a suite with its own control plane or planes. `cargo xtask test` runs the suites as separate processes;
+//! `xtask/src/test/stages.rs` lists them.
+
+mod busy;
+mod busy_support;
+mod certificates;
+mod cost;
+mod e2e;
+mod execute;
+mod faults;
+mod fit;
+mod handover;
+mod harness;
+mod install;
+mod karpenter;
+mod page;
+mod plan;
+mod requests;
+mod rollouts;
+mod setbacks;
+mod soak;
+mod support;
+mod upgrade;

@@ -1,0 +1,125 @@
+//! The commands that run a cluster. This crate defines their arguments, and the `xtask-cluster` binary executes them.
+//!
+//! The split keeps the test harness, which takes minutes to compile, out of all other commands.
+
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, anyhow};
+use belay_test_programs::Programs;
+use clap::{Args, Subcommand};
+
+use crate::workspace::{self, BELAY_BIN};
+
+/// A command that runs a cluster.
+#[derive(Subcommand)]
+pub enum Command {
+    /// Drain a node twice, without Belay and with it, and count the failed requests.
+    Demo(DemoArgs),
+    /// Drain nodes repeatedly while parts of Belay and of the control plane are killed, and count the violations.
+    Soak(SoakArgs),
+    /// Manage a real Kubernetes control plane on this machine, with simulated nodes.
+    #[command(subcommand)]
+    ControlPlane(ControlPlane),
+}
+
+/// The arguments of `demo`.
+#[derive(Debug, Args)]
+pub struct DemoArgs {
+    /// Leave everything running afterwards, for a look around, until Ctrl-C.
+    #[arg(long)]
+    pub keep: bool,
+    /// Use this cluster instead of starting one. Its node under the demo's pod is cordoned for the time of a drain that
+    /// evicts the demo's pods alone.
+    #[arg(long, value_name = "FILE")]
+    pub kubeconfig: Option<PathBuf>,
+    /// Belay's image, as the cluster of --kubeconfig can pull it (needed there unless Belay is installed already).
+    #[arg(long, requires = "kubeconfig", value_name = "REPOSITORY:TAG")]
+    pub image: Option<String>,
+    /// The web server's image in the cluster of --kubeconfig.
+    #[arg(long, requires = "kubeconfig", value_name = "IMAGE", default_value = "nginx:alpine")]
+    pub web_image: String,
+    /// The port that this image listens on.
+    #[arg(long, requires = "kubeconfig", value_name = "PORT", default_value_t = 80)]
+    pub web_port: u16,
+}
+
+/// The arguments of `soak`.
+#[derive(Debug, Args)]
+pub struct SoakArgs {
+    /// How many drains.
+    #[arg(long, default_value_t = 1000)]
+    pub drains: usize,
+    /// What all that happens is drawn from: the workloads, whom each drain is for, the faults.
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
+    /// How many sets of workloads are drained at a time.
+    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=32))]
+    pub parallel: u8,
+    /// Run with `failurePolicy: Ignore`, kill one webhook replica at a time, and count the evictions that pass unasked.
+    #[arg(long)]
+    pub ignore: bool,
+    /// The same without the standby entries.
+    #[arg(long, requires = "ignore")]
+    pub no_standby: bool,
+    /// Write the table to this file, too.
+    #[arg(long, value_name = "FILE")]
+    pub report: Option<PathBuf>,
+}
+
+/// The subcommands of `control-plane`.
+#[derive(Subcommand)]
+pub enum ControlPlane {
+    /// Start a cluster that stands until `down`; writes the path of its kubeconfig to standard output.
+    ///
+    /// The first time, the programs are built from source, which takes minutes. Pods of the image `belay.dev/web` serve
+    /// HTTP, and pods of any other image run without doing anything.
+    Up {
+        /// How many simulated nodes.
+        #[arg(long, default_value_t = 3)]
+        nodes: usize,
+    },
+    /// Show the clusters that run.
+    Status,
+    /// Stop the clusters that `up` started, and remove what crashed ones left behind.
+    Down {
+        /// Stop only the one with this number.
+        number: Option<u8>,
+    },
+    /// Own a cluster until SIGTERM; what `up` runs in the background.
+    #[command(hide = true)]
+    Serve {
+        /// How many simulated nodes.
+        #[arg(long)]
+        nodes: usize,
+    },
+}
+
+/// Builds `xtask-cluster`, and replaces this process by it, with the same arguments.
+pub(crate) fn delegate(command: &Command) -> anyhow::Result<()> {
+    let builds_belay = !matches!(command, Command::ControlPlane(_)) && std::env::var_os(BELAY_BIN).is_none();
+    let mut cargo = workspace::cargo();
+    // Both packages are always selected, so that their dependencies are compiled once, with the same features.
+    cargo.args(["build", "--locked", "--package=belay", "--package=xtask-cluster", "--bin=xtask-cluster"]);
+    cargo.args(builds_belay.then_some("--bin=belay"));
+    // A newcomer waits for this build. Debug information and incremental state only make it slower.
+    cargo.arg("--config=profile.dev.debug=false").env("CARGO_INCREMENTAL", "0");
+    let executables = std::thread::scope(|scope| {
+        let needs_control_plane = matches!(command, Command::Demo(DemoArgs { kubeconfig: None, .. }));
+        let download = needs_control_plane.then(|| scope.spawn(Programs::ready_made));
+        let executables = workspace::build(&mut cargo)?;
+        if let Some(download) = download {
+            download.join().map_err(|_| anyhow!("the download of the control plane panicked"))??;
+        }
+        anyhow::Ok(executables)
+    })?;
+    let path_of = |name: &str| {
+        let found = executables.iter().find(|executable| executable.target == name);
+        found.map(|executable| &executable.path).with_context(|| format!("cargo did not build {name}"))
+    };
+    let mut process = std::process::Command::new(path_of("xtask-cluster")?);
+    if builds_belay {
+        process.env(BELAY_BIN, workspace::pin(path_of("belay")?, "cluster")?);
+    }
+    Err(process.args(std::env::args_os().skip(1)).exec()).context("cannot run xtask-cluster")
+}
