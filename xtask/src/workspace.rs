@@ -59,7 +59,8 @@ pub(crate) fn build(cargo: &mut Command) -> anyhow::Result<Vec<Executable>> {
             target: message["target"]["name"].as_str()?.to_owned(),
             package: Path::new(message["manifest_path"].as_str()?).parent()?.to_owned(),
             path: message["executable"].as_str()?.into(),
-            is_test: message["profile"]["test"].as_bool()?,
+            // `--bins` also builds a test harness for targets that have `test = false`.
+            is_test: message["profile"]["test"].as_bool()? && message["target"]["test"].as_bool()?,
         })
     };
     let messages: Result<Vec<Value>, _> = serde_json::Deserializer::from_slice(&output.stdout).into_iter().collect();

@@ -97,6 +97,12 @@ pub(super) fn read_erased<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S)
     .map_err(|error| recover(&error.to_string(), text))
 }
 
+/// The starts of the parser's messages that address Rust programmers, and what [`read`] reports for the same errors.
+const FOR_USERS: [(&str, &str); 2] = [
+    ("cannot deserialize null", "null is not allowed here"),
+    ("invalid boolean", "invalid boolean (true or false expected)"),
+];
+
 /// Recovers the cause of an error that the trait object has turned into a string.
 fn recover(error: &str, text: &str) -> Malformed {
     // Each level of nesting can append its own location. The first one is the location of the cause.
@@ -109,7 +115,8 @@ fn recover(error: &str, text: &str) -> Malformed {
         Err(syntax) if line.is_none_or(|line| syntax.line <= line) => syntax,
         _ => {
             let line = line.unwrap_or(1);
-            Malformed { line, message: strange_blank(text, line).unwrap_or(message).to_owned() }
+            let for_users = FOR_USERS.iter().find(|(start, _)| message.starts_with(start)).map(|(_, text)| *text);
+            Malformed { line, message: strange_blank(text, line).or(for_users).unwrap_or(message).to_owned() }
         }
     }
 }

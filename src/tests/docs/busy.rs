@@ -173,14 +173,15 @@ fn every_evictor_has_a_row_as_the_program_knows_it() {
 /// Writes are counted by the kind that the applier names.
 #[test]
 fn every_kind_of_a_counted_write_is_explained() {
-    let kinds: BTreeSet<_> = ["crates/cluster/src/apply.rs", "crates/controllers/src/policies.rs", "crates/controllers/src/certificates.rs"]
-        .into_iter()
-        .flat_map(|file| {
-            let source = read(file);
-            let calls: Vec<_> = source.split(".write(\"").skip(1).filter_map(|rest| rest.split_once('"')).collect();
-            calls.into_iter().map(|(kind, _)| kind.to_owned()).collect::<Vec<_>>()
-        })
-        .collect();
+    let kinds: BTreeSet<_> =
+        ["crates/cluster/src/apply.rs", "crates/controllers/src/policies.rs", "crates/controllers/src/certificates.rs"]
+            .into_iter()
+            .flat_map(|file| {
+                let source = read(file);
+                let calls: Vec<_> = source.split(".write(\"").skip(1).filter_map(|rest| rest.split_once('"')).collect();
+                calls.into_iter().map(|(kind, _)| kind.to_owned()).collect::<Vec<_>>()
+            })
+            .collect();
     assert!(kinds.contains("Pod") && kinds.contains("Owner"), "only {kinds:?} were found");
     assert_documented(OPERATIONS_PAGE, kinds.iter().map(String::as_str));
 }

@@ -21,7 +21,8 @@ const PAGE: &str = "docs/deletion-cost.md";
 const EXPLAIN: &str = "src/explain/node.rs";
 
 /// Where Events are made.
-const TELLERS: [&str; 3] = ["crates/controllers/src/costs.rs", "crates/controllers/src/costs/events.rs", "crates/decide/src/cost/write.rs"];
+const TELLERS: [&str; 3] =
+    ["crates/controllers/src/costs.rs", "crates/controllers/src/costs/events.rs", "crates/decide/src/cost/write.rs"];
 
 /// The page's text in one line, since sentences go on in the next one.
 fn page() -> String {
@@ -254,10 +255,16 @@ fn every_constant_that_the_page_names_is_the_programs() {
         ("RANKS", format!("the rank less {ranks} for each tier")),
         ("STEP", format!("({}, where there is room)", constant("crates/decide/src/cost/number.rs", "STEP"))),
         ("TIERS", format!("More than {tiers} pods in one domain")),
-        ("RESERVE", format!("more than a {} of the places", ordinal(constant("crates/decide/src/cost/order.rs", "RESERVE")))),
+        (
+            "RESERVE",
+            format!("more than a {} of the places", ordinal(constant("crates/decide/src/cost/order.rs", "RESERVE"))),
+        ),
         ("PODS", format!("where {} pods are rewritten", in_words(constant(RIVALS, "PODS")))),
         ("MOST_DOUBLINGS", format!("up to {} times the first", 1 << constant(RIVALS, "MOST_DOUBLINGS"))),
-        ("REMOVALS", format!("the {} time within an hour", ordinal(constant("crates/decide/src/ownership.rs", "REMOVALS")))),
+        (
+            "REMOVALS",
+            format!("the {} time within an hour", ordinal(constant("crates/decide/src/ownership.rs", "REMOVALS"))),
+        ),
         ("NAMED", format!("the first {}", in_words(constant(TELL, "NAMED")))),
         ("READ_TIMEOUT", format!("within 0.{} s", constant("crates/cluster/src/live/pods.rs", "READ_TIMEOUT") / 100)),
     ];

@@ -36,7 +36,10 @@ impl Binaries {
         let (tests, others): (Vec<_>, Vec<_>) =
             workspace::build(log.attach(&mut cargo)?)?.into_iter().partition(|one| one.is_test);
         let needs_belay = std::env::var_os(BELAY_BIN).is_none() && tests.iter().any(|test| !is_unit(test));
-        let belay = others.iter().find(|one| one.target == "belay").context("cargo did not build belay")?;
+        let belay = others
+            .iter()
+            .find(|one| one.target == "belay" && one.path.ends_with("belay"))
+            .context("cargo did not build belay")?;
         Ok(Self { tests, belay: needs_belay.then(|| workspace::pin(&belay.path, "test")).transpose()? })
     }
 

@@ -116,6 +116,8 @@ impl ApiServer {
         let address = listener.local_addr().unwrap();
         let task = tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
         let mut config = Config::new(format!("http://{address}").parse().unwrap());
+        // Without this, every client parses the system's CA certificates, which it does not need for plain HTTP.
+        config.root_cert = Some(Vec::new());
         // As the program's own client.
         config.default_retry = false;
         Self { client: Client::try_from(config).unwrap(), asked, task }

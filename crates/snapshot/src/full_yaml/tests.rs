@@ -14,6 +14,7 @@ struct Workload {
 struct Container {
     name: String,
     port: Option<u16>,
+    tty: Option<bool>,
 }
 
 #[test]
@@ -26,6 +27,8 @@ fn erased_parser_returns_the_same_values_and_errors_as_the_generic_one() {
         "containers:\n- name: a\n  name: b\n",
         "containers:\n- name: a\n- name: [b]\n",
         "containers:\n- name: a\n  port: 'x at line 9, column 1'\n",
+        "containers:\n- name:\n",
+        "containers:\n- name: a\n  tty: yes\n",
         "labels: {}\ncontainers: 3\n",
         "containers:\n- name: &n a\n- name: *n\n",
         "containers:\n- port: http\n- name: &n a\n- name: *n\n",
