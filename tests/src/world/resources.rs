@@ -28,9 +28,9 @@ impl Resources {
         if !known.contains_key(&name) {
             // kubectl exits with code 1 if one API group is unavailable, and still lists the others.
             let exit = cluster.kubectl(["api-resources", "--no-headers"]).output().await?;
-            *known = parse(&exit.text());
+            *known = parse(&exit.stdout());
             if !known.contains_key(&name) {
-                bail!("the API server has no resource {name:?}; kubectl api-resources printed:\n{}", exit.text());
+                bail!("the API server has no resource {name:?}: {exit}");
             }
         }
         let (resource, is_namespaced) = known.get(&name).context("the resource was just found")?;

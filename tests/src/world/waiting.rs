@@ -9,6 +9,9 @@ use tokio::time::Instant;
 /// times a second.
 const POLL: Duration = Duration::from_millis(50);
 
+/// A long wait polls less often, down to this interval, so that waiting tests leave the CPU to the others.
+const SLOWEST_POLL: Duration = Duration::from_millis(250);
+
 /// Waits until `condition` is Ok; the answer is its value. An error means "not yet, because".
 ///
 /// # Errors
@@ -18,7 +21,8 @@ pub async fn eventually<T>(
     within: Duration,
     mut condition: impl AsyncFnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    let deadline = Instant::now() + within;
+    let began = Instant::now();
+    let deadline = began + within;
     let mut last = anyhow!("the condition was never answered");
     loop {
         match tokio::time::timeout_at(deadline, condition()).await {
@@ -30,7 +34,8 @@ pub async fn eventually<T>(
         if Instant::now() + POLL > deadline {
             return Err(last.context(format!("not within {within:?}: {what}")));
         }
-        tokio::time::sleep(POLL).await;
+        let interval = (began.elapsed() / 20).clamp(POLL, SLOWEST_POLL);
+        tokio::time::sleep_until((Instant::now() + interval).min(deadline - POLL / 2)).await;
     }
 }
 
