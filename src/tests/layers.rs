@@ -12,7 +12,8 @@ type Graph = BTreeMap<String, BTreeSet<String>>;
 
 /// Returns the imports between the top-level modules of a crate, ignoring test code.
 fn module_graph(source_directory: &Path) -> Graph {
-    let reexports = reexports(&code_of(&source_directory.join("lib.rs")));
+    let root = ["lib.rs", "main.rs"].iter().map(|name| source_directory.join(name)).find(|file| file.is_file());
+    let reexports = reexports(&code_of(&root.unwrap()));
     let mut graph = Graph::new();
     for file in sources(source_directory) {
         let path = file.strip_prefix(source_directory).unwrap().with_extension("");
@@ -89,7 +90,8 @@ fn dependencies(directory: &Path) -> BTreeSet<String> {
 
 #[test]
 fn modules_of_every_crate_form_layers() {
-    let tools = ["tests", "tests/oracles", "tests/programs", "xtask"].map(|path| repository().join(path));
+    let tools =
+        ["tests", "tests/oracles", "tests/programs", "xtask", "xtask/cluster"].map(|path| repository().join(path));
     let crates: Vec<PathBuf> = product_crates().into_iter().chain(tools).collect();
     assert!(crates.len() > 12, "{crates:?}");
     let found: BTreeMap<_, _> = crates

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use belay_decide::cost::{CostPod, Readiness};
 use belay_decide::view::PodPhase;
-use belay_e2e::{process, programs};
+use belay_test_programs::{self as programs, process};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 

@@ -26,14 +26,14 @@ pub enum Command {
 /// The arguments of `demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
-    /// Leave everything running afterwards, for a look around, until Ctrl-C.
+    /// Keep the cluster running afterwards, until you press Ctrl-C.
     #[arg(long)]
     pub keep: bool,
-    /// Use this cluster instead of starting one. Its node under the demo's pod is cordoned for the time of a drain that
-    /// evicts the demo's pods alone.
+    /// Use this cluster instead of starting one. The demo cordons the node that runs its pod during each drain. It evicts
+    /// only its own pods.
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
-    /// Belay's image, as the cluster of --kubeconfig can pull it (needed there unless Belay is installed already).
+    /// A Belay image that the cluster can pull. Required with --kubeconfig, unless Belay is already installed.
     #[arg(long, requires = "kubeconfig", value_name = "REPOSITORY:TAG")]
     pub image: Option<String>,
     /// The web server's image in the cluster of --kubeconfig.
@@ -50,13 +50,13 @@ pub struct SoakArgs {
     /// How many drains.
     #[arg(long, default_value_t = 1000)]
     pub drains: usize,
-    /// What all that happens is drawn from: the workloads, whom each drain is for, the faults.
+    /// The seed for the workloads, the drains and the faults.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
     /// How many sets of workloads are drained at a time.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=32))]
     pub parallel: u8,
-    /// Run with `failurePolicy: Ignore`, kill one webhook replica at a time, and count the evictions that pass unasked.
+    /// Run with `failurePolicy: Ignore`, kill one webhook replica at a time, and count the evictions that bypass the webhook.
     #[arg(long)]
     pub ignore: bool,
     /// The same without the standby entries.
@@ -70,7 +70,7 @@ pub struct SoakArgs {
 /// The subcommands of `control-plane`.
 #[derive(Subcommand)]
 pub enum ControlPlane {
-    /// Start a cluster that stands until `down`; writes the path of its kubeconfig to standard output.
+    /// Start a cluster that runs until `down`, and print the path of its kubeconfig.
     ///
     /// The first time, the programs are built from source, which takes minutes. Pods of the image `belay.dev/web` serve
     /// HTTP, and pods of any other image run without doing anything.

@@ -26,6 +26,7 @@ const CORE: usize = 100;
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct TestArgs {
     /// Run only these stages. --all --list prints their names.
+    #[arg(value_delimiter = ',')]
     stages: Vec<String>,
     /// Run only format, lint and unit tests. They need no cluster and no Go.
     #[arg(long, conflicts_with_all = ["all", "stages"])]

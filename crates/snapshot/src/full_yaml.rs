@@ -81,7 +81,7 @@ fn strange_blank(text: &str, line: u64) -> Option<&'static str> {
 
 /// Reads a text that holds no alias: what one stands for may be elsewhere, and as long as you like.
 ///
-/// The parser is compiled again for every struct in `S`, which takes about 50 kB each. Use [`read_erased`] for objects.
+/// The parser is compiled again for every struct in `S`, which makes the binary large. Use [`read_erased`] for objects.
 pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Malformed> {
     serde_saphyr::with_deserializer_from_str_with_options(text, how(0), |deserializer| seed.deserialize(deserializer))
         .map_err(|error| wrong(&error, text))

@@ -1,5 +1,6 @@
 //! The released commits, whose behaviour and stored data every later commit keeps compatible.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -30,10 +31,19 @@ fn repository() -> PathBuf {
 }
 
 impl Release {
+    /// Waits until no other test or process creates this part of the release.
+    fn lock(self, part: &str) -> anyhow::Result<File> {
+        let cache = cache_folder()?;
+        let path = cache.join(format!(".{}-{part}.lock", self.0));
+        let file = std::fs::create_dir_all(&cache).and_then(|()| File::create(&path));
+        file.and_then(|file| file.lock().map(|()| file)).with_context(|| format!("cannot lock {}", path.display()))
+    }
+
     /// Returns the directory with the commit's files. Extracts them from the repository the first time.
     pub fn source(self) -> anyhow::Result<PathBuf> {
         let Self(commit) = self;
         let directory = cache_folder()?.join(commit);
+        let _lock = self.lock("source")?;
         if directory.is_dir() {
             return Ok(directory);
         }
@@ -51,6 +61,7 @@ impl Release {
         let Self(commit) = self;
         let source = self.source()?;
         let binary = source.join("belay");
+        let _lock = self.lock("binary")?;
         if binary.is_file() {
             return Ok(binary);
         }

@@ -131,11 +131,19 @@ impl Namespace {
         Ok(serde_json::to_value(object)?)
     }
 
-    /// Returns the items that `kubectl get RESOURCE -o json` prints.
+    /// Returns the items that `kubectl get RESOURCE[,RESOURCE…] -o json` prints.
     ///
     /// # Errors
     /// When there is no such resource.
-    pub async fn list(&self, resource: &str) -> anyhow::Result<Vec<Value>> {
+    pub async fn list(&self, resources: &str) -> anyhow::Result<Vec<Value>> {
+        let mut items = Vec::new();
+        for resource in resources.split(',') {
+            items.append(&mut self.list_one(resource).await?);
+        }
+        Ok(items)
+    }
+
+    async fn list_one(&self, resource: &str) -> anyhow::Result<Vec<Value>> {
         let (api, ApiResource { api_version, kind, .. }) =
             self.cluster.resources().api(&self.cluster, &self.name, resource).await?;
         let list = api.list(&ListParams::default()).await.with_context(|| format!("cannot list {resource}"))?;

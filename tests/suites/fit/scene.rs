@@ -138,8 +138,16 @@ pub(crate) fn text(value: &Value) -> &str {
 /// Thousandths of an amount; 0 where there is none.
 #[expect(clippy::expect_used, reason = "an amount that cannot be parsed fails the test")]
 pub(crate) fn milli(amount: &Value) -> i64 {
-    const UNITS: [(&str, i64); 6] =
-        [("m", 1), ("k", 1_000_000), ("Ki", 1000 << 10), ("Mi", 1000 << 20), ("Gi", 1000 << 30), ("Ti", 1000 << 40)];
+    const UNITS: [(&str, i64); 8] = [
+        ("m", 1),
+        ("k", 1_000_000),
+        ("M", 1_000_000_000),
+        ("G", 1_000_000_000_000),
+        ("Ki", 1000 << 10),
+        ("Mi", 1000 << 20),
+        ("Gi", 1000 << 30),
+        ("Ti", 1000 << 40),
+    ];
     let amount = amount.as_str().unwrap_or("0");
     let with_unit = UNITS.iter().find_map(|(suffix, factor)| Some((amount.strip_suffix(suffix)?, *factor)));
     let (number, factor) = with_unit.unwrap_or((amount, 1000));

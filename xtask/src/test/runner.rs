@@ -1,12 +1,13 @@
 //! Runs one step of a test run: writes its output to a log file, and prints one line about its result.
 
 use std::fs::File;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::time::Instant;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 
 use super::processes::RUN;
 
@@ -59,7 +60,8 @@ impl Runner {
     pub(super) fn step<T>(&self, name: &str, work: impl FnOnce(&Log) -> anyhow::Result<T>) -> Option<T> {
         let (began, log) = (Instant::now(), Log(self.logs.join(format!("{name}.log"))));
         let created = File::create(log.path()).with_context(|| format!("cannot write {}", log.path().display()));
-        let result = created.and_then(|_| work(&log));
+        let work = AssertUnwindSafe(|| work(&log));
+        let result = created.and_then(|_| catch_unwind(work).unwrap_or_else(|_| Err(anyhow!("the step panicked"))));
         let seconds = began.elapsed().as_secs_f64();
         let text = String::from_utf8_lossy(&std::fs::read(log.path()).unwrap_or_default()).into_owned();
         let (passed, failed) = count_tests(&text);

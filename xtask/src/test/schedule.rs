@@ -24,6 +24,7 @@ pub(super) fn run(mut waiting: Vec<Job<'_>>, budget: usize, keep_going: bool) ->
             {
                 let (job, done) = (waiting.remove(next), done.clone());
                 (running, load) = (running + 1, load + job.load);
+                // A job that panics must still report back, or this loop would wait forever.
                 scope.spawn(move || done.send((job.load, catch_unwind(AssertUnwindSafe(job.run)).unwrap_or(false))));
             }
             let Some((freed, passed)) = (running > 0).then(|| results.recv().ok()).flatten() else { break };

@@ -15,7 +15,7 @@ fn flags_select_stages() {
     let mut only_in_all = selected(Tier::All, "", "").unwrap();
     only_in_all.retain(|name| !default.contains(name));
     only_in_all.sort_unstable();
-    assert_eq!(only_in_all, ["image", "rollouts", "soak", "timeouts", "upgrade-first"]);
+    assert_eq!(only_in_all, ["certificate-modes", "image", "rollouts", "soak", "timeouts", "upgrade-first"]);
 }
 
 #[test]
