@@ -25,6 +25,10 @@ pub const ROLLOUT_HASH_LABEL: &str = "rollouts-pod-template-hash";
 /// a list of all that are going in an upgrade of a large cluster would be most of the pod.
 const MOST_NODES: usize = 50;
 
+/// The longest label value. A node's name can be longer, and then its hostname label is not its name. The API server
+/// accepts a longer value in a preferred term, but kube-scheduler's NodeAffinity plugin then fails to schedule the pod.
+const LONGEST_LABEL_VALUE: usize = 63;
+
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
 /// Where the term goes, within what is absent around it: the path, and the JSON before and behind it.
@@ -73,6 +77,7 @@ pub fn avoid(workload: &Replacing<'_>) -> Vec<String> {
             nodes.insert(at, (*node).to_owned());
         }
     }
+    nodes.retain(|node| node.len() <= LONGEST_LABEL_VALUE);
     nodes
 }
 

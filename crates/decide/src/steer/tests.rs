@@ -95,3 +95,12 @@ fn the_patch_adds_only_what_is_absent() {
         assert_eq!(path.as_deref(), expected, "{name}");
     }
 }
+
+#[test]
+fn node_names_that_are_not_valid_label_values_are_omitted() {
+    let (longest, too_long) = ("x".repeat(63), "y".repeat(64));
+    assert_eq!(avoided(Phase::Active, &[&longest, &too_long]), ["node-1", &longest]);
+    let mut hold = hold("web-old-1", "old");
+    hold.spec.victim_node = too_long;
+    assert_eq!(avoid(&Replacing { holds: &[&hold], going: &BTreeSet::from(["node-7"]) }), ["node-7"]);
+}
