@@ -299,7 +299,22 @@ impl Workload {
     /// When it is not `within` that time, with what is missing.
     pub async fn available(&self, within: Duration) -> anyhow::Result<Deployment> {
         let what = format!("Deployment {} to be available", self.name);
-        waiting::eventually(&what, within, async || self.complete().await).await
+        let check = async || {
+            let deployment = self.complete().await?;
+            self.ensure_pods_ready(&deployment).await?;
+            Ok(deployment)
+        };
+        waiting::eventually(&what, within, check).await
+    }
+
+    /// Checks the pods themselves. While kube-controller-manager restarts, the status can count a pod that was deleted.
+    async fn ensure_pods_ready(&self, deployment: &Deployment) -> anyhow::Result<()> {
+        let selector = kube::core::Selector::try_from(deployment.spec.selector.clone())?;
+        let pods = self.pods.list(&ListParams::default().labels_from(&selector)).await?;
+        let ready = pods.into_iter().map(PodInfo::from).filter(|pod| pod.ready && !pod.terminating).count();
+        let wanted = deployment.spec.replicas.unwrap_or(1);
+        ensure!(ready as i32 >= wanted, "{ready} of {wanted} pods are Ready");
+        Ok(())
     }
 
     /// The Deployment as it is.
