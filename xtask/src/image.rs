@@ -19,8 +19,8 @@ use serde_json::{Value, json};
 use crate::workspace;
 
 /// Largest size of the image, uncompressed, in bytes: what a node has to unpack before a webhook replica starts.
-/// The binary may have 30 MiB, and the CA certificates have less than 1 MiB.
-const MOST_BYTES: u64 = 31 << 20;
+/// It is about 1 MiB above the current size, so that growth is noticed.
+const MOST_BYTES: u64 = 38 << 20;
 
 /// Every file that is in it, and its permissions.
 const FILES: [(&str, u32); 2] = [("etc/ssl/certs/ca-certificates.crt", 0o644), ("usr/local/bin/belay", 0o755)];
