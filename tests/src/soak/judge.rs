@@ -24,6 +24,10 @@ const WRITTEN_WITHIN: SignedDuration = SignedDuration::from_secs(15);
 /// proxy, up to half a second has been seen to pass on an overloaded machine. Half of the shortest `preStop`.
 const ENDPOINTS_SEEN_WITHIN: SignedDuration = SignedDuration::from_secs(2);
 
+/// If the API server is killed this close to a write, the watch event may be lost. The proxy then learns of the write only
+/// when it reconnects.
+const WATCH_EVENT_IN_FLIGHT: SignedDuration = SignedDuration::from_millis(500);
+
 /// What must be 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Law {
@@ -249,7 +253,10 @@ pub(super) fn is_of_endpoints(
         goes && write.name == pod && succeeded(write)
     });
     let Some(asked) = asked_to_go.map(|write| write.at).filter(|asked| *asked < failed) else { return false };
-    let told = writes.iter().any(|write| {
+    let was_interrupted = |write: &Write| {
+        faults.iter().any(|fault| fault.api_server && fault.from.duration_since(write.at).abs() < WATCH_EVENT_IN_FLIGHT)
+    };
+    let told = writes.iter().filter(|write| !was_interrupted(write)).any(|write| {
         let of_service = write.resource == "endpointslices" && write.name.starts_with(&format!("{service}-"));
         of_service && succeeded(write) && write.at > asked && write.at + ENDPOINTS_SEEN_WITHIN < failed
     });

@@ -139,6 +139,8 @@ fn a_lost_request_is_of_endpoints_only_where_the_control_plane_died_before_it_to
         ("it died and told nobody", vec![goes.clone()], dies(11, true), true),
         ("evicted", vec![eviction(10, "web-1", 201, "")], dies(11, true), true),
         ("told before it died", vec![goes.clone(), told(11)], dies(12, true), false),
+        ("killed before the watch event was sent", vec![goes.clone(), told(11)], dies(11, true), true),
+        ("Belay was killed during the write", vec![goes.clone(), told(11)], dies(11, false), false),
         ("told after it was back, too late", vec![goes.clone(), told(21)], dies(11, true), true),
         ("told a moment before the request", vec![goes.clone(), told(15)], dies(11, true), true),
         ("told well before the request", vec![goes.clone(), told(13)], dies(11, true), false),
