@@ -1,8 +1,8 @@
-//! Carrying a plan's command out: taint its nodes, look again, launch the replacement, look again, delete the nodes.
+//! Executes a plan's command: taint its nodes, validate, launch the replacement, validate again, delete the nodes.
 //!
-//! [`next`] is a function of the durable [`Execution`], the nodes and NodeClaims that it names, and the time. Whatever is
-//! done is recorded before, so a leader may die after any write: the next one goes on, or undoes it. What carries Belay's
-//! taint or label without a record is undone as well.
+//! [`next`] is a function of the stored [`Execution`], the nodes and NodeClaims it lists, and the time. Each step is
+//! recorded before it is performed, so a leader can crash after any write and the next leader resumes or undoes the
+//! command. Belay's taints and labels are also removed from objects that no record covers.
 
 mod action;
 mod execution;

@@ -1,30 +1,29 @@
-//! Deletion cost: a scale-down takes its pods from the nodes that ought to empty.
+//! Deletion costs, which make a scale-down remove pods from the nodes that should be emptied.
 //!
-//! A ReplicaSet that shrinks sorts its pods, and within the ready ones the annotation
-//! `controller.kubernetes.io/pod-deletion-cost` decides: the lower value goes first ([`removal`] restates that sort).
-//! What to write is decided in three steps, each a pure function:
+//! A ReplicaSet sorts its pods when it scales down. Among ready pods, the one with the lowest
+//! `controller.kubernetes.io/pod-deletion-cost` is deleted first ([`removal`] reimplements that sort). Three pure
+//! functions decide which values to write:
 //!
-//! 1. [`Occupancy::of`] sums up what the pods of one node mean for it.
-//! 2. [`rank`] sorts nodes into groups and gives those that ought to empty a *rank*, a negative number.
-//! 3. [`desired`] gives each pod of one ReplicaSet its value, and [`at_bind`] the value of a pod that is about to land.
+//! 1. [`Occupancy::from_pods`] summarizes the pods on one node.
+//! 2. [`rank`] sorts nodes into groups, and gives each node that should be emptied a *rank*, a negative number.
+//! 3. [`desired`] computes the values for one ReplicaSet, and [`at_bind`] the value for a pod that is being bound.
 //!
-//! [`pass()`] does all three for a whole cluster, and [`cluster::Cluster`] for one that is watched. A pod of a workload
-//! that says nothing about spread gets its node's rank. Where pods are to be spread, the value is a *tier* and the rank
-//! within it: the tier takes from the over-full domain first, the rank decides which of a domain's pods that is (the
-//! module `spread` says how, and where it cannot).
+//! [`pass()`] runs all three for a whole cluster, and [`cluster::Cluster`] runs them incrementally. A pod without
+//! topology spread constraints gets its node's rank. Otherwise the value combines a *tier* and the rank: the tier
+//! selects the fullest domain, and the rank selects a pod in it. The `spread` module describes the method and its
+//! limits.
 //!
-//! **What is remembered.** Next to nothing that the cluster does not show. A node's rank stands in the values of its
-//! pods, so [`rank`] reads the last ranks back from there, and a value that still does its work stays. A controller that
-//! restarts, another replica and the webhook thus come to the same numbers, and an unchanged cluster writes nothing.
-//! Only for a node on whose pods no value of ours stands (yet) does a process go by what it decided last, and for one
-//! that pods kept by when the last of these left ([`Remembered`]); where that differs between two of them, the first
-//! value that is written decides.
+//! **State.** Almost all state is read from the cluster. A node's rank is encoded in its pods' values, so [`rank`]
+//! reads the previous ranks from there, and a value that is still valid is kept. A restarted controller, another
+//! replica and the webhook therefore compute the same numbers, and an unchanged cluster causes no writes. A process
+//! relies on memory ([`RankingHistory`]) for only two things: the last rank of a node whose pods have no Belay value
+//! yet, and when the last blocking pod left a node. If two processes disagree, the first value written wins.
 //!
-//! **How large a value may be.** Karpenter reads the annotation back: a pod's share in the cost of disrupting a node is
-//! `1 + value / 2^27 + priority / 2^25`, and a node whose shares come to nothing counts as empty and is deleted without
-//! a simulation (`pkg/utils/disruption`, `EvictionCost`; `pkg/controllers/disruption/types.go`, `IsEmpty`). So every
-//! value lies within ±[`BOUND`], which moves a share by less than a hundredth, and a pod whose priority is so low that
-//! even this would count gets none ([`view::LOWEST_PRIORITY`]).
+//! **Value range.** Karpenter also reads the annotation. A pod contributes `1 + value / 2^27 + priority / 2^25` to the
+//! cost of disrupting its node. If the contributions sum to zero, Karpenter treats the node as empty and deletes it
+//! without a simulation (`pkg/utils/disruption`, `EvictionCost`; `pkg/controllers/disruption/types.go`, `IsEmpty`).
+//! Every value is therefore within ±[`BOUND`], which changes a contribution by less than 0.01. A pod whose priority is
+//! so low that even this would matter gets no value ([`view::LOWEST_PRIORITY`]).
 
 pub mod cluster;
 mod code;
@@ -56,10 +55,11 @@ pub use values::{ValueContext, Withheld, at_bind, desired, spread_over, withheld
 pub use view::{Constraint, CostPod, Keep, NodeFacts, Options, PodHold, Readiness, SetKind, SetView, SkipReason};
 pub use write::{Write, bind_annotations, write};
 
-/// The annotation by which a workload keeps ranks off its pods, with the value `Off`.
+/// The annotation that a workload sets to `Off` to opt out of deletion costs.
 pub const OPT_OUT: &str = "belay.dev/deletion-cost";
 
-/// This value of [`OPT_OUT`] does so. Who wrote `false` or `disabled` meant it too: in doubt nothing is written.
+/// Returns whether this [`OPT_OUT`] value opts out. Values such as `false` or `disabled` also do, so that Belay writes
+/// nothing when in doubt.
 pub fn opts_out(value: Option<&str>) -> bool {
     value.is_some_and(|value| !["", "on", "true"].iter().any(|on| value.trim().eq_ignore_ascii_case(on)))
 }

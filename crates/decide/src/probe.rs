@@ -1,103 +1,97 @@
-//! Does the API server reach the webhook now? What is asked, what the answer means, and when people are told.
+//! The self-probe, which checks that the API server can reach the webhook and decides when to report a change.
 //!
-//! Under `failurePolicy: Ignore` an outage of the webhook looks like peace: evictions pass and nobody hears of it. So
-//! Belay asks the API server for an eviction that only tells whether the webhook was asked about it: a dry run, in
-//! Belay's own namespace, of a pod that does not exist, marked with a word made up for it. An entry of its own in the
-//! webhook configuration, the canary, matches just that, and the replica that is asked answers with a warning that
-//! repeats the word. It is the way of a real eviction but for the path: the same Service, network, certificate and
-//! timeout.
+//! With `failurePolicy: Ignore`, a webhook outage is silent: evictions are allowed and nothing is reported. Belay
+//! therefore requests a dry-run eviction of a nonexistent pod in its own namespace, annotated with a random nonce. A
+//! dedicated webhook entry, the canary, matches only that request, and the replica that receives it responds with a
+//! warning that echoes the nonce. Except for the URL path, the request takes the same route as a real eviction: the
+//! same Service, network, certificate and timeout.
 //!
-//! The pod does not exist because admission comes before the pod is looked up (kubernetes/kubernetes
-//! pkg/registry/core/pod/storage/eviction.go, `EvictionREST.Create`): even if the dry run got lost on the way, there
-//! is nothing to evict, no budget has a say, and the right to ask can be granted for that one name.
+//! The pod does not have to exist, because admission runs before the pod is looked up (kubernetes/kubernetes
+//! pkg/registry/core/pod/storage/eviction.go, `EvictionREST.Create`). Even if the dry-run flag were lost, nothing would
+//! be evicted. No PodDisruptionBudget applies, and RBAC can restrict the permission to that one pod name.
 
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
 
-/// The webhook entry of evictions.
+/// The name of the webhook entry for evictions.
 pub const EVICTION_ENTRY: &str = "eviction.hold.belay.dev";
-/// Where it leads to at the webhook.
+/// The URL path of the eviction entry.
 pub const EVICTION_PATH: &str = "/validate/eviction";
-/// The webhook entry that is there to be asked by a probe alone.
+/// The name of the webhook entry that only the self-probe triggers.
 pub const CANARY_ENTRY: &str = "canary.hold.belay.dev";
-/// Where that leads to.
+/// The URL path of the canary entry.
 pub const CANARY_PATH: &str = "/validate/canary";
-/// The annotation of the Eviction that carries the word of the probe.
+/// The Eviction annotation that holds the probe's nonce.
 pub const ANNOTATION: &str = "belay.dev/probe";
-/// The pod whose eviction a probe asks for. No workload makes a pod of this name.
+/// The name of the pod that the probe tries to evict. No workload creates a pod with this name.
 pub const POD: &str = "belay-canary";
 
-/// Far more than a word of 64 random bits needs, and short enough that the warning is never cut: the API server cuts
-/// those of more than 256 characters when there are many (k8s.io/apiserver/pkg/endpoints/filters/warning.go).
+/// Long enough for 64 random bits, and short enough that the warning is never truncated. If there are many warnings,
+/// the API server truncates each to 256 characters (k8s.io/apiserver/pkg/endpoints/filters/warning.go).
 const LONGEST_NONCE: usize = 40;
 
-/// Misses in a row before people are told: one is what a replica that has just gone costs, until its endpoint has left.
+/// Consecutive failures before reporting. One is expected after a replica stops, until its endpoint is removed.
 const FAILURE_THRESHOLD: u32 = 2;
 
-/// What a replica says when a probe reaches it; absent where the word is none that a probe makes up.
+/// Returns the warning with which a replica responds to a probe, or `None` if `nonce` is malformed.
 pub fn echo(nonce: &str, replica: &str) -> Option<String> {
     let is_nonce = (1..=LONGEST_NONCE).contains(&nonce.len()) && nonce.bytes().all(|byte| byte.is_ascii_alphanumeric());
     is_nonce.then(|| format!("belay: probe {nonce} reached {replica}"))
 }
 
-/// The replica that answered the probe of this word, if this is its answer.
+/// Returns the replica's name, if `warning` is the response to the probe with this nonce.
 fn echoed<'a>(warning: &'a str, nonce: &str) -> Option<&'a str> {
     warning.strip_prefix("belay: probe ")?.strip_prefix(nonce)?.strip_prefix(" reached ")
 }
 
-/// Where the API server sends what an entry matches, and what it trusts there.
+/// The endpoint and CA bundle of a webhook entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EntryView {
     /// Namespace, name and port of the Service, or the URL.
     pub server: String,
-    /// The path.
     pub path: String,
-    /// The certificates that are trusted, as they stand there; empty where there are none.
+    /// The entry's `caBundle`. Empty if unset.
     pub ca_bundle: Vec<u8>,
 }
 
-/// The two entries of the configuration that a probe is about; absent ones are not there.
+/// The two webhook entries that the probe checks. `None` means that the entry is missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entries {
-    /// That of evictions.
     pub eviction: Option<EntryView>,
-    /// The canary.
     pub canary: Option<EntryView>,
 }
 
-/// Why an eviction does not come to the webhook.
+/// Why evictions do not reach the webhook.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NotReachedReason {
-    /// There is no webhook configuration of Belay's.
+    /// Belay's ValidatingWebhookConfiguration does not exist.
     NoConfiguration,
-    /// It has no entry of evictions.
+    /// The configuration has no eviction entry.
     NoEvictionEntry,
-    /// It has no canary.
+    /// The configuration has no canary entry.
     NoCanaryEntry,
-    /// The entry of evictions leads somewhere else than the canary.
+    /// The eviction entry does not point to the eviction path on the canary's server.
     LeadsElsewhere {
-        /// Where it leads.
         to: String,
-        /// Where it ought to.
         expected: String,
     },
-    /// Nothing is trusted yet: the controller has not written the certificates.
+    /// The `caBundle` is empty, because the controller has not written the certificates yet.
     NoAuthority,
-    /// The entry of evictions trusts other certificates than the canary.
+    /// The eviction entry and the canary have different CA bundles.
     OtherAuthority,
-    /// The API server asked nobody, or got no answer, and went on.
+    /// The API server did not call the webhook or got no response, and failed open.
     Silent,
-    /// A replica was asked and let it through unlooked at.
+    /// A replica received the probe, but allowed it without evaluating it.
     Unserved {
-        /// What it said.
+        /// The replica's warning.
         warning: String,
     },
 }
 
 impl NotReachedReason {
-    /// In one word, for programs.
+    /// Returns the machine-readable reason.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::NoConfiguration => "NoConfiguration",
@@ -117,48 +111,48 @@ impl fmt::Display for NotReachedReason {
         match self {
             Self::NoConfiguration => write!(
                 f,
-                "there is no ValidatingWebhookConfiguration of Belay's, so evictions are not brought to it; install \
-                 or upgrade the release with evictionHold or busyHints on"
+                "Belay's ValidatingWebhookConfiguration was not found, so evictions are not sent to Belay; install or \
+                 upgrade the Helm release with evictionHold.enabled or busyHints.enabled set to true"
             ),
             Self::NoEvictionEntry => write!(
                 f,
-                "the entry {EVICTION_ENTRY} is missing, so evictions are not brought to Belay; put it back by an \
-                 upgrade of the release"
+                "webhook {EVICTION_ENTRY} is missing from the ValidatingWebhookConfiguration, so evictions are not \
+                 sent to Belay; run helm upgrade to restore it"
             ),
             Self::NoCanaryEntry => write!(
                 f,
-                "the entry {CANARY_ENTRY} is missing, so whether evictions come to Belay cannot be seen; put it back \
-                 by an upgrade of the release"
+                "webhook {CANARY_ENTRY} is missing from the ValidatingWebhookConfiguration, so Belay cannot check \
+                 whether it receives evictions; run helm upgrade to restore it"
             ),
             Self::LeadsElsewhere { to, expected } => write!(
                 f,
-                "the entry {EVICTION_ENTRY} leads to {to} instead of {expected}; put it right by an upgrade of the \
-                 release"
+                "webhook {EVICTION_ENTRY} points to {to} instead of {expected}; run helm upgrade to restore the \
+                 ValidatingWebhookConfiguration"
             ),
             Self::NoAuthority => write!(
                 f,
-                "the entry {EVICTION_ENTRY} has no caBundle, so the API server trusts no replica; see the \
-                 controller's log"
+                "webhook {EVICTION_ENTRY} has no caBundle, so the API server cannot verify Belay's certificate; check \
+                 the logs of Belay's controller, which sets the caBundle"
             ),
             Self::OtherAuthority => write!(
                 f,
-                "the caBundles of {EVICTION_ENTRY} and {CANARY_ENTRY} differ; the controller makes them equal, see \
-                 its log"
+                "webhooks {EVICTION_ENTRY} and {CANARY_ENTRY} have different caBundles; check the logs of Belay's \
+                 controller, which keeps them in sync"
             ),
             Self::Silent => write!(
                 f,
-                "no webhook replica answered the API server; see that replicas are Ready, that the network lets the \
-                 API server in, and that it trusts their certificate"
+                "no webhook replica answered the API server; check that the webhook pods are Ready, that no \
+                 NetworkPolicy or firewall blocks the API server, and that the caBundle matches their certificate"
             ),
             Self::Unserved { warning } => {
-                write!(f, "a webhook replica let the probe through unlooked at: {warning}")
+                write!(f, "a webhook replica allowed the probe request without evaluating it: {warning}")
             }
         }
     }
 }
 
 impl Entries {
-    /// What keeps evictions from the server that the canary leads to.
+    /// Returns why evictions would not reach the server that the canary points to, if there is a reason.
     fn miss(&self) -> Option<NotReachedReason> {
         let Some(canary) = &self.canary else { return Some(NotReachedReason::NoCanaryEntry) };
         let Some(eviction) = &self.eviction else { return Some(NotReachedReason::NoEvictionEntry) };
@@ -174,43 +168,41 @@ impl Entries {
     }
 }
 
-/// What the API server answered to the eviction.
+/// The API server's response to the probe's eviction request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
     /// The HTTP status.
     pub code: u16,
     /// The texts of all warnings.
     pub warnings: Vec<String>,
-    /// The words of the status; empty where there are none.
+    /// The message of the `Status`. Empty if there is none.
     pub message: String,
-    /// The kind of object that was not found, in its plural; empty where the answer is another.
+    /// The plural resource name from a NotFound response. Empty for other responses.
     pub missing: String,
 }
 
-/// What a probe found.
+/// The result of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The API server reaches the webhook.
     Reached {
-        /// The replica that answered.
+        /// The replica that responded.
         replica: String,
     },
-    /// It does not.
+    /// The API server does not reach the webhook.
     NotReached(NotReachedReason),
-    /// The API server did not do what was asked: a right is missing, or something else refuses the eviction.
+    /// The API server rejected the request, because a permission is missing or something else denied the eviction.
     Refused {
-        /// Its words.
         message: String,
     },
-    /// The API server is not reached, or asks for patience.
+    /// The API server is unreachable, failing, or throttling requests.
     Unreachable {
-        /// What was heard instead.
         message: String,
     },
 }
 
 impl Verdict {
-    /// In one word, for programs and metrics.
+    /// Returns the machine-readable result, which is also used in metrics.
     pub fn result(&self) -> &'static str {
         match self {
             Self::Reached { .. } => "Reached",
@@ -220,7 +212,7 @@ impl Verdict {
         }
     }
 
-    /// Whether evictions come to the webhook; absent where that is not known.
+    /// Returns whether evictions reach the webhook, or `None` if that is unknown.
     pub fn is_reached(&self) -> Option<bool> {
         match self {
             Self::Reached { .. } => Some(true),
@@ -229,7 +221,7 @@ impl Verdict {
         }
     }
 
-    /// What an answer means for the probe of this word.
+    /// Interprets the response to the probe with this nonce.
     pub fn of_reply(reply: &Reply, nonce: &str) -> Self {
         if let Some(replica) = reply.warnings.iter().find_map(|warning| echoed(warning, nonce)) {
             return Self::Reached { replica: replica.to_owned() };
@@ -240,19 +232,19 @@ impl Verdict {
         let message = || format!("HTTP {}: {}", reply.code, reply.message);
         match reply.code {
             200..300 => Self::NotReached(NotReachedReason::Silent),
-            // Admission was passed, and then no such pod found. What else is not found was looked for before.
+            // A missing pod means that admission was passed. Any other missing object is looked up before admission.
             404 if reply.missing == "pods" => Self::NotReached(NotReachedReason::Silent),
             429 | 500.. => Self::Unreachable { message: message() },
             _ => Self::Refused { message: message() },
         }
     }
 
-    /// The verdict where there is no need to ask: the API server has nobody to call for a probe.
+    /// Returns a verdict if a request would be pointless, because there is no canary entry for the API server to call.
     pub fn without_asking(entries: &Entries) -> Option<Self> {
         entries.canary.is_none().then_some(Self::NotReached(NotReachedReason::NoCanaryEntry))
     }
 
-    /// What was found of the canary holds for evictions only where their entry leads to the same place.
+    /// Applies the canary's verdict to evictions. It holds only if both entries have the same server and CA bundle.
     #[must_use]
     pub fn for_evictions(self, entries: &Entries) -> Self {
         match self {
@@ -267,15 +259,15 @@ impl Verdict {
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Reached { replica } => write!(f, "the API server reaches the webhook: {replica} answered"),
+            Self::Reached { replica } => write!(f, "the API server can reach the webhook: replica {replica} responded"),
             Self::NotReached(miss) => write!(f, "{miss}"),
-            Self::Refused { message } => write!(f, "the API server refuses the probe: {message}"),
-            Self::Unreachable { message } => write!(f, "the API server does not answer the probe: {message}"),
+            Self::Refused { message } => write!(f, "the API server rejected the probe request: {message}"),
+            Self::Unreachable { message } => write!(f, "the API server is unavailable or throttling: {message}"),
         }
     }
 }
 
-/// What is remembered between probes.
+/// The state kept between probes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
     misses: u32,
@@ -283,30 +275,30 @@ pub struct Memory {
     last_reported: LastReported,
 }
 
-/// What people were told last.
+/// The state that was last reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum LastReported {
-    /// Nothing, or that all is well again.
+    /// Nothing has been reported, or the last report was a recovery.
     #[default]
     Nothing,
     NotReached,
-    /// That it is not known, having been well before.
+    /// Reachability became unknown, having been fine before.
     Unknown,
 }
 
-/// What people are to be told.
+/// A change to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transition {
     /// The API server does not reach the webhook.
     Lost,
-    /// It does again.
+    /// The API server reaches the webhook again.
     Back,
-    /// It cannot be asked.
+    /// The probe cannot be performed.
     Unknown,
 }
 
 impl Memory {
-    /// Takes note of a verdict. People are told when it has changed, and not of a single miss.
+    /// Records a verdict, and returns the change to report, if any. A single failure is not reported.
     pub fn observe(&mut self, verdict: &Verdict) -> Option<Transition> {
         (self.misses, self.unasked) = match verdict.is_reached() {
             Some(true) => (0, 0),

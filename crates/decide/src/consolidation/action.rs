@@ -1,4 +1,4 @@
-//! The writes of a command, as values.
+//! The API writes that a command performs, as values.
 
 use serde_json::Value as Json;
 
@@ -6,52 +6,48 @@ use super::Execution;
 use crate::action::{Event, Reference};
 use crate::view::ObjectRef;
 
-/// One write. Each may be performed twice.
+/// A single idempotent write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Write `status.execution`. The plan's version is a precondition, so a leader with an old view stops here.
+    /// Writes `status.execution`. The plan's resource version is a precondition, so a stale leader stops here.
     Record {
-        /// The ConsolidationPlan.
         plan: ObjectRef,
-        /// The record; absent takes it away.
+        /// `None` clears the record.
         execution: Option<Execution>,
     },
-    /// Add Belay's taint to those of a node.
+    /// Adds Belay's taint to a node.
     Taint {
-        /// Its name.
         node: String,
-        /// Its `spec.providerID`: a successor of the same name is not touched.
+        /// The node's `spec.providerID`, so that a newer node with the same name is not tainted.
         provider_id: String,
     },
-    /// Take Belay's taint off a node, where it has it.
+    /// Removes Belay's taint from a node, if present.
     Untaint {
-        /// Its name.
         node: String,
     },
-    /// Create the replacement.
+    /// Creates the replacement NodeClaim.
     CreateNodeClaim(Json),
-    /// Delete the NodeClaim of a node that goes, whatever was written to it.
+    /// Deletes the NodeClaim of a node that is being removed, regardless of its resource version.
     DeleteSource {
-        /// Its name.
         name: String,
-        /// Its UID, as a precondition.
+        /// Used as a precondition.
         uid: String,
     },
-    /// Delete a replacement that nobody uses, if it is as it was.
+    /// Deletes an unused replacement NodeClaim, unless it has changed since it was read.
     DeleteReplacement(ObjectRef),
-    /// Take the label and the annotation of a replacement off a node.
+    /// Removes the replacement label and annotation from a node.
     UnlabelNode(String),
-    /// The same off a NodeClaim.
+    /// Removes the replacement label and annotation from a NodeClaim.
     UnlabelNodeClaim(String),
-    /// Tell people of the writes before it; nothing is told where none of them changed anything.
+    /// Emits an Event for the preceding writes, unless none of them changed anything.
     Event(Event),
 }
 
-/// The API server takes a note of 1,024 bytes at most (`pkg/apis/core/validation/events.go`).
+/// The API server's limit on an Event note (`pkg/apis/core/validation/events.go`).
 const NOTE: usize = 1024;
 
 impl Action {
-    /// It takes something back, and is worth a try even where another such write is refused.
+    /// Returns whether this write reverts an earlier one. Such writes are attempted even if another of them is rejected.
     pub fn undoes(&self) -> bool {
         matches!(
             self,
@@ -66,7 +62,7 @@ impl Action {
     }
 }
 
-/// The ConsolidationPlan, for an Event.
+/// Returns an Event reference to the ConsolidationPlan.
 pub(super) fn regarding(plan: &ObjectRef) -> Reference {
     let (name, uid) = (plan.name.clone(), plan.uid.clone());
     Reference { api_version: "belay.dev/v1alpha1", kind: "ConsolidationPlan", name, uid, field: None }

@@ -1,44 +1,41 @@
-//! The record of the command that is being carried out: `status.execution` of the ConsolidationPlan.
+//! The record of the running command, stored in the ConsolidationPlan's `status.execution`.
 
 use jiff::Timestamp;
 
-/// A command that is under way.
+/// A command in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Execution {
-    /// How far it is.
     pub step: Step,
-    /// When its step began.
+    /// When the current step started.
     pub since: Timestamp,
-    /// The nodes that go.
+    /// The nodes to remove.
     pub sources: Vec<Source>,
-    /// Their pools.
+    /// The NodePools of those nodes.
     pub node_pools: Vec<String>,
-    /// The node that comes.
     pub replacement: Option<Replacement>,
-    /// Why it is undone, from [`Step::Withdrawing`] on.
+    /// Why the command is withdrawn. Set from [`Step::Withdrawing`] on.
     pub withdrawal: Option<Withdrawal>,
 }
 
-/// How far a command is.
+/// The progress of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Its nodes get the taint.
+    /// The nodes are being tainted.
     Tainting,
-    /// They have it, need no replacement, and are about to be looked at once more.
+    /// The nodes are tainted, need no replacement, and await the final validation.
     Validating,
-    /// The replacement was asked for.
+    /// The replacement NodeClaim has been requested.
     Launching,
-    /// Their NodeClaims are deleted, and Karpenter drains them.
+    /// The nodes' NodeClaims are deleted, and Karpenter drains the nodes.
     Deleting,
-    /// It is undone.
+    /// The command is being undone.
     Withdrawing,
 }
 
 impl Step {
-    /// All of them.
     pub const ALL: [Self; 5] = [Self::Tainting, Self::Validating, Self::Launching, Self::Deleting, Self::Withdrawing];
 
-    /// As it is written.
+    /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Tainting => "Tainting",
@@ -50,64 +47,59 @@ impl Step {
     }
 }
 
-/// A node that goes.
+/// A node that the command removes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
-    /// Its name, which some providers give to another node later.
+    /// The node's name. Some providers reuse it for a later node.
     pub node: String,
-    /// Its NodeClaim's name.
     pub node_claim: String,
-    /// Its NodeClaim's UID.
+    /// The NodeClaim's UID.
     pub uid: String,
 }
 
-/// The node that comes.
+/// The replacement node that the command launches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replacement {
-    /// Its pool.
     pub node_pool: String,
-    /// Its NodeClaim's name, chosen before that is created.
+    /// The NodeClaim's name, chosen before it is created.
     pub node_claim: String,
 }
 
-/// Why a command is undone.
+/// The reason and message for withdrawing a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Withdrawal {
-    /// In a word.
     pub reason: Reason,
-    /// In a sentence.
     pub message: String,
 }
 
-/// Why a command is undone, in a word.
+/// The machine-readable reason for withdrawing a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// The mode is not `Execute` any more.
+    /// The mode is no longer `Execute`.
     ModeChanged,
-    /// A node's pool is not named any more, or not handed over.
+    /// A node's NodePool is no longer listed, or is not in Execute mode.
     NotHandedOver,
-    /// A node may not go any more.
+    /// A node is no longer a candidate for removal.
     NoCandidate,
-    /// The budgets do not let all go.
+    /// The disruption budgets do not allow all of the nodes to be removed.
     NoBudget,
-    /// A pod has no place.
+    /// A pod cannot be rescheduled.
     NoPlace,
-    /// The replacement would be another one, none, or not worth it.
+    /// The replacement would now be different, unnecessary, or not worth its cost.
     ReplacementChanged,
-    /// The limits of the replacement's pool are reached.
+    /// The replacement's NodePool has reached its limits.
     PoolLimits,
-    /// The replacement is gone, or has not started in time.
+    /// The replacement no longer exists, or did not start in time.
     ReplacementFailed,
-    /// Somebody took the taint off a node.
+    /// A user or another controller removed the taint from a node.
     TaintRemoved,
-    /// The API server refuses a write.
+    /// The API server rejected a write.
     WriteRefused,
     /// A step took too long.
     TimedOut,
 }
 
 impl Reason {
-    /// All of them.
     pub const ALL: [Self; 11] = [
         Self::ModeChanged,
         Self::NotHandedOver,
@@ -122,7 +114,7 @@ impl Reason {
         Self::TimedOut,
     ];
 
-    /// As it is written.
+    /// Returns the name used in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::ModeChanged => "ModeChanged",
@@ -139,22 +131,22 @@ impl Reason {
         }
     }
 
-    /// With its sentence.
+    /// Creates a [`Withdrawal`] with this reason and `message`.
     pub fn because(self, message: impl Into<String>) -> Withdrawal {
         Withdrawal { reason: self, message: message.into() }
     }
 }
 
-/// So many nodes are named in a sentence: an Event's note has at most 1 kB.
+/// How many nodes a message lists by name. An Event note is limited to 1 kB.
 const NAMED: usize = 3;
 
 impl Execution {
-    /// The names of its nodes.
+    /// Returns the names of the nodes to remove.
     pub fn nodes(&self) -> Vec<String> {
         self.sources.iter().map(|source| source.node.clone()).collect()
     }
 
-    /// Its nodes, for a sentence.
+    /// Formats the node names for a message.
     pub(super) fn named(&self) -> String {
         let nodes = self.nodes();
         match nodes.split_at_checked(NAMED) {
@@ -163,26 +155,26 @@ impl Execution {
         }
     }
 
-    /// What is being done, and how to stop it.
+    /// Describes the current step and how to stop the command.
     pub fn message(&self) -> String {
-        const STOP: &str = "To stop this command, annotate one of the nodes that go with karpenter.sh/do-not-disrupt=true; \
-                            to stop all, set consolidation.mode: Advise";
+        const STOP: &str = "To cancel this removal, annotate one of these nodes with karpenter.sh/do-not-disrupt=true. \
+                            To stop all removals, set consolidation.mode: Advise";
         let nodes = self.named();
         match (self.step, &self.replacement) {
             (Step::Tainting, _) => format!("Tainting {nodes}. {STOP}"),
             (Step::Launching, Some(Replacement { node_claim, .. })) => {
-                format!("Waiting for the NodeClaim {node_claim}, which is to replace {nodes}. {STOP}")
+                format!("Waiting for NodeClaim {node_claim} to start and replace {nodes}. {STOP}")
             }
-            (Step::Validating | Step::Launching, _) => format!("Looking once more whether {nodes} can go. {STOP}"),
+            (Step::Validating | Step::Launching, _) => format!("Checking that {nodes} can still be removed. {STOP}"),
             (Step::Deleting, _) => format!(
-                "Karpenter drains {nodes}, which cannot be taken back. To stop further commands, set \
+                "Karpenter is draining {nodes}. This removal can no longer be canceled. To stop further removals, set \
                  consolidation.mode: Advise"
             ),
             (Step::Withdrawing, _) => {
                 let why = self.withdrawal.as_ref().map_or("", |withdrawal| &withdrawal.message);
                 let is_of_mode = self.withdrawal.as_ref().is_some_and(|it| it.reason == Reason::ModeChanged);
-                let help = if is_of_mode { ". Where its taints stay, run belay cleanup" } else { "" };
-                format!("The removal of {nodes} is being withdrawn: {why}{help}")
+                let help = if is_of_mode { ". If Belay's taints remain, run belay cleanup" } else { "" };
+                format!("Canceling the removal of {nodes}: {why}{help}")
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The NodeClaim of a replacement, as Karpenter makes one of a NodePool
+//! Builds the replacement NodeClaim from a NodePool, as Karpenter does
 //! (`pkg/controllers/provisioning/scheduling/nodeclaimtemplate.go`, `ToNodeClaim`).
 
 use std::collections::BTreeMap;
@@ -10,10 +10,10 @@ use serde_json::{Value as Json, json};
 
 use super::{Reason, Withdrawal};
 
-/// The value of [`REPLACEMENT`] where `karpenter.sh/do-not-disrupt` is Belay's, and not of the NodePool's template.
+/// The value of [`REPLACEMENT`] if Belay added `karpenter.sh/do-not-disrupt`, rather than the NodePool's template.
 const WITH_ANNOTATION: &str = "do-not-disrupt";
 
-/// Without these Karpenter never finds that a NodeClaim has drifted from its NodePool
+/// Annotations that Karpenter needs to detect that a NodeClaim has drifted from its NodePool
 /// (`pkg/controllers/nodeclaim/disruption/drift.go`).
 const HASHES: [&str; 2] = ["karpenter.sh/nodepool-hash", "karpenter.sh/nodepool-hash-version"];
 
@@ -24,30 +24,30 @@ pub struct NodeClaimRequirements {
     pub requirements: Json,
     /// `spec.resources.requests`.
     pub requests: BTreeMap<String, String>,
-    /// Labels.
     pub labels: BTreeMap<String, String>,
 }
 
-/// By this value of [`REPLACEMENT`], `karpenter.sh/do-not-disrupt` goes with the label.
+/// Returns whether this [`REPLACEMENT`] value means that `karpenter.sh/do-not-disrupt` must be removed with the label.
 pub fn added_do_not_disrupt(value: &str) -> bool {
     value == WITH_ANNOTATION
 }
 
-/// The NodeClaim of this name for that NodePool.
+/// Builds a NodeClaim called `name` from the NodePool `pool`.
 pub fn node_claim(pool: &Json, name: &str, needs: &NodeClaimRequirements) -> Result<Json, Withdrawal> {
     let (meta, template) = (&pool["metadata"], &pool["spec"]["template"]);
     let pool_name = meta["name"].as_str().unwrap_or_default();
-    let unfit = |what: &str| Reason::ReplacementChanged.because(format!("the NodePool {pool_name} {what}"));
-    let mut spec = template["spec"].as_object().cloned().ok_or_else(|| unfit("has no template"))?;
+    let unfit = |what: &str| Reason::ReplacementChanged.because(format!("NodePool {pool_name} {what}"));
+    let mut spec = template["spec"].as_object().cloned().ok_or_else(|| unfit("has no spec.template.spec"))?;
     let map = |of: &Json| of.as_object().cloned().unwrap_or_default();
 
     let mut annotations = map(&template["metadata"]["annotations"]);
     for key in HASHES {
-        let value =
-            meta["annotations"].get(key).ok_or_else(|| unfit(&format!("has no {key} yet: does Karpenter run?")))?;
+        let value = meta["annotations"]
+            .get(key)
+            .ok_or_else(|| unfit(&format!("has no {key} annotation yet; check that Karpenter is running")))?;
         annotations.insert(key.to_owned(), value.clone());
     }
-    // Karpenter would remove the node as empty before the pods have landed.
+    // Without the annotation, Karpenter would remove the node as empty before the pods are scheduled on it.
     let is_ours = !annotations.contains_key(DO_NOT_DISRUPT);
     annotations.entry(DO_NOT_DISRUPT).or_insert("true".into());
 

@@ -1,4 +1,4 @@
-//! What a command does next.
+//! Decides the next step of a command.
 
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use jiff::{SignedDuration, Timestamp};
@@ -9,69 +9,65 @@ use super::undo::{leftovers, undo};
 use super::{Action, Execution, NodeClaimView, ObservedState, Reason, Replacement, Source, Step, Withdrawal};
 use crate::view::ObjectRef;
 
-/// kube-scheduler may still bind a pod for which it chose the node before it saw the taint. The record has whole seconds, so
-/// this is two at least.
+/// kube-scheduler can still bind a pod to a node that it chose before it saw the taint. The record stores whole
+/// seconds, so the actual wait is at least two seconds.
 const BINDINGS: SignedDuration = SignedDuration::from_secs(3);
 
-/// For a step that only looks and writes: enough for a change of leaders and a plan that has the thread before it.
+/// Limit for a step that only reads and writes. Allows for a leader change and a plan queued ahead on the same thread.
 const STEP: SignedDuration = SignedDuration::from_mins(5);
 
-/// Karpenter decides nothing while a NodeClaim is not launched (`pkg/controllers/state/cluster.go`, `Synced`).
+/// Karpenter makes no decisions while a NodeClaim is not launched (`pkg/controllers/state/cluster.go`, `Synced`).
 const LAUNCH: SignedDuration = SignedDuration::from_mins(1);
 
-/// As long as Karpenter waits for its own replacements (`pkg/controllers/disruption/queue.go`).
+/// Matches how long Karpenter waits for its own replacements (`pkg/controllers/disruption/queue.go`).
 const START: SignedDuration = SignedDuration::from_mins(10);
 
-/// A drain that something blocks must not keep all other commands for ever. It goes on, and counts against the budgets.
+/// A blocked drain must not delay other commands forever. The drain continues, and counts against disruption budgets.
 const DRAIN: SignedDuration = SignedDuration::from_mins(30);
 
-const MODE_CHANGED: &str = "consolidation.mode is not Execute any more, or a cleanup has asked for it";
+const MODE_CHANGED: &str = "consolidation.mode is no longer Execute, or belay cleanup was run";
 
-/// What [`next`] decides from.
+/// The input of [`next`].
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a> {
-    /// The cluster.
     pub seen: &'a ObservedState,
-    /// The mode is `Execute`.
+    /// Whether the mode is `Execute`.
     pub executes: bool,
-    /// What the API server said where it refused the last write for good.
+    /// The API server's message, if it permanently rejected the last write.
     pub refusal: Option<&'a str>,
-    /// The answer to the [`ValidationRequest`] that the same input gave.
+    /// The result of the [`ValidationRequest`] that [`next`] returned for the same input.
     pub verdict: Option<&'a ValidationResult>,
-    /// The time.
     pub now: Timestamp,
 }
 
-/// The command holds, with the NodeClaim to create where one was asked for; or why it does not.
+/// `Ok` if the command is still valid, with the NodeClaim to create if one was requested.
 pub type ValidationResult = Result<Option<Json>, Withdrawal>;
 
-/// Can these nodes go, on the cluster of now?
+/// A request to check that these nodes can be removed from the cluster in its current state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValidationRequest {
-    /// Their names.
     pub nodes: Vec<String>,
-    /// Their pools.
     pub node_pools: Vec<String>,
-    /// With this replacement, which is yet to be created.
+    /// The replacement, if it has not been created yet.
     pub launch: Option<Replacement>,
-    /// With the NodeClaim of this name, which has started.
+    /// The name of the replacement NodeClaim, if it has started.
     pub started: Option<String>,
 }
 
-/// What to do.
+/// The result of [`next`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// No command is under way, and nothing is left of one.
+    /// No command is in progress, and nothing needs to be cleaned up.
     Idle,
-    /// Look again soon.
+    /// Check again soon.
     Wait,
-    /// Answer this, and decide again with the [`ValidationResult`].
+    /// Run this validation, then call [`next`] again with the [`ValidationResult`].
     Validate(ValidationRequest),
-    /// Write these, in their order.
+    /// Perform these writes in order.
     Write(Vec<Action>),
 }
 
-/// Records a command; nothing else is written before that. `replacement` is the pool of the node that comes.
+/// Records a new command, which must precede all its other writes. `replacement` is the replacement node's NodePool.
 pub fn begin(
     plan: &ObjectRef,
     sources: Vec<Source>,
@@ -83,20 +79,21 @@ pub fn begin(
         replacement.map(|pool| Replacement { node_pool: pool.to_owned(), node_claim: claim_name(pool, now) });
     let execution = Execution { step: Step::Tainting, since: now, sources, node_pools, replacement, withdrawal: None };
     let note = match &execution.replacement {
-        Some(new) => format!("Replacing {} by the NodeClaim {}", execution.named(), new.node_claim),
-        None => format!("Removing {}", execution.named()),
+        Some(new) => format!("Replacing {} with NodeClaim {} to consolidate nodes", execution.named(), new.node_claim),
+        None => format!("Removing {} to consolidate nodes", execution.named()),
     };
     vec![record(plan, execution), Action::event(regarding(plan), false, "ConsolidationStarted", note)]
 }
 
-/// One command at a time, so the time makes it one of a kind. Providers put it into a label, whose value has 63 letters at most.
+/// Generates a NodeClaim name. Only one command runs at a time, so the timestamp makes it unique. Providers copy the
+/// name into a label value, which is limited to 63 characters.
 fn claim_name(pool: &str, now: Timestamp) -> String {
     let suffix = format!("-{:x}", now.as_millisecond());
     let prefix: String = pool.chars().take(63 - suffix.len()).collect();
     format!("{}{suffix}", prefix.trim_end_matches(['.', '-']))
 }
 
-/// What to do now.
+/// Decides what the executor does next.
 pub fn next(input: &Input<'_>) -> Next {
     let Some((plan, execution)) = input.seen.plan.as_ref().zip(input.seen.execution.as_ref()) else {
         let actions = leftovers(input.seen);
@@ -136,7 +133,7 @@ impl Command<'_> {
         record(self.plan, self.execution.at(step, self.input.now))
     }
 
-    /// While a node is not deleted yet.
+    /// Advances a command that still has a node to delete.
     fn advance(&self) -> Result<Next, Withdrawal> {
         let Self { input, execution, .. } = *self;
         if !input.executes {
@@ -147,14 +144,15 @@ impl Command<'_> {
         }
         let limit = if execution.step == Step::Launching { START + STEP } else { STEP };
         if self.waited() > limit {
-            let message =
-                format!("the step {} has not ended within {limit:#}; see Belay's log", execution.step.as_str());
+            let step = execution.step.as_str();
+            let message = format!("step {step} did not finish within {limit:#}; check Belay's controller logs");
             return Err(Reason::TimedOut.because(message));
         }
         let (sources, going): (Vec<&Source>, Vec<&Source>) =
             execution.sources.iter().partition(|source| input.seen.stays(source));
         if let Some(source) = going.first().filter(|_| execution.step != Step::Deleting) {
-            return Err(Reason::NoCandidate.because(format!("somebody else removes {}", source.node)));
+            let message = format!("node {} is already being removed by another controller or a user", source.node);
+            return Err(Reason::NoCandidate.because(message));
         }
         let taints = self.missing_taints(&sources)?;
         if !taints.is_empty() {
@@ -171,7 +169,7 @@ impl Command<'_> {
         if is_early || replacement.is_some_and(|claim| !claim.is_initialized) {
             return Ok(Next::Wait);
         }
-        // Also for a leader that finds some nodes deleted: what its predecessor saw may be long ago.
+        // A new leader that finds some nodes already deleted also validates, because the last validation may be stale.
         let Some(verdict) = input.verdict else {
             let started = replacement.map(|claim| claim.object.name.clone());
             return Ok(Next::Validate(ValidationRequest { started, ..question }));
@@ -179,7 +177,7 @@ impl Command<'_> {
         verdict.clone()?;
         let delete =
             |source: &&Source| Action::DeleteSource { name: source.node_claim.clone(), uid: source.uid.clone() };
-        // Recorded each time, for its precondition; the step's time runs on.
+        // Write the record every time, for its precondition. The step's start time is preserved.
         let since = if execution.step == Step::Deleting { execution.since } else { input.now };
         let recorded = record(self.plan, execution.at(Step::Deleting, since));
         Ok(Next::Write([recorded].into_iter().chain(sources.iter().map(delete)).collect()))
@@ -191,22 +189,27 @@ impl Command<'_> {
         for source in sources {
             let node = seen.claim_of(source).and_then(|claim| seen.node_of(claim));
             let node = node.filter(|node| node.name == source.node);
-            match node.ok_or_else(|| Reason::NoCandidate.because(format!("{} is gone", source.node)))? {
-                // The way to stop a command, which should not have to wait until the replacement has started.
+            match node.ok_or_else(|| Reason::NoCandidate.because(format!("node {} no longer exists", source.node)))? {
+                // This annotation is how users cancel a command, so do not wait for the replacement to start.
                 node if node.do_not_disrupt => {
-                    return Err(Reason::NoCandidate.because(format!("{} has {DO_NOT_DISRUPT}", node.name)));
+                    let message = format!("node {} has the {DO_NOT_DISRUPT} annotation", node.name);
+                    return Err(Reason::NoCandidate.because(message));
                 }
                 node if node.is_tainted => {}
                 node if self.execution.step == Step::Tainting => {
                     taints.push(Action::Taint { node: node.name.clone(), provider_id: node.provider_id.clone() });
                 }
-                node => return Err(Reason::TaintRemoved.because(format!("somebody took the taint off {}", node.name))),
+                node => {
+                    let message = format!("another controller or a user removed Belay's taint from node {}", node.name);
+                    return Err(Reason::TaintRemoved.because(message));
+                }
             }
         }
         Ok(taints)
     }
 
-    /// The step is recorded before the NodeClaim is created: one that is missing then is never asked for a second time.
+    /// Validates the command after tainting. The step is recorded before the NodeClaim is created, so a missing
+    /// NodeClaim is never requested twice.
     fn first_validation(&self, question: ValidationRequest) -> Result<Next, Withdrawal> {
         let Some(verdict) = self.input.verdict else {
             return Ok(Next::Validate(ValidationRequest { launch: self.execution.replacement.clone(), ..question }));
@@ -217,15 +220,16 @@ impl Command<'_> {
         }))
     }
 
-    /// Absent where the command has none.
+    /// Returns the replacement NodeClaim, or `None` if the command has no replacement.
     fn replacement(&self) -> Result<Option<&NodeClaimView>, Withdrawal> {
         let Some(Replacement { node_claim: name, .. }) = &self.execution.replacement else { return Ok(None) };
         let failed = |what: &str| {
-            Err(Reason::ReplacementFailed.because(format!("the NodeClaim {name} {what}; Karpenter's log may say why")))
+            let message = format!("replacement NodeClaim {name} {what}; check Karpenter's logs");
+            Err(Reason::ReplacementFailed.because(message))
         };
         match self.input.seen.claims.iter().find(|claim| claim.object.name == *name && !claim.is_deleting) {
-            // Karpenter deletes one for which there is no capacity (`pkg/controllers/nodeclaim/lifecycle/launch.go`).
-            None => failed("is gone, or was never created"),
+            // Karpenter deletes a NodeClaim if there is no capacity (`pkg/controllers/nodeclaim/lifecycle/launch.go`).
+            None => failed("was deleted or never created"),
             Some(claim) if claim.provider_id.is_empty() && self.waited() > LAUNCH => {
                 failed(&format!("was not launched within {LAUNCH:#}"))
             }
@@ -236,7 +240,7 @@ impl Command<'_> {
         }
     }
 
-    /// All nodes are deleted.
+    /// Waits for the drain after all NodeClaims have been deleted, then finishes the command.
     fn drain(&self) -> Next {
         let is_there = self.execution.sources.iter().any(|source| self.input.seen.claim_of(source).is_some());
         if is_there && self.input.executes && self.waited() <= DRAIN {
@@ -244,7 +248,11 @@ impl Command<'_> {
         }
         let nodes = self.execution.named();
         let (reason, note) = if is_there {
-            ("ConsolidationLeftDraining", format!("Karpenter still drains {nodes}; Belay does not wait for that"))
+            let note = format!(
+                "Karpenter is still draining {nodes}, and Belay has stopped waiting. If the drain is stuck, check for \
+                 pods that cannot be evicted"
+            );
+            ("ConsolidationLeftDraining", note)
         } else {
             ("ConsolidationCompleted", format!("Removed {nodes}"))
         };
@@ -252,14 +260,17 @@ impl Command<'_> {
         Next::Write(self.end().into_iter().chain([event]).collect())
     }
 
-    /// A leader that was told to delete the nodes may be doing so this moment, so the replacement stays.
+    /// Abandons the command during deletion. Keeps the replacement, because a leader may be deleting the nodes.
     fn leave(&self) -> Next {
-        let note = format!("The removal of {} is left where it is: {MODE_CHANGED}", self.execution.named());
+        let note = format!(
+            "Stopped the removal of {}: {MODE_CHANGED}. Karpenter still drains any node that was already deleted",
+            self.execution.named()
+        );
         let event = Action::event(regarding(self.plan), true, "ConsolidationWithdrawn", note);
         Next::Write(self.end().into_iter().chain([event]).collect())
     }
 
-    /// The record goes last.
+    /// Returns the cleanup actions. The record is cleared last.
     fn end(&self) -> Vec<Action> {
         let seen = self.input.seen;
         let Execution { step, sources, .. } = self.execution;

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::*;
 use world::{Fault, SOURCES, World};
 
-/// No write has this number.
+/// A write number that is never reached.
 const NEVER: usize = 0;
 
 const FAULTS: [Fault; 14] = [
@@ -53,7 +53,7 @@ fn whenever_the_leader_dies_and_whatever_else_happens_nothing_of_a_command_is_le
                 assert!(world.created <= 1 && world.withdrawn.len() <= 1, "{case}");
                 let nodes = world.nodes();
                 let is_one_gone = SOURCES.iter().any(|source| !nodes.contains(source));
-                assert!(!(replaces && is_one_gone) || nodes.contains(&"new"), "{case}: pods lost their place");
+                assert!(!(replaces && is_one_gone) || nodes.contains(&"new"), "{case}: the replacement is missing");
                 assert!(fault != Fault::SourceSucceeded || fault_after > 4 || nodes.contains(&"n2"), "{case}");
             }
         }
@@ -91,7 +91,7 @@ fn what_fails_while_the_replacement_starts_keeps_the_nodes_and_is_told_once() {
         assert_eq!(world.events, ["ConsolidationStarted", "ConsolidationWithdrawn"], "{fault:?}");
     }
     let used = World::run(true, Fault::PodLandsOnReplacementAndBudgetCloses, CREATED, NEVER);
-    assert_eq!(used.nodes(), ["n1", "n2", "new"], "a replacement that has got a pod stays");
+    assert_eq!(used.nodes(), ["n1", "n2", "new"], "a replacement that has a pod is kept");
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn who_undoes_a_command_beside_its_leader_never_takes_the_replacement_of_nodes_t
         let Next::Write(actions) = next(&input) else { panic!("nothing is undone") };
         actions
     };
-    // The record has a precondition, so the leader's own fails after it.
+    // The record has a precondition, so the leader's next write of it fails.
     assert!(matches!(&undone(Step::Launching)[..], [Action::Record { execution: Some(_), .. }, Action::Event(_)]));
     let left = undone(Step::Deleting);
     assert!(left.contains(&Action::UnlabelNodeClaim("new".into())), "{left:?}");
@@ -178,7 +178,7 @@ fn a_pool_whose_replacement_karpenter_has_removed_again_gets_the_next_one_later_
         assert_eq!([until - 1, until].map(|minute| turns.replacements_in_backoff(at(minute)).len()), [1, 0]);
     }
     turns.ended(&ended("a", None), &[], at(20));
-    assert!(turns.back_off_from_undone(|_| true, at(80)).is_empty(), "after an hour a node may go for any reason");
+    assert!(turns.back_off_from_undone(|_| true, at(80)).is_empty(), "a removal after an hour causes no backoff");
 }
 
 #[test]

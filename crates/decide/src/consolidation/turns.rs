@@ -1,4 +1,5 @@
-//! Whose command comes next. A new leader begins anew with this, which costs at most one attempt out of turn.
+//! Decides which pool runs the next command. A new leader starts with empty state, which costs at most one attempt out
+//! of turn.
 
 use std::collections::BTreeMap;
 
@@ -6,28 +7,28 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{Execution, Reason, Replacement};
 
-/// So long a command that was withdrawn is not tried again; twice as long each further time.
+/// How long a withdrawn command is not retried. Doubles with each further failure.
 const FIRST_BACKOFF: SignedDuration = SignedDuration::from_mins(2);
 
-/// At most about an hour.
+/// Caps the backoff at about an hour.
 const DOUBLINGS: u32 = 5;
 
-/// What has not failed again for so long after its backoff begins with the first one again.
+/// A backoff resets if no failure occurs for this long after it expires.
 const FORGOTTEN: SignedDuration = SignedDuration::from_hours(1);
 
-/// What the commands so far mean for the next one.
+/// The pool order and backoffs that result from earlier commands.
 #[derive(Clone, Debug, Default)]
 pub struct Turns {
-    /// The pools that had a command, the latest last.
+    /// Pools that have run a command, most recent last.
     served: Vec<String>,
-    /// By the NodeClaims' names.
+    /// Keyed by NodeClaim name.
     nodes: Backoffs,
     replacements: Backoffs,
-    /// The replacements of the last hour, with the ends of their commands.
+    /// Replacements launched in the last hour, with the time their command finished.
     launched: Vec<(Replacement, Timestamp)>,
 }
 
-/// By name: how often it failed, and until when it is left alone.
+/// The failure count and backoff expiry for each name.
 #[derive(Clone, Debug, Default)]
 struct Backoffs(BTreeMap<String, (u32, Timestamp)>);
 
@@ -49,11 +50,12 @@ impl Backoffs {
 }
 
 impl Turns {
-    /// A command has ended, well or not. `unplanned` are the NodeClaims that Karpenter has created in its pools during its drain.
+    /// Records a completed or withdrawn command. `unplanned` lists the NodeClaims that Karpenter created in the
+    /// command's pools during the drain.
     pub fn ended(&mut self, execution: &Execution, unplanned: &[String], now: Timestamp) {
         self.served.retain(|pool| !execution.node_pools.contains(pool));
         self.served.extend(execution.node_pools.iter().cloned());
-        // Such a node may hold the very pods that were moved. Where that happens again and again, it happens ever more seldom.
+        // An unplanned node may host the very pods that were moved. If this repeats, the backoff grows each time.
         let before = execution.sources.iter().map(|source| self.nodes.times(&source.node_claim)).max();
         for claim in unplanned {
             self.nodes.0.insert(claim.clone(), (before.unwrap_or_default(), now));
@@ -64,7 +66,7 @@ impl Turns {
             return self.launched.extend(execution.replacement.clone().map(|new| (new, now)));
         };
         execution.sources.iter().for_each(|source| self.nodes.failed(&source.node_claim, now));
-        // It would fail for the next nodes as well.
+        // The replacement would fail for other nodes too.
         if let Some(replacement) = &execution.replacement
             && matches!(
                 withdrawal.reason,
@@ -75,8 +77,8 @@ impl Turns {
         }
     }
 
-    /// Backs off from the pools of replacements that Karpenter has removed again: the two disagree on what is cheaper, and would
-    /// go on replacing each other's nodes. Answers those replacements.
+    /// Backs off from pools whose replacement Karpenter has since removed, and returns those replacements. Belay and
+    /// Karpenter disagree on what is cheaper there, and would keep replacing each other's nodes.
     pub fn back_off_from_undone(
         &mut self,
         is_undone: impl Fn(&Replacement) -> bool,
@@ -91,8 +93,8 @@ impl Turns {
         undone
     }
 
-    /// The sets of these pools to plan over, until one has a command: those that had no turn yet, then each of the others,
-    /// who has waited longest first, then all together, for what only nodes of several pools can do.
+    /// Returns the sets of pools to plan for, in order, until one yields a command: the pools that have not had a turn,
+    /// then each other pool, longest wait first, then all pools together, to find commands that span pools.
     pub fn order(&self, pools: &[String]) -> Vec<Vec<String>> {
         let waiting: Vec<String> = pools.iter().filter(|pool| !self.served.contains(pool)).cloned().collect();
         let served = self.served.iter().filter(|pool| pools.contains(pool)).map(|pool| vec![pool.clone()]);
@@ -103,12 +105,12 @@ impl Turns {
         order
     }
 
-    /// The NodeClaims of commands that were withdrawn lately, and those that came unplanned.
+    /// Returns the NodeClaims of recently withdrawn commands, and those that Karpenter created during a drain.
     pub fn claims_in_backoff(&self, now: Timestamp) -> Vec<String> {
         self.nodes.at(now)
     }
 
-    /// The pools of which a replacement failed lately.
+    /// Returns the pools in which a replacement recently failed.
     pub fn replacements_in_backoff(&self, now: Timestamp) -> Vec<String> {
         self.replacements.at(now)
     }

@@ -1,11 +1,11 @@
-//! Taking away what a command has put on the cluster, at its end or in its middle.
+//! Removes what a completed or interrupted command added to the cluster.
 
 use std::collections::BTreeSet;
 
 use super::{Action, NodeView, ObservedState};
 use crate::action::Reference;
 
-/// For what no record tells of: the ConsolidationPlan was deleted, or a write arrived after it was given up.
+/// Cleans up objects that no record covers, because the ConsolidationPlan was deleted or an abandoned write landed late.
 pub(super) fn leftovers(seen: &ObservedState) -> Vec<Action> {
     let goes =
         |node: &NodeView| seen.claims.iter().any(|claim| claim.is_deleting && claim.provider_id == node.provider_id);
@@ -17,21 +17,23 @@ pub(super) fn leftovers(seen: &ObservedState) -> Vec<Action> {
         Reference { api_version: "karpenter.sh/v1", kind: "NodeClaim", name, uid, field: None }
     });
     if let Some(regarding) = node.or(claim).filter(|_| !actions.is_empty()) {
-        let words = "Undid what was left of a command of which the ConsolidationPlan has no record".to_owned();
+        let words = "Cleaned up taints, labels or a replacement NodeClaim from a consolidation that is not recorded in \
+                     the ConsolidationPlan. No action is needed"
+            .to_owned();
         actions.push(Action::event(regarding, true, "ConsolidationWithdrawn", words));
     }
     actions
 }
 
-/// A replacement stays where it has pods, or has started while `pods_move` off nodes that go; else it is deleted. The taint
-/// comes off the `sources` whether or not it is seen there: the view may be older than the write.
+/// Returns the actions that undo a command. A replacement is kept if it has pods, or if it has started and `pods_move`
+/// off deleted nodes. Otherwise it is deleted. `sources` are always untainted, because the view may predate the taint.
 pub(super) fn undo(seen: &ObservedState, sources: &[String], pods_move: bool) -> Vec<Action> {
     let mut actions = Vec::new();
     let replacements = || seen.claims.iter().filter(|claim| claim.is_replacement);
     for claim in replacements().filter(|claim| !claim.is_deleting) {
         let node = seen.node_of(claim);
         if node.is_some_and(|node| node.has_pods) || (pods_move && claim.is_initialized) {
-            // The node first: while the NodeClaim has the label, both are found again.
+            // Unlabel the node first. While the NodeClaim has the label, a retry finds both objects.
             actions.extend(node.map(|node| Action::UnlabelNode(node.name.clone())));
             actions.push(Action::UnlabelNodeClaim(claim.object.name.clone()));
         } else {

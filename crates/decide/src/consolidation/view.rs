@@ -1,56 +1,53 @@
-//! What a command is decided from.
+//! The cluster state that command decisions read.
 
 use super::{Execution, Source};
 use crate::view::ObjectRef;
 
-/// The record, and the nodes and NodeClaims that it names or that carry something of Belay's.
+/// The record, and the nodes and NodeClaims that it lists or that have Belay's taint or label.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObservedState {
-    /// The ConsolidationPlan; absent where there is none.
+    /// The ConsolidationPlan, if it exists.
     pub plan: Option<ObjectRef>,
-    /// Its `status.execution`.
+    /// The plan's `status.execution`.
     pub execution: Option<Execution>,
-    /// The nodes.
     pub nodes: Vec<NodeView>,
-    /// The NodeClaims.
     pub claims: Vec<NodeClaimView>,
 }
 
 /// A Node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct NodeView {
     /// `metadata.name`.
     pub name: String,
-    /// `spec.providerID`, by which it belongs to a NodeClaim.
+    /// `spec.providerID`, which links the node to its NodeClaim.
     pub provider_id: String,
-    /// It has Belay's taint.
+    /// Whether the node has Belay's taint.
     pub is_tainted: bool,
-    /// It has `karpenter.sh/do-not-disrupt: "true"`.
+    /// Whether the node has `karpenter.sh/do-not-disrupt: "true"`.
     pub do_not_disrupt: bool,
-    /// It has the label of a replacement, which Karpenter copies from the NodeClaim.
+    /// Whether the node has the replacement label, which Karpenter copies from the NodeClaim.
     pub is_replacement: bool,
-    /// Pods run on it that a drain would evict. Told of replacements only.
+    /// Whether the node runs pods that a drain would evict. Only set for replacements.
     pub has_pods: bool,
 }
 
 /// A NodeClaim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeClaimView {
-    /// Which, and of what version.
     pub object: ObjectRef,
-    /// `status.providerID`; empty until it is launched.
+    /// `status.providerID`. Empty until the NodeClaim is launched.
     pub provider_id: String,
     /// `metadata.deletionTimestamp` is set.
     pub is_deleting: bool,
-    /// Its condition `Initialized` is true.
+    /// The `Initialized` condition is true.
     pub is_initialized: bool,
-    /// It has the label of a replacement.
+    /// Whether the NodeClaim has the replacement label.
     pub is_replacement: bool,
 }
 
 impl ObservedState {
-    /// Absent where it is gone; a successor of its name is another one.
+    /// Returns the source's NodeClaim, if it exists. Matches by UID, because names can be reused.
     pub(super) fn claim_of(&self, source: &Source) -> Option<&NodeClaimView> {
         self.claims.iter().find(|claim| claim.object.uid == source.uid)
     }
@@ -59,7 +56,7 @@ impl ObservedState {
         self.nodes.iter().find(|node| !claim.provider_id.is_empty() && node.provider_id == claim.provider_id)
     }
 
-    /// Nobody has deleted it.
+    /// Returns whether the source's NodeClaim exists and is not being deleted.
     pub(super) fn stays(&self, source: &Source) -> bool {
         self.claim_of(source).is_some_and(|claim| !claim.is_deleting)
     }

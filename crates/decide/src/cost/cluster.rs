@@ -1,12 +1,12 @@
-//! A cluster as it is watched: what changed is taken in piece by piece, and only what that concerns is decided anew.
+//! An incrementally updated cluster model. Each reconcile recomputes only what the changes affect.
 //!
-//! [`pass()`](super::pass()) decides everything at once; this comes to the same, for the price of what changed. A node
-//! whose pods changed gets a new [`Occupancy`]; where that or a node differs, the nodes are [ranked](rank); and the
-//! ReplicaSets with pods on nodes whose rank changed, or whose own pods changed, get new [values](desired). What
-//! depends on the time (nodes and pods that settle, budgets that stay used up, holds that run out) is looked at once in
-//! each [`settle`](super::Options), all at the same moment, so that one reconcile is enough.
+//! The result is the same as that of [`pass()`](super::pass()), which recomputes everything. A node whose pods changed
+//! gets a new [`Occupancy`]. If an occupancy or a node changed, the nodes are [ranked](rank). A ReplicaSet gets new
+//! [values](desired) if its pods or their nodes' ranks changed. Time-dependent state (new nodes and pods, exhausted
+//! PodDisruptionBudgets, expiring holds) is evaluated once per [`settle`](super::Options) period, all at the same
+//! moment, so that one reconcile is enough.
 //!
-//! It is plain state: it knows no clock and asks nobody. Each process keeps one and comes to the same numbers.
+//! The model has no clock and does no I/O. Each process has its own, and all compute the same numbers.
 
 mod budgets;
 mod other_writers;
@@ -38,70 +38,69 @@ use super::view::{CostPod, Keep, NodeFacts, Options, SetView};
 use other_writers::OtherWriters;
 use pods::{PodEntry, Pods};
 
-/// How long a bind that was answered is believed before the pod is seen bound: the watch brings it within milliseconds,
-/// and one that failed is tried again by the scheduler.
+/// How long an admitted binding is assumed before the pod is observed as bound. The watch normally delivers it within
+/// milliseconds, and the scheduler retries a failed binding.
 const BIND_SEEN_WITHIN: SignedDuration = SignedDuration::from_secs(30);
 
-/// A pod by namespace and name.
+/// A pod's namespace and name.
 pub type PodName = (Arc<str>, Arc<str>);
 
-/// What Karpenter says of a node, in its NodeClaim.
+/// The NodeClaim fields that affect a node's rank.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claim {
     /// `metadata.name` of the NodeClaim.
     pub name: Arc<str>,
     /// `status.nodeName`.
     pub node: Option<Arc<str>>,
-    /// It has a deletion timestamp.
+    /// Whether the NodeClaim has a deletion timestamp.
     pub leaving: bool,
     /// Condition `Drifted`.
     pub drifted: bool,
 }
 
-/// A ReplicaSet, and what it belongs to.
+/// A ReplicaSet and its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownSet {
-    /// What is decided on.
     pub set: SetView,
-    /// UID of its Deployment, or of what else controls it: a Rollout, a DeploymentConfig.
+    /// UID of the controlling Deployment, or of another controller such as a Rollout or DeploymentConfig.
     pub deployment: Option<Box<str>>,
 }
 
-/// A pod that was answered to be bound, and is not seen so yet.
+/// A pod whose binding the webhook admitted, but that has not been observed as bound yet.
 #[derive(Clone, Debug)]
 struct Assumed {
-    /// As it will be.
+    /// The pod as it will be after binding.
     pod: CostPod,
     at: Timestamp,
 }
 
 impl Assumed {
     fn is_unexpired(&self, now: Timestamp) -> bool {
-        // Another thread's time may be a moment ahead. One that is far ahead is of a clock that was set back.
+        // Another thread's time can be slightly ahead. A time far in the future means that the clock was set back.
         now.duration_since(self.at).abs() < BIND_SEEN_WITHIN
     }
 }
 
-/// The cluster.
+/// The cluster state from which ranks and deletion costs are computed.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     options: Options,
-    /// How long Belay stands down for another controller, the first time.
+    /// The initial length of a pause caused by another controller.
     stand_down: SignedDuration,
     pods: Pods,
     sets: HashMap<Arc<str>, KnownSet>,
-    /// UIDs of ReplicaSets by that of their Deployment.
+    /// ReplicaSet UIDs, keyed by Deployment UID.
     sets_of: HashMap<Box<str>, BTreeSet<Arc<str>>>,
-    /// As they are told, without what is known of them from elsewhere.
+    /// Nodes as the watch delivered them.
     observed: HashMap<Arc<str>, NodeFacts>,
-    /// With all that.
+    /// Nodes merged with their NodeClaims, NodePools, the plan and pauses.
     nodes: Nodes,
     claims: HashMap<Arc<str>, Claim>,
-    /// NodeClaims by the name of their node: of one name there may be a node that goes and the next.
+    /// NodeClaim names, keyed by node name. A node being removed and its successor can have the same name.
     claims_of: HashMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// NodePools, and whether each is never consolidated.
+    /// For each NodePool, whether consolidation is disabled.
     pools: HashMap<Box<str>, bool>,
-    /// There were NodePools or NodeClaims at the last reconcile.
+    /// Whether any NodePool or NodeClaim existed at the last reconcile.
     has_karpenter: bool,
     planned: planned::Planned,
     steering: steering::Steering,
@@ -114,9 +113,9 @@ pub struct Cluster {
     ranked_at: Option<Timestamp>,
     freed: Freed,
     dirty: Dirty,
-    /// In which `settle` the last reconcile was.
+    /// The index of the `settle` period in which the last reconcile ran.
     last_reconcile_period: Option<i64>,
-    /// Only ranks are asked for.
+    /// Whether reconciles skip computing pod values.
     only_ranks: bool,
 }
 
@@ -125,17 +124,17 @@ pub struct Cluster {
 struct Dirty {
     /// Nodes whose pods changed.
     occupied: HashSet<Arc<str>>,
-    /// Nodes that came, went or changed, or whose [`Occupancy`](super::Occupancy) did.
+    /// Nodes that were added, removed or changed, or whose [`Occupancy`](super::Occupancy) changed.
     nodes: HashSet<Arc<str>>,
-    /// All nodes are to be judged anew.
+    /// Whether all nodes must be evaluated again.
     all_nodes: bool,
     sets: HashSet<Arc<str>>,
-    /// Pods to be looked at whatever their value, and those without a ReplicaSet.
+    /// Pods to check regardless of their value, and pods without a ReplicaSet.
     pods: BTreeSet<PodName>,
 }
 
 impl Cluster {
-    /// An empty cluster. `stand_down` is how long another controller is left alone the first time.
+    /// Creates an empty cluster. `stand_down` is the initial length of a pause caused by another controller.
     pub fn new(options: Options, stand_down: SignedDuration) -> Self {
         Self {
             options,
@@ -165,22 +164,22 @@ impl Cluster {
         }
     }
 
-    /// The same, that decides no values but those at a bind.
+    /// Restricts the cluster to computing ranks and values at bind time.
     #[must_use]
     pub fn only_ranks(self) -> Self {
         Self { only_ranks: true, ..self }
     }
 
-    /// Puts together what is known of a node.
+    /// Merges everything that is known about a node.
     fn rebuild_node(&mut self, name: &str) {
         let facts = self.observed.get(name).map(|observed| {
             let names = self.claims_of.get(name).into_iter().flatten();
             let claims: Vec<&Claim> = names.filter_map(|claim| self.claims.get(claim)).collect();
-            // Who names such a pool, and not by a pattern, has something else that removes its nodes.
+            // Listing a never-consolidated pool by its exact name implies that another tool removes its nodes.
             let is_named = |pool: &str| self.options.pools.iter().flatten().any(|entry| **entry == *pool);
             let is_still =
                 observed.pool.as_ref().is_some_and(|pool| self.pools.get(pool) == Some(&true) && !is_named(pool));
-            // A new node has the label before its NodeClaim names it.
+            // A new node has the label before its NodeClaim references it.
             let is_karpenters = !claims.is_empty() || observed.topology.contains_key(node_pool::KARPENTER);
             let is_fixed = self.has_karpenter && !is_karpenters && self.options.pools.is_none();
             NodeFacts {
@@ -206,7 +205,7 @@ impl Cluster {
         self.dirty.sets.extend(self.pods.on(name).filter_map(|kept| kept.known.pod.set.clone()));
     }
 
-    /// Whether Karpenter is there says something of all other nodes.
+    /// Rebuilds all nodes when Karpenter appears or disappears, because that affects the nodes it does not manage.
     fn detect_karpenter(&mut self) {
         let has_karpenter = !self.pools.is_empty() || !self.claims.is_empty();
         if std::mem::replace(&mut self.has_karpenter, has_karpenter) != has_karpenter {
@@ -216,7 +215,7 @@ impl Cluster {
         }
     }
 
-    /// When to look again though nothing changes.
+    /// Returns when to reconcile next if nothing changes.
     pub fn next_reconcile(&self, now: Timestamp) -> Timestamp {
         let settle = self.settle_seconds();
         let next = now.as_second() - now.as_second().rem_euclid(settle) + settle;

@@ -1,49 +1,49 @@
-//! How a value is made of a tier and a rank, so that both can be read back from a pod.
+//! Encodes a tier and a rank in one deletion cost, so that both can be read back from a pod.
 //!
 //! ```text
-//! 0 ─── ranks ─── -2048 ─── tiers 1 to 447, with the ranks in each ─── -(2^20 - 2^17) ─── tiers of tall sets ─── -2^20, for victims
+//! 0 ─── ranks ─── -2048 ─── tiers 1 to 447, with ranks ─── -(2^20 - 2^17) ─── tall tiers ─── -2^20, for held pods
 //! ```
 //!
-//! The rank stands in the low bits of every value but those of tall sets: ReplicaSets with more than 447 pods in one
-//! domain need more tiers than there is room for, so theirs are next to each other, without ranks.
+//! The rank is in the low bits of the value, except for *tall* ReplicaSets, which have more than 447 pods in one
+//! domain. They need more tiers than would fit, so their tiers are consecutive values without ranks.
 
 use super::BOUND;
 
 /// Ranks lie between `-RANKS` and 0, both excluded.
 pub(super) const RANKS: i32 = 2048;
 
-/// From here down values belong to tall sets.
+/// Values below `-TALL` belong to tall ReplicaSets.
 const TALL: i32 = BOUND - (1 << 17);
 
-/// How many tiers a set that is not tall may have.
+/// The maximum number of tiers for a ReplicaSet that is not tall.
 pub(super) const TIERS: u32 = (TALL / RANKS) as u32 - 1;
 
-/// How the tiers of a set are written.
+/// The encoding of a ReplicaSet's tiers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Code {
-    /// With ranks.
+    /// Tier and rank.
     Ranked,
-    /// Without.
+    /// Tier only.
     Tall,
 }
 
 impl Code {
-    /// The code for tiers up to `highest`. A set that `was_tall` stays so until it has half as many, since going to and
-    /// fro would rewrite all of it each time.
+    /// Selects the encoding for tiers up to `highest`. A tall ReplicaSet stays tall until it needs only half of
+    /// [`TIERS`], because each switch rewrites all of its pods.
     pub(super) fn of(highest: u32, was_tall: bool) -> Self {
         if highest <= if was_tall { TIERS / 2 } else { TIERS } { Self::Ranked } else { Self::Tall }
     }
 
-    /// The highest tier. No ReplicaSet has so many pods in one domain that a tall one would need more.
+    /// Returns the highest tier. No ReplicaSet has enough pods in one domain to exceed the tall limit.
     pub(super) fn highest(self) -> u32 {
         match self {
             Self::Ranked => TIERS,
-            // One less than there is room for: the lowest value is the victims' ([`super::VICTIM`]).
+            // The lowest value is reserved for the held pod of a Scale handover ([`super::VICTIM`]).
             Self::Tall => (BOUND - TALL) as u32 - 1,
         }
     }
 
-    /// What a value has of its node's rank (0 for none).
+    /// Returns the part of the node's rank that is encoded in a value, or 0.
     pub(super) fn low(self, rank: i32) -> i32 {
         match self {
             Self::Ranked => rank,
@@ -51,7 +51,7 @@ impl Code {
         }
     }
 
-    /// The value of a pod in this tier, on a node of this rank (0 for none).
+    /// Returns the value for a pod in `tier` on a node with `rank` (0 if unranked).
     pub(super) fn encode(self, tier: u32, rank: i32) -> i32 {
         let tier = tier.min(self.highest()) as i32;
         match self {
@@ -60,7 +60,7 @@ impl Code {
         }
     }
 
-    /// The tier that a value of this code says; absent for one of another.
+    /// Decodes the tier, or returns `None` if `value` does not use this encoding.
     pub(super) fn tier(self, value: i32) -> Option<u32> {
         let tier = match self {
             Self::Ranked if !is_tall(value) => -(value / RANKS),
@@ -71,12 +71,12 @@ impl Code {
     }
 }
 
-/// The value is that of a tall set.
+/// Returns whether `value` uses the tall encoding.
 pub(super) fn is_tall(value: i32) -> bool {
     value < -TALL
 }
 
-/// The rank of the pod's node, as far as the value says.
+/// Decodes the node's rank, if `value` contains one.
 pub(super) fn rank_of(value: i32) -> Option<i32> {
     let rank = value % RANKS;
     (rank < 0 && !is_tall(value)).then_some(rank)

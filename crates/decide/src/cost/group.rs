@@ -1,4 +1,4 @@
-//! Which nodes ought to empty, and how soon.
+//! Decides which nodes should be emptied, and how urgently.
 
 use jiff::Timestamp;
 
@@ -6,21 +6,21 @@ use super::view::{CostPod, Keep, NodeFacts, Options, PodHold};
 use super::{code, pools};
 use crate::node_removal;
 
-/// How soon a node ought to empty: the first group first.
+/// How urgently a node should be emptied, most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Group {
-    /// It is being removed: cordoned, tainted for removal or deleted.
+    /// The node is cordoned, tainted for removal, or deleted.
     Draining,
-    /// The consolidation plan would remove it.
+    /// The consolidation plan would remove the node.
     Planned,
-    /// It is of an old shape and will be replaced.
+    /// The node has drifted and will be replaced.
     Drifted,
     /// Any other node.
     Normal,
 }
 
 impl Group {
-    /// The word for metrics and people.
+    /// Returns the name used in metrics and messages.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Draining => "Draining",
@@ -34,43 +34,42 @@ impl Group {
 /// Why a node gets no rank.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Protection {
-    /// The node says so.
+    /// The node or its pool is excluded from removal.
     Node(Keep),
-    /// It belongs to none of the pools that are ranked.
+    /// The node is not in any of the ranked pools.
     OtherPool,
-    /// Another controller writes deletion costs there.
+    /// Belay is paused because another controller writes deletion costs on the node.
     StoodDown,
-    /// A pod on it must stay.
+    /// A pod on the node must not be evicted.
     Pod {
         /// `namespace/name`.
         pod: Box<str>,
-        /// Why.
         hold: PodHold,
     },
-    /// The last pod on it that had to stay has just gone. Where such pods come and go, as jobs do, values would as well.
+    /// The last blocking pod left recently. Without this delay, short-lived jobs would make values flap.
     JustFreed,
-    /// The PodDisruptionBudgets of a pod on it let it not be evicted.
+    /// PodDisruptionBudgets block the eviction of a pod on the node.
     Budget {
         /// `namespace/name`.
         pod: Box<str>,
     },
 }
 
-/// What the pods of one node mean for it. To be made anew when one of them changes.
+/// A summary of the pods on one node. Must be recomputed when one of them changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Occupancy {
-    /// How many would have to run elsewhere.
+    /// The number of pods that would have to be rescheduled.
     pub(super) pods: u32,
-    /// The first pod by name that must stay.
+    /// The first pod, by name, that must not be evicted.
     hold: Option<(Box<str>, PodHold)>,
-    /// The pod that has been blocked by its budgets for the longest time.
+    /// The pod that PodDisruptionBudgets have blocked for longest.
     blocked: Option<(Timestamp, Box<str>)>,
-    /// The ranks that values of ours on its pods name, and how many name each, in ascending order.
+    /// The ranks encoded in Belay's values on the pods, in ascending order, each with its pod count.
     votes: Vec<(i32, u32)>,
 }
 
 impl Occupancy {
-    /// Sums up the pods of one node, in any order.
+    /// Summarizes the pods of one node, given in any order.
     pub fn of<'a>(pods: impl IntoIterator<Item = &'a CostPod>) -> Self {
         let mut occupancy = Self::default();
         for pod in pods.into_iter().filter(|pod| pod.is_active()) {
@@ -92,35 +91,35 @@ impl Occupancy {
         occupancy
     }
 
-    /// A pod must stay.
+    /// Returns whether a pod on the node must not be evicted.
     pub(super) fn is_held(&self) -> bool {
         self.hold.is_some()
     }
 
-    /// Budgets let a pod not be evicted.
+    /// Returns whether PodDisruptionBudgets block the eviction of a pod on the node.
     pub(super) fn is_blocked(&self) -> bool {
         self.blocked.is_some()
     }
 
-    /// The rank that the node has, and how many values of ours on its pods say so. While its values are being written
-    /// some still say the old one: then it has that of the most, of as many the highest.
+    /// Returns the node's rank and the number of pods that encode it. While values are being rewritten, the most common
+    /// rank wins, and the highest rank breaks ties.
     pub(super) fn current_rank(&self) -> Option<(i32, u32)> {
         self.votes.iter().copied().max_by_key(|(_, count)| *count)
     }
 }
 
-/// It was not long ago that the last pod that had to stay left a node. A time that is far ahead is of a clock that was set
-/// back.
+/// Returns whether the last blocking pod left recently. A time far in the future means that the clock was set back.
 pub(super) fn is_recently_freed(freed: Timestamp, options: &Options, now: Timestamp) -> bool {
     options.is_recent(freed, now) && freed.duration_since(now) < options.settle
 }
 
-/// The group of a node, or why it has none. Protection is decided first: a node that is to stay must not get the lowest
-/// rank of all for being cordoned as well.
+/// Returns a node's group, or why it is protected. Protection is checked first, so that a protected node does not get
+/// the lowest rank because it is also cordoned.
 ///
-/// A budget that is used up protects a normal node at once from getting a rank, but takes a rank away only after a while: each
-/// rolling update uses budgets up for some moments, and values must not come and go with it. A pod that must stay takes
-/// the rank away at once, since the node cannot empty; after it went (`freed`) the node waits for a while.
+/// An exhausted PodDisruptionBudget immediately prevents a normal node from getting a rank, but removes an existing
+/// rank only after `settle`. Every rolling update exhausts budgets briefly, and values must not flap. A blocking pod
+/// removes the rank immediately, because the node cannot be emptied. After that pod leaves (`freed`), ranking is
+/// delayed.
 pub(super) fn group(
     facts: &NodeFacts,
     occupancy: &Occupancy,
@@ -146,14 +145,14 @@ pub(super) fn group(
     };
     match facts.keep {
         None => {}
-        // Nobody would have removed it for being empty, and it goes all the same.
+        // The node would not be removed for being empty, but it is being removed anyway.
         Some(Keep::ConsolidationOff | Keep::FixedGroup) if group != Group::Normal => {}
         Some(keep) => return Err(Protection::Node(keep)),
     }
     if let Some((pod, hold)) = &occupancy.hold {
         return Err(Protection::Pod { pod: pod.clone(), hold: *hold });
     }
-    // No budget binds a scale-down: that is what frees a node whose drain waits for one.
+    // Scale-downs ignore PodDisruptionBudgets, so a scale-down can unblock a drain that is waiting for one.
     if group != Group::Normal {
         return Ok(if facts.planned { group.min(Group::Planned) } else { group });
     }
@@ -165,6 +164,6 @@ pub(super) fn group(
     {
         return Err(Protection::Budget { pod: pod.clone() });
     }
-    // Nothing says that it goes anyway, so that all protects it which protects any other.
+    // A planned node is not certain to be removed, so all of the protections above apply to it.
     Ok(if facts.planned { Group::Planned } else { group })
 }

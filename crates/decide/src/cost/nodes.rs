@@ -1,7 +1,7 @@
-//! The nodes of a cluster: found by name in one step, and walked in the order of their names.
+//! A cluster's nodes, with constant-time lookup and iteration in name order.
 //!
-//! Each value that is decided asks for the nodes of all pods of its ReplicaSet, and the names of five thousand nodes
-//! differ only in their middle: a tree alone would compare a dozen of them each time.
+//! Computing a value looks up the node of every pod in the ReplicaSet. With 5,000 nodes whose names differ only in the
+//! middle, a tree alone would need about a dozen string comparisons per lookup.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -11,8 +11,8 @@ use slab::Slab;
 
 use super::view::NodeFacts;
 
-/// By the names of nodes, which no tenant chooses. With a hash of a few instructions the processor fetches the nodes of
-/// several pods from memory at once.
+/// A map keyed by node name. Tenants cannot choose node names, so a fast fixed hash is safe. It is cheap enough for
+/// the CPU to overlap the memory loads of several lookups.
 pub(super) type ByNode<V> = HashMap<Arc<str>, V, foldhash::fast::FixedState>;
 
 /// All nodes, by name.
@@ -24,27 +24,24 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// No nodes.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The node of this name.
     pub fn get(&self, name: &str) -> Option<&NodeFacts> {
         self.all.get(*self.found.get(name)?)
     }
 
-    /// The same, to be changed.
     pub fn get_mut(&mut self, name: &str) -> Option<&mut NodeFacts> {
         self.all.get_mut(*self.found.get(name)?)
     }
 
-    /// A node's name as it is kept here: whoever keeps it as well had better share it.
+    /// Returns the stored name, so that callers can share its allocation.
     pub fn name(&self, name: &str) -> Option<&Arc<str>> {
         self.found.get_key_value(name).map(|(name, _)| name)
     }
 
-    /// Takes a node in, new or changed; what was known of it before.
+    /// Inserts or updates a node, and returns its previous state.
     pub fn insert(&mut self, name: Arc<str>, facts: NodeFacts) -> Option<NodeFacts> {
         if let Some(known) = self.get_mut(&name) {
             return Some(std::mem::replace(known, facts));
@@ -55,34 +52,31 @@ impl Nodes {
         None
     }
 
-    /// Takes a node out.
     pub fn remove(&mut self, name: &str) -> Option<NodeFacts> {
         let id = self.found.remove(name)?;
         self.sorted.remove(name);
         self.all.try_remove(id)
     }
 
-    /// All nodes, in the order of their names.
+    /// Iterates over the nodes in name order.
     pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &NodeFacts)> {
         self.sorted.iter().filter_map(|(name, id)| Some((name, self.all.get(*id)?)))
     }
 
-    /// Their names, in ascending order.
+    /// Iterates over the node names in ascending order.
     pub fn keys(&self) -> impl ExactSizeIterator<Item = &Arc<str>> {
         self.sorted.keys()
     }
 
-    /// All nodes, in no order, to be changed.
+    /// Iterates mutably over the nodes in arbitrary order.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut NodeFacts> {
         self.all.iter_mut().map(|(_, facts)| facts)
     }
 
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.all.len()
     }
 
-    /// There is none.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }

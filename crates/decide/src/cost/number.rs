@@ -1,21 +1,23 @@
-//! Ranks for a row of nodes: negative numbers with gaps, so that a node that comes, goes or moves leaves all others'
-//! alone.
+//! Assigns ranks to an ordered list of nodes. Ranks are negative numbers with gaps, so that adding, removing or moving
+//! a node does not change the other ranks.
 
 use super::code::RANKS;
 
-/// How far apart ranks are where there is room. The rest is left at both ends, where most nodes come.
+/// The preferred gap between ranks. The rest of the range is left at both ends, where most nodes are added.
 const STEP: i32 = 16;
 
-/// Numbers a row. What stands is given in ascending order and stays, unless a gap is used up: then as few neighbours as
-/// make room are numbered anew, or all where an end is used up. How many that are is returned as well.
+/// Fills in the missing ranks, and returns all ranks and how many existing ones were renumbered.
+///
+/// Existing ranks must be ascending. They are kept unless a gap is exhausted, in which case as few neighbors as
+/// possible are renumbered. If an end of the range is exhausted, all are renumbered.
 pub(super) fn number(row: &[Option<i32>]) -> (Vec<i32>, usize) {
     let mut row = row.to_vec();
     let mut anew = 0;
-    // Half of the range is for the ends.
+    // Half of the range is reserved for the ends.
     let step = STEP.min(RANKS / 2 / (row.len() as i32 + 1)).max(1);
     while let Some(start) = row.iter().position(Option::is_none) {
         let mut window = start..start + row[start..].iter().take_while(|rank| rank.is_none()).count();
-        // What is numbered anew gets half a step at least, or the next node that comes would need it again.
+        // Renumber with gaps of at least half a step, or the next added node would force another renumbering.
         let mut least = 1;
         loop {
             let low = row[..window.start].last().copied().flatten().unwrap_or(-RANKS);
@@ -37,7 +39,7 @@ pub(super) fn number(row: &[Option<i32>]) -> (Vec<i32>, usize) {
     (row.into_iter().flatten().collect(), anew)
 }
 
-/// Puts ranks between two: evenly, or in steps where one of them is an end of the range.
+/// Assigns ranks between `low` and `high`: evenly, or `step` apart if either is an end of the range.
 fn place(window: &mut [Option<i32>], low: i32, high: i32, step: i32) {
     let count = window.len() as i32;
     let step = step.min((high - low) / (count + 1));

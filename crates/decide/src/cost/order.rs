@@ -1,45 +1,45 @@
-//! Which nodes are ranked, and in which order, so that both stay as they are unless there is a reason.
+//! Selects and orders the ranked nodes, and avoids unnecessary changes to either.
 //!
-//! The order is: group, number of pods, name. Two kinds of hysteresis keep it calm, since a scale-down changes the very
-//! numbers that it follows:
+//! Nodes are ordered by group, pod count and name. A scale-down changes the pod counts that the order depends on, so
+//! two kinds of hysteresis keep it stable:
 //!
-//! - **A ranked node stays ranked** until it is empty or may not be ranked any more. A place that becomes free is given
-//!   away at once only to a node that is clearly emptier than the fullest of those ranked, or that is going anyway; the
-//!   others wait until a fifth of the places is free. So one node's change is not two nodes' writes. Only a node that
-//!   is clearly fuller than one without a place loses its own. Where there are places for all nobody waits.
-//! - **A ranked node keeps its place** as long as it is not clearly fuller than one behind it. Of those that are out of
-//!   place as few as possible move, and of as many the ones with fewer pods.
+//! - **A ranked node stays ranked** until it is empty or no longer eligible. A free slot is filled immediately only by
+//!   a node that is clearly emptier than the fullest ranked node, or that is being removed anyway. Other nodes wait
+//!   until a fifth of the slots are free, so that a change to one node does not cause writes on two. A node loses its
+//!   slot only if it is clearly fuller than an unranked one. If there are enough slots for all nodes, none waits.
+//! - **A ranked node keeps its position** unless it is clearly fuller than a later one. As few nodes as possible move,
+//!   preferring those with fewer pods.
 //!
-//! *Clearly* means that the numbers of pods differ by more than both tolerances together ([`tolerance`]).
+//! *Clearly* means that the pod counts differ by more than the sum of both tolerances ([`tolerance`]).
 //!
-//! A node that has just come is filling, so its number of pods says nothing yet: it goes to the end of its group, and
-//! when it has settled to where it belongs. That costs the writes of a node with few pods, or none.
+//! A new node is still filling up, so its pod count is not meaningful yet. It starts at the end of its group, and
+//! moves to its position once it has settled. That rewrites at most the pods of a node with few pods.
 
 use super::group::Group;
 
-/// Of how many places one must be free before just any node gets one.
+/// More than one in this many slots must be free before any waiting node can take one.
 const RESERVE: usize = 5;
 
-/// A node that may be ranked.
+/// A node that is eligible for a rank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Candidate {
-    /// The place of its name among those of all nodes: it stands for the name, of which thousands would be compared.
+    /// The index of the node's name among all sorted names, which avoids thousands of string comparisons.
     pub(super) name: u32,
     pub(super) group: Group,
-    /// How many pods would have to run elsewhere.
+    /// The number of pods that would have to be rescheduled.
     pub(super) pods: u32,
-    /// It has just come.
+    /// Whether the node was created recently.
     pub(super) young: bool,
-    /// The rank that it has.
+    /// The node's current rank.
     pub(super) rank: Option<i32>,
 }
 
-/// By how many pods a number may be off without consequence: one, and one in eight.
+/// Returns how far a pod count can deviate without affecting the order: one pod plus an eighth.
 fn tolerance(pods: u32) -> u32 {
     1 + pods / 8
 }
 
-/// A place in the order, exactly.
+/// The exact sort key, without tolerance.
 type Key = (Group, bool, u32, u32);
 
 impl Candidate {
@@ -47,7 +47,7 @@ impl Candidate {
         (self.group, self.young, if self.young { 0 } else { self.pods }, self.name)
     }
 
-    /// The least that counts as its number of pods. It grows with that number, as does [`Self::most`].
+    /// Returns the group and the pod count minus its tolerance. Both bounds are monotonic in the pod count.
     fn least(&self) -> (Group, u32) {
         (self.group, if self.young { 0 } else { self.pods.saturating_sub(tolerance(self.pods)) })
     }
@@ -56,13 +56,13 @@ impl Candidate {
         (self.group, if self.young { u32::MAX } else { self.pods.saturating_add(tolerance(self.pods)) })
     }
 
-    /// It ought to empty clearly sooner than the other.
+    /// Returns whether this node should be emptied before `other`, even allowing for the tolerances.
     fn is_clearly_before(&self, other: &Self) -> bool {
         self.most() < other.least()
     }
 }
 
-/// Those that get one of `places`, the ranked ones first and in the order of their ranks.
+/// Selects at most `places` nodes. Nodes that already have a rank are returned first, in rank order.
 pub(super) fn choose(candidates: Vec<Candidate>, places: usize) -> Vec<Candidate> {
     let (mut empty, mut chosen, mut others) = (Vec::new(), Vec::new(), candidates);
     others.retain(|node| {
@@ -76,7 +76,7 @@ pub(super) fn choose(candidates: Vec<Candidate>, places: usize) -> Vec<Candidate
     let room_for_all = chosen.len() + others.len() <= places;
     chosen.sort_unstable_by_key(Candidate::key);
     chosen.truncate(places);
-    // No more than that can get one.
+    // At most `places` of the unranked nodes can get a slot.
     if places < others.len() {
         others.select_nth_unstable_by_key(places, Candidate::key);
         others.truncate(places);
@@ -98,7 +98,7 @@ pub(super) fn choose(candidates: Vec<Candidate>, places: usize) -> Vec<Candidate
         let at = chosen.partition_point(|other| other.key() < node.key());
         chosen.insert(at, node);
     }
-    // An empty node costs no write, and what lands there gets its value as it does.
+    // Ranking an empty node needs no writes, and pods get their value when they are bound to it.
     empty.sort_unstable_by_key(|node| (node.rank.is_none(), node.key()));
     empty.truncate(places - chosen.len());
     chosen.extend(empty);
@@ -106,7 +106,7 @@ pub(super) fn choose(candidates: Vec<Candidate>, places: usize) -> Vec<Candidate
     chosen
 }
 
-/// Puts the chosen nodes in order. One that moves, or is new, has no rank in the answer.
+/// Orders the chosen nodes. Nodes that moved or are new are returned without a rank.
 pub(super) fn arrange(chosen: &[Candidate]) -> Vec<Candidate> {
     let ranked = chosen.partition_point(|node| node.rank.is_some());
     let stays = staying(&chosen[..ranked]);
@@ -120,8 +120,8 @@ pub(super) fn arrange(chosen: &[Candidate]) -> Vec<Candidate> {
         }
     }
     moving.sort_unstable_by_key(Candidate::key);
-    // Behind as many as are smaller: among nodes that are only roughly in order this is a place that is not clearly
-    // wrong, so the next reconcile leaves it there. Young ones say nothing about where that is.
+    // Insert each node after as many nodes as have a smaller key. In a roughly sorted list that position is not clearly
+    // wrong, so the next reconcile keeps it. New nodes are not counted.
     let mut settled: Vec<Key> = kept.iter().filter(|node| !node.young).map(Candidate::key).collect();
     settled.sort_unstable();
     let mut arranged = Vec::with_capacity(chosen.len());
@@ -142,16 +142,16 @@ pub(super) fn arrange(chosen: &[Candidate]) -> Vec<Candidate> {
     arranged
 }
 
-/// Which of the nodes, given in their present order, keep their places: the heaviest choice in which none is clearly
-/// fuller than one behind it, where a node weighs one and then its pods.
+/// Returns which of the nodes, given in their current order, keep their position. The result is the heaviest subset in
+/// which no node is clearly fuller than a later one. Subsets are weighed by node count, then by pod count.
 ///
-/// A choice is sound where each node's `most` reaches the highest `least` before it. So the best weight is kept for
-/// each such highest `least`, and every node either is left out, or adds to those that it reaches.
+/// A subset is valid if each node's `upper_bound` reaches the highest `lower_bound` before it. The algorithm tracks the
+/// best weight for each such highest `lower_bound`. Each node is either skipped or added to the levels it reaches.
 fn staying(ranked: &[Candidate]) -> Vec<bool> {
     let mut levels: Vec<_> = ranked.iter().map(Candidate::least).collect();
     levels.sort_unstable();
     levels.dedup();
-    // `best[level + 1]`, and `best[0]` where nothing was chosen; absent where nothing has come to that level.
+    // Indexed by `level + 1`, with `best[0]` for the empty subset. `None` if no subset has reached that level.
     let mut best: Vec<Option<u64>> = vec![None; levels.len() + 1];
     best[0] = Some(0);
     let mut raised_from = Vec::with_capacity(ranked.len());
@@ -182,7 +182,7 @@ fn staying(ranked: &[Candidate]) -> Vec<bool> {
     stays
 }
 
-/// The first of the heaviest.
+/// Returns the index and weight of the first maximum.
 fn heaviest(best: &[Option<u64>]) -> (usize, u64) {
     let mut found = (0, 0);
     for (at, weight) in best.iter().enumerate() {

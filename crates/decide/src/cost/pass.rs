@@ -1,10 +1,9 @@
-//! All values of a cluster at once.
+//! Computes all values of a cluster in one pass.
 //!
-//! A caller that is told what changed need not do this: when pods of a node change, its [`Occupancy`] is made anew, and
-//! when that or the node itself differs, [`rank`] runs; then the ReplicaSets with pods on
-//! [changed nodes](Ranking::changed_since), and those whose own pods changed, are asked for their [`desired`] values.
-//! Time alone changes a decision only where something younger than `settle` has settled, so one reconcile after that is
-//! enough.
+//! A caller that watches for changes can work incrementally instead. When a node's pods change, it recomputes the
+//! node's [`Occupancy`]. When an occupancy or a node changes, it calls [`rank`]. It then calls [`desired`] for the
+//! ReplicaSets whose pods changed or run on [changed nodes](Ranking::changed_since). Time affects a decision only when
+//! something becomes older than `settle`, so one reconcile after that is enough.
 
 use std::collections::HashMap;
 
@@ -16,38 +15,34 @@ use super::ranking::{Occupancies, Ranking, Remembered, rank};
 use super::values::{ValueContext, desired};
 use super::view::{CostPod, Options, SetView};
 
-/// A cluster.
+/// The cluster state that [`pass()`] reads.
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a> {
-    /// All nodes.
     pub nodes: &'a Nodes,
     /// All pods, in any order.
     pub pods: &'a [CostPod],
     /// All ReplicaSets, in any order.
     pub sets: &'a [SetView],
-    /// The settings.
     pub options: &'a Options,
-    /// The time.
     pub now: Timestamp,
 }
 
-/// What ought to be.
+/// The desired ranks and values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pass {
-    /// The ranks.
     pub ranking: Ranking,
-    /// For each pod, in the order of the input, the value that it ought to carry. Absent is to carry none.
+    /// The desired value of each pod, in input order. `None` means no annotation.
     pub desired: Vec<Option<i32>>,
-    /// The pods on which there is something to write, as places in the input.
+    /// The input indexes of the pods that need a write.
     pub writes: Vec<usize>,
 }
 
-/// Decides all ranks and values of a cluster of which nothing is remembered.
+/// Computes all ranks and values of a cluster without any history.
 pub fn pass(input: &Input<'_>) -> Pass {
     pass_remembering(input, Remembered::default())
 }
 
-/// Decides all ranks and values of a cluster.
+/// Computes all ranks and values of a cluster.
 pub fn pass_remembering(input: &Input<'_>, remembered: Remembered<'_>) -> Pass {
     let mut on_node: HashMap<&str, Vec<&CostPod>> = HashMap::with_capacity(input.nodes.len());
     let mut of_set: HashMap<&str, Vec<usize>> = HashMap::with_capacity(input.sets.len());

@@ -1,13 +1,13 @@
-//! Which nodes an entry of `deletionCost.nodePools` names.
+//! Matches nodes against the entries of `deletionCost.nodePools`.
 //!
-//! An entry is the name of a pool, or labels as `key=value,key=value`. In names and values `*` stands for any text; alone it
-//! is all nodes, also those of no pool.
+//! An entry is a pool name, or labels in the form `key=value,key=value`. In names and values, `*` matches any text.
+//! A lone `*` matches all nodes, including those without a pool.
 
 use belay_core::names;
 
 use super::view::NodeFacts;
 
-/// The entry names this node.
+/// Returns whether `entry` matches the node.
 pub(super) fn selects(entry: &str, node: &NodeFacts) -> bool {
     entry.split(',').all(|term| match term.split_once('=') {
         Some((key, pattern)) => node.topology.get(key).is_some_and(|value| matches(pattern, value)),
@@ -15,7 +15,7 @@ pub(super) fn selects(entry: &str, node: &NodeFacts) -> bool {
     })
 }
 
-/// There can be nodes that the entry names.
+/// Returns whether `entry` could match any node.
 pub fn is_valid(entry: &str) -> bool {
     let is_pattern = |pattern: &str| names::is_label_value(&pattern.replace('*', "x"));
     let is_label =

@@ -13,14 +13,14 @@ pub use self::make::{Remembered, rank};
 use super::group::{Group, Occupancy, Protection};
 use super::nodes::{ByNode, Nodes};
 
-/// What the pods of each node mean for it, by the node's name; absent for a node without pods.
+/// The occupancy of each node that has pods, by node name.
 pub type Occupancies = BTreeMap<Arc<str>, Occupancy>;
 
-/// When the last pod that had to stay left a node, by the node's name.
+/// When the last blocking pod left each node, by node name.
 pub type Freed = BTreeMap<Arc<str>, Timestamp>;
 
-/// The names of all nodes. While no node comes or goes, rankings share them, so that one is compared with the next by
-/// places and not by names.
+/// The names of all nodes. Rankings share this until a node is added or removed, so that they can be compared by index
+/// instead of by name.
 #[derive(Default)]
 struct Names {
     sorted: Vec<Arc<str>>,
@@ -34,7 +34,7 @@ impl Names {
         Self { sorted, places }
     }
 
-    /// They are the very names of these nodes.
+    /// Returns whether these are exactly the names of `nodes`, compared by pointer.
     fn are_of(&self, nodes: &Nodes) -> bool {
         let mut pairs = self.sorted.iter().zip(nodes.keys());
         self.sorted.len() == nodes.len() && pairs.all(|(one, other)| Arc::ptr_eq(one, other))
@@ -55,47 +55,44 @@ impl fmt::Debug for Names {
     }
 }
 
-/// What was decided about a node.
+/// The ranking decision for a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It has a rank.
     Ranked(Ranked),
-    /// It might have one, but others are to empty sooner.
+    /// The node is eligible, but other nodes should be emptied first.
     Waiting {
-        /// Its group.
         group: Group,
-        /// How many of its pods would have to run elsewhere.
+        /// The number of pods that would have to be rescheduled.
         pods: u32,
     },
-    /// It is not to be emptied.
+    /// The node should not be emptied.
     Protected(Protection),
 }
 
-/// A node's place in the order in which nodes ought to empty.
+/// A node's position in the order in which nodes should be emptied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ranked {
-    /// Its group.
     pub group: Group,
-    /// How many of its pods would have to run elsewhere.
+    /// The number of pods that would have to be rescheduled.
     pub pods: u32,
-    /// Its rank, below 0 and above -2048: the lowest empties first.
+    /// Between -2048 and 0, both excluded. The node with the lowest rank is emptied first.
     pub rank: i32,
 }
 
-/// What was decided about every node.
+/// The ranking decisions for all nodes.
 #[derive(Clone, Default)]
 pub struct Ranking {
     names: Arc<Names>,
-    /// In the order of the names.
+    /// In name order.
     verdicts: Vec<Verdict>,
-    /// The places of the ranked nodes' names, first to empty first.
+    /// The name indexes of the ranked nodes, in rank order.
     order: Vec<u32>,
-    /// Their ranks once more: every pod's value asks for its node's, and these few stay in the processor's cache.
+    /// A copy of the ranks. Every pod's value needs its node's rank, and this small map stays in the CPU cache.
     ranks: ByNode<i32>,
-    /// The places of the nodes whose verdict may change though they and their pods do not: by time, or by the ranks of
-    /// others. In ascending order.
+    /// The ascending indexes of nodes whose verdict can change with time or with other nodes' ranks, even if the nodes
+    /// and their pods do not change.
     unsteady: Vec<u32>,
-    /// How many nodes got another rank only because a gap between ranks was used up.
+    /// The number of nodes whose rank changed only because a gap between ranks was exhausted.
     pub renumbered: usize,
 }
 
@@ -114,22 +111,22 @@ impl fmt::Debug for Ranking {
 }
 
 impl Ranking {
-    /// What was decided, without what only makes questions and the next ranking quick.
+    /// Returns the decisions, without the fields that only speed up queries and the next ranking.
     fn decided(&self) -> (&Names, &[Verdict], &[u32], usize) {
         (&self.names, &self.verdicts, &self.order, self.renumbered)
     }
 
-    /// The rank of a node, if it has one.
+    /// Returns the node's rank, if it has one.
     pub fn rank_of(&self, node: &str) -> Option<i32> {
         self.ranks.get(node).copied()
     }
 
-    /// What was decided about a node; absent for one that was not there.
+    /// Returns the node's verdict, or `None` if the node did not exist.
     pub fn verdict(&self, node: &str) -> Option<&Verdict> {
         self.verdicts.get(*self.names.places.get(node)? as usize)
     }
 
-    /// What was decided about all nodes, by name.
+    /// Returns all verdicts in name order.
     pub fn verdicts(&self) -> impl Iterator<Item = (&str, &Verdict)> {
         self.names.sorted.iter().map(|name| &**name).zip(&self.verdicts)
     }
@@ -138,12 +135,12 @@ impl Ranking {
         self.names.sorted.get(place as usize).map(|name| &**name)
     }
 
-    /// The names of the ranked nodes, first to empty first.
+    /// Returns the names of the ranked nodes, in the order in which they should be emptied.
     pub fn order(&self) -> impl Iterator<Item = &str> {
         self.order.iter().filter_map(|place| self.name(*place))
     }
 
-    /// The nodes that empty just before and just after a ranked node.
+    /// Returns the nodes ranked immediately before and after `node`.
     pub fn neighbours(&self, node: &str) -> (Option<&str>, Option<&str>) {
         let place = self.names.places.get(node);
         let Some(at) = self.order.iter().position(|other| Some(other) == place) else {
@@ -153,8 +150,8 @@ impl Ranking {
         (at.checked_sub(1).and_then(name), name(at + 1))
     }
 
-    /// The nodes whose pods may be worth another value than they were before: their rank came, went or changed, or Belay
-    /// stands down there or is back. Nodes that are gone are not among them. In ascending order.
+    /// Returns the nodes whose pods may need a new value, in ascending order: their rank was added, removed or
+    /// changed, or a pause started or ended. Deleted nodes are omitted.
     pub fn changed_since<'a>(&'a self, before: &Self) -> Vec<&'a str> {
         let matters = |verdict: &Verdict| match verdict {
             Verdict::Ranked(ranked) => (Some(ranked.rank), false),
@@ -170,7 +167,7 @@ impl Ranking {
         changed.filter_map(|(_, place)| self.name(place)).collect()
     }
 
-    /// The ranked nodes empty in the same order as before: nothing to tell people about.
+    /// Returns whether the ranked nodes are in the same order as before, in which case there is nothing to report.
     pub fn same_order(&self, before: &Self) -> bool {
         self.order().eq(before.order())
     }

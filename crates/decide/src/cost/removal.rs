@@ -1,13 +1,12 @@
-//! In which order Kubernetes itself removes the pods of a ReplicaSet: a restatement of its sort.
+//! Reimplements the order in which Kubernetes deletes a ReplicaSet's pods.
 //!
 //! Source: Kubernetes 1.37, `pkg/controller/controller_utils.go` (`ActivePodsWithRanks`) and
-//! `pkg/controller/replicaset/replica_set.go` (`getPodsRankedByRelatedPodsOnSameNode`). `tests/oracles` asks that code
-//! and holds this against it.
+//! `pkg/controller/replicaset/replica_set.go` (`getPodsRankedByRelatedPodsOnSameNode`). `tests/oracles` compares this
+//! module with that code.
 //!
-//! The sort is not an order: of pods whose ages are of one magnitude, those that became ready at the very same time are
-//! compared by restarts and age, and all others by UID, so three pods may each go before the next in a circle. What
-//! Kubernetes does then depends on where the pods happened to stand before. The prediction says so: such pods come as
-//! one [batch](order), in no particular order.
+//! The upstream comparison is not transitive. Among pods whose ages have the same magnitude, those that became ready at
+//! exactly the same time are compared by restarts and age, and all others by UID, so three pods can form a cycle. The
+//! result then depends on the input order, so such pods are returned as one unordered [batch](order).
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
@@ -17,12 +16,11 @@ use jiff::Timestamp;
 use super::view::{CostPod, Readiness};
 use crate::view::PodPhase;
 
-/// The pods in the order in which a scale-down takes them, as places in `pods`, in batches: each pod of a batch goes
-/// before every pod of a later one, and within a batch the order is not determined. Pods that are not active, which a
-/// scale-down does not count, are left out.
+/// Returns indexes into `pods` in the order in which a scale-down deletes them, in batches. The order within a batch is
+/// undefined. Inactive pods are omitted, because a scale-down does not count them.
 ///
-/// `pods` are those of one ReplicaSet, `related` those of the other ReplicaSets of its Deployment, and `cost` says the
-/// value of a pod of `pods`.
+/// `pods` belong to one ReplicaSet, and `related` to the other ReplicaSets of its Deployment. `cost` returns the
+/// deletion cost for an index into `pods`.
 pub fn order(pods: &[&CostPod], related: &[&CostPod], cost: impl Fn(usize) -> i32, now: Timestamp) -> Vec<Vec<usize>> {
     let mut on_node: BTreeMap<Option<&str>, usize> = BTreeMap::new();
     for pod in pods.iter().chain(related).filter(|pod| pod.is_active()) {
@@ -45,7 +43,7 @@ pub fn order(pods: &[&CostPod], related: &[&CostPod], cost: impl Fn(usize) -> i3
     batches
 }
 
-/// All that is compared before times are: assigned to a node, phase, ready, cost, pods of the workload on its node.
+/// The criteria compared before any time: assigned to a node, phase, ready, cost, and workload pods on the same node.
 type Class = (bool, u8, bool, i32, Reverse<usize>);
 
 fn phase(phase: PodPhase) -> u8 {
@@ -56,20 +54,20 @@ fn phase(phase: PodPhase) -> u8 {
     }
 }
 
-/// A pod with what the sort makes of its times.
+/// A pod with its sort keys.
 struct Age<'a> {
     at: usize,
     class: Class,
     pod: &'a CostPod,
-    /// Since when it is ready, and the magnitude of that; absent while it is not.
+    /// When the pod became ready, and the magnitude of that age. `None` if the pod is not ready.
     ready: Option<(Option<Timestamp>, Magnitude)>,
     created: Magnitude,
 }
 
-/// The magnitude of an age: no time at all first, then the younger.
+/// The magnitude of an age. A missing time sorts first, then younger before older.
 type Magnitude = Option<i64>;
 
-/// See [`Age::magnitudes`].
+/// See [`SortEntry::magnitudes`].
 type Magnitudes = (Class, Option<Magnitude>, Option<(Reverse<i32>, Reverse<i32>, Magnitude)>);
 
 impl<'a> Age<'a> {
@@ -81,7 +79,7 @@ impl<'a> Age<'a> {
         Self { at, class, pod, ready, created: Some(magnitude(pod.created, now)) }
     }
 
-    /// What orders pods for certain: no circle goes beyond those that are equal here.
+    /// Returns the transitive part of the sort key. Cycles occur only among pods for which it is equal.
     fn magnitudes(&self) -> Magnitudes {
         match self.ready {
             Some((_, ready)) => (self.class, Some(ready), None),
@@ -96,12 +94,12 @@ impl<'a> Age<'a> {
         (Reverse(self.pod.restarts), Reverse(self.pod.sidecar_restarts))
     }
 
-    /// The time that decides first: where it differs, the UID decides.
+    /// Returns the time that is compared first. If it differs, the UID decides.
     fn time(&self) -> Option<Timestamp> {
         self.ready.map_or(Some(self.pod.created), |(since, _)| since)
     }
 
-    /// How two pods of equal magnitudes compare; equal where neither goes before the other.
+    /// Compares two pods with equal magnitudes. Returns `Equal` if neither sorts before the other.
     fn compare(&self, other: &Self) -> Ordering {
         if self.time() != other.time() {
             return self.pod.uid.cmp(&other.pod.uid);
@@ -115,31 +113,31 @@ impl<'a> Age<'a> {
     }
 }
 
-/// The power of two below an age in nanoseconds; -1 for the future.
+/// Returns the base-2 logarithm of an age in nanoseconds, rounded down, or -1 for a time in the future.
 ///
-/// Kubernetes takes a floating-point logarithm, which within some nanoseconds below a power of two already comes to it.
+/// Kubernetes uses a floating-point logarithm, which rounds up within a few nanoseconds below a power of two.
 fn magnitude(since: Timestamp, now: Timestamp) -> i64 {
     let age = now.duration_since(since).as_nanos();
     u128::try_from(age).ok().and_then(u128::checked_ilog2).map_or(-1, i64::from)
 }
 
-/// Splits pods of equal magnitudes, given by UID, into batches: wherever all on one side go before all on the other.
+/// Splits pods with equal magnitudes, sorted by UID, wherever all pods on one side sort before all on the other.
 fn batch(alike: &[Age<'_>]) -> Vec<Vec<usize>> {
     let mut times: Vec<_> = alike.iter().map(Age::time).collect();
     times.sort_unstable();
     if times.windows(2).all(|two| two[0] != two[1]) {
-        // Then the UID decides alone.
+        // All times differ, so the UID alone decides.
         return alike.iter().map(|age| vec![age.at]).collect();
     }
     let goes_before = |one: usize, other: usize| alike[one].compare(&alike[other]) == Ordering::Less;
     let everyone = || 0..alike.len();
-    // Who goes before everybody in a later batch wins against more than anybody there does.
+    // A pod that sorts before all pods of a later batch wins more comparisons than any of them.
     let wins: Vec<_> = everyone().map(|one| everyone().filter(|&other| goes_before(one, other)).count()).collect();
     let mut row: Vec<_> = everyone().collect();
     row.sort_by_key(|&one| Reverse(wins[one]));
     let mut batches = Vec::new();
     let mut current = Vec::new();
-    // How many pairs there are of one so far and one to come that goes after it.
+    // The number of pairs in which a visited pod sorts before an unvisited one.
     let mut decided = 0;
     for (count, &one) in row.iter().enumerate() {
         let (before, after) = (&row[..count], &row[count + 1..]);

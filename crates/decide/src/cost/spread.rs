@@ -1,30 +1,30 @@
-//! Tiers: the part of a value that keeps a workload spread while it shrinks.
+//! Tiers: the part of a deletion cost that keeps a workload spread while it scales down.
 //!
-//! The pods of a ReplicaSet lie in domains (zones, say), and a pod's *height* is how many pods its domain has when its
-//! turn comes. Where the tier of each pod is its height, a scale-down always takes from the fullest domain, so that the
-//! skew never exceeds what it was or `maxSkew`; the pods that share a tier are of different domains, and their nodes'
-//! ranks decide among them. Within a domain heights follow the ranks, so that the domain's first node empties first. A
-//! node without a rank comes after all that have one.
+//! A ReplicaSet's pods are in topology domains, such as zones. A pod's *height* is the number of pods in its domain
+//! when it is deleted. If each pod's tier is its height, a scale-down always deletes from the fullest domain, so the
+//! skew never exceeds the larger of its initial value and `maxSkew`. Pods that share a tier are in different domains,
+//! and their nodes' ranks break the tie. Within a domain, heights follow the ranks, so the first-ranked node is emptied
+//! first. Unranked nodes are emptied last.
 //!
-//! **What stands stays if it is sound.** Numbering heights anew for every change would rewrite whole ReplicaSets, so
-//! the tiers that stand on pods are tested instead ([`Problem::is_sound`]), and only pods without a tier, or whose
-//! place in their domain is wrong, get one that fits, or change theirs with others. A pod that is about to be bound is
-//! such a pod.
+//! **Valid tiers are kept.** Recomputing heights on every change would rewrite whole ReplicaSets, so the existing tiers
+//! are validated instead ([`Problem::is_sound`]). Only pods that have no tier, or are out of order in their domain, get
+//! a new tier or swap with others. A pod that is being bound has no tier.
 //!
-//! **Where a change cannot be kept to one node's pods.** A pod that is to go *after* others of its domain makes these
-//! higher by one. With `maxSkew: 1` the domains have to take turns, so unless it can share a tier with one of them,
-//! those that go before it must be raised: pods of that ReplicaSet in that domain on nodes that ought to empty sooner.
-//! Likewise when a node moves past another of its zone; where one only comes to have a rank or loses it, two pods that
-//! change their tiers are enough. So that not each new pod raises others, one that does not fit
-//! in goes on top of its domain, which is sound as well and what Kubernetes would take first too; all that came within
-//! the same five to ten minutes ([`Options::settle`](super::Options)) then take their places together. If raising is
-//! not enough, as with constraints over two kinds of domain at once, all of the ReplicaSet is numbered anew.
+//! **Some changes affect pods on other nodes.** A pod that must be deleted *after* others in its domain raises their
+//! height by one. With `maxSkew: 1` the domains must alternate. Unless the pod can share a tier, the ReplicaSet's pods
+//! on earlier-ranked nodes in that domain therefore need higher tiers. The same applies when a node passes another in
+//! its zone. If a node only gains or loses its rank, swapping the tiers of two pods is enough.
 //!
-//! **Where no value helps.** Pods that carry somebody else's value of 0 or above, or may have none, go after all of
-//! ours. Ours end where taking more would leave those behind with a skew beyond `maxSkew`: from there on Kubernetes
-//! chooses as if Belay were not there. And a pod that is not ready goes before all others whatever its value. One that
-//! has been down for long is left out of account, since it is gone before the first value counts; one that is
-//! starting counts as if it served, so a scale-down within those moments may exceed the skew by the pods that start.
+//! To avoid raising other pods for every new pod, a new pod that does not fit gets the top tier of its domain. This is
+//! also valid, and Kubernetes would delete that pod first too. All pods created in the same five to ten minutes
+//! ([`Options::settle`](super::Options)) then move to their positions together. If raising tiers is not enough, as with
+//! constraints over two topology keys, the whole ReplicaSet is renumbered.
+//!
+//! **Limits.** Pods that have a foreign value of 0 or more, or cannot have a value, are deleted after all pods with
+//! Belay's values. Belay assigns values only as long as further deletions keep the skew within `maxSkew`. Beyond that,
+//! Kubernetes uses its default order. An unready pod is deleted first regardless of its value. A pod that has been
+//! unready for long is ignored, because it is deleted before any value matters. A starting pod is treated as ready, so
+//! a scale-down at that moment can exceed the skew by the number of starting pods.
 
 mod fit;
 mod plan;
@@ -34,35 +34,33 @@ mod tests;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// A pod of a ReplicaSet that is to be spread.
+/// A pod of a ReplicaSet that must stay spread.
 #[derive(Clone, Debug)]
 pub(super) struct Member<'a> {
-    /// Where it lies: the value of each constraint's label on its node, in the order of the constraints.
+    /// The value of each constraint's topology key on the pod's node, in constraint order.
     pub(super) domains: Vec<Option<&'a str>>,
-    /// When its node ought to empty.
+    /// The position of the pod's node in the ranking.
     pub(super) place: Place,
-    /// What decides between values of one tier: as much of the node's rank as fits, or 0.
+    /// The tie-breaker within a tier: the node's rank if the encoding includes it, otherwise 0.
     pub(super) low: i32,
-    /// It has just come, so it need not have its place among those of its domain yet.
+    /// Whether the pod is new, and so does not have to be in order within its domain yet.
     pub(super) young: bool,
-    /// Its tier as it stands.
+    /// The pod's current tier.
     pub(super) tier: Option<u32>,
-    /// It carries no value of ours and must not, so it goes after all that do.
+    /// Whether Belay cannot set a value on the pod, so that it is deleted after all pods that have one.
     pub(super) last: bool,
 }
 
-/// When a node ought to empty, compared with others.
+/// A node's position in the order in which nodes should be emptied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Place {
-    /// It has this rank.
     Ranked(i32),
-    /// It has none: others are to empty sooner, or it is not to be emptied. Nodes without a rank are alike, so that one that
-    /// comes to be protected costs the pods of others nothing.
+    /// The node is waiting or protected. All unranked nodes are equal, so protecting one causes no writes on the others.
     Unranked,
 }
 
 impl Place {
-    /// The rank, or 0.
+    /// Returns the rank, or 0 if unranked.
     pub(super) fn rank(self) -> i32 {
         match self {
             Self::Ranked(rank) => rank,
@@ -71,16 +69,14 @@ impl Place {
     }
 }
 
-/// The pods of a ReplicaSet in numbers.
+/// A ReplicaSet's pods and constraints, with domains converted to indexes.
 struct Problem {
-    /// `maxSkew` of each constraint, with how many domains it has.
+    /// Each constraint's `maxSkew` and number of domains.
     constraints: Vec<(usize, usize)>,
-    /// For each pod its domain in each constraint: by number, those without the label in one domain of their own that
-    /// no constraint speaks of.
+    /// Each pod's domain index for each constraint. Pods without the label share an extra, unconstrained domain.
     domains: Vec<Vec<usize>>,
-    /// For each pod its cell: pods of one cell are in the same domain for each constraint.
+    /// Each pod's cell. The pods in a cell share a domain for every constraint.
     cells: Vec<usize>,
-    /// How many cells there are.
     cell_count: usize,
     places: Vec<Place>,
     lows: Vec<i32>,
@@ -88,12 +84,12 @@ struct Problem {
     last: Vec<bool>,
 }
 
-/// When a pod goes.
+/// A pod's position in the deletion order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Turn {
-    /// By its tier, the higher first, and then by what the value has of its node's rank.
+    /// Higher tiers first, then by the encoded node rank.
     Tier(Reverse<u32>, i32),
-    /// After all that have a tier.
+    /// After all pods that have a tier.
     Last,
 }
 
@@ -128,14 +124,14 @@ impl Problem {
         tier.map_or(Turn::Last, |tier| Turn::Tier(Reverse(tier), self.lows[at]))
     }
 
-    /// Whether taking the pods in their turns keeps every constraint, whatever decides between pods of one turn: when
-    /// a pod leaves its domain with some number of pods, no other domain may have more than that and `maxSkew`. That is
-    /// a little more than the skew needs when it is too great already, and means that it then shrinks at once.
+    /// Returns whether deleting pods in the order of `turns` satisfies every constraint, however ties are broken.
+    /// After a deletion, no other domain may exceed the pod's domain by more than `maxSkew`. If the skew is already
+    /// too large, this is slightly stricter than necessary, and makes the skew shrink immediately.
     ///
-    /// Pods without a turn are left out of account; for those that go last nothing is asked.
+    /// Pods without a turn are ignored, and nothing is required of [`Turn::Last`] pods.
     fn is_sound(&self, turns: &[Option<Turn>]) -> bool {
         self.constraints.iter().enumerate().all(|(at, (max_skew, count))| {
-            // Each domain's turns by height: the pod that goes last first.
+            // Each domain's turns by height, starting with the pod that is deleted last.
             let mut columns: Vec<Vec<Turn>> = vec![Vec::new(); *count];
             for (domains, turn) in self.domains.iter().zip(turns) {
                 if let (Some(column), Some(turn)) = (columns.get_mut(domains[at]), turn) {
@@ -151,12 +147,12 @@ impl Problem {
     }
 }
 
-/// [`Problem::is_sound`] for one constraint; the columns are sorted by height, the highest first.
+/// Checks [`Problem::is_sound`] for one constraint. The columns must be sorted by descending height.
 fn is_level(columns: &[Vec<Turn>], max_skew: usize) -> bool {
     let highest = columns.first().map_or(0, Vec::len);
     (0..highest).all(|height| {
-        // The pods of other columns that must have gone before one at this height goes: the latest of them, and the
-        // latest of any other column, for the column that it is of.
+        // Among the pods that must be deleted before one at this height, find the latest. Also find the latest in
+        // any other column, which applies to the column that holds the first.
         let mut latest: Option<(usize, Turn)> = None;
         let mut second: Option<Turn> = None;
         for (at, column) in columns.iter().enumerate() {
@@ -175,16 +171,15 @@ fn is_level(columns: &[Vec<Turn>], max_skew: usize) -> bool {
     })
 }
 
-/// The tier of each pod; absent for one that goes last. `highest` is the highest tier that may be used while what
-/// stands is kept.
+/// Returns each pod's tier, or `None` for a pod that is deleted last. `highest` is the highest tier available while
+/// keeping the existing tiers.
 ///
-/// Where nothing else decides, the first of `members` go first: callers put the youngest there, as Kubernetes does,
-/// which also lets a pod that comes go on top of its domain without moving others. The first of the constraints is the
-/// one whose domains are kept level first.
+/// Ties are broken by the order of `members`. Callers put the youngest pods first, as Kubernetes does, which also lets
+/// a new pod take the top tier of its domain without moving others. The first constraint is balanced first.
 pub(super) fn tiers(members: &[Member<'_>], max_skews: &[i32], highest: u32) -> Vec<Option<u32>> {
     let problem = Problem::of(members, max_skews);
     let standing: Vec<Option<u32>> = members.iter().map(|member| member.tier).collect();
-    // What may have no value decides how far the values of the others reach, which is only ever found out anew.
+    // Pods that cannot have a value limit which other pods get one, and only a full renumbering computes that limit.
     let kept = if problem.last.contains(&true) { None } else { fit::keep(&problem, &standing, highest) };
     kept.map_or_else(|| plan::anew(&problem), |tiers| tiers.into_iter().map(Some).collect())
 }

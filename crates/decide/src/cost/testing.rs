@@ -1,5 +1,4 @@
-//! A small cluster for tests: nodes in zones, ReplicaSets whose pods are bound, written and removed as Kubernetes and
-//! Belay would.
+//! A small test cluster that simulates how Kubernetes and Belay bind, annotate and delete the pods of ReplicaSets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +13,7 @@ use crate::view::{NodeView, PodPhase};
 pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
 pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// A node of Karpenter's that has been there for a day.
+/// Creates a Karpenter node that is a day old.
 pub(super) fn node(name: &str, zone: &str) -> NodeFacts {
     let label = |key: &str, value: &str| (Arc::from(key), Arc::from(value));
     NodeFacts {
@@ -34,7 +33,7 @@ pub(super) fn node(name: &str, zone: &str) -> NodeFacts {
     }
 }
 
-/// A ReplicaSet that says nothing about spread.
+/// Creates a ReplicaSet without topology spread constraints.
 pub(super) fn set(name: &str, replicas: i32) -> SetView {
     SetView {
         kind: super::SetKind::ReplicaSet,
@@ -52,7 +51,7 @@ pub(super) fn over(key: &str, max_skew: i32) -> Constraint {
     Constraint { key: key.into(), max_skew, hard: true }
 }
 
-/// A pod that has been serving for an hour.
+/// Creates a pod that has been ready for an hour.
 pub(super) fn pod(name: &str, set: &str, node: &str) -> CostPod {
     CostPod {
         namespace: "shop".into(),
@@ -81,13 +80,13 @@ pub(super) struct World {
     pub(super) sets: Vec<SetView>,
     pub(super) options: Options,
     pub(super) now: Timestamp,
-    /// What the last pass said. Nothing is decided by it.
+    /// The ranking of the last pass. Used only for assertions.
     pub(super) last: Option<Ranking>,
     serial: u32,
 }
 
 impl World {
-    /// Nodes `a1`, `a2`… in zone `a` and so on.
+    /// Creates nodes `a1`, `a2`… in zone `a`, and so on.
     pub(super) fn of(zones: &[(&str, usize)]) -> Self {
         let names = zones.iter().flat_map(|(zone, count)| (1..=*count).map(move |at| (format!("{zone}{at}"), *zone)));
         Self {
@@ -102,17 +101,17 @@ impl World {
     }
 
     pub(super) fn node(&mut self, name: &str) -> &mut NodeFacts {
-        self.nodes.get_mut(name).expect("the test names a node that is there")
+        self.nodes.get_mut(name).expect("the node exists")
     }
 
-    /// A pod of the ReplicaSet on the node, without a value.
+    /// Adds a pod without a value to the ReplicaSet, on `node`.
     pub(super) fn run(&mut self, set: &str, node: &str) -> usize {
         self.serial += 1;
         self.pods.push(pod(&format!("{set}-{:03}", self.serial), set, node));
         self.pods.len() - 1
     }
 
-    /// A ReplicaSet with so many pods on these nodes.
+    /// Adds a ReplicaSet with the given number of pods on each node.
     pub(super) fn with(mut self, set: SetView, pods: &[(&str, usize)]) -> Self {
         for (node, count) in pods {
             for _ in 0..*count {
@@ -128,7 +127,7 @@ impl World {
         pass(&Input { nodes, pods, sets, options, now: *now })
     }
 
-    /// One pass, and its writes performed. Returns the names of the pods written.
+    /// Runs one pass and performs its writes. Returns the names of the written pods.
     pub(super) fn pass(&mut self) -> BTreeSet<String> {
         let looked = self.look();
         let mut written = BTreeSet::new();
@@ -150,15 +149,15 @@ impl World {
         self
     }
 
-    /// The cluster as it is once nothing is left to write: values that stood where none ought to told ranks until they
-    /// were taken away, so that may take some passes.
+    /// Runs passes until nothing is left to write. This can take several, because stale values affect ranks until
+    /// they are removed.
     pub(super) fn at_rest(mut self) -> Self {
         let writes: Vec<_> = (0..8).map(|_| self.pass()).take_while(|written| !written.is_empty()).collect();
-        assert!(writes.len() < 8, "it never comes to rest: {writes:?}");
+        assert!(writes.len() < 8, "writes did not converge: {writes:?}");
         self
     }
 
-    /// The webhook's part: the value of a pod that is bound.
+    /// Binds a new pod and sets its value, as the webhook does.
     pub(super) fn bind(&mut self, set: &str, node: &str) -> usize {
         let ranking = self.look().ranking;
         let at = self.run(set, node);
@@ -178,7 +177,7 @@ impl World {
         at
     }
 
-    /// All pods serve from now on.
+    /// Marks all pods as running and ready.
     pub(super) fn ready(&mut self) {
         for pod in self.pods.iter_mut().filter(|pod| !pod.serves()) {
             pod.phase = PodPhase::Running;
@@ -191,7 +190,7 @@ impl World {
         (0..self.pods.len()).filter(|&at| self.pods[at].set.as_deref() == Some(&*uid)).collect()
     }
 
-    /// In which order a scale-down would take the ReplicaSet's pods, as places.
+    /// Returns the indexes of the ReplicaSet's pods in the order in which a scale-down would delete them.
     pub(super) fn removal(&self, set: &str) -> Vec<usize> {
         let places = self.members(set);
         let pods: Vec<&CostPod> = places.iter().map(|&at| &self.pods[at]).collect();
@@ -209,7 +208,7 @@ impl World {
         });
     }
 
-    /// How many pods of the ReplicaSet each node runs.
+    /// Returns the number of the ReplicaSet's pods on each node.
     pub(super) fn placement(&self, set: &str) -> BTreeMap<&str, usize> {
         let mut placement = BTreeMap::new();
         for at in self.members(set) {
@@ -218,7 +217,7 @@ impl World {
         placement
     }
 
-    /// The values of the ReplicaSet's pods on a node, in ascending order.
+    /// Returns the values of the ReplicaSet's pods on a node, in ascending order.
     pub(super) fn values(&self, set: &str, node: &str) -> Vec<i32> {
         let places = self.members(set);
         let on_node = places.iter().map(|&at| &self.pods[at]).filter(|pod| pod.node.as_deref() == Some(node));
@@ -231,7 +230,7 @@ impl World {
         self.last.as_ref().map(|last| last.order().collect()).unwrap_or_default()
     }
 
-    /// How uneven the ReplicaSet's pods lie over the domains that it had pods in to begin with, after each removal.
+    /// Returns the ReplicaSet's skew initially and after each deletion, over the domains in which it initially had pods.
     pub(super) fn skews(&self, set: &str, key: &str, order: &[usize]) -> Vec<usize> {
         let domain = |at: usize| {
             let node = self.nodes.get(self.pods[at].node.as_deref()?)?;

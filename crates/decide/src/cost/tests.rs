@@ -1,4 +1,4 @@
-//! What is decided about whole clusters.
+//! Tests of the decisions for whole clusters.
 
 mod loops;
 mod properties;

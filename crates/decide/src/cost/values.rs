@@ -1,4 +1,4 @@
-//! The values of the pods of one ReplicaSet.
+//! Computes the deletion costs for the pods of one ReplicaSet.
 
 use std::cmp::Reverse;
 
@@ -13,39 +13,36 @@ use super::view::{Constraint, CostPod, LOWEST_PRIORITY, NodeFacts, Options, SetV
 use super::{BOUND, VICTIM};
 use crate::view::cost::CostOwner;
 
-/// What values are decided on.
+/// The cluster state that values depend on.
 #[derive(Clone, Copy, Debug)]
 pub struct ValueContext<'a> {
-    /// All nodes.
     pub nodes: &'a Nodes,
-    /// Their ranks.
     pub ranking: &'a Ranking,
-    /// The settings.
     pub options: &'a Options,
-    /// The time.
     pub now: Timestamp,
 }
 
 /// Why no pod of a ReplicaSet gets a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Withheld {
-    /// It has one pod, or none, and is to have no more: there is nothing to choose.
+    /// The ReplicaSet has and wants at most one pod, so a scale-down has no choice to make.
     SinglePod,
-    /// Another controller writes deletion costs there.
+    /// Belay is paused because another controller writes deletion costs for the ReplicaSet.
     StoodDown,
-    /// A pod of it carries somebody else's value below 0, to go before all those that say nothing. Ours on its siblings
-    /// would turn that round.
+    /// A pod has a negative foreign value, so that it is deleted before pods without a value. Belay's values on the
+    /// other pods would reverse that order.
     Steered {
-        /// The pod, the first by name.
+        /// The first such pod by name.
         pod: Box<str>,
     },
-    /// A pod of its workload did: the next one is named a moment before the scale-down, too late to take ours off.
+    /// A pod of the workload had a negative foreign value. The next pod would be marked just before a scale-down, too
+    /// late for Belay to remove its values.
     WasSteered,
-    /// Its workload says so.
+    /// The workload opted out.
     OptedOut,
 }
 
-/// Why no pod of a ReplicaSet gets a value; absent where they may. `pods` are its pods, in any order.
+/// Returns why no pod of a ReplicaSet gets a value, or `None` if they can. `pods` are its pods, in any order.
 pub fn withheld(set: &SetView, pods: &[&CostPod]) -> Option<Withheld> {
     if set.replicas < 2 && active(pods) < 2 {
         return Some(Withheld::SinglePod);
@@ -56,7 +53,7 @@ pub fn withheld(set: &SetView, pods: &[&CostPod]) -> Option<Withheld> {
     if set.stood_down {
         return Some(Withheld::StoodDown);
     }
-    // A victim of the Scale handover goes before its siblings whatever they carry.
+    // The held pod of a Scale handover is deleted first regardless of the other pods' values.
     let is_victim = |pod: &CostPod| pod.cost_owner == CostOwner::OtherPart(VICTIM);
     let steers = |pod: &CostPod| !pod.cost_owner.is_open() && pod.cost_owner.effective() < 0 && !is_victim(pod);
     let steering = pods.iter().filter(|pod| pod.is_active() && steers(pod));
@@ -68,19 +65,19 @@ fn active(pods: &[&CostPod]) -> usize {
     pods.iter().filter(|pod| pod.is_active()).count()
 }
 
-/// Pods of it are about to be deleted, by the values that they carry now.
+/// Returns whether pods are about to be deleted, based on their current values.
 fn is_shrinking(set: &SetView, pods: &[&CostPod]) -> bool {
     usize::try_from(set.replicas).unwrap_or(0) < active(pods)
 }
 
-/// The value that each pod of a ReplicaSet ought to carry, in the order of `pods`, which are all of its pods in any
-/// order. Absent is to carry none. A pod that is not active keeps what it has, and what is said of a pod that carries
-/// somebody else's value is to be taken as [`crate::ownership::reconcile`] takes it: it stays theirs.
+/// Returns the desired value of each pod, in the order of `pods`, which must be all pods of the ReplicaSet. `None` means
+/// no annotation. An inactive pod keeps its value. A foreign value is kept regardless of the result, as described in
+/// [`crate::ownership::reconcile`].
 ///
-/// While the ReplicaSet shrinks no value is taken off: of those that go it would be in vain, and of the others there
-/// may be no need any more after that.
+/// No value is removed during a scale-down. The write would be wasted on pods that are deleted, and may be unnecessary
+/// for the others afterward.
 pub fn desired(set: &SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> Vec<Option<i32>> {
-    // Of pods that are about to be one or none no other gets a value either.
+    // A ReplicaSet that is scaling to one pod or none gets no new values either.
     let nothing = set.replicas < 2 || withheld(set, pods).is_some();
     let (sites, levels) = placed(set, pods, context);
     let mut values: Vec<_> = sites
@@ -102,8 +99,8 @@ pub fn desired(set: &SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> 
     values
 }
 
-/// The value that a pod ought to carry once it is bound to a node, for the bind's own write. `pods` are those of its
-/// ReplicaSet, with or without it. Absent is to write none: also over somebody else's.
+/// Returns the value to write with a pod's binding to `node`. `pods` are the ReplicaSet's pods, with or without `pod`.
+/// Returns `None` if nothing should be written, including if the pod has a foreign value.
 pub fn at_bind(set: &SetView, pods: &[&CostPod], pod: &CostPod, node: &str, context: &ValueContext<'_>) -> Option<i32> {
     if !matches!(pod.cost_owner, CostOwner::Absent) {
         return None;
@@ -114,14 +111,14 @@ pub fn at_bind(set: &SetView, pods: &[&CostPod], pod: &CostPod, node: &str, cont
     desired(set, &pods, context).pop()?
 }
 
-/// A pod where it is.
+/// A pod with its node.
 struct PlacedPod<'a> {
     pod: &'a CostPod,
-    /// Its node; absent also for one that is not known, and where the pod gets no value whatever its node says.
+    /// `None` if the node is unknown, or if the pod gets no value regardless of its node.
     node: Option<&'a NodeFacts>,
-    /// When its node ought to empty; absent where it has none.
+    /// The node's position in the ranking. `None` if the pod is unbound.
     place: Option<Place>,
-    /// Belay may write a value on it, and Karpenter counts it whatever that value is.
+    /// Whether Belay can write a value on the pod, and Karpenter still counts the pod with any such value.
     may_be_steered: bool,
 }
 
@@ -136,7 +133,7 @@ impl<'a> PlacedPod<'a> {
         Self { pod, node, place, may_be_steered }
     }
 
-    /// The value of ours that the pod carries, if it may stay for the time being.
+    /// Returns Belay's current value on the pod, if it is safe to keep for now.
     fn harmless(&self) -> Option<i32> {
         let is_sound = |value: &i32| self.pod.priority >= LOWEST_PRIORITY && (-BOUND..0).contains(value);
         match self.pod.cost_owner {
@@ -150,7 +147,7 @@ impl<'a> PlacedPod<'a> {
     }
 }
 
-/// The pods where they are, and those of the [`levels`] whose domains their nodes know.
+/// Returns the pods with their nodes, and the [`effective_constraints`] whose key is set on any of those nodes.
 fn placed<'a, 's>(
     set: &'s SetView,
     pods: &[&'a CostPod],
@@ -162,10 +159,10 @@ fn placed<'a, 's>(
     (sites, levels)
 }
 
-/// The constraints that removals have to keep; those over single nodes last, as the others are to be level first.
+/// Returns the constraints that scale-downs must satisfy. Hostname constraints are last, so others are balanced first.
 ///
-/// One that is only wished for (`ScheduleAnyway`) is kept like a hard one, unless its domains are nodes: to keep nodes
-/// level is never to empty one, and the workload allows that.
+/// A `ScheduleAnyway` constraint is treated as a hard one, unless its key is the hostname. Balancing across nodes would
+/// never empty a node, and the workload permits the imbalance.
 fn levels<'a>(set: &'a SetView, options: &Options) -> Vec<(&'a str, i32)> {
     let usable = |constraint: &&Constraint| constraint.hard || *constraint.key != *HOSTNAME;
     let constraints = set.constraints.iter().filter(usable);
@@ -177,20 +174,20 @@ fn levels<'a>(set: &'a SetView, options: &Options) -> Vec<(&'a str, i32)> {
     levels
 }
 
-/// Over which topology keys removals keep a ReplicaSet level, the first before the others, and how far apart their
-/// domains may be. `pods` are its pods, in any order.
+/// Returns the topology keys over which scale-downs keep a ReplicaSet balanced, in priority order, each with its maximum
+/// skew. `pods` are the ReplicaSet's pods, in any order.
 pub fn spread_over<'a>(set: &'a SetView, pods: &[&CostPod], context: &ValueContext<'_>) -> Vec<(&'a str, i32)> {
     placed(set, pods, context).1
 }
 
-/// Puts tiers into values.
+/// Adds tiers to `values`.
 fn spread_out(sites: &[PlacedPod<'_>], levels: &[(&str, i32)], context: &ValueContext<'_>, values: &mut [Option<i32>]) {
     let (options, now) = (context.options, context.now);
     let active = sites.iter().enumerate().filter(|(_, site)| site.pod.is_active());
-    // Pods without a node go first whatever their value.
+    // Unbound pods are deleted first regardless of their value.
     let bound = active.filter_map(|(at, site)| site.place.map(|place| (at, site, place)));
     let (down, mut planned): (Vec<_>, Vec<_>) = bound.partition(|(_, site, _)| site.pod.is_down(options, now));
-    // Kubernetes' own preference decides between equals, the youngest first, and then what is the same every time.
+    // Break ties as Kubernetes does, youngest first, and then by UID for determinism.
     planned.sort_by_key(|(_, site, _)| (Reverse(site.pod.created), &site.pod.uid));
     let domains: Vec<Vec<Option<&str>>> =
         planned.iter().map(|(_, site, _)| levels.iter().map(|(key, _)| site.domain(key)).collect()).collect();
@@ -214,9 +211,9 @@ fn spread_out(sites: &[PlacedPod<'_>], levels: &[(&str, i32)], context: &ValueCo
     let max_skews: Vec<_> = levels.iter().map(|(_, max_skew)| *max_skew).collect();
     let tiers = spread::tiers(&members, &max_skews, code.highest());
 
-    // A pod that is down keeps its tier for when it serves again, and its value says where its node stands.
+    // An unready pod keeps its tier for when it recovers, and its value still encodes the node's rank.
     let down_tiers: Vec<_> = down.iter().map(|(_, site, _)| tier(site)).collect();
-    // Where only the order itself keeps all constraints there are more tiers than heights.
+    // If tiers follow the deletion order instead of heights, there can be more of them.
     let top = tiers.iter().flatten().copied().max().unwrap_or(0);
     let code = if top > code.highest() { Code::Tall } else { code };
     for ((at, site, place), tier) in planned.into_iter().zip(tiers).chain(down.into_iter().zip(down_tiers)) {
@@ -224,7 +221,7 @@ fn spread_out(sites: &[PlacedPod<'_>], levels: &[(&str, i32)], context: &ValueCo
     }
 }
 
-/// How many pods lie in the fullest domain of the first constraint.
+/// Returns the number of pods in the fullest domain of the first constraint.
 fn largest_domain_size(domains: &[Vec<Option<&str>>]) -> u32 {
     let mut first: Vec<Option<&str>> = domains.iter().map(|domains| domains.first().copied().flatten()).collect();
     first.sort_unstable();

@@ -1,7 +1,7 @@
-//! What deletion cost reads of nodes, pods and ReplicaSets, and nothing else.
+//! The fields of nodes, pods and ReplicaSets that deletion costs depend on.
 //!
-//! Names and UIDs that many objects say, or that a map is looked up by, are shared: a hundred and fifty thousand pods
-//! stand in memory, and each of their texts should stand there once.
+//! Names and UIDs that many objects repeat, or that are map keys, are shared. There can be 150,000 pods in memory, so
+//! each string should be stored once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,23 +12,23 @@ use super::BOUND;
 use crate::view::cost::CostOwner;
 use crate::view::{NodeView, PodPhase};
 
-/// The most nodes that may be ranked. More would leave no room between their ranks.
+/// The maximum number of ranked nodes. More would leave no gaps between the ranks.
 pub const MOST_NODES: usize = 500;
 
-/// A pod of this priority or a higher one may get any value of ours, and Karpenter still sees a pod in it:
+/// The lowest priority at which Karpenter still counts a pod, whatever value Belay gives it:
 /// `1 + value / 2^27 + priority / 2^25 > 0` for every value within ±[`BOUND`].
 pub const LOWEST_PRIORITY: i32 = BOUND / 4 - (1 << 25) + 1;
 
-/// The settings.
+/// The deletion cost settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// How many nodes are ranked, at most [`MOST_NODES`].
+    /// How many nodes are ranked, at most [`MAX_RANKED_NODES`].
     pub max_nodes: usize,
-    /// Only nodes that one of these names (see the module `pools`) are ranked; absent for all that somebody removes.
+    /// If set, only nodes that match an entry are ranked (see the `pools` module). Otherwise, all removable nodes are.
     pub pools: Option<BTreeSet<Box<str>>>,
-    /// Treat workloads without topology spread constraints as if they asked to be spread over zones.
+    /// Treat workloads without topology spread constraints as spread over zones.
     pub span_zones: bool,
-    /// What is younger is still changing: a node that fills, a pod that starts, a budget that is used up for a moment.
+    /// How long a change is treated as transient: a node filling up, a pod starting, or a budget being exhausted.
     pub settle: SignedDuration,
 }
 
@@ -39,8 +39,8 @@ impl Default for Options {
 }
 
 impl Options {
-    /// It is not long ago: less than once or twice `settle`. What happened within one `settle` ceases to be recent at
-    /// once, since what then changes should change once.
+    /// Returns whether `at` is in the current or previous `settle` period. All times in one period stop being recent
+    /// together, so that the resulting changes are made once.
     pub(super) fn is_recent(&self, at: Timestamp, now: Timestamp) -> bool {
         let settle = self.settle.as_secs().max(1);
         let began = now.as_second() - now.as_second().rem_euclid(settle);
@@ -48,47 +48,47 @@ impl Options {
     }
 }
 
-/// A node.
+/// The state of a node that affects its rank.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own, and they occur together")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent and can be combined")]
 pub struct NodeFacts {
-    /// Its name, cordon and taints.
+    /// The node's name, cordon and taints.
     pub node: NodeView,
     /// `metadata.creationTimestamp`.
     pub created: Timestamp,
-    /// The pool that it belongs to: label `karpenter.sh/nodepool`, or what else names pools in this cluster.
+    /// The node's pool, from `karpenter.sh/nodepool` or the label that identifies pools in this cluster.
     pub pool: Option<Box<str>>,
-    /// Its labels, any of which a topology spread constraint may name. Most keys and values are those of other nodes as well,
-    /// so whoever reads nodes had better share them.
+    /// The node's labels, any of which can be a topology key. Most keys and values repeat across nodes, so callers
+    /// should share the allocations.
     pub topology: Arc<BTreeMap<Arc<str>, Arc<str>>>,
-    /// It is being removed without a taint saying so: the Node or its NodeClaim has a deletion timestamp.
+    /// Whether the Node or its NodeClaim has a deletion timestamp, which means removal even without a taint.
     pub leaving: bool,
-    /// Its NodeClaim has the condition `Drifted`.
+    /// Whether the node's NodeClaim has the `Drifted` condition.
     pub drifted: bool,
-    /// The consolidation plan has stuck to removing it.
+    /// Whether the consolidation plan consistently selects the node for removal.
     pub planned: bool,
-    /// Why it is not to be emptied, if so.
+    /// Why the node should not be emptied, if there is a reason.
     pub keep: Option<Keep>,
-    /// Another controller writes deletion costs here, so Belay does not.
+    /// Whether Belay is paused because another controller writes deletion costs on this node.
     pub stood_down: bool,
 }
 
-/// Why a node is not to be emptied.
+/// Why a node should not be emptied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Keep {
     /// Annotation `karpenter.sh/do-not-disrupt: "true"`.
     DoNotDisrupt,
     /// Annotation `cluster-autoscaler.kubernetes.io/scale-down-disabled: "true"`.
     ScaleDownDisabled,
-    /// It carries the control plane, which nobody scales.
+    /// Control plane nodes are not autoscaled.
     ControlPlane,
-    /// Its pool is never consolidated (`consolidateAfter: Never`). It may still drift.
+    /// The NodePool has `consolidateAfter: Never`. The node can still drift.
     ConsolidationOff,
-    /// Karpenter runs, the node is none of its, and no pools are named: nobody is known to remove it.
+    /// Karpenter is installed but does not manage the node, and no pools are listed, so nothing is known to remove it.
     FixedGroup,
 }
 
-/// A pod.
+/// The state of a pod that affects deletion costs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CostPod {
     /// `metadata.namespace`.
@@ -97,9 +97,9 @@ pub struct CostPod {
     pub name: Arc<str>,
     /// `metadata.uid`.
     pub uid: Arc<str>,
-    /// UID of the ReplicaSet or ReplicationController that controls it; absent for every other kind of owner.
+    /// UID of the controlling ReplicaSet or ReplicationController. `None` for any other kind of owner.
     pub set: Option<Arc<str>>,
-    /// `spec.nodeName`; absent until the pod is bound.
+    /// `spec.nodeName`. `None` until the pod is bound.
     pub node: Option<Arc<str>>,
     /// `status.phase`.
     pub phase: PodPhase,
@@ -107,48 +107,47 @@ pub struct CostPod {
     pub terminating: bool,
     /// The `Ready` condition.
     pub readiness: Readiness,
-    /// The highest restart count of its containers.
+    /// The highest restart count of the pod's containers.
     pub restarts: i32,
-    /// The highest restart count of its sidecars: init containers with `restartPolicy: Always`.
+    /// The highest restart count of the pod's sidecars (init containers with `restartPolicy: Always`).
     pub sidecar_restarts: i32,
     /// `metadata.creationTimestamp`.
     pub created: Timestamp,
-    /// `spec.priority`; 0 where absent.
+    /// `spec.priority`, or 0 if unset.
     pub priority: i32,
-    /// The annotation as it stands, and whose it is.
+    /// The current deletion cost annotation and its owner.
     pub cost_owner: CostOwner,
-    /// It would have to run elsewhere if its node went: everything but DaemonSet and mirror pods.
+    /// Whether the pod must be rescheduled if its node is removed. False for DaemonSet and mirror pods.
     pub movable: bool,
-    /// Why it keeps its node from being emptied, if so.
+    /// Why the pod prevents its node from being emptied, if it does.
     pub hold: Option<PodHold>,
-    /// Since when its PodDisruptionBudgets let it not be evicted; absent while they do.
+    /// Since when PodDisruptionBudgets have blocked the pod's eviction, if they do.
     pub blocked_since: Option<Timestamp>,
 }
 
-/// The `Ready` condition, with when it last changed.
+/// The `Ready` condition, with its last transition time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readiness {
-    /// It is true.
     Ready(Option<Timestamp>),
-    /// It is not, or not there yet: then since when the pod has had its node.
+    /// The condition is false or missing. If it is missing, the time is when the pod was bound.
     NotReady(Option<Timestamp>),
 }
 
-/// Why a pod keeps its node from being emptied.
+/// Why a pod prevents its node from being emptied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PodHold {
-    /// Annotation `karpenter.sh/do-not-disrupt`, in force.
+    /// Annotation `karpenter.sh/do-not-disrupt`, if it has not expired.
     DoNotDisrupt,
     /// Annotation `cluster-autoscaler.kubernetes.io/safe-to-evict: "false"`.
     NotSafeToEvict,
-    /// The same with `"on-completion"`.
+    /// Annotation `cluster-autoscaler.kubernetes.io/safe-to-evict: "on-completion"`.
     OnCompletion,
-    /// No controller would make it anew.
+    /// No controller would recreate the pod.
     Unmanaged,
 }
 
-/// What reads deletion costs. One controller serves both kinds (`pkg/controller/replication`), so "ReplicaSet" stands for
-/// either in this module.
+/// The kinds of object that honor deletion costs. One controller implements both (`pkg/controller/replication`), so
+/// "ReplicaSet" means either in this module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SetKind {
     /// `apps/v1`.
@@ -158,7 +157,7 @@ pub enum SetKind {
 }
 
 impl SetKind {
-    /// Its `kind`.
+    /// Returns the API `kind`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::ReplicaSet => "ReplicaSet",
@@ -167,19 +166,18 @@ impl SetKind {
     }
 }
 
-/// Why a workload chooses by itself which of its pods go.
+/// Why Belay sets no deletion costs for a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SkipReason {
-    /// It says so, by [`OPT_OUT`](super::OPT_OUT).
+    /// The workload has the [`OPT_OUT`](super::OPT_OUT) annotation.
     OptedOut,
-    /// Somebody else wrote a value below 0 on a pod of it.
+    /// Another client wrote a negative value on one of the workload's pods.
     Steered,
 }
 
 /// A ReplicaSet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetView {
-    /// Its kind.
     pub kind: SetKind,
     /// `metadata.namespace`.
     pub namespace: Box<str>,
@@ -191,9 +189,9 @@ pub struct SetView {
     pub replicas: i32,
     /// The template's topology spread constraints whose selector matches the template's own labels.
     pub constraints: Vec<Constraint>,
-    /// Another controller writes deletion costs here, so Belay does not.
+    /// Whether Belay is paused because another controller writes deletion costs for this ReplicaSet.
     pub stood_down: bool,
-    /// Why its workload gets no values, if so.
+    /// Why the workload gets no values, if it is skipped.
     pub skip_reason: Option<SkipReason>,
 }
 
@@ -209,32 +207,31 @@ pub struct Constraint {
 }
 
 impl CostPod {
-    /// The ReplicaSet controller counts it (`pkg/controller`, `IsPodActive`).
+    /// Returns whether the ReplicaSet controller counts the pod (`pkg/controller`, `IsPodActive`).
     pub fn is_active(&self) -> bool {
         !self.terminating && !matches!(self.phase, PodPhase::Succeeded | PodPhase::Failed)
     }
 
-    /// The `Ready` condition is true.
     pub fn is_ready(&self) -> bool {
         matches!(self.readiness, Readiness::Ready(_))
     }
 
-    /// It serves: among such pods values decide, and all others go before them.
+    /// Returns whether the pod is running and ready. Values order only these pods, because all others are deleted first.
     pub fn serves(&self) -> bool {
         self.is_ready() && self.phase == PodPhase::Running
     }
 
-    /// The pod as it is once it is bound. However long it has waited for its node, it begins to start only now.
+    /// Returns the pod as it will be after binding. Its startup time counts from now, however long it was pending.
     pub(super) fn bound_to(&self, node: &str, now: Timestamp) -> Self {
         Self { node: Some(node.into()), readiness: Readiness::NotReady(Some(now)), ..self.clone() }
     }
 
-    /// It has just come.
+    /// Returns whether the pod was created recently.
     pub fn is_young(&self, options: &Options, now: Timestamp) -> bool {
         options.is_recent(self.created, now)
     }
 
-    /// It does not serve and has not done so for long: nothing is planned with it.
+    /// Returns whether the pod has not been serving for at least `settle`. Tier assignment ignores such pods.
     pub fn is_down(&self, options: &Options, now: Timestamp) -> bool {
         if self.serves() {
             return false;

@@ -1,4 +1,4 @@
-//! What brings one pod's annotation to the value that it ought to carry.
+//! Builds the write that sets one pod's deletion cost to its desired value.
 
 use std::collections::BTreeMap;
 
@@ -16,13 +16,13 @@ mod tests;
 /// A write to one pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
-    /// The patch, and the Event that tells of a value given up.
+    /// The patch, followed by an Event if Belay gives up the value.
     pub sequence: Vec<Action>,
-    /// The value is somebody else's from now on.
+    /// Whether Belay gives up the value to another client.
     pub yielded: bool,
 }
 
-/// What to write on a pod that ought to carry this value; absent where nothing is.
+/// Returns the write that gives the pod its `desired` value, or `None` if no write is needed.
 pub fn write(known: &KnownPod, desired: Option<i32>, removals: &mut Removals, now: Timestamp) -> Option<Write> {
     let pod = &known.pod;
     let key = Key::annotation(COST_ANNOTATION);
@@ -51,7 +51,10 @@ pub fn write(known: &KnownPod, desired: Option<i32>, removals: &mut Removals, no
 
 fn conflict(known: &KnownPod, key: &Key) -> Event {
     let pod = &known.pod;
-    let now = known.present.as_ref().map_or_else(|| "keeps removing".to_owned(), |value| format!("set {value:?} in"));
+    let change = match &known.present {
+        Some(value) => format!("set {COST_ANNOTATION} to {value:?}"),
+        None => format!("keeps removing {COST_ANNOTATION}"),
+    };
     Event {
         namespace: pod.namespace.to_string(),
         regarding: Reference::pod(&pod.name, &pod.uid),
@@ -59,11 +62,11 @@ fn conflict(known: &KnownPod, key: &Key) -> Event {
         warning: true,
         reason: "DeletionCostConflict",
         action: "Yield",
-        note: format!("Somebody else {now} {COST_ANNOTATION}; Belay leaves this pod's value to them"),
+        note: format!("Another controller or a user {change}. Belay no longer manages this annotation on this pod"),
     }
 }
 
-/// The annotations by which a pod is bound with this value; `managed` is its record as it stands.
+/// Returns the annotations that set `value` in a pod's binding. `managed` is the pod's current ownership record.
 pub fn bind_annotations(value: i32, managed: Option<&str>) -> BTreeMap<&'static str, String> {
     let mut outcome = Outcome { record: Record::parse(managed), ..Outcome::default() };
     outcome.write(&Key::annotation(COST_ANNOTATION), &value.to_string());

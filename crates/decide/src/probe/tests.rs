@@ -1,4 +1,4 @@
-//! What answers mean, as tables.
+//! Table-driven tests of how probe responses are interpreted.
 
 use super::*;
 
@@ -37,31 +37,31 @@ fn an_answer_without_the_word_is_no_answer_of_the_webhook() {
     let silent = || Verdict::NotReached(NotReachedReason::Silent);
     let other = echo("fedcba9876543210", "belay-webhook-1").unwrap();
     let longer = echo("0123456789abcdef0", "belay-webhook-1").unwrap();
-    let unserved = "belay: too many requests at once; request let through unlooked at";
+    let unserved = "belay: too many concurrent requests; request allowed without evaluation";
     let table = [
-        ("no such pod, and nobody was asked", reply(404, &[]), silent()),
-        ("somebody has made the pod", reply(201, &[]), silent()),
-        ("somebody else warns", reply(404, &["deprecated"]), silent()),
+        ("pod not found, webhook not called", reply(404, &[]), silent()),
+        ("the pod exists", reply(201, &[]), silent()),
+        ("an unrelated warning", reply(404, &["deprecated"]), silent()),
         (
-            "the word of another probe",
+            "another probe's nonce",
             reply(404, &[&other]),
             Verdict::NotReached(NotReachedReason::Unserved { warning: other.clone() }),
         ),
         (
-            "a word that only begins like it",
+            "a nonce with the same prefix",
             reply(404, &[&longer]),
             Verdict::NotReached(NotReachedReason::Unserved { warning: longer.clone() }),
         ),
         (
-            "a replica that had no time for it",
+            "an overloaded replica",
             reply(404, &[unserved]),
             Verdict::NotReached(NotReachedReason::Unserved { warning: unserved.into() }),
         ),
         ("the namespace is gone", Reply { missing: "namespaces".into(), ..reply(404, &[]) }, refused(404)),
-        ("a missing right", reply(403, &[]), refused(403)),
+        ("a missing permission", reply(403, &[]), refused(403)),
         ("no credentials", reply(401, &[]), refused(401)),
-        ("asked for patience", reply(429, &[]), unreachable(429)),
-        ("a defect", reply(500, &[]), unreachable(500)),
+        ("throttled", reply(429, &[]), unreachable(429)),
+        ("an internal error", reply(500, &[]), unreachable(500)),
         ("a proxy without its server", reply(503, &[]), unreachable(503)),
     ];
     for (name, reply, expected) in table {
@@ -79,8 +79,8 @@ fn only_a_word_that_a_probe_makes_up_is_repeated() {
     for nonce in ["", "two words", "quoted\"", "line\nline", "naïve", "a-b", &too_long] {
         assert_eq!(echo(nonce, "r"), None, "{nonce:?}");
     }
-    // With the longest name that a pod can have it is longer than what is never cut, but a Deployment's pods have
-    // names of at most 63 characters.
+    // The longest possible pod name would exceed the truncation limit, but the names of a Deployment's pods have at most
+    // 63 characters.
     assert!(echo(&longest, &"p".repeat(63)).unwrap().len() < 256);
 }
 
@@ -130,7 +130,7 @@ fn evictions_reach_what_the_canary_reaches_only_by_the_same_way() {
         assert_eq!(
             silent,
             Verdict::NotReached(miss.unwrap_or(NotReachedReason::Silent)),
-            "{name}: it says why nobody answered"
+            "{name}: the verdict explains why no replica responded"
         );
         let unknown = Verdict::Refused { message: "no".into() };
         assert_eq!(unknown.clone().for_evictions(&entries), unknown, "{name}");
@@ -140,7 +140,7 @@ fn evictions_reach_what_the_canary_reaches_only_by_the_same_way() {
     assert_eq!(Verdict::without_asking(&no_canary), Some(Verdict::NotReached(NotReachedReason::NoCanaryEntry)));
 }
 
-/// Reached, missed, or not known.
+/// Maps `+` to reached, `-` to not reached, and anything else to unknown.
 fn verdict(letter: char) -> Verdict {
     match letter {
         '+' => reached(),
@@ -149,7 +149,7 @@ fn verdict(letter: char) -> Verdict {
     }
 }
 
-/// A name, what is found, and what is told at which of these.
+/// A label, a sequence of verdicts, and the expected transitions with their indexes.
 type History = (&'static str, &'static str, &'static [(usize, Transition)]);
 
 #[test]
@@ -160,9 +160,9 @@ fn people_are_told_of_changes_that_last_and_of_each_once() {
         ("an outage", "+---++", &[(2, Transition::Lost), (4, Transition::Back)]),
         ("from the start", "--+", &[(1, Transition::Lost), (2, Transition::Back)]),
         ("twice", "--+--", &[(1, Transition::Lost), (2, Transition::Back), (4, Transition::Lost)]),
-        ("the API server is away for a moment", "+?+?", &[]),
+        ("the API server is briefly unavailable", "+?+?", &[]),
         ("or for long", "+???+", &[(2, Transition::Unknown), (4, Transition::Back)]),
-        ("it goes amid an outage", "--??+", &[(1, Transition::Lost), (4, Transition::Back)]),
+        ("the API server is unavailable during an outage", "--??+", &[(1, Transition::Lost), (4, Transition::Back)]),
         ("misses around it", "-?-", &[(2, Transition::Lost)]),
         ("what is not known becomes known", "??--", &[(1, Transition::Unknown), (3, Transition::Lost)]),
     ];
@@ -186,6 +186,6 @@ fn every_miss_says_what_to_do_or_where_to_look() {
     ];
     for miss in misses {
         let text = miss.to_string();
-        assert!(["upgrade", "log", "see that"].iter().any(|word| text.contains(word)), "{text}");
+        assert!(["upgrade", "log", "check that"].iter().any(|word| text.contains(word)), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! An API server, a Karpenter and a leader, second by second.
+//! A simulated API server, Karpenter and leader, advanced one second at a time.
 
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
@@ -8,7 +8,7 @@ use crate::view::ObjectRef;
 
 pub(super) const SOURCES: [&str; 2] = ["n1", "n2"];
 
-/// What goes wrong.
+/// A fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     None,
@@ -34,10 +34,10 @@ pub(super) struct World {
     pub(super) writes: usize,
     pub(super) created: usize,
     fault: Fault,
-    /// The fault strikes after so many writes.
+    /// The fault is injected after this many writes.
     fault_after: usize,
     has_struck: bool,
-    /// The leader dies after so many writes.
+    /// The leader crashes after this many writes.
     death_after: usize,
     refusal: Option<String>,
     away_until: i64,
@@ -59,7 +59,7 @@ pub(super) fn claim(name: &str, provider_id: &str) -> NodeClaimView {
 }
 
 impl World {
-    /// Runs a command until long after its end.
+    /// Runs a command until long after it has finished.
     pub(super) fn run(replaces: bool, fault: Fault, fault_after: usize, death_after: usize) -> Self {
         let node = |name: &str| NodeView {
             name: name.into(),
@@ -171,7 +171,7 @@ impl World {
         self.api.nodes.iter_mut().filter(|node| node.name == name).for_each(change);
     }
 
-    /// False where the API server refuses it.
+    /// Returns false if the API server rejects the write.
     fn write(&mut self, action: Action) -> bool {
         match action {
             Action::Record { plan, execution } => {
@@ -213,7 +213,7 @@ impl World {
         true
     }
 
-    /// Launches, initializes and drains, and removes an empty node that no annotation keeps.
+    /// Simulates Karpenter: launches, initializes and drains nodes, and removes empty nodes without `do-not-disrupt`.
     fn karpenter(&mut self) {
         let (fault, gets_pod) = (self.fault, self.has(Fault::PodLandsOnReplacementAndBudgetCloses));
         let ObservedState { nodes, claims, .. } = &mut self.api;

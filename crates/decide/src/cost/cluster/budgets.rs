@@ -1,4 +1,4 @@
-//! PodDisruptionBudgets, as far as they keep a node from being emptied.
+//! PodDisruptionBudgets, to the extent that they prevent a node from being emptied.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -11,7 +11,7 @@ use super::PodName;
 use super::pods::{KnownPod, Labels};
 use crate::view::PodPhase;
 
-/// Whether a budget's selector matches a pod's labels.
+/// A function that returns whether a PodDisruptionBudget's selector matches a pod's labels.
 pub type Selects = Arc<dyn Fn(&Labels) -> bool + Send + Sync>;
 
 /// A PodDisruptionBudget.
@@ -23,19 +23,19 @@ pub struct Budget {
     pub name: Arc<str>,
     /// `metadata.creationTimestamp`.
     pub created: Timestamp,
-    /// `spec.selector`, written out: by it a change is seen.
+    /// `spec.selector` as text, used to detect changes.
     pub selector: Box<str>,
-    /// The same, to ask.
+    /// The compiled selector.
     pub selects: Selects,
-    /// Since when it lets no pod go (`status.disruptionsAllowed` is 0); absent while it does.
+    /// When `status.disruptionsAllowed` became 0. `None` while disruptions are allowed.
     pub exhausted_since: Option<Timestamp>,
-    /// What is not ready may go whatever else is said: `spec.unhealthyPodEvictionPolicy: AlwaysAllow`, or as many as are
-    /// wanted are healthy.
+    /// Whether unready pods can always be evicted: either `spec.unhealthyPodEvictionPolicy` is `AlwaysAllow`, or the
+    /// desired number of pods is healthy.
     pub lets_unready_go: bool,
 }
 
 impl Budget {
-    /// Nothing that matters here differs.
+    /// Compares only the fields that affect ranking.
     fn is_like(&self, other: &Self) -> bool {
         let key = |budget: &Self| (budget.created, budget.exhausted_since, budget.lets_unready_go);
         self.selector == other.selector && key(self) == key(other)
@@ -56,7 +56,7 @@ impl fmt::Debug for Budget {
 pub(super) struct Budgets(HashMap<Arc<str>, BTreeMap<Arc<str>, Budget>>);
 
 impl Budgets {
-    /// Takes one in. Which pods that may concern: those that it selects, or did; none where nothing that matters changed.
+    /// Inserts or updates a budget. Returns its old and new selectors, or none if nothing relevant changed.
     pub(super) fn insert(&mut self, budget: Budget) -> Vec<Selects> {
         let named = self.0.entry(budget.namespace.clone()).or_default();
         if named.get(&budget.name).is_some_and(|before| before.is_like(&budget)) {
@@ -67,7 +67,7 @@ impl Budgets {
         before.map(|before| before.selects).into_iter().chain([now]).collect()
     }
 
-    /// Takes one out; which pods that may concern.
+    /// Removes a budget and returns its selector.
     pub(super) fn remove(&mut self, namespace: &str, name: &str) -> Vec<Selects> {
         let Some(named) = self.0.get_mut(namespace) else { return Vec::new() };
         let gone = named.remove(name).map(|gone| gone.selects);
@@ -82,9 +82,9 @@ impl Budgets {
         all.flat_map(|(namespace, named)| named.keys().map(|name| (namespace.clone(), name.clone()))).collect()
     }
 
-    /// Since when the budgets let a pod not be evicted; absent while they do.
+    /// Returns since when PodDisruptionBudgets have blocked the pod's eviction, if they do.
     ///
-    /// One that does not run yet, or not any more, always can be (`pkg/registry/core/pod/storage/eviction.go`).
+    /// A pending or finished pod can always be evicted (`pkg/registry/core/pod/storage/eviction.go`).
     pub(super) fn block(&self, known: &KnownPod) -> Option<Timestamp> {
         let pod = &known.pod;
         if !pod.is_active() || pod.phase == PodPhase::Pending {
@@ -98,7 +98,7 @@ impl Budgets {
         };
         let since = match blocks(covering.iter().map(allowance), pod.is_ready())? {
             Blocked::Exhausted => covering.first()?.exhausted_since?,
-            // Since there were two.
+            // Blocked since the second budget was created.
             Blocked::SeveralBudgets => {
                 let mut created: Vec<Timestamp> = covering.iter().map(|budget| budget.created).collect();
                 created.sort_unstable();

@@ -1,38 +1,35 @@
-//! Other controllers that write deletion costs, and where Belay leaves the field to them.
+//! Detects other controllers that write deletion costs, and pauses Belay's writes where they are active.
 //!
-//! A value that somebody changes is theirs, pod by pod; that is all that an edit by hand needs. A controller that
-//! rewrites values as often as they are written (Karpenter's own, behind its gate `PodDeletionCostManagement`, writes
-//! each minute) would turn that into a fight over every new pod. So where it is seen at work on several pods, and again,
-//! Belay stands down for that node, or that ReplicaSet, for a while: it takes its other values away and writes none. It
-//! comes back when the other has been still for the length of that while, which doubles with each time that it was
-//! wrong.
+//! When another client changes a pod's value, Belay gives up that pod, which is enough for a manual edit. A controller
+//! that keeps rewriting values would compete with Belay for every new pod. For example, Karpenter writes every minute
+//! with the `PodDeletionCostManagement` feature gate. After repeated writes to several pods, Belay therefore pauses
+//! for that node or ReplicaSet: it removes its remaining values and writes no new ones. Belay resumes when the other
+//! controller has been quiet for the pause length, which doubles each time Belay has to pause again.
 //!
-//! The clock may be set back. A time that is far ahead then says nothing, and no while lasts longer for it.
+//! The clock can be set back. Timestamps far in the future are then ignored, and do not extend a pause.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 
-/// On so many pods within one period is no edit by hand, if they are of several ReplicaSets or it was not all at once.
+/// Writes to this many pods in one period indicate a controller, if they span several ReplicaSets or bursts.
 const PODS: usize = 3;
 
-/// At so many moments. `kubectl annotate --selector` rewrites any number of pods, but once; Karpenter comes again the
-/// next minute.
+/// This many bursts indicate a controller. `kubectl annotate --selector` rewrites any number of pods, but only once,
+/// whereas Karpenter writes again a minute later.
 const MOMENTS: usize = 2;
 
-/// What follows within that time is of the same moment: a command's writes come many a second, even where they are
-/// throttled.
+/// Writes closer together than this belong to one burst. Even a throttled command writes many times per second.
 const PAUSE: SignedDuration = SignedDuration::from_secs(10);
 
-/// No moment is longer: by then a command has written hundreds of pods, and a controller may write without a pause.
+/// A command writes hundreds of pods in this time. The limit is needed because a controller can write continuously.
 const LONGEST_MOMENT: SignedDuration = SignedDuration::from_mins(1);
 
-/// A while doubles at most so often: ten minutes become ten hours, and a controller that was switched off is noticed
-/// within a day.
+/// Caps a ten-minute pause at about ten hours, so that Belay notices a disabled controller within a day.
 const MOST_DOUBLINGS: u32 = 6;
 
-/// Where Belay stands down.
+/// The object that a pause applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
     /// A node, by name.
@@ -41,31 +38,30 @@ pub enum Scope {
     Set(Arc<str>),
 }
 
-/// Belay stands down somewhere, or is back.
+/// The start or end of a pause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StandDown {
-    /// Where.
     pub scope: Scope,
-    /// Until when at least, where it stands down; absent where it is back.
+    /// The earliest end of the pause. `None` if Belay has resumed.
     pub until: Option<Timestamp>,
 }
 
-/// What was seen of other controllers.
+/// Writes observed from other controllers, and the resulting pauses.
 #[derive(Clone, Debug, Default)]
 pub(super) struct OtherWriters {
     signs: BTreeMap<Scope, ForeignWrites>,
     scopes: BTreeMap<Scope, StandDownPeriod>,
 }
 
-/// What was seen somewhere lately.
+/// Recent writes by other clients in one scope.
 #[derive(Clone, Debug, Default)]
 struct ForeignWrites {
-    /// Pods on which a value of ours was replaced or taken away, of which ReplicaSet each is, and when.
+    /// Pods on which Belay's value was replaced or removed, each with its ReplicaSet and the time.
     pods: BTreeMap<Box<str>, (Box<str>, Timestamp)>,
     moments: Vec<WriteBurst>,
 }
 
-/// Signs that came one right after the other.
+/// Writes that occurred in quick succession.
 #[derive(Clone, Copy, Debug)]
 struct WriteBurst {
     from: Timestamp,
@@ -79,7 +75,7 @@ impl ForeignWrites {
         if sign.replaced_ours {
             self.pods.insert(sign.pod.into(), (sign.set.into(), now));
         }
-        // Several moments have to fit into the shortest of periods.
+        // Several bursts must fit in even the shortest period.
         let (pause, longest) = (PAUSE.min(period / 4), LONGEST_MOMENT.min(period / 2));
         match self.moments.last_mut() {
             Some(last) if is_within(last.to, pause, now) && is_within(last.from, longest, now) => last.to = now,
@@ -90,7 +86,7 @@ impl ForeignWrites {
     fn indicate_a_controller(&self, scope: &Scope) -> bool {
         let sets: BTreeSet<_> = self.pods.values().map(|(set, _)| set).collect();
         let is_no_edit = match scope {
-            // What goes by nodes is about nodes: an edit by hand is about a workload.
+            // A node-oriented controller touches several workloads, whereas a manual edit targets one.
             Scope::Node(_) => sets.len() > 1,
             Scope::Set(_) => self.moments.len() >= MOMENTS,
         };
@@ -102,12 +98,12 @@ impl ForeignWrites {
     }
 }
 
-/// Not as long ago as that, nor as far ahead: one thread's time may be a moment ahead of another's.
+/// Returns whether `at` is within `period` of `now` in either direction. Another thread's time can be slightly ahead.
 fn is_within(at: Timestamp, period: SignedDuration, now: Timestamp) -> bool {
     now.duration_since(at).abs() < period
 }
 
-/// How long Belay stands down somewhere.
+/// The state of a pause in one scope.
 #[derive(Clone, Copy, Debug)]
 struct StandDownPeriod {
     times: u32,
@@ -115,18 +111,18 @@ struct StandDownPeriod {
     is_over: bool,
 }
 
-/// A pod on which somebody else was seen at work.
+/// A write to a pod's deletion cost by another client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ForeignWrite<'a> {
     pub(super) pod: &'a str,
     pub(super) node: Option<&'a str>,
     pub(super) set: &'a str,
-    /// A value of ours was replaced or taken away, rather than another one of theirs written.
+    /// True if Belay's value was replaced or removed, false if the client changed a value that was not Belay's.
     pub(super) replaced_ours: bool,
 }
 
 impl OtherWriters {
-    /// Notes a sign; where Belay stands down for it from now on.
+    /// Records a write, and returns the pauses that it starts.
     pub(super) fn note(&mut self, sign: ForeignWrite<'_>, period: SignedDuration, now: Timestamp) -> Vec<StandDown> {
         let node = sign.node.map(|node| Scope::Node(node.into()));
         let scopes = node.into_iter().chain([Scope::Set(sign.set.into())]);
@@ -145,7 +141,7 @@ impl OtherWriters {
             known.until = end(known.times, period, now);
             return None;
         }
-        // Values that never were ours begin nothing, but say that whoever replaced ours is at it again.
+        // A write to a value that was never Belay's only counts after one that replaced Belay's value.
         if !sign.replaced_ours && !self.signs.contains_key(&scope) {
             return None;
         }
@@ -161,7 +157,7 @@ impl OtherWriters {
         Some(StandDown { scope, until: Some(until) })
     }
 
-    /// Where Belay is back from now on. What has been quiet for as long again is forgotten.
+    /// Ends expired pauses and returns them. Forgets a scope that has been quiet for the length of its next pause.
     pub(super) fn expire(&mut self, period: SignedDuration, now: Timestamp) -> Vec<StandDown> {
         for known in self.scopes.values_mut() {
             let latest = if known.is_over { now } else { end(known.times, period, now) };
@@ -177,19 +173,19 @@ impl OtherWriters {
         .collect()
     }
 
-    /// Belay stands down there.
+    /// Returns whether Belay is paused in `scope`.
     pub(super) fn has(&self, scope: &Scope) -> bool {
         self.scopes.get(scope).is_some_and(|known| !known.is_over)
     }
 
-    /// On how many nodes and for how many ReplicaSets Belay stands down.
+    /// Returns the number of nodes and the number of ReplicaSets for which Belay is paused.
     pub(super) fn count(&self) -> (usize, usize) {
         let down = self.scopes.iter().filter(|(_, known)| !known.is_over);
         let (nodes, sets): (Vec<_>, Vec<_>) = down.partition(|(scope, _)| matches!(scope, Scope::Node(_)));
         (nodes.len(), sets.len())
     }
 
-    /// When something here changes by itself.
+    /// Returns when the next pause expires.
     pub(super) fn next(&self) -> Option<Timestamp> {
         self.scopes.values().filter(|known| !known.is_over).map(|known| known.until).min()
     }

@@ -1,7 +1,8 @@
-//! The nodes that the consolidation plan would remove, as far as it has stuck to them.
+//! Tracks the nodes that the consolidation plan consistently selects for removal.
 //!
-//! A plan may name other nodes each minute, and each change of a rank costs the writes of a node's pods. So a node counts only
-//! when it has been named for a whole `settle`, and goes on counting until it has not been for as long.
+//! A plan can select different nodes every minute, and each rank change rewrites all pods on a node. A node is
+//! therefore treated as planned only after it has been selected for a full `settle` period, and until it has been
+//! unselected for as long.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,23 +11,23 @@ use jiff::Timestamp;
 
 use super::Cluster;
 
-/// By the nodes' names.
+/// Keyed by node name.
 pub(super) type Planned = BTreeMap<Arc<str>, PlannedNode>;
 
-/// What plans have said of a node.
+/// A node's history in recent plans.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PlannedNode {
-    /// The last one names it.
+    /// Whether the latest plan selects the node.
     is_named: bool,
-    /// Since when that is so, or not so.
+    /// When `is_selected` last changed.
     since: Timestamp,
     pub(super) counts: bool,
 }
 
 impl Cluster {
-    /// The plan's command names these nodes now.
+    /// Records the nodes that the plan's command currently removes.
     pub fn put_plan(&mut self, nodes: &[Arc<str>], now: Timestamp) {
-        // A process that begins cannot know since when; the one before it has ranked them so, most likely.
+        // A new process does not know how long the nodes have been selected. Its predecessor most likely ranked them so.
         let counts = self.last_reconcile_period.is_none();
         for (name, mention) in &mut self.planned {
             let is_named = nodes.contains(name);
@@ -41,7 +42,7 @@ impl Cluster {
         }
     }
 
-    /// Lets count what has been so for long enough.
+    /// Applies the plan changes that have lasted long enough.
     pub(super) fn settle_plan(&mut self, now: Timestamp) {
         let is_due =
             |mention: &PlannedNode| mention.counts != mention.is_named && !self.options.is_recent(mention.since, now);

@@ -1,6 +1,6 @@
-//! The pods of a cluster, found by name, by node and by ReplicaSet.
+//! A cluster's pods, indexed by name, node and ReplicaSet.
 //!
-//! A hundred and fifty thousand of them stand in memory, so each stands there once and the ways to it are numbers.
+//! There can be 150,000 pods in memory, so each is stored once and the indexes hold integer IDs.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -10,28 +10,28 @@ use slab::Slab;
 
 use crate::cost::view::CostPod;
 
-/// Labels as the API has them, for selectors.
+/// Labels in their API form, for matching selectors.
 pub type Labels = BTreeMap<String, String>;
 
-/// A pod, with what a write to it needs.
+/// A pod, with the fields needed to patch it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownPod {
-    /// What is decided on. [`CostPod::blocked_since`] is filled in by the [`Cluster`](super::Cluster).
+    /// The [`Cluster`](super::Cluster) sets [`CostPod::blocked_since`].
     pub pod: CostPod,
     /// `metadata.resourceVersion`.
     pub resource_version: Box<str>,
-    /// The annotation with Belay's value as it stands, whoever wrote it.
+    /// The current deletion cost annotation, regardless of who wrote it.
     pub present: Option<Box<str>>,
     /// Annotation `belay.dev/managed`.
     pub managed: Option<Box<str>>,
-    /// `metadata.labels`. Those of a ReplicaSet's pods are alike, so whoever reads pods had better share them.
+    /// `metadata.labels`. Pods of one ReplicaSet have the same labels, so callers should share the allocation.
     pub labels: Arc<Labels>,
-    /// Until when [`CostPod::hold`] is in force; absent where that does not end by itself.
+    /// When [`CostPod::hold`] expires, if it does.
     pub hold_until: Option<Timestamp>,
 }
 
 impl KnownPod {
-    /// They are the same, but for what a cluster has filled in here.
+    /// Compares with a pod from the watch, ignoring the field that the cluster sets.
     pub(super) fn is_told_as(&self, told: &Self) -> bool {
         let blocked_since = told.pod.blocked_since;
         if self.pod.blocked_since == blocked_since {
@@ -41,7 +41,7 @@ impl KnownPod {
     }
 }
 
-/// A pod, and what it ought to carry.
+/// A pod and its desired value.
 #[derive(Clone, Debug)]
 pub(super) struct PodEntry {
     pub(super) known: KnownPod,
@@ -49,7 +49,7 @@ pub(super) struct PodEntry {
 }
 
 impl PodEntry {
-    /// There is something to write. A pod that is about to end is left alone.
+    /// Returns whether the pod needs a write. Terminating and finished pods are skipped.
     pub(super) fn has_pending_write(&self) -> bool {
         let pod = &self.known.pod;
         pod.is_active() && pod.cost_owner.needs_write(self.desired)
@@ -62,7 +62,7 @@ pub(super) struct Pods {
     named: HashMap<Arc<str>, HashMap<Arc<str>, usize>>,
     on_node: HashMap<Arc<str>, Vec<usize>>,
     of_set: HashMap<Arc<str>, Vec<usize>>,
-    /// Those that are held until some time.
+    /// Pods whose hold has an expiry time.
     timed: BTreeSet<usize>,
 }
 
@@ -83,22 +83,22 @@ impl Pods {
         self.all.iter().map(|(_, kept)| kept)
     }
 
-    /// All their numbers are below this.
+    /// Returns an exclusive upper bound on pod IDs.
     pub(super) fn slots(&self) -> usize {
         self.all.capacity()
     }
 
-    /// All nodes that they are on.
+    /// Returns the nodes that have pods.
     pub(super) fn nodes(&self) -> impl Iterator<Item = &Arc<str>> {
         self.on_node.keys()
     }
 
-    /// UIDs of all ReplicaSets that they are of.
+    /// Returns the UIDs of the ReplicaSets that have pods.
     pub(super) fn sets(&self) -> impl Iterator<Item = &Arc<str>> {
         self.of_set.keys()
     }
 
-    /// What holds pods until now, or until an earlier time, holds them no longer.
+    /// Clears the holds that expire at or before `now`.
     pub(super) fn expire(&mut self, now: Timestamp) {
         let all = &mut self.all;
         self.timed.retain(|id| {
@@ -132,13 +132,13 @@ impl Pods {
         self.ids_of(set).iter().filter_map(|id| self.all.get(*id))
     }
 
-    /// Takes a pod in, which ought to carry what it ought to have carried before, or what it carries. Returns its number,
-    /// and the pod of that name that it replaces.
+    /// Inserts a pod, and returns its ID and the previous pod with that name. The desired value is preserved for a known
+    /// pod, and starts as the current value for a new one.
     pub(super) fn insert(&mut self, known: KnownPod) -> (usize, Option<KnownPod>) {
         let before = self.remove(&known.pod.namespace, &known.pod.name);
         let desired = before.as_ref().filter(|before| before.known.pod.uid == known.pod.uid);
         let desired = desired.map_or_else(|| known.pod.cost_owner.written(), |before| before.desired);
-        // What belongs to no ReplicaSet carries nothing.
+        // A pod without a ReplicaSet gets no value.
         let desired = desired.filter(|_| known.pod.set.is_some());
         let pod = &known.pod;
         let (namespace, name) = (pod.namespace.clone(), pod.name.clone());
@@ -179,7 +179,7 @@ impl Pods {
         Some(kept)
     }
 
-    /// Nothing is known, nor that something was.
+    /// Returns whether the store and all its indexes are empty.
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
         let Self { all, named, on_node, of_set, timed } = self;

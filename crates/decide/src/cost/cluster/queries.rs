@@ -1,4 +1,4 @@
-//! What a cluster is asked.
+//! Queries on a [`Cluster`].
 
 use std::collections::BTreeSet;
 
@@ -13,21 +13,21 @@ use crate::cost::view::{CostPod, LOWEST_PRIORITY, NodeFacts, SetView};
 use crate::view::cost::CostOwner;
 
 impl Cluster {
-    /// Every pod on which there is something to write.
+    /// Returns every pod that needs a write.
     pub fn pending_writes(&self) -> BTreeSet<PodName> {
         self.pods.all().filter(|kept| kept.has_pending_write()).map(name_of).collect()
     }
 
-    /// A pod, and the value that it ought to carry; absent where it is not there, or there is nothing to write.
+    /// Returns a pod and its desired value, or `None` if the pod is unknown or needs no write.
     pub fn pending_write(&self, namespace: &str, name: &str) -> Option<(&KnownPod, Option<i32>)> {
         let kept = self.pods.get(self.pods.id(namespace, name)?)?;
         kept.has_pending_write().then_some((&kept.known, kept.desired))
     }
 
-    /// The value that a pod ought to carry once it is bound to a node; absent is none. `pod` is the pod as it is now.
+    /// Returns the value, if any, that `pod` should get when it is bound to `node`. `pod` is the pod before binding.
     pub fn value_at_bind(&self, pod: &CostPod, node: &str, now: Timestamp) -> Option<i32> {
         let known = self.sets.get(pod.set.as_ref()?)?;
-        // Those that are seen without a node say nothing about a value, so it does no harm that they are here twice.
+        // Pods observed without a node do not affect values, so it is harmless that assumed pods appear twice.
         let seen = self.pods.of(&known.set.uid).map(|kept| &kept.known.pod);
         let of_set = self.assumed.values().filter(|assumed| assumed.pod.set == pod.set);
         let coming = of_set.filter(|assumed| assumed.is_unexpired(now) && !self.is_seen_bound(&assumed.pod));
@@ -36,28 +36,28 @@ impl Cluster {
         at_bind(&known.set, &pods, pod, node, &self.context(now))
     }
 
-    /// The pod is bound and has no value yet, but is about to get one. At a bind it is left out of account: to place it as
-    /// well is the controller's work, which takes far longer than a scheduler should wait.
+    /// Returns whether the pod is bound and about to get its first value. Bindings ignore such pods: placing them is the
+    /// controller's job, and takes far longer than a scheduler should wait.
     fn awaits_value(&self, pod: &CostPod) -> bool {
         let Some(node) = pod.node.as_deref() else { return false };
         let is_left_alone = self.nodes.get(node).is_some_and(|node| node.stood_down);
         pod.cost_owner == CostOwner::Absent && pod.priority >= LOWEST_PRIORITY && !is_left_alone
     }
 
-    /// A value at bind may be worth asking for: the pod's ReplicaSet is known, and either the node has a rank or the
-    /// ReplicaSet is to be spread.
+    /// Returns whether a pod could get a value at bind time: its ReplicaSet is known, and either the node has a rank or
+    /// the ReplicaSet must stay spread.
     pub fn may_have_value(&self, set: &str, node: &str) -> bool {
         let Some(known) = self.sets.get(set) else { return false };
         let is_spread = !known.set.constraints.is_empty() || self.options.span_zones;
         known.set.replicas > 1 && known.set.skip_reason.is_none() && (is_spread || self.ranking.rank_of(node).is_some())
     }
 
-    /// UID of the ReplicaSet of a pod, if it is of one; absent where the pod is not known.
+    /// Returns the UID of the pod's ReplicaSet, if it has one. The outer `None` means that the pod is unknown.
     pub fn known_set_of(&self, namespace: &str, name: &str) -> Option<Option<&str>> {
         Some(self.pods.get(self.pods.id(namespace, name)?)?.known.pod.set.as_deref())
     }
 
-    /// A bind was answered: believed until the pod is seen bound. The pod itself need not have been seen yet.
+    /// Assumes that the pod is bound to `node` until the watch confirms it. The pod does not have to be known yet.
     pub fn assume(&mut self, pod: &CostPod, node: &str, value: Option<i32>, now: Timestamp) {
         let cost_owner = value.map_or(pod.cost_owner, CostOwner::Ours);
         let bound = CostPod { cost_owner, ..pod.bound_to(node, now) };
@@ -69,45 +69,45 @@ impl Cluster {
         seen.is_some_and(|kept| kept.known.pod.uid == pod.uid && kept.known.pod.node.is_some())
     }
 
-    /// The ranks as of the last reconcile.
+    /// Returns the ranks as of the last reconcile.
     pub fn ranking(&self) -> &Ranking {
         &self.ranking
     }
 
-    /// A node with all that is known of it.
+    /// Returns everything that is known about a node.
     pub fn node(&self, name: &str) -> Option<&NodeFacts> {
         self.nodes.get(name)
     }
 
-    /// A ReplicaSet by UID.
+    /// Returns a ReplicaSet by UID.
     pub fn set(&self, uid: &str) -> Option<&SetView> {
         self.sets.get(uid).map(|known| &known.set)
     }
 
-    /// Over which topology keys removals keep a ReplicaSet level, and how far apart their domains may be.
+    /// Returns the topology keys over which scale-downs keep a ReplicaSet balanced, each with its maximum skew.
     pub fn spread_over(&self, uid: &str, now: Timestamp) -> Vec<(&str, i32)> {
         let Some(known) = self.sets.get(uid) else { return Vec::new() };
         let pods: Vec<&CostPod> = self.pods.of(uid).map(|kept| &kept.known.pod).collect();
         spread_over(&known.set, &pods, &self.context(now))
     }
 
-    /// On how many nodes and for how many ReplicaSets Belay stands down.
+    /// Returns the number of nodes and the number of ReplicaSets for which Belay is paused.
     pub fn stood_down(&self) -> (usize, usize) {
         self.other_writers.count()
     }
 
-    /// The ReplicaSets with pods on a node, by UID.
+    /// Returns the UIDs of the ReplicaSets that have pods on a node.
     pub fn sets_on(&self, node: &str) -> BTreeSet<&str> {
         self.pods.on(node).filter_map(|kept| kept.known.pod.set.as_deref()).collect()
     }
 
-    /// The pods of a ReplicaSet, each with the value that it ought to carry.
+    /// Returns the pods of a ReplicaSet with their desired values.
     pub fn pods_of(&self, set: &str) -> Vec<(&KnownPod, Option<i32>)> {
         self.pods.of(set).map(|kept| (&kept.known, kept.desired)).collect()
     }
 
-    /// The pods of a ReplicaSet in the order in which a scale-down would take them, by what they carry now; in batches,
-    /// within each of which Kubernetes leaves the order open.
+    /// Returns a ReplicaSet's pods in the order in which a scale-down would delete them, given their current values.
+    /// Kubernetes leaves the order within each batch undefined.
     pub fn removal(&self, set: &str, now: Timestamp) -> Vec<Vec<&CostPod>> {
         let pods: Vec<&CostPod> = self.pods.of(set).map(|kept| &kept.known.pod).collect();
         let deployment = self.sets.get(set).and_then(|known| known.deployment.as_ref());

@@ -1,7 +1,7 @@
-//! A reconcile: what changed since the last one is decided anew.
+//! Recomputes what changed since the last reconcile.
 //!
-//! Where everything is looked at, that is a few hundred milliseconds of work on a large cluster, and binds are answered
-//! from the same cluster. So a reconcile goes in steps, between which others have their turn.
+//! A full reconcile of a large cluster takes a few hundred milliseconds, and bindings are served from the same state.
+//! A reconcile therefore runs in steps, and other callers can run between them.
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -16,25 +16,25 @@ use crate::cost::ranking::{Remembered, rank, rank_changed};
 use crate::cost::values::desired;
 use crate::cost::view::CostPod;
 
-/// So many nodes are summed up in one step of a reconcile, and so many ReplicaSets valued: with thirty pods each that is less
-/// work than to rank five thousand nodes, which cannot be divided.
+/// Nodes and ReplicaSets processed per reconcile step. At 30 pods each, a step is cheaper than ranking 5,000 nodes,
+/// which cannot be split.
 const NODES_AT_ONCE: usize = 64;
 const SETS_AT_ONCE: usize = 16;
 
-/// What came of a reconcile.
+/// The result of a reconcile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReconcileOutcome {
-    /// The nodes were ranked; absent where nothing had changed that could matter.
+    /// `None` if nothing relevant changed, so the nodes were not ranked.
     pub ranked: Option<Ranked>,
-    /// Pods on which there may be something to write.
+    /// Pods that may need a write.
     pub pods: BTreeSet<PodName>,
-    /// Where Belay stands down from now on, or is back.
+    /// Pauses that started or ended.
     pub stand_downs: Vec<StandDown>,
-    /// Workloads that are left alone from now on.
+    /// Workloads newly found to set their own deletion costs, which Belay now skips.
     pub steered: Vec<Steered>,
 }
 
-/// A reconcile that is under way: see [`Cluster::reconcile_step`].
+/// The state of a reconcile in progress. See [`Cluster::reconcile_step`].
 #[derive(Debug, Default)]
 pub struct ReconcileProgress {
     stage: Stage,
@@ -42,37 +42,37 @@ pub struct ReconcileProgress {
     pods: BTreeSet<PodName>,
 }
 
-/// What comes next.
+/// The next stage of a reconcile.
 #[derive(Debug, Default)]
 enum Stage {
-    /// See what time has changed.
+    /// Apply time-dependent changes.
     #[default]
     Begin,
-    /// Sum up the pods of these nodes anew.
+    /// Recompute the occupancy of these nodes.
     Occupy {
         nodes: Vec<Arc<str>>,
     },
     Rank,
-    /// Decide the values of the pods of these ReplicaSets.
+    /// Compute the values for the pods of these ReplicaSets.
     Value {
         sets: Vec<Arc<str>>,
     },
     End,
 }
 
-/// What a ranking changed.
+/// A summary of what a ranking changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ranked {
-    /// Nodes whose pods may be worth another value.
+    /// The number of nodes whose pods may need a new value.
     pub changed_nodes: usize,
-    /// Nodes that got another rank only because a gap between ranks was used up.
+    /// The number of nodes whose rank changed only because a gap between ranks was exhausted.
     pub renumbered: usize,
-    /// The nodes empty in another order than before.
+    /// Whether the order of the ranked nodes changed.
     pub new_order: bool,
 }
 
 impl Cluster {
-    /// Ranks the nodes anew, if anything changed that may matter.
+    /// Runs a complete reconcile. Nodes are ranked again only if something relevant changed.
     pub fn reconcile(&mut self, now: Timestamp) -> ReconcileOutcome {
         let mut progress = ReconcileProgress::default();
         loop {
@@ -82,9 +82,9 @@ impl Cluster {
         }
     }
 
-    /// The next step of a reconcile, all of which have the same `now`; what came of the reconcile with the last one. No step takes
-    /// much longer than the ranking itself, and between two of them the cluster may be told and asked anything: what
-    /// changes then is for the next reconcile.
+    /// Runs the next step of a reconcile, and returns the outcome after the last one. All steps must use the same `now`.
+    /// No step takes much longer than the ranking. The cluster can be updated and queried between steps, and the next
+    /// reconcile handles those updates.
     pub fn reconcile_step(&mut self, progress: &mut ReconcileProgress, now: Timestamp) -> Option<ReconcileOutcome> {
         progress.stage = match mem::take(&mut progress.stage) {
             Stage::Begin => {
@@ -146,7 +146,7 @@ impl Cluster {
         self.dirty.all_nodes = true;
     }
 
-    /// Sums up the pods of a node anew; true where that differs.
+    /// Recomputes a node's occupancy, and returns whether it changed.
     fn update_occupancy(&mut self, node: &Arc<str>, now: Timestamp) -> bool {
         let occupancy = Occupancy::of(self.pods.on(node).map(|kept| &kept.known.pod));
         if occupancy.is_held() {
@@ -191,9 +191,9 @@ impl Cluster {
         ranked
     }
 
-    /// Decides what the pods of a ReplicaSet ought to carry.
+    /// Computes the desired values for a ReplicaSet's pods.
     fn value(&mut self, uid: &str, looks: &mut BTreeSet<PodName>, now: Timestamp) {
-        // One that is not known yet says nothing about its pods: they keep what they have.
+        // If the ReplicaSet is not known yet, its pods keep their current values.
         let Some(known) = self.sets.get(uid) else { return };
         let pods: Vec<&CostPod> = self.pods.of(uid).map(|kept| &kept.known.pod).collect();
         let values = desired(&known.set, &pods, &self.context(now));

@@ -1,7 +1,8 @@
-//! Workloads that choose by themselves which of their pods go.
+//! Workloads that choose which of their pods a scale-down deletes.
 //!
-//! Who names a pod writes a value below 0 on it and scales down in the same breath. Ranks on its siblings are lower, and
-//! cannot be taken off in between. So such a workload gets none: where it says so, or once it was seen to do it.
+//! Such a workload writes a negative deletion cost on a pod and scales down immediately. Belay's values on the other
+//! pods would be lower, and cannot be removed in time. A workload therefore gets no values if it opts out, or once
+//! Belay has seen it write a negative value.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -15,11 +16,11 @@ use crate::view::cost::CostOwner;
 pub struct KnownDeployment {
     /// `metadata.uid`.
     pub uid: Box<str>,
-    /// It keeps ranks off its pods.
+    /// Whether the Deployment opts out of deletion costs.
     pub opts_out: bool,
 }
 
-/// A workload was seen to name a pod for removal, for the first time.
+/// The first time that a workload was seen to mark a pod for deletion with a negative value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Steered {
     /// UID of the pod's ReplicaSet.
@@ -28,12 +29,12 @@ pub struct Steered {
     pub pod: Arc<str>,
 }
 
-/// Who wrote a value below 0.
+/// The presumed writer of a negative value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Author {
     Workload,
-    /// It was there at the start, or another controller was at work on whole nodes since. Who takes such a value off hands
-    /// the workload back.
+    /// The value existed at startup, or another controller has since written to whole nodes. If the value is removed,
+    /// Belay manages the workload again.
     PerhapsOtherWriter,
 }
 
@@ -43,13 +44,13 @@ pub(super) struct Steering {
     deployments: HashMap<Box<str>, bool>,
     /// ReplicaSets that opt out themselves.
     annotated: HashSet<Arc<str>>,
-    /// ReplicaSets of workloads that were seen to steer. A new one takes it over from those before it.
+    /// ReplicaSets of workloads that wrote a negative value. A new ReplicaSet inherits the entry from its predecessors.
     steered: HashMap<Arc<str>, Author>,
     pub(super) news: Vec<Steered>,
 }
 
 impl Steering {
-    /// Another controller was at work on a node.
+    /// Records that another controller wrote to the pods of a node.
     pub(super) fn note_other_writer(&mut self) {
         self.steered.values_mut().for_each(|author| *author = Author::PerhapsOtherWriter);
     }
@@ -60,13 +61,13 @@ impl Steering {
     }
 }
 
-/// The value below 0 that somebody else wrote.
+/// Returns the value if it is negative and another client wrote it.
 fn steers(cost_owner: CostOwner) -> Option<i32> {
     matches!(cost_owner, CostOwner::Theirs { value: ..0, .. }).then(|| cost_owner.effective())
 }
 
 impl Cluster {
-    /// Takes a Deployment in, new or changed.
+    /// Inserts or updates a Deployment.
     pub fn put_deployment(&mut self, KnownDeployment { uid, opts_out }: KnownDeployment) {
         if self.steering.deployments.insert(uid.clone(), opts_out) != Some(opts_out) {
             for set in self.sets_of.get(&uid).cloned().unwrap_or_default() {
@@ -75,17 +76,17 @@ impl Cluster {
         }
     }
 
-    /// A Deployment is gone. Its ReplicaSets, which go with it or belong to nobody from now on, say so themselves.
+    /// Removes a Deployment. Its ReplicaSets get their own watch events when they are deleted or orphaned.
     pub fn remove_deployment(&mut self, uid: &str) {
         self.steering.deployments.remove(uid);
     }
 
-    /// Forgets the Deployments that are not among these, by UID.
+    /// Removes the Deployments whose UID is not in `uids`.
     pub fn retain_deployments(&mut self, uids: &HashSet<Box<str>>) {
         self.steering.deployments.retain(|uid, _| uids.contains(uid));
     }
 
-    /// Notes what a ReplicaSet says itself, and what it takes over from the others of its workload.
+    /// Records whether a ReplicaSet opts out, and what it inherits from the workload's other ReplicaSets.
     pub(super) fn note_set(&mut self, set: &Arc<str>, opts_out: bool) {
         if opts_out {
             self.steering.annotated.insert(Arc::clone(set));
@@ -96,7 +97,7 @@ impl Cluster {
         self.steer(set, author);
     }
 
-    /// Notes that the value of a pod has changed.
+    /// Records a change to a pod's value.
     pub(super) fn note_value(&mut self, pod: Steered, before: CostOwner, now: CostOwner) {
         let author = self.steering.steered.get(&pod.set).copied();
         if steers(now).is_some() && steers(now) != steers(before) {
@@ -108,7 +109,7 @@ impl Cluster {
         }
     }
 
-    /// Forgets ReplicaSets that were gone before their last pod was.
+    /// Drops the entries of ReplicaSets that were deleted before their last pod.
     pub(super) fn forget_steered(&mut self) {
         self.steering.steered.retain(|set, _| self.sets.contains_key(set) || !self.pods.ids_of(set).is_empty());
     }
@@ -123,7 +124,7 @@ impl Cluster {
         }
     }
 
-    /// A ReplicaSet and the others of its workload.
+    /// Returns all ReplicaSets of the workload that `set` belongs to.
     fn workload_of(&self, set: &Arc<str>) -> Vec<Arc<str>> {
         let all = self.sets.get(set).and_then(|known| self.sets_of.get(known.deployment.as_ref()?));
         all.map_or_else(|| vec![Arc::clone(set)], |all| all.iter().cloned().collect())
@@ -132,8 +133,8 @@ impl Cluster {
     fn update_skip_reason(&mut self, set: &Arc<str>) {
         let Some(known) = self.sets.get_mut(set) else { return };
         let Steering { deployments, annotated, steered, .. } = &self.steering;
-        // A Deployment copies its annotations to its newest ReplicaSet, and takes none off again
-        // (`pkg/controller/deployment/util`, `copyDeploymentAnnotationsToReplicaSet`): where it is known, its own word counts.
+        // A Deployment copies its annotations to its newest ReplicaSet and never removes them, so a known Deployment
+        // takes precedence (`pkg/controller/deployment/util`, `copyDeploymentAnnotationsToReplicaSet`).
         let of_deployment = known.deployment.as_ref().and_then(|uid| deployments.get(uid)).copied();
         let skip_reason = if of_deployment.unwrap_or_else(|| annotated.contains(set)) {
             Some(SkipReason::OptedOut)

@@ -1,4 +1,4 @@
-//! A cluster that is watched: over random histories, and case by case.
+//! Tests of the incremental cluster model, with random histories and individual cases.
 
 mod api;
 mod binds;

@@ -1,4 +1,4 @@
-//! What a cluster is told: objects that come, change and go.
+//! Applies added, changed and deleted objects to a [`Cluster`].
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::cost::view::{CostPod, NodeFacts, SetKind, SkipReason};
 use crate::view::cost::CostOwner;
 
 impl Cluster {
-    /// Takes a pod in, new or changed.
+    /// Inserts or updates a pod.
     pub fn put_pod(&mut self, mut known: KnownPod, now: Timestamp) {
         known.pod.blocked_since = self.budgets.block(&known);
         if known.pod.node.is_some() {
@@ -50,7 +50,6 @@ impl Cluster {
         }
     }
 
-    /// A pod is gone.
     pub fn remove_pod(&mut self, namespace: &str, name: &str) {
         if let Some(kept) = self.pods.remove(namespace, name) {
             self.assumed.remove(&kept.known.pod.uid);
@@ -58,16 +57,16 @@ impl Cluster {
         }
     }
 
-    /// Whether what became of a pod is a sign of another controller that writes values, and then whether one against us.
+    /// Returns `Some` if another client wrote the pod's value, and `Some(true)` if it replaced Belay's value.
     fn sign(&self, before: Option<&CostPod>, pod: &CostPod) -> Option<bool> {
         let before = before.filter(|before| before.uid == pod.uid).map(|before| before.cost_owner);
         match (before, pod.cost_owner) {
-            // Already theirs: another value says that they are still at it.
+            // The value was already foreign. A new one shows that the other client is still active.
             (Some(CostOwner::Theirs { value: old, .. }), CostOwner::Theirs { value, .. }) if old != value => {
                 Some(false)
             }
             (Some(CostOwner::Theirs { .. }), _) => None,
-            // What a process finds when it begins may be a day old.
+            // A value found at startup can be arbitrarily old.
             (None, _) if self.last_reconcile_period.is_none() => None,
             (Some(CostOwner::Ours(_)), CostOwner::Stripped(_)) | (_, CostOwner::Theirs { replaced: true, .. }) => {
                 Some(true)
@@ -97,7 +96,7 @@ impl Cluster {
         self.stand_downs.extend(stand_downs);
     }
 
-    /// Takes a ReplicaSet in, new or changed.
+    /// Inserts or updates a ReplicaSet.
     pub fn put_set(&mut self, mut known: KnownSet) {
         let uid = known.set.uid.clone();
         known.set.stood_down = self.other_writers.has(&Scope::Set(uid.clone()));
@@ -105,7 +104,7 @@ impl Cluster {
         known.set.skip_reason = self.sets.get(&uid).and_then(|before| before.set.skip_reason);
         if self.sets.get(&uid) != Some(&known) {
             self.dirty.sets.insert(uid.clone());
-            // It may have been of another Deployment.
+            // The ReplicaSet may have belonged to another Deployment.
             self.take_set_out(&uid);
             if let Some(deployment) = &known.deployment {
                 self.sets_of.entry(deployment.clone()).or_default().insert(uid.clone());
@@ -115,7 +114,7 @@ impl Cluster {
         self.note_set(&uid, opts_out);
     }
 
-    /// A ReplicaSet is gone. Its pods, which go with it or belong to nobody from now on, say so themselves.
+    /// Removes a ReplicaSet. Its pods get their own watch events when they are deleted or orphaned.
     pub fn remove_set(&mut self, uid: &str) {
         self.take_set_out(uid);
         self.steering.remove_set(uid);
@@ -132,7 +131,7 @@ impl Cluster {
         }
     }
 
-    /// Takes a node in, new or changed.
+    /// Inserts or updates a node.
     pub fn put_node(&mut self, facts: NodeFacts) {
         let name = facts.node.name.clone();
         if self.observed.get(&name) != Some(&facts) {
@@ -141,13 +140,12 @@ impl Cluster {
         }
     }
 
-    /// A node is gone.
     pub fn remove_node(&mut self, name: &str) {
         self.observed.remove(name);
         self.rebuild_node(name);
     }
 
-    /// Takes a NodeClaim in, new or changed.
+    /// Inserts or updates a NodeClaim.
     pub fn put_claim(&mut self, claim: Claim) {
         if self.claims.get(&claim.name) == Some(&claim) {
             return;
@@ -160,7 +158,7 @@ impl Cluster {
         }
     }
 
-    /// A NodeClaim is gone.
+    /// Removes a NodeClaim.
     pub fn remove_claim(&mut self, name: &str) {
         let Some(node) = self.claims.remove(name).and_then(|claim| claim.node) else { return };
         if let Some(claims) = self.claims_of.get_mut(&node) {
@@ -172,7 +170,7 @@ impl Cluster {
         self.rebuild_node(&node);
     }
 
-    /// Takes a NodePool in: whether it is never consolidated (`consolidateAfter: Never`).
+    /// Inserts or updates a NodePool. `never_consolidates` is true for `consolidateAfter: Never`.
     pub fn put_pool(&mut self, name: &str, is_still: bool) {
         if self.pools.insert(name.into(), is_still).unwrap_or_default() != is_still {
             let of_pool = |facts: &&NodeFacts| facts.pool.as_deref() == Some(name);
@@ -183,26 +181,26 @@ impl Cluster {
         }
     }
 
-    /// A NodePool is gone.
+    /// Removes a NodePool.
     pub fn remove_pool(&mut self, name: &str) {
         self.put_pool(name, false);
         self.pools.remove(name);
     }
 
-    /// Takes a PodDisruptionBudget in, new or changed.
+    /// Inserts or updates a PodDisruptionBudget.
     pub fn put_budget(&mut self, budget: Budget) {
         let namespace = budget.namespace.clone();
         let concerned = self.budgets.insert(budget);
         self.update_blocked_pods(&namespace, &concerned);
     }
 
-    /// A PodDisruptionBudget is gone.
+    /// Removes a PodDisruptionBudget.
     pub fn remove_budget(&mut self, namespace: &str, name: &str) {
         let concerned = self.budgets.remove(namespace, name);
         self.update_blocked_pods(namespace, &concerned);
     }
 
-    /// A namespace may have hundreds of budgets, so only pods that the changed one concerns are looked at with all.
+    /// Re-evaluates only the pods that `concerned` selects, because a namespace can have hundreds of budgets.
     fn update_blocked_pods(&mut self, namespace: &str, concerned: &[Selects]) {
         if concerned.is_empty() {
             return;
@@ -220,20 +218,20 @@ impl Cluster {
         }
     }
 
-    /// The names of all pods, page by page, since all at once would keep a bind waiting; absent behind the last page. A pod
-    /// stays on its page until it is put in anew.
+    /// Returns one page of pod names, or `None` after the last page. Listing all pods in one call would delay bindings.
+    /// A pod stays on its page until it is inserted again.
     pub fn pod_names(&self, page: usize, size: usize) -> Option<Vec<PodName>> {
         let slots = page * size..(page + 1) * size;
         (slots.start < self.pods.slots()).then(|| slots.filter_map(|id| self.pods.get(id)).map(name_of).collect())
     }
 
-    /// To [put](Self::put_pod) this pod would change nothing.
+    /// Returns whether [`put_pod`](Self::put_pod) would be a no-op for this pod.
     pub fn is_up_to_date(&self, known: &KnownPod) -> bool {
         let kept = self.pods.id(&known.pod.namespace, &known.pod.name).and_then(|id| self.pods.get(id));
         kept.is_some_and(|kept| !kept.has_pending_write() && kept.known.is_told_as(known))
     }
 
-    /// Forgets the ReplicaSets or ReplicationControllers that are not there, by UID: a watch has listed anew.
+    /// Removes the ReplicaSets or ReplicationControllers whose UID is not in `uids`. Called after a re-list.
     pub fn retain_sets(&mut self, kind: SetKind, uids: &HashSet<Arc<str>>) {
         let of_kind = self.sets.iter().filter(|(_, known)| known.set.kind == kind);
         let gone: Vec<_> = of_kind.map(|(uid, _)| uid).filter(|uid| !uids.contains(*uid)).cloned().collect();
@@ -242,7 +240,7 @@ impl Cluster {
         }
     }
 
-    /// The same for nodes, by name.
+    /// Removes the nodes that are not in `names`.
     pub fn retain_nodes(&mut self, names: &HashSet<Arc<str>>) {
         let gone: Vec<_> = self.observed.keys().filter(|name| !names.contains(*name)).cloned().collect();
         for name in gone {
@@ -250,7 +248,7 @@ impl Cluster {
         }
     }
 
-    /// The same for NodeClaims, by name.
+    /// Removes the NodeClaims that are not in `names`.
     pub fn retain_claims(&mut self, names: &HashSet<Arc<str>>) {
         let gone: Vec<_> = self.claims.keys().filter(|name| !names.contains(*name)).cloned().collect();
         for name in gone {
@@ -258,7 +256,7 @@ impl Cluster {
         }
     }
 
-    /// The same for NodePools, by name.
+    /// Removes the NodePools that are not in `names`.
     pub fn retain_pools(&mut self, names: &HashSet<Box<str>>) {
         let gone: Vec<_> = self.pools.keys().filter(|name| !names.contains(*name)).cloned().collect();
         for name in gone {
@@ -266,7 +264,7 @@ impl Cluster {
         }
     }
 
-    /// The same for PodDisruptionBudgets.
+    /// Removes the PodDisruptionBudgets that are not in `names`.
     pub fn retain_budgets(&mut self, names: &HashSet<PodName>) {
         for (namespace, name) in self.budgets.names().into_iter().filter(|name| !names.contains(name)) {
             self.remove_budget(&namespace, &name);

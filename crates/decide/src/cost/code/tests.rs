@@ -22,7 +22,7 @@ proptest! {
             Code::Ranked => prop_assert_eq!(rank_of(value), (rank < 0).then_some(rank)),
             Code::Tall => prop_assert_eq!(rank_of(value), None),
         }
-        // A higher tier goes first whatever the ranks, and within a tier a lower rank never goes later.
+        // A higher tier is deleted first regardless of rank. Within a tier, a lower rank is never deleted later.
         prop_assert!(code.encode(tier + 1, 0) < value || tier + 1 > highest);
         prop_assert!(code.encode(tier, -(RANKS - 1)) <= value);
     }

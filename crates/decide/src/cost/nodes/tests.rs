@@ -7,7 +7,7 @@ fn nodes_are_walked_by_name_whatever_came_and_went() {
     assert!(nodes.remove("a").is_some() && nodes.remove("a").is_none());
     assert!(nodes.insert("0".into(), node("0", "z")).is_none());
     let drifted = NodeFacts { drifted: true, ..node("b", "z") };
-    assert_eq!(nodes.insert("b".into(), drifted.clone()), Some(node("b", "z")), "what was known");
+    assert_eq!(nodes.insert("b".into(), drifted.clone()), Some(node("b", "z")), "returns the previous state");
     assert_eq!(nodes.iter().map(|(name, _)| &**name).collect::<Vec<_>>(), ["0", "b", "c"]);
     assert_eq!((nodes.get("b"), nodes.get("a"), nodes.len()), (Some(&drifted), None, 3));
 }

@@ -35,7 +35,7 @@ fn every_number_of_nodes_that_may_be_ranked_fits() {
         let (ranks, anew) = number(&vec![None; count]);
         assert!(is_row(&ranks) && ranks.len() == count && anew == 0, "{count}");
     }
-    // The worst that can stand: all crowded at one end.
+    // Worst case: all existing ranks are packed at one end.
     let mut crowded: Vec<_> = (1..MOST_NODES as i32).map(|rank| Some(-rank)).rev().collect();
     crowded.push(None);
     assert!(is_row(&number(&crowded).0));
@@ -65,7 +65,7 @@ fn a_gap_that_is_used_up_costs_some_neighbours_only() {
     }
 }
 
-/// Nodes come and go for long: how many others are numbered anew for each that comes, in hundredths.
+/// Simulates node churn, and returns how many nodes are renumbered per 100 added nodes.
 fn anew_per_node(count: usize, mut place: impl FnMut(usize, usize) -> usize) -> usize {
     let (mut ranks, _) = number(&vec![None; count]);
     let mut total = 0;

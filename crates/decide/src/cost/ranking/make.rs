@@ -1,4 +1,4 @@
-//! How a ranking is made: of all nodes, or of the last ranking and the nodes that changed since.
+//! Builds a ranking from all nodes, or from the last ranking and the nodes that changed since.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -14,21 +14,21 @@ use crate::cost::number::number;
 use crate::cost::order::{self, Candidate};
 use crate::cost::view::{MOST_NODES, NodeFacts, Options};
 
-/// What a process that watches a cluster remembers of it, beyond what the cluster shows. All of it may be forgotten.
+/// In-memory state that cannot be read from the cluster. All of it is safe to lose.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Remembered<'a> {
-    /// What it decided last. A node that got a rank keeps it while the values that name it have yet to be written: else
-    /// the first nodes that carry theirs would be the only ones that are ranked, and the others change places.
+    /// The last ranking. A node keeps its rank until the values that encode it are written. Otherwise only the nodes
+    /// written first would stay ranked, and the others would change position.
     pub last: Option<&'a Ranking>,
-    /// Which nodes lost their last pod that had to stay, and when.
+    /// When the last blocking pod left each node.
     pub freed: Option<&'a Freed>,
 }
 
-/// What the pods on each node mean for it, asked for in the order of their names.
+/// A cursor over occupancies, which must be queried in name order.
 struct AtPods<'a, I: Iterator<Item = (&'a Arc<str>, &'a Occupancy)>>(Peekable<I>);
 
 impl<'a, I: Iterator<Item = (&'a Arc<str>, &'a Occupancy)>> AtPods<'a, I> {
-    /// That of the node of this name. Most names are the very same, and need not be compared.
+    /// Advances to the node's occupancy. Most names are equal by pointer, which avoids a string comparison.
     fn of(&mut self, name: &Arc<str>) -> Option<&'a Occupancy> {
         while let Some((other, found)) = self.0.next_if(|(other, _)| Arc::ptr_eq(other, name) || *other <= name) {
             if Arc::ptr_eq(other, name) || other == name {
@@ -39,8 +39,8 @@ impl<'a, I: Iterator<Item = (&'a Arc<str>, &'a Occupancy)>> AtPods<'a, I> {
     }
 }
 
-/// Ranks the nodes of a cluster. The ranks that they have are read from the values on their pods, and only where none
-/// is there from what is remembered: see [`crate::cost`] on that.
+/// Ranks the nodes of a cluster. Current ranks are read from the pods' values, or from the history if a node has no
+/// values. See [`crate::cost`].
 pub fn rank(
     nodes: &Nodes,
     occupancies: &Occupancies,
@@ -58,8 +58,8 @@ pub fn rank(
     draft.finish()
 }
 
-/// The same as [`rank`], where only the `changed` nodes or their pods differ from what the last ranking was made of, and
-/// the clock was not set back. Of thousands of nodes most are not looked at again.
+/// Returns the same result as [`rank`], but skips most nodes. Only the `changed` nodes and their pods may differ from
+/// the last ranking, and the clock must not have been set back.
 pub(in crate::cost) fn rank_changed(
     changed: &HashSet<Arc<str>>,
     nodes: &Nodes,
@@ -70,11 +70,11 @@ pub(in crate::cost) fn rank_changed(
 ) -> Ranking {
     let by_changes = || {
         let last = remembered.last.filter(|last| last.verdicts.len() == nodes.len())?;
-        // To find a node by its name costs as much as to walk past some.
+        // A lookup by name costs as much as iterating over several nodes.
         if (changed.len() + last.unsteady.len()) * WALKED_FOR_ONE_FOUND > nodes.len() {
             return None;
         }
-        // Absent where a node has come; one that has gone is missed below.
+        // `None` if a node was added. The lookup below fails if one was removed.
         let changed = changed.iter().map(|name| last.names.places.get(name).copied());
         let mut again: Vec<u32> = changed.chain(last.unsteady.iter().copied().map(Some)).collect::<Option<_>>()?;
         again.sort_unstable();
@@ -91,10 +91,10 @@ pub(in crate::cost) fn rank_changed(
     by_changes().unwrap_or_else(|| rank(nodes, occupancies, remembered, options, now))
 }
 
-/// The clusters of tests are small, and are to take the way of large ones.
+/// The cost of a lookup by name, in iteration steps. Zero in tests, so that small clusters take the incremental path.
 const WALKED_FOR_ONE_FOUND: usize = if cfg!(test) { 0 } else { 8 };
 
-/// A ranking that is being made, node by node in the order of their names.
+/// A ranking under construction. Nodes are added in name order.
 struct Draft<'a> {
     names: Arc<Names>,
     remembered: Remembered<'a>,
@@ -103,7 +103,7 @@ struct Draft<'a> {
     verdicts: Vec<Verdict>,
     unsteady: Vec<u32>,
     eligible: Vec<Candidate>,
-    /// Which of those have a rank, and how many values name it.
+    /// For each eligible node that has a rank, its index and the number of values that encode the rank.
     votes: Vec<(usize, u32)>,
 }
 
@@ -113,11 +113,11 @@ impl<'a> Draft<'a> {
         Self { names, remembered, options, now, verdicts, unsteady: Vec::new(), eligible, votes: Vec::new() }
     }
 
-    /// Decides about the next node.
+    /// Evaluates the next node.
     fn judge(&mut self, name: &str, facts: &NodeFacts, occupancy: Option<&Occupancy>) {
         let nothing = Occupancy::default();
         let (place, occupancy) = (self.verdicts.len() as u32, occupancy.unwrap_or(&nothing));
-        // A node without pods needs no rank that no value says.
+        // A node without pods does not need to keep an unwritten rank.
         let kept = || Some((self.remembered.last?.rank_of(name).filter(|_| occupancy.pods > 0)?, 0));
         let current = occupancy.current_rank().or_else(kept);
         let freed = self.remembered.freed.and_then(|freed| freed.get(name)).copied();
@@ -136,7 +136,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Takes over what was decided about the next nodes, which are steady.
+    /// Copies the previous verdicts of the next nodes, which must not be volatile.
     fn keep(&mut self, verdicts: &[Verdict]) {
         for (name, verdict) in (self.verdicts.len() as u32..).zip(verdicts) {
             if let Verdict::Waiting { group, pods } = *verdict {
@@ -167,7 +167,7 @@ impl<'a> Draft<'a> {
 }
 
 fn arrange(mut eligible: Vec<Candidate>, mut votes: Vec<(usize, u32)>, options: &Options) -> Vec<Candidate> {
-    // Two nodes of one rank: it stays with the one that more values name.
+    // If two nodes have the same rank, the one with more pods that encode it keeps it.
     votes.sort_unstable_by_key(|&(at, votes)| (eligible[at].rank, Reverse(votes), at));
     let mut taken = None;
     for &(at, _) in &votes {
@@ -178,7 +178,7 @@ fn arrange(mut eligible: Vec<Candidate>, mut votes: Vec<(usize, u32)>, options: 
             taken = node.rank;
         }
     }
-    // Where nothing is ranked yet there is no order for a node to join, so what is there now counts.
+    // If nothing is ranked yet, there is no order for new nodes to join, so their current pod counts are used.
     if votes.is_empty() {
         for node in &mut eligible {
             node.young = false;

@@ -10,7 +10,7 @@ fn serving_since(seconds: i64) -> Readiness {
     Readiness::Ready(Some(after(-seconds)))
 }
 
-/// `tests/oracles` tries them all; these are the rules one by one.
+/// Tests each rule separately. `tests/oracles` tests their combinations.
 #[test]
 fn each_rule_decides_where_all_before_it_are_silent() {
     let table: [(&str, Bend); 9] = [
@@ -50,7 +50,7 @@ fn ages_of_one_magnitude_are_told_apart_by_uid() {
 #[test]
 fn pods_that_go_before_each_other_in_a_circle_are_one_batch() {
     let mut pods = [pod("a", "web", "n"), pod("b", "web", "n"), pod("c", "web", "n"), pod("d", "web", "n")];
-    // a and c became ready at once and c restarted, so c goes before a; but a before b and b before c, by UID.
+    // a and c became ready at the same time and c restarted, so c sorts before a. By UID, a < b and b < c.
     pods[1].readiness = serving_since(3599);
     pods[2].restarts = 1;
     pods[3].node = None;

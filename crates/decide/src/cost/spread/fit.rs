@@ -1,16 +1,15 @@
-//! Keeping the tiers that stand, and fitting in those that are missing.
+//! Keeps the existing tiers and fits in the missing ones.
 
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
 use super::{Place, Problem};
 
-/// How many tiers are tried for a pod. Where none of the nearest fits, its ReplicaSet has to be numbered anew.
+/// How many tiers are tried per pod. If none of the nearest fits, the ReplicaSet is renumbered.
 const TRIES: usize = 16;
 
-/// Keeps what stands, but for pods whose tier is missing or puts them in the wrong place within their domain. Of two ways
-/// the one that changes fewer: to fit those pods in where they ought to be, or to give the tiers of a domain to its pods
-/// in another order. Absent where neither can be done.
+/// Keeps the existing tiers, except for pods that have none or are out of order in their domain. Either fits those pods
+/// in, or redistributes a domain's tiers among its pods, whichever changes fewer. Returns `None` if neither works.
 pub(super) fn keep(problem: &Problem, standing: &[Option<u32>], highest: u32) -> Option<Vec<u32>> {
     let changes = |tiers: &[u32]| tiers.iter().zip(standing).filter(|(now, before)| Some(**now) != **before).count();
     let fitted = fit(problem, standing, highest);
@@ -18,13 +17,12 @@ pub(super) fn keep(problem: &Problem, standing: &[Option<u32>], highest: u32) ->
         return fitted;
     }
     let reordered = fit(problem, &reordered(problem, standing), highest);
-    // The first of as few.
+    // Ties go to the first option.
     fitted.into_iter().chain(reordered).min_by_key(|tiers| changes(tiers))
 }
 
-/// The tiers that stand in each cell, given to its pods in the order in which these ought to go: to those on ranked nodes
-/// the highest, by rank. The others may go in any order, so each keeps its own where it can. What was level stays so,
-/// since each domain has the tiers that it had.
+/// Redistributes each cell's existing tiers, giving the highest to pods on ranked nodes in rank order. The other pods
+/// keep their tier if possible. Balance is preserved, because each domain keeps the same tiers.
 fn reordered(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
     let mut cells: Vec<Vec<usize>> = vec![Vec::new(); problem.cell_count];
     for (at, cell) in problem.cells.iter().enumerate() {
@@ -57,8 +55,8 @@ fn reordered(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
     tiers
 }
 
-/// Fits in the pods whose tier is missing or puts them in the wrong place within their domain, or puts them on top of it
-/// while they are young. Absent where that cannot be done, or is more than half of the work of numbering all anew.
+/// Fits in the pods that have no tier or are out of order in their domain. New pods can take the top tier instead.
+/// Returns `None` if that is impossible, or needs more than half the work of a full renumbering.
 fn fit(problem: &Problem, standing: &[Option<u32>], highest: u32) -> Option<Vec<u32>> {
     let mut tiers = in_place(problem, standing);
     let mut missing: Vec<usize> = (0..tiers.len()).filter(|&at| tiers[at].is_none()).collect();
@@ -85,8 +83,7 @@ fn fit(problem: &Problem, standing: &[Option<u32>], highest: u32) -> Option<Vec<
     tiers.into_iter().collect()
 }
 
-/// The tiers that stand, without those that put a pod before or after one of its cell that it ought to follow or
-/// precede: as many as possible stay.
+/// Returns the existing tiers, clearing as few as possible so that the pods in each cell are in order.
 fn in_place(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
     let mut cells: Vec<Vec<usize>> = vec![Vec::new(); problem.cell_count];
     let mut tiers = vec![None; standing.len()];
@@ -98,8 +95,8 @@ fn in_place(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
         }
     }
     for mut cell in cells {
-        // Pods of one turn but of different places have to be told apart by their tiers: the later place comes first,
-        // so that not both stay.
+        // Pods with the same turn but different node positions need different tiers. Sort the later position first,
+        // so that only one of them is kept.
         cell.sort_by_key(|&at| (problem.turn(at, standing[at]), Reverse(problem.places[at])));
         for at in longest(&cell, |&at| problem.places[at]) {
             tiers[at] = standing[at];
@@ -108,9 +105,9 @@ fn in_place(problem: &Problem, standing: &[Option<u32>]) -> Vec<Option<u32>> {
     tiers
 }
 
-/// A longest choice from a row whose keys never fall.
+/// Returns a longest non-decreasing subsequence.
 fn longest<K: Ord>(row: &[usize], key: impl Fn(&usize) -> K) -> Vec<usize> {
-    // `ends[n]` is where the choice of `n + 1` ends whose last key is the least.
+    // `ends[n]` is the end of the subsequence of length `n + 1` that has the smallest last key.
     let mut ends: Vec<usize> = Vec::new();
     let mut before: Vec<Option<usize>> = vec![None; row.len()];
     for (at, item) in row.iter().enumerate() {
@@ -131,8 +128,8 @@ fn longest<K: Ord>(row: &[usize], key: impl Fn(&usize) -> K) -> Vec<usize> {
     chosen
 }
 
-/// Tiers that put a pod between those of its cell that go before it and those that go after it; the nearest to its
-/// height first, as if it went before all others of its own place.
+/// Returns the tiers that put a pod in order within its cell, nearest to its height first. The height assumes that the
+/// pod is deleted before all others with the same node position.
 fn candidates(problem: &Problem, tiers: &[Option<u32>], at: usize, highest: u32) -> Vec<u32> {
     let (place, own) = (problem.places[at], problem.lows[at]);
     let (mut low, mut high) = (1, highest);
@@ -145,7 +142,7 @@ fn candidates(problem: &Problem, tiers: &[Option<u32>], at: usize, highest: u32)
         if problem.cells[other] != problem.cells[at] || problem.young[other] {
             continue;
         }
-        // Of one tier may only be those that the rest of their values tells apart.
+        // Two pods can share a tier only if their encoded ranks order them correctly.
         if others < place {
             high = high.min(if problem.lows[other] < own { tier } else { tier.saturating_sub(1) });
         } else if others > place {
@@ -155,7 +152,7 @@ fn candidates(problem: &Problem, tiers: &[Option<u32>], at: usize, highest: u32)
     nearest(low..=high.min(top + 1), height)
 }
 
-/// Tiers that put a young pod on top of its domain; none for one that is not young.
+/// Returns the tiers that put a new pod on top of its domain, or none if the pod is not new.
 fn on_top(problem: &Problem, tiers: &[Option<u32>], at: usize, highest: u32) -> Vec<u32> {
     if !problem.young[at] {
         return Vec::new();
@@ -166,7 +163,7 @@ fn on_top(problem: &Problem, tiers: &[Option<u32>], at: usize, highest: u32) -> 
     nearest(tiers.iter().copied().max().unwrap_or(1)..=highest, tiers.len() as u32 + 1)
 }
 
-/// The tiers of a range that are nearest to a height, the nearest first.
+/// Returns the tiers in `range` that are nearest to `height`, nearest first.
 pub(super) fn nearest(range: RangeInclusive<u32>, height: u32) -> Vec<u32> {
     let (low, high) = range.into_inner();
     if low > high {

@@ -1,13 +1,13 @@
-//! Numbering all pods of a ReplicaSet anew.
+//! Renumbers all pods of a ReplicaSet.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 
 use super::Problem;
 
-/// Takes one pod after the other from the fullest domain, as long as that keeps every constraint; from the same domain
-/// those go first whose nodes empty first. The tiers are the heights from which pods were taken, which change as little
-/// as possible from one time to the next, or else, if those do not keep all constraints, the order itself.
+/// Computes tiers by repeatedly deleting a pod from the fullest domain, in rank order, while all constraints hold.
+/// The tiers are the heights at which pods were deleted, which change little between runs. If heights violate a
+/// constraint, the deletion order itself is used.
 pub(super) fn anew(problem: &Problem) -> Vec<Option<u32>> {
     let taken = take_all(problem);
     let mut tiers = vec![None; problem.places.len()];
@@ -23,7 +23,7 @@ pub(super) fn anew(problem: &Problem) -> Vec<Option<u32>> {
     tiers
 }
 
-/// The pods that get a value, in the order in which they are taken, with the heights of their first domain.
+/// Returns the pods that get a value, in deletion order, each with its height in the first constraint's domain.
 fn take_all(problem: &Problem) -> Vec<(usize, u32)> {
     let mut piles: Vec<DomainCounts> = problem.constraints.iter().map(|(_, count)| DomainCounts::new(*count)).collect();
     let mut cells: Vec<VecDeque<usize>> = vec![VecDeque::new(); problem.cell_count];
@@ -60,12 +60,12 @@ fn take_all(problem: &Problem) -> Vec<(usize, u32)> {
     taken
 }
 
-/// How many pods each domain of a constraint has; the last number is for pods without the label.
+/// The pod count of each domain of a constraint. The last entry counts pods without the label.
 struct DomainCounts {
     counts: Vec<usize>,
 }
 
-/// The highest pile and the second highest.
+/// The fullest domain, and the count of the second fullest.
 struct Fullest {
     domain: usize,
     count: usize,

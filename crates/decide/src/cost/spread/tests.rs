@@ -1,4 +1,4 @@
-//! Which tiers are sound, kept, fitted in and numbered anew.
+//! Tests of validating, keeping, fitting and renumbering tiers.
 
 use super::*;
 
@@ -35,7 +35,7 @@ fn a_pod_that_does_not_fit_raises_those_before_it_or_goes_on_top_while_it_is_you
 #[test]
 fn nodes_without_a_rank_are_alike() {
     assert_eq!(tiers_of(&[member("a", Unranked, Some(1)), member("a", Unranked, None)]), [1, 2]);
-    // The first is of a node that has just lost its rank, or the last of one that has just got it: the other two stay.
+    // The first pod's node just lost its rank, or the last pod's node just gained one. The other tiers are kept.
     let (a, b) = (|place, tier| member("a", place, Some(tier)), |tier| member("b", Unranked, Some(tier)));
     assert_eq!(tiers_of(&[a(Unranked, 3), a(Unranked, 2), a(Unranked, 1), b(3), b(2), b(1)]), [3, 2, 1, 3, 2, 1]);
     assert_eq!(tiers_of(&[a(Unranked, 3), a(Unranked, 2), a(Ranked(-9), 1), b(3), b(2), b(1)]), [1, 2, 3, 3, 2, 1]);
@@ -43,7 +43,7 @@ fn nodes_without_a_rank_are_alike() {
 
 #[test]
 fn pods_that_are_in_the_wrong_order_change_their_tiers_where_they_cannot_be_fitted_in() {
-    // Between the first and the second is no tier that keeps level with the other domain.
+    // No tier between the first and second pod stays balanced with the other domain.
     let members = [
         member("a", Ranked(-9), Some(2)),
         member("a", Ranked(-8), Some(3)),
@@ -83,7 +83,7 @@ fn what_is_not_sound_is_numbered_anew() {
 
 #[test]
 fn where_heights_do_not_keep_all_constraints_the_order_itself_is_the_tiers() {
-    // By heights a2 would go before b1, which leaves two on b1 and none on a2.
+    // By height, a2 would be deleted before b1, leaving two pods on b1 and none on a2.
     let on = |node: &'static str, rank| Member {
         domains: vec![Some(&node[..1]), Some(node)],
         ..member("", Ranked(rank), None)
@@ -102,7 +102,7 @@ fn the_nearest_tiers_are_tried_wherever_the_height_lies() {
     assert_eq!(fit::nearest(low..=high, 4), [0; 0]);
 }
 
-/// Two domains by height, the pod that goes last first; a turn is a tier and what the value has of a rank.
+/// Each row has two domains by height, starting with the pod deleted last. A turn is a tier and an encoded rank.
 #[test]
 fn domains_are_level_where_each_pod_waits_for_those_above_it() {
     let tier = |tier, low| Turn::Tier(Reverse(tier), low);

@@ -1,4 +1,4 @@
-//! Clusters that live: what Belay writes changes what is removed, and that what it writes.
+//! Feedback loops: Belay's values affect which pods are deleted, which in turn affects the values.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,7 @@ use super::super::testing::*;
 use super::super::*;
 use crate::testing::runner;
 
-/// Where a scheduler would put the next pod of the ReplicaSet: in its emptiest zone if it is to be spread, and there on
-/// the emptiest node.
+/// Returns the node that a scheduler would choose: the emptiest, within the emptiest zone if the ReplicaSet is spread.
 fn emptiest(world: &World, set: &str) -> String {
     let is_spread = world.sets.iter().any(|known| *known.name == *set && !known.constraints.is_empty());
     let placement = world.placement(set);
@@ -25,7 +24,7 @@ fn emptiest(world: &World, set: &str) -> String {
     nodes.min_by_key(|(name, facts)| key(name, facts)).map(|(name, _)| name.to_string()).unwrap()
 }
 
-/// Scales up one by one, as a scheduler binds. Returns how many pods were written after a bind.
+/// Scales up one pod at a time, as a scheduler binds them. Returns how many pods were written after a binding.
 fn scale_up(world: &mut World, set: &str, count: usize) -> usize {
     let mut written = 0;
     for _ in 0..count {
@@ -78,7 +77,7 @@ proptest! {
                 *written.entry(pod).or_default() += 1;
             }
         }
-        // The first nodes of other zones empty as well and may pass those before them, but nothing goes to and fro.
+        // The first nodes of other zones also empty and can overtake earlier nodes, but no value flaps.
         prop_assert!(written.values().all(|times| *times == 1), "{written:?}");
         let pods = web + api;
         prop_assert!(written.len() * 4 <= pods, "{} of {pods}", written.len());

@@ -1,4 +1,4 @@
-//! What holds of every cluster, also of one whose values nobody can explain.
+//! Invariants that hold for every cluster, even one with arbitrary values.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::view::PodPhase;
 
 const ZONES: [&str; 3] = ["a", "b", "c"];
 
-/// A node: zone, hours of age, what bends it.
+/// A node's zone, age in minutes, and variant.
 type AnyNode = (usize, i64, u8);
 
-/// A pod: its ReplicaSet, its node, its standing value, its state, its priority.
+/// A pod's ReplicaSet, node, current value, state and priority.
 type AnyPod = (usize, usize, CostOwner, u8, i32);
 
 fn cost_owner() -> impl Strategy<Value = CostOwner> {
@@ -87,7 +87,7 @@ fn build(
         world.sets.push(SetView { constraints, ..set(&format!("s{at}"), replicas) });
     }
     for (set, on, cost_owner, state, priority) in pods {
-        // Beyond the nodes that there are: not bound.
+        // A node index that is out of range means that the pod is unbound.
         let at = world.run(&format!("s{set}"), &format!("n{on:02}"));
         let pod = &mut world.pods[at];
         pod.cost_owner = *cost_owner;
@@ -107,14 +107,13 @@ fn build(
     world
 }
 
-/// Karpenter's share of a pod in the cost of disrupting its node (`pkg/utils/disruption`, `EvictionCost`), as it takes
-/// it from the pod's annotation and priority.
+/// Returns a pod's contribution to Karpenter's cost of disrupting its node (`pkg/utils/disruption`, `EvictionCost`).
 fn share(cost: i32, priority: i32) -> f64 {
     let share = 1.0 + f64::from(cost) / 2_f64.powi(27) + f64::from(priority) / 2_f64.powi(25);
     share.clamp(-10.0, 10.0).max(0.0)
 }
 
-/// The nodes that Karpenter takes for empty (`pkg/controllers/disruption/types.go`, `IsEmpty`), where pods cost this.
+/// Returns the nodes that Karpenter treats as empty with these costs (`pkg/controllers/disruption/types.go`, `IsEmpty`).
 fn empty_to_karpenter(world: &World, cost: impl Fn(usize) -> i32) -> BTreeSet<&str> {
     let mut sums: BTreeMap<&str, f64> = world.nodes.keys().map(|name| (&**name, 1.0)).collect();
     for (at, pod) in world.pods.iter().enumerate().filter(|(_, pod)| pod.is_active()) {
@@ -125,7 +124,7 @@ fn empty_to_karpenter(world: &World, cost: impl Fn(usize) -> i32) -> BTreeSet<&s
     sums.into_iter().filter(|(_, sum)| *sum <= 1.0).map(|(node, _)| node).collect()
 }
 
-/// What is decided, by names and not by places.
+/// Formats the decisions by pod name instead of by index.
 fn by_name(world: &World) -> String {
     let looked = world.look();
     let name = |at: usize| &world.pods[at].name;
@@ -139,12 +138,12 @@ fn pods_on(world: &World, node: &str) -> BTreeSet<String> {
     on_node.map(|pod| pod.name.to_string()).collect()
 }
 
-/// Nothing but plain sets, so that a pod's value is its node's rank.
+/// Removes all spread constraints, so that a pod's value is its node's rank.
 fn plain(mut world: World) -> World {
     world.options.span_zones = false;
     for set in &mut world.sets {
         set.constraints.clear();
-        // None shrinks, which would have values stay.
+        // No ReplicaSet is scaling down, which would prevent values from being removed.
         set.replicas = 100;
     }
     world
@@ -162,7 +161,7 @@ proptest! {
                 prop_assert!(world.pods[at].node.is_some());
             }
         }
-        // What is not ours stands either way.
+        // Foreign values are present in both cases.
         let is_open = |at: usize| world.pods[at].cost_owner.is_open();
         let without = |at: usize| if is_open(at) { 0 } else { world.pods[at].cost_owner.effective() };
         let with = |at: usize| looked.desired[at].filter(|_| is_open(at)).unwrap_or(without(at));
@@ -186,7 +185,7 @@ proptest! {
     fn a_cluster_that_is_as_it_ought_to_be_is_not_written_to(world in world(), hours in 0..3_i64) {
         let mut world = world.at_rest();
         prop_assert_eq!(world.pass(), BTreeSet::new());
-        // What was young settles once; from then on time changes nothing.
+        // New objects settle once. After that, time changes nothing.
         world.now += SignedDuration::from_hours(1);
         world.pass();
         prop_assert_eq!(world.pass(), BTreeSet::new());
@@ -197,7 +196,7 @@ proptest! {
     #[test]
     fn a_node_that_becomes_protected_costs_its_own_pods_only(world in world(), which in 0..14_usize) {
         let mut world = plain(world).at_rest();
-        // A place that becomes free may be given to others where more than a fifth was free already.
+        // A freed slot could be given to another node if more than a fifth of the slots were already free.
         world.options.max_nodes = 50;
         world.pass();
         let ranked: Vec<String> = world.order().into_iter().map(str::to_owned).collect();
@@ -209,7 +208,7 @@ proptest! {
         let own: BTreeSet<_> = world.pods.iter().filter(|pod| valued(pod)).map(|pod| pod.name.to_string()).collect();
         world.node(node).keep = Some(Keep::DoNotDisrupt);
         let written = world.pass();
-        // Values from nowhere may have left no room at an end of the range.
+        // Arbitrary values can exhaust an end of the range.
         if world.last.as_ref().is_some_and(|last| last.renumbered == 0) {
             prop_assert_eq!(written, own);
         }
@@ -234,7 +233,7 @@ proptest! {
         let full = world.order().len() == world.options.max_nodes;
         let written = world.pass();
         let last = world.last.as_ref().unwrap();
-        // Where all places are taken and it is clearly emptier than the fullest, that one loses its own.
+        // If all slots are taken and the new node is clearly emptier than the fullest, the fullest loses its slot.
         let takes_one = full && last.rank_of("m").is_some();
         if !takes_one && last.renumbered == 0 {
             prop_assert!(written.is_subset(&pods_on(&world, "m")), "{written:?}");
@@ -260,7 +259,7 @@ proptest! {
         }
         world.pass();
         let after = world.last.as_ref().unwrap();
-        // On a node without a value of ours nothing depends on its rank.
+        // The rank of a node without any of Belay's values affects nothing.
         let valued = |node: &&str| {
             let on_node = world.pods.iter().filter(|pod| pod.node.as_deref() == Some(*node) && pod.is_active());
             on_node.map(|pod| pod.cost_owner.written()).any(|written| written.is_some())
@@ -323,7 +322,7 @@ proptest! {
                 let Some(domain) = world.nodes.get(node).and_then(|facts| facts.topology.get(&*constraint.key)) else {
                     continue;
                 };
-                // Nodes without a rank come last, in any order.
+                // Unranked nodes are last, in any order.
                 let place = ranking.rank_of(node).unwrap_or(0);
                 if let Some((before, other)) = last.insert(domain, (place, node)) {
                     prop_assert!(before <= place, "{other} and {node}");
@@ -353,8 +352,8 @@ proptest! {
     }
 }
 
-/// The claim: after every removal by our values the skew is at most what it was, or `maxSkew`; pods that start may each
-/// add one, and pods that were down for long are gone first.
+/// Checks that after every deletion ordered by Belay's values, the skew is at most its initial value or `maxSkew`. Each
+/// starting pod can add one, and pods that have been unready for long are deleted first.
 fn check_spread(world: &World, set: &str, constraint: &Constraint) -> Result<(), TestCaseError> {
     let is_out = |at: &usize| world.pods[*at].is_down(&world.options, world.now) || world.pods[*at].node.is_none();
     let mut order = world.removal(set);

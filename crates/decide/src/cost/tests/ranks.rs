@@ -6,7 +6,7 @@ use super::super::testing::*;
 use super::super::*;
 use crate::testing::after;
 
-/// `web` with so many pods on nodes of one zone.
+/// Creates `web` with the given number of pods on each node of one zone.
 fn cluster(pods: &[usize]) -> World {
     let nodes: Vec<_> = (1..=pods.len()).map(|at| format!("a{at}")).collect();
     let pods: Vec<_> = nodes.iter().map(String::as_str).zip(pods.iter().copied()).collect();
@@ -65,7 +65,7 @@ fn a_node_that_is_to_stay_gets_no_rank_whatever_else_it_is() {
             Protection::OtherPool,
         ),
         ("of no pool", |world| world.options.pools = Some(["spot".into()].into()), Protection::OtherPool),
-        ("stood down", |world| world.node("a1").stood_down = true, Protection::StoodDown),
+        ("paused", |world| world.node("a1").stood_down = true, Protection::StoodDown),
         (
             "a pod",
             |world| world.pods[0].hold = Some(PodHold::DoNotDisrupt),
@@ -103,8 +103,8 @@ fn a_budget_that_is_used_up_for_a_moment_takes_no_rank_away() {
     world.now = after(299);
     assert_eq!(world.pass().len(), 0);
     world.now = after(300);
-    assert_eq!(world.pass().len(), 2, "after five minutes it is no moment any more");
-    // What has no rank gets none while a budget is used up, so that a restart changes nothing.
+    assert_eq!(world.pass().len(), 2, "the rank is removed after five minutes");
+    // An unranked node gets no rank while a budget is exhausted, so that a restart changes nothing.
     world.pods[0].blocked_since = Some(world.now);
     assert_eq!(world.pass().len(), 0);
     world.pods[0].blocked_since = None;
@@ -142,7 +142,7 @@ fn a_node_keeps_its_place_until_it_is_clearly_fuller_than_one_behind_it() {
     assert_eq!(written.len(), 13, "the one that moved is written, and no other");
     let last = world.last.as_ref().unwrap();
     assert_eq!([last.rank_of("a2"), last.rank_of("a3")], [ranks[1], ranks[2]]);
-    // And it does not come back at the first pod less.
+    // The node does not move back as soon as pod counts drop.
     world.ready();
     world.remove("web", 8);
     world.pass();
@@ -168,7 +168,7 @@ fn a_node_that_comes_goes_to_the_end_until_it_has_settled() {
     assert_eq!(world.order(), ["a1", "a2", "a3", "a0"]);
     for _ in 0..3 {
         world.bind("web", "a0");
-        assert_eq!(world.pass().len(), 0, "what is bound there has its value");
+        assert_eq!(world.pass().len(), 0, "pods get their value at bind time");
     }
     world.now += SignedDuration::from_secs(300);
     assert_eq!(world.pass().len(), 3);
@@ -217,7 +217,7 @@ fn a_ranked_node_that_becomes_protected_costs_its_own_pods_only() {
     assert_eq!(world.pass(), own);
     assert_eq!(world.values("web", &chosen), [0; 0]);
     world.node(&chosen).keep = None;
-    assert_eq!(world.pass().len(), 0, "its place is not given away, but it does not get it back at once either");
+    assert_eq!(world.pass().len(), 0, "the slot stays free, and the node does not regain it immediately");
 }
 
 #[test]
@@ -249,7 +249,7 @@ fn all_ranks_are_found_on_the_pods() {
     let before = world.last.take().unwrap();
     assert_eq!(before.renumbered, 0);
     assert_eq!(world.pass().len(), 0);
-    assert_eq!(world.last, Some(before), "nothing but the pods tells the ranks");
+    assert_eq!(world.last, Some(before), "the ranks are read from the pods alone");
 }
 
 #[test]
@@ -306,7 +306,7 @@ fn of_nodes_without_a_rank_only_those_change_where_belay_stands_down() {
         world.pass();
         world.last.as_ref().unwrap().changed_since(&before).len()
     };
-    assert_eq!(changed_by(|node| node.keep = Some(Keep::DoNotDisrupt)), 0, "pods there are worth the same");
+    assert_eq!(changed_by(|node| node.keep = Some(Keep::DoNotDisrupt)), 0, "the pods' values are unaffected");
     assert_eq!(changed_by(|node| node.keep = None), 0);
     assert_eq!(changed_by(|node| node.stood_down = true), 1);
     assert_eq!(changed_by(|node| node.stood_down = false), 1);

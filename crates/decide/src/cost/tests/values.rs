@@ -9,7 +9,7 @@ fn spread(name: &str, replicas: i32) -> SetView {
     SetView { constraints: vec![over(ZONE, 1)], ..set(name, replicas) }
 }
 
-/// The nodes that a scale-down empties, in the order in which its pods go.
+/// Returns the node of each pod, in the order in which a scale-down deletes the pods.
 fn nodes_in_turn(world: &World, set: &str) -> Vec<String> {
     let turns = world.removal(set).into_iter();
     turns.map(|at| world.pods[at].node.as_deref().unwrap_or("").to_owned()).collect()
@@ -41,14 +41,14 @@ fn a_set_whose_pods_are_not_to_be_steered_gets_no_values() {
     type Bend = fn(&mut World);
     let table: [(&str, Bend, Option<Withheld>); 4] = [
         ("plain", |_| {}, None),
-        ("stood down", |world| world.sets[0].stood_down = true, Some(Withheld::StoodDown)),
+        ("paused", |world| world.sets[0].stood_down = true, Some(Withheld::StoodDown)),
         (
-            "somebody sends a pod first",
+            "a negative foreign value",
             |world| world.pods[1].cost_owner = CostOwner::Theirs { value: -1, replaced: false },
             Some(Withheld::Steered { pod: "web-002".into() }),
         ),
         (
-            "somebody keeps a pod longer",
+            "a positive foreign value",
             |world| world.pods[1].cost_owner = CostOwner::Theirs { value: 5, replaced: false },
             None,
         ),
@@ -68,7 +68,7 @@ fn a_set_whose_pods_are_not_to_be_steered_gets_no_values() {
 fn a_set_of_one_pod_or_none_gets_no_values() {
     for (replicas, pods, expected) in [(0, 0, true), (0, 1, true), (1, 1, true), (2, 1, false), (1, 2, false)] {
         let mut world = World::of(&[("a", 1)]).with(set("web", replicas), &[("a1", pods)]);
-        // Those that end do not count.
+        // Terminating pods are not counted.
         let ending = world.run("web", "a1");
         world.pods[ending].terminating = true;
         let seen: Vec<&CostPod> = world.pods.iter().collect();
@@ -83,7 +83,7 @@ fn no_value_is_taken_off_while_a_set_shrinks_and_all_that_ought_to_go_are_once_i
     for (replicas, written) in [(0, 0), (1, 1), (2, 2), (3, 3)] {
         let mut world = World::of(&[("a", 2)]).with(set("web", 6), &[("a1", 3), ("a2", 3)]).settled();
         world.sets[0].replicas = replicas;
-        // That their node loses its rank has to wait as well.
+        // Removing values because the node lost its rank also waits.
         for node in ["a1", "a2"] {
             world.node(node).keep = Some(Keep::DoNotDisrupt);
         }
@@ -122,7 +122,7 @@ fn a_pod_gets_no_value_that_is_not_to_have_one() {
         ("of another owner", |pod| pod.set = None, false),
         ("terminating", |pod| pod.terminating = true, false),
         ("finished", |pod| pod.phase = PodPhase::Succeeded, false),
-        ("next to nothing to Karpenter", |pod| pod.priority = view::LOWEST_PRIORITY - 1, false),
+        ("priority too low for Karpenter", |pod| pod.priority = view::LOWEST_PRIORITY - 1, false),
     ];
     for constraints in [vec![], vec![over(ZONE, 1)]] {
         for (name, bend, expected) in table {
@@ -323,7 +323,7 @@ fn nothing_is_stamped_over_what_somebody_else_set() {
 fn a_set_with_more_pods_than_there_are_tiers_keeps_its_skew_too() {
     let pods = [("a1", 225), ("a2", 225), ("b1", 450), ("c1", 449)];
     let world = World::of(&[("a", 2), ("b", 1), ("c", 1)]).with(spread("web", 2000), &pods);
-    // What tells the nodes' ranks: the values of a tall set do not.
+    // A second ReplicaSet stores the ranks, because the values of a tall one do not encode them.
     let mut world = world.with(set("api", 8), &[("a1", 2), ("a2", 2), ("b1", 2), ("c1", 2)]).settled();
     assert!(world.skews("web", ZONE, &world.removal("web")).iter().all(|skew| *skew <= 1));
     assert_eq!(world.pass().len(), 0);

@@ -1,4 +1,4 @@
-//! What is read of values, and of the ages of pods.
+//! Tests of parsing values and of pod ages.
 
 use super::*;
 use crate::ownership::{self, Key, Record};
@@ -100,7 +100,7 @@ fn all_that_came_within_five_minutes_cease_to_be_young_at_once() {
     use crate::testing::after;
     let options = Options::default();
     let came = |at: i64| CostPod { created: after(at), ..crate::cost::testing::pod("web-1", "web", "n1") };
-    // The tests begin on the hour.
+    // The test clock starts on the hour.
     for (created, until) in [(0, 600), (1, 600), (299, 600), (300, 900)] {
         assert!(came(created).is_young(&options, after(until - 1)), "{created}");
         assert!(!came(created).is_young(&options, after(until)), "{created}");

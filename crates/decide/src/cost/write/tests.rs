@@ -1,4 +1,4 @@
-//! The write to one pod: every standing against every wish.
+//! Tests of the write to one pod, for every combination of current and desired value.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use crate::cost::testing::pod;
 use crate::cost::{CostOwner, CostPod};
 use crate::testing::{START, after};
 
-/// Label, value and record as they stand, the value that is due, and what is written.
+/// A label, the current value, the current record, the desired value, and the expected write.
 type Row<'a> = (&'a str, Option<&'a str>, Option<&'a str>, Option<i32>, &'a [&'a str]);
 
 const COST: &str = COST_ANNOTATION;
 
-/// A pod with these annotations.
+/// Creates a pod with these annotations.
 fn known(present: Option<&str>, managed: Option<&str>) -> KnownPod {
     let cost_owner = CostOwner::read(present, &Record::parse(managed));
     KnownPod {
@@ -29,11 +29,11 @@ fn record(value: &str) -> String {
     format!(r#"{{"{COST}":{value}}}"#)
 }
 
-/// A write in words: the value, the record, and what is told.
+/// Formats a write's value, record and Event for comparison.
 fn in_words(wanted: Option<Write>) -> Vec<String> {
     let Some(wanted) = wanted else { return Vec::new() };
     let yields = wanted.sequence.iter().any(|action| matches!(action, Action::Event(_)));
-    assert_eq!(yields, wanted.yielded, "a value that is given up is told of");
+    assert_eq!(yields, wanted.yielded, "giving up a value emits an Event");
     let words = |action: &Action| match action {
         Action::PatchPod { pod, changes } => {
             assert_eq!((&*pod.namespace, &*pod.name, &*pod.uid), ("shop", "web-1", "web-1-uid"));
@@ -49,7 +49,7 @@ fn in_words(wanted: Option<Write>) -> Vec<String> {
         Action::Event(event) => {
             format!("{} {}: {}", event.reason, event.regarding.name, event.note.replace(COST, "cost"))
         }
-        other => panic!("no action on a pod: {other:?}"),
+        other => panic!("unexpected action: {other:?}"),
     };
     wanted.sequence.iter().map(words).collect()
 }
@@ -58,7 +58,8 @@ fn in_words(wanted: Option<Write>) -> Vec<String> {
 fn every_standing_against_every_wish() {
     let (ours, up) = (record(r#""-5""#), record("null"));
     let (ours, up) = (Some(ours.as_str()), Some(up.as_str()));
-    let theirs = r#"DeletionCostConflict web-1: Somebody else set "8" in cost; Belay leaves this pod's value to them"#;
+    let theirs = "DeletionCostConflict web-1: Another controller or a user set cost to \"8\". Belay no longer manages \
+                  this annotation on this pod";
     let table: [Row<'_>; 18] = [
         ("nothing, and none is due", None, None, None, &[]),
         ("nothing, and one is due", None, None, Some(-5), &[r#"record {"cost":"-5"}, value -5"#]),
@@ -83,14 +84,15 @@ fn every_standing_against_every_wish() {
         let known = known(present, managed);
         let wanted = write(&known, desired, &mut Removals::default(), START);
         assert_eq!(in_words(wanted), expected, "{label}");
-        assert_eq!(known.pod.cost_owner.needs_write(desired), !expected.is_empty(), "{label}: it asks");
+        assert_eq!(known.pod.cost_owner.needs_write(desired), !expected.is_empty(), "{label}: needs_write");
     }
 }
 
 #[test]
 fn a_value_that_is_stripped_three_times_within_an_hour_is_given_up() {
     let ours = record(r#""-5""#);
-    let told = "DeletionCostConflict web-1: Somebody else keeps removing cost; Belay leaves this pod's value to them";
+    let told = "DeletionCostConflict web-1: Another controller or a user keeps removing cost. Belay no longer manages \
+                this annotation on this pod";
     for (minutes, is_given_up) in [([0, 20, 59], true), ([0, 20, 60], false)] {
         let mut removals = Removals::default();
         let mut last = Vec::new();
@@ -105,7 +107,7 @@ fn a_value_that_is_stripped_three_times_within_an_hour_is_given_up() {
                 in_words(Some(wanted))
             };
             last = look(version.to_string(), &mut stripped);
-            assert_eq!(look(version.to_string(), &mut stripped), last, "one removal, looked at twice");
+            assert_eq!(look(version.to_string(), &mut stripped), last, "a removal observed twice counts once");
             if version < 2 {
                 assert_eq!(last, ["value -5"], "{minutes:?}");
             }

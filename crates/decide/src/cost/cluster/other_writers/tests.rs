@@ -12,9 +12,9 @@ fn note(other_writers: &mut OtherWriters, signs: &[ForeignWrite<'_>], seconds: i
     stood.map(|standing| standing.scope).collect()
 }
 
-/// The last of the signs comes a while after the others.
+/// Records the writes, with the last one 20 seconds after the others.
 fn come(other_writers: &mut OtherWriters, signs: &[ForeignWrite<'_>], seconds: i64) -> Vec<Scope> {
-    let (last, first) = signs.split_last().expect("there are signs");
+    let (last, first) = signs.split_last().expect("there is at least one write");
     assert_eq!(note(other_writers, first, seconds - 20), []);
     note(other_writers, std::slice::from_ref(last), seconds)
 }
@@ -22,7 +22,7 @@ fn come(other_writers: &mut OtherWriters, signs: &[ForeignWrite<'_>], seconds: i
 #[test]
 fn what_comes_in_one_go_is_an_edit_however_many_pods_it_concerns() {
     let names: Vec<String> = (0..300).map(|at| format!("pod-{at}")).collect();
-    // Seconds between two signs; after how many of them a controller is seen at work.
+    // Period, seconds between writes, and the number of writes after which a controller is detected.
     let minutes = SignedDuration::from_mins(10);
     let table = [
         (minutes, 0.0, None),
@@ -57,9 +57,9 @@ fn a_second_value_of_theirs_says_that_they_are_at_it_again() {
     let again = |pod| ForeignWrite { replaced_ours: false, ..sign(pod, "web") };
     let mut other_writers = OtherWriters::default();
     assert_eq!(note(&mut other_writers, &three, 0), []);
-    assert_eq!(note(&mut other_writers, &[again("a")], 9), [], "the same moment");
+    assert_eq!(note(&mut other_writers, &[again("a")], 9), [], "the same burst");
     assert_eq!(note(&mut other_writers, &[again("a")], 60), [Scope::Set("web".into())]);
-    // An edit that was long ago, and another.
+    // Two edits far apart.
     let mut other_writers = OtherWriters::default();
     assert_eq!(note(&mut other_writers, &three, 0), []);
     other_writers.expire(PERIOD, after(600));
@@ -75,11 +75,11 @@ fn a_clock_that_is_set_back_makes_nothing_last_longer() {
     assert_eq!(other_writers.expire(PERIOD, after(0)), []);
     assert_eq!(other_writers.next(), Some(after(600)));
     assert_eq!(other_writers.expire(PERIOD, after(600)).len(), 1);
-    // What is over is forgotten no later either.
+    // An expired pause is not remembered for longer either.
     other_writers.expire(PERIOD, after(-50_000));
     other_writers.expire(PERIOD, after(-50_000 + 1200));
     assert!(other_writers.scopes.is_empty());
-    // Nor do signs that are far ahead count, while those of another thread do.
+    // Writes far in the future are ignored, but those timestamped slightly ahead by another thread count.
     for (ahead, expected) in [(50_000, 0), (1, 1)] {
         let mut other_writers = OtherWriters::default();
         assert_eq!(note(&mut other_writers, &three[..2], ahead), []);
@@ -96,13 +96,13 @@ fn three_pods_are_another_controller_and_two_are_an_edit() {
         ("two pods", &[sign("a", "web"), sign("b", "api")], vec![]),
         ("one pod often", &[sign("a", "web"); 5], vec![]),
         (
-            "three of one set are the set's matter",
+            "three pods of one set pause the set",
             &[sign("a", "web"), sign("b", "web"), sign("c", "web")],
             vec![Scope::Set("web".into())],
         ),
         ("three of several sets", &[sign("a", "web"), sign("b", "web"), sign("c", "api")], vec![node.clone()]),
         (
-            "values of theirs that never were ours",
+            "foreign values that were never Belay's",
             &[
                 ForeignWrite { replaced_ours: false, ..sign("a", "web") },
                 ForeignWrite { replaced_ours: false, ..sign("b", "web") },
@@ -131,17 +131,17 @@ fn it_comes_back_a_while_after_the_last_sign_and_waits_longer_each_time() {
     let three = [sign("a", "web"), sign("b", "web"), sign("c", "web")];
     assert_eq!(come(&mut other_writers, &three, 0), std::slice::from_ref(&web));
     assert_eq!(other_writers.count(), (0, 1));
-    // Another value of theirs, no longer against ours.
+    // The other controller writes again, this time not over Belay's value.
     note(&mut other_writers, &[ForeignWrite { replaced_ours: false, ..sign("d", "web") }], 300);
     assert!(other_writers.expire(PERIOD, after(600)).is_empty());
     assert_eq!(other_writers.next(), Some(after(900)));
     assert_eq!(other_writers.expire(PERIOD, after(900)), [StandDown { scope: web.clone(), until: None }]);
-    assert!(!other_writers.has(&web) && other_writers.expire(PERIOD, after(901)).is_empty(), "told once");
-    // It was wrong: twice as long.
+    assert!(!other_writers.has(&web) && other_writers.expire(PERIOD, after(901)).is_empty(), "reported once");
+    // The other controller is still active, so the pause doubles.
     assert_eq!(come(&mut other_writers, &three, 1000), std::slice::from_ref(&web));
     assert!(other_writers.expire(PERIOD, after(2199)).is_empty());
     assert_eq!(other_writers.expire(PERIOD, after(2200)).len(), 1);
-    // Quiet for as long as the next would have been: as if it never was.
+    // After a quiet time as long as the next pause, the scope is forgotten.
     other_writers.expire(PERIOD, after(2200 + 2400));
     assert!(other_writers.scopes.is_empty() && other_writers.signs.is_empty());
 }
@@ -155,7 +155,7 @@ fn a_while_never_grows_beyond_hours() {
             now += PAUSE;
             other_writers.note(sign(pod, "web"), PERIOD, now);
         }
-        let until = other_writers.next().expect("it stands down");
+        let until = other_writers.next().expect("Belay is paused");
         assert!(until.duration_since(now) <= SignedDuration::from_hours(11));
         now = until;
         assert_eq!(other_writers.expire(PERIOD, now).len(), 1);

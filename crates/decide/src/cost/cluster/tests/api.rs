@@ -1,5 +1,5 @@
-//! The objects of a small cluster as the API server has them, and what ought to follow from them: worked out from
-//! scratch, and without the code under test as far as that goes beyond [`pass_remembering`].
+//! A fake API server for a small cluster, and a reference model of the expected values. The model computes everything
+//! from scratch, and shares only [`pass_with_history`] with the code under test.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::view::PodPhase;
 
 pub(super) const STAND_DOWN: SignedDuration = SignedDuration::from_mins(10);
 
-/// An object, by what it is told apart.
+/// The key of an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Object {
     Node(Arc<str>),
@@ -32,11 +32,11 @@ pub(super) enum Object {
 pub(super) struct Api {
     pub(super) nodes: BTreeMap<Arc<str>, NodeFacts>,
     pub(super) claims: BTreeMap<Arc<str>, Claim>,
-    /// Whether each is never consolidated.
+    /// For each NodePool, whether consolidation is disabled.
     pub(super) pools: BTreeMap<Box<str>, bool>,
     pub(super) sets: BTreeMap<Arc<str>, KnownSet>,
     pub(super) budgets: BTreeMap<PodName, Budget>,
-    /// With the holds that their annotations name, run out or not.
+    /// Includes the holds from the pods' annotations, even expired ones.
     pub(super) pods: BTreeMap<PodName, KnownPod>,
     pub(super) options: Options,
     pub(super) now: Timestamp,
@@ -44,7 +44,7 @@ pub(super) struct Api {
     removals: BTreeMap<Arc<str>, Removals>,
 }
 
-/// A budget over the pods with this label.
+/// Creates a PodDisruptionBudget that selects pods with this label.
 pub(super) fn budget(name: &str, label: (&str, &str)) -> Budget {
     let (key, value) = (label.0.to_owned(), label.1.to_owned());
     Budget {
@@ -66,7 +66,7 @@ pub(super) fn shop(name: &str) -> PodName {
     ("shop".into(), name.into())
 }
 
-/// Gives the pod these annotations.
+/// Sets the pod's cost and ownership annotations.
 pub(super) fn annotate(known: &mut KnownPod, present: Option<&str>, managed: Option<&str>) {
     known.present = present.map(Into::into);
     known.managed = managed.map(Into::into);
@@ -89,13 +89,13 @@ impl Api {
         }
     }
 
-    /// Nodes by name and zone.
+    /// Adds nodes, given as name and zone.
     pub(super) fn with_nodes(mut self, nodes: &[(&str, &str)]) -> Self {
         self.nodes.extend(nodes.iter().map(|(name, zone)| ((*name).into(), node(name, zone))));
         self
     }
 
-    /// A ReplicaSet without constraints, and so many of its pods on each of these nodes.
+    /// Adds a ReplicaSet without constraints, with the given number of pods on each node.
     pub(super) fn with_set(mut self, name: &str, pods: &[(&str, usize)]) -> Self {
         let known = KnownSet { set: set(name, 20), deployment: Some(format!("{name}-deployment").into()) };
         self.sets.insert(known.set.uid.clone(), known);
@@ -108,15 +108,15 @@ impl Api {
     }
 
     pub(super) fn set(&mut self, name: &str) -> &mut SetView {
-        &mut self.sets.get_mut(&*format!("{name}-set")).expect("the test names a ReplicaSet that is there").set
+        &mut self.sets.get_mut(&*format!("{name}-set")).expect("the ReplicaSet exists").set
     }
 
     pub(super) fn node(&mut self, name: &str) -> &mut NodeFacts {
-        self.nodes.get_mut(name).expect("the test names a node that is there")
+        self.nodes.get_mut(name).expect("the node exists")
     }
 
     pub(super) fn pod(&mut self, name: &PodName) -> &mut KnownPod {
-        self.pods.get_mut(name).expect("the test names a pod that is there")
+        self.pods.get_mut(name).expect("the pod exists")
     }
 
     fn number(&mut self) -> u32 {
@@ -124,7 +124,7 @@ impl Api {
         self.serial
     }
 
-    /// A pod that has been serving for an hour.
+    /// Adds a pod that has been ready for an hour.
     pub(super) fn run(&mut self, set: &str, node: &str) -> PodName {
         let number = self.number();
         let pod = pod(&format!("{set}-{number:03}"), set, node);
@@ -141,7 +141,7 @@ impl Api {
         name
     }
 
-    /// A pod that was just created.
+    /// Adds a newly created, unbound pod.
     pub(super) fn create(&mut self, set: &str) -> PodName {
         let (name, now) = (self.run(set, ""), self.now);
         let pod = &mut self.pod(&name).pod;
@@ -152,7 +152,7 @@ impl Api {
         name
     }
 
-    /// Changes a pod, as a write does.
+    /// Modifies a pod and bumps its resource version.
     pub(super) fn change(&mut self, name: &PodName, bend: impl FnOnce(&mut KnownPod)) {
         let number = self.number();
         let known = self.pod(name);
@@ -160,7 +160,7 @@ impl Api {
         known.resource_version = number.to_string().into();
     }
 
-    /// The bind's own write.
+    /// Binds a pod, and sets its value in the same write.
     pub(super) fn bind(&mut self, name: &PodName, node: &str, value: Option<i32>) {
         self.change(name, |known| {
             known.pod.node = Some(node.into());
@@ -190,7 +190,7 @@ impl Api {
         nodes.chain(claims).chain(pools).chain(sets).chain(budgets).chain(pods).collect()
     }
 
-    /// The pod as it is told now: a hold that has run out is none.
+    /// Returns the pod as the watch would deliver it now, without an expired hold.
     fn told(&self, known: &KnownPod) -> KnownPod {
         let mut known = known.clone();
         if known.hold_until.is_some_and(|until| until <= self.now) {
@@ -200,7 +200,7 @@ impl Api {
         known
     }
 
-    /// Tells of one object: as it is, or that it is gone.
+    /// Delivers an object's current state or its deletion to `cluster`.
     pub(super) fn tell(&self, cluster: &mut Cluster, object: &Object) {
         match object {
             Object::Node(name) => match self.nodes.get(name) {
@@ -240,7 +240,7 @@ impl Api {
         }
     }
 
-    /// Every watch lists anew.
+    /// Simulates a re-list by every watch.
     pub(super) fn relist(&self, cluster: &mut Cluster) {
         cluster.retain_nodes(&self.nodes.keys().cloned().collect());
         cluster.retain_claims(&self.claims.keys().cloned().collect());
@@ -258,19 +258,19 @@ impl Api {
         }
     }
 
-    /// A cluster that was told all of this.
+    /// Creates a cluster that has received all objects.
     pub(super) fn cluster(&self) -> Cluster {
         let mut cluster = Cluster::new(self.options.clone(), STAND_DOWN);
         self.tell_all(&mut cluster);
         cluster
     }
 
-    /// Performs the write that a pod asks for, as the applier does: on the pod as the cluster knows it, and only if it
-    /// still is so. Says whether anything was written.
+    /// Performs a pod's pending write as the applier does: from the cluster's copy, and only if that copy is current.
+    /// Returns whether anything was written.
     pub(super) fn perform(&mut self, cluster: &Cluster, name: &PodName) -> bool {
         let Some((known, desired)) = cluster.pending_write(&name.0, &name.1) else { return false };
         let removals = self.removals.entry(known.pod.uid.clone()).or_default();
-        let wanted = write(known, desired, removals, self.now).expect("a pod that asks has something to write");
+        let wanted = write(known, desired, removals, self.now).expect("a pending write produces a patch");
         let [Action::PatchPod { pod, changes }, ..] = &wanted.sequence[..] else { panic!("no patch: {wanted:?}") };
         let Some(there) = self.pods.get(name) else { return false };
         if *pod.uid != *there.pod.uid || *pod.resource_version != *there.resource_version {
@@ -282,14 +282,14 @@ impl Api {
             match key.name() {
                 COST_ANNOTATION => present = value,
                 MANAGED_ANNOTATION => managed = value,
-                other => panic!("{other} is no key of the costs"),
+                other => panic!("unexpected annotation {other}"),
             }
         }
         self.change(name, |known| annotate(known, present.as_deref(), managed.as_deref()));
         true
     }
 
-    /// Performs every write that is asked for, until none is.
+    /// Performs pending writes until there are none.
     pub(super) fn settle(&mut self, cluster: &mut Cluster) {
         for _ in 0..8 {
             cluster.reconcile(self.now);
@@ -302,10 +302,10 @@ impl Api {
                 self.tell_pod(cluster, &name);
             }
         }
-        panic!("it never comes to rest: {:?}", cluster.pending_writes());
+        panic!("writes did not converge: {:?}", cluster.pending_writes());
     }
 
-    /// The nodes with all that is known of them, where Belay stands down for these.
+    /// Returns the merged nodes, given that Belay is paused in the scopes `down`.
     fn composed(&self, down: &BTreeSet<Scope>) -> Nodes {
         let mut nodes = Nodes::new();
         for (name, told) in &self.nodes {
@@ -324,7 +324,7 @@ impl Api {
         nodes
     }
 
-    /// Since when a pod cannot be evicted, by the words of `pkg/registry/core/pod/storage/eviction.go`.
+    /// Returns since when a pod cannot be evicted, following `pkg/registry/core/pod/storage/eviction.go`.
     fn blocked(&self, known: &KnownPod) -> Option<Timestamp> {
         let pod = &known.pod;
         if pod.terminating || matches!(pod.phase, PodPhase::Pending | PodPhase::Succeeded | PodPhase::Failed) {
@@ -348,7 +348,7 @@ impl Api {
         Some(since.max(pod.created))
     }
 
-    /// Everything decided at once, and the names of the pods in its order. `cluster` remembers who steered.
+    /// Computes everything from scratch, and returns the pod names in the same order. `cluster` supplies skip reasons.
     pub(super) fn scratch(
         &self,
         cluster: &Cluster,
@@ -376,13 +376,13 @@ impl Api {
     }
 }
 
-/// What every pod that is known ought to carry.
+/// Returns the desired value of a known pod.
 pub(super) fn desired_of(cluster: &Cluster, name: &PodName) -> Option<i32> {
     let id = cluster.pods.id(&name.0, &name.1).expect("the pod is known");
     cluster.pods.get(id).expect("the pod is there").desired
 }
 
-/// One node with one pod, looked at.
+/// Creates a reconciled cluster with one node and one pod.
 pub(super) fn one_node() -> (Api, Cluster) {
     let api = Api::new(Options::default()).with_nodes(&[("a1", "a")]).with_set("web", &[("a1", 1)]);
     let mut cluster = api.cluster();

@@ -1,4 +1,4 @@
-//! Values at binds, and binds that were answered and not seen yet.
+//! Values at bind time, and bindings that were admitted but not yet observed.
 
 use jiff::SignedDuration;
 
@@ -7,7 +7,7 @@ use super::api::*;
 use crate::cost::CostOwner;
 use crate::cost::testing::{HOSTNAME, ZONE, over};
 
-/// A zone each with one node, and a ReplicaSet that is to be spread over them.
+/// Creates three zones with one node each, and a ReplicaSet that is spread over them.
 fn zones() -> (Api, Cluster) {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b"), ("c1", "c")]);
     api = api.with_set("web", &[]);
@@ -17,7 +17,7 @@ fn zones() -> (Api, Cluster) {
     (api, cluster)
 }
 
-/// The webhook answers a bind.
+/// Simulates the webhook admitting a binding.
 fn answer(api: &mut Api, cluster: &mut Cluster, name: &PodName, node: &str) -> Option<i32> {
     let coming = api.pods[name].pod.clone();
     let value = cluster.value_at_bind(&coming, node, api.now);
@@ -38,7 +38,7 @@ fn of_a_burst_that_is_bound_before_any_is_seen_bound_none_asks_for_a_write() {
         let values: BTreeSet<_> = names
             .iter()
             .zip(["a1", "b1", "c1"].into_iter().cycle())
-            .map(|(name, node)| answer(&mut api, &mut cluster, name, node).expect("it is to be spread"))
+            .map(|(name, node)| answer(&mut api, &mut cluster, name, node).expect("spread pods get a value"))
             .collect();
         assert!(values.len() > 20, "{label}: each height has its own values: {values:?}");
         for name in names.iter().rev() {
@@ -89,10 +89,10 @@ fn a_bind_that_failed_is_forgotten() {
     let at = |cluster: &Cluster, seconds| {
         cluster.value_at_bind(&coming(&next), "a1", api.now + SignedDuration::from_secs(seconds))
     };
-    assert!(at(&cluster, 0) < first, "it goes on top of the other");
+    assert!(at(&cluster, 0) < first, "the next pod gets a higher tier than the assumed pod");
     assert_eq!(at(&cluster, 29), at(&cluster, 0));
-    assert_eq!(at(&cluster, 30), first, "as if the other never was");
-    // It is bound elsewhere at last: the last answer counts.
+    assert_eq!(at(&cluster, 30), first, "the assumed pod has expired");
+    // The pod is finally bound elsewhere, and the latest binding wins.
     cluster.assume(&coming(&failed), "b1", at(&cluster, 30), api.now + SignedDuration::from_secs(31));
     assert_eq!(at(&cluster, 32), first);
     assert_eq!(cluster.assumed.len(), 1);
@@ -111,7 +111,7 @@ fn a_bind_is_forgotten_with_its_pod() {
         let alone = cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now);
         answer(&mut api, &mut cluster, &gone, "a1");
         assert!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now) < alone);
-        // Seen bound and gone, or only gone.
+        // The pod is observed as bound and then deleted, or only as deleted.
         if !is_seen {
             api.tell_pod(&mut cluster, &gone);
         }
@@ -129,7 +129,7 @@ fn an_answer_for_a_pod_that_is_seen_bound_says_nothing_more() {
     answer(&mut api, &mut cluster, &bound, "a1");
     api.tell_pod(&mut cluster, &bound);
     let expected = cluster.value_at_bind(&api.pods[&next].pod, "b1", api.now);
-    // A second scheduler asks late, and the API server will refuse it.
+    // A second scheduler sends a late binding, which the API server will reject.
     let late = CostPod { node: None, ..api.pods[&bound].pod.clone() };
     cluster.assume(&late, "b1", Some(-9999), api.now);
     assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "b1", api.now), expected);
@@ -152,7 +152,7 @@ fn a_value_at_bind_is_never_put_over_somebody_elses() {
     for (cost_owner, expected) in table {
         assert_eq!(cluster.value_at_bind(&coming(cost_owner), "a1", api.now).is_some(), expected, "{cost_owner:?}");
     }
-    // Read live: the pod is of a ReplicaSet that the cluster does not know, or of none.
+    // A pod from a live read can have an unknown ReplicaSet, or none.
     for set in [Some("x-set".into()), None] {
         assert_eq!(cluster.value_at_bind(&CostPod { set, ..coming(CostOwner::Absent) }, "a1", api.now), None);
     }
@@ -197,19 +197,19 @@ fn a_bind_is_believed_while_the_pod_is_still_seen_without_a_node() {
     answer(&mut api, &mut cluster, &coming, "a1");
     let after_it = cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now);
     assert!(after_it < alone);
-    // Its status was written meanwhile, and that is what the watch brings first.
+    // The pod's status was updated in the meantime, and the watch delivers that update first.
     seen.tell_pod(&mut cluster, &coming);
     seen.change(&coming, |_| {});
     seen.tell_pod(&mut cluster, &coming);
     assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now), after_it);
     api.tell_pod(&mut cluster, &coming);
-    assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now), after_it, "and bound it counts once");
+    assert_eq!(cluster.value_at_bind(&api.pods[&next].pod, "a1", api.now), after_it, "a bound pod is counted once");
 }
 
 #[test]
 fn pods_that_are_still_to_be_written_are_not_placed_for_the_sake_of_one_that_is_bound() {
     let (mut api, mut cluster) = zones();
-    // Bound while no webhook answered.
+    // These pods are bound while the webhook is unavailable.
     for (at, node) in ["a1", "b1", "c1"].into_iter().cycle().take(30).enumerate() {
         let name = api.create("web");
         api.bind(&name, node, None);
@@ -218,8 +218,8 @@ fn pods_that_are_still_to_be_written_are_not_placed_for_the_sake_of_one_that_is_
     }
     let coming = api.create("web");
     let coming = api.pods[&coming].pod.clone();
-    let alone = cluster.value_at_bind(&coming, "a1", api.now).expect("it is to be spread");
-    assert_eq!(alone / 2048, -1, "as if it were the first: the controller places them all together");
+    let alone = cluster.value_at_bind(&coming, "a1", api.now).expect("spread pods get a value");
+    assert_eq!(alone / 2048, -1, "treated as the first pod; the controller places the others later");
 }
 
 #[test]
@@ -230,8 +230,8 @@ fn a_pod_that_waited_long_for_a_node_gets_its_value_all_the_same() {
     api.now += SignedDuration::from_hours(1);
     cluster.reconcile(api.now);
     assert!(answer(&mut api, &mut cluster, &name, "a1").is_some());
-    // A sibling that is bound next reckons with it, though it is not seen bound.
+    // The next binding accounts for this pod, although it has not been observed as bound.
     let (first, second) = (name, api.create("web"));
-    let other = answer(&mut api, &mut cluster, &second, "a1").expect("it is to be spread");
+    let other = answer(&mut api, &mut cluster, &second, "a1").expect("spread pods get a value");
     assert_ne!(api.pods[&first].pod.cost_owner, CostOwner::Ours(other));
 }

@@ -1,4 +1,4 @@
-//! Budgets and holds: since when they keep a node, and until when.
+//! When PodDisruptionBudgets and holds start and stop protecting a node.
 
 use jiff::SignedDuration;
 
@@ -20,21 +20,21 @@ fn a_pod_is_blocked_as_kubernetes_refuses_its_eviction() {
     let pod = |api: &mut Api, bend: fn(&mut CostPod)| api.change(&shop("web-001"), |known| bend(&mut known.pod));
     let table: [(&str, Option<i64>, Bend<'_>); 14] = [
         ("no budget", None, &|_| {}),
-        ("one that lets it go", None, &|api| {
+        ("a budget that allows the eviction", None, &|api| {
             api.budgets.insert(shop("web"), budget("web", ("app", "web")));
         }),
-        ("one of others", None, &|api| {
+        ("a budget for other pods", None, &|api| {
             used_up(api, "web");
             let others = Budget { exhausted_since: Some(after(-900)), ..budget("web", ("app", "api")) };
             api.budgets.insert(shop("web"), others);
         }),
-        ("one of another namespace", None, &|api| {
+        ("a budget in another namespace", None, &|api| {
             let mut far = budget("web", ("app", "web"));
             (far.namespace, far.exhausted_since) = ("far".into(), Some(after(-900)));
             api.budgets.insert(("far".into(), "web".into()), far);
         }),
-        ("one that is used up", Some(-900), &|api| used_up(api, "web")),
-        ("a pod that came later", Some(-60), &|api| {
+        ("an exhausted budget", Some(-900), &|api| used_up(api, "web")),
+        ("a pod created later", Some(-60), &|api| {
             used_up(api, "web");
             pod(api, |pod| pod.created = after(-60));
         }),
@@ -46,7 +46,7 @@ fn a_pod_is_blocked_as_kubernetes_refuses_its_eviction() {
             used_up(api, "web");
             pod(api, |pod| pod.phase = PodPhase::Succeeded);
         }),
-        ("a pod that ends", None, &|api| {
+        ("a terminating pod", None, &|api| {
             used_up(api, "web");
             pod(api, |pod| pod.terminating = true);
         }),
@@ -54,23 +54,23 @@ fn a_pod_is_blocked_as_kubernetes_refuses_its_eviction() {
             used_up(api, "web");
             pod(api, |pod| pod.readiness = Readiness::NotReady(None));
         }),
-        ("an unready pod where those may always go", None, &|api| {
+        ("an unready pod with AlwaysAllow", None, &|api| {
             used_up(api, "web");
             api.budgets.get_mut(&shop("web")).unwrap().lets_unready_go = true;
             pod(api, |pod| pod.readiness = Readiness::NotReady(None));
         }),
-        ("a ready pod where unready ones may always go", Some(-900), &|api| {
+        ("a ready pod with AlwaysAllow", Some(-900), &|api| {
             used_up(api, "web");
             api.budgets.get_mut(&shop("web")).unwrap().lets_unready_go = true;
         }),
-        ("two that let it go, since the second came", Some(-100), &|api| {
+        ("two permissive budgets, since the second was created", Some(-100), &|api| {
             for (name, ago) in [("one", -100), ("two", -2000)] {
                 let both = Budget { created: after(ago), lets_unready_go: true, ..budget(name, ("app", "web")) };
                 api.budgets.insert(shop(name), both);
             }
             pod(api, |pod| pod.readiness = Readiness::NotReady(None));
         }),
-        ("three, since the second of them came", Some(-200), &|api| {
+        ("three budgets, since the second was created", Some(-200), &|api| {
             for (name, ago) in [("one", -100), ("two", -2000), ("three", -200)] {
                 api.budgets.insert(shop(name), Budget { created: after(ago), ..budget(name, ("app", "web")) });
             }
@@ -81,14 +81,14 @@ fn a_pod_is_blocked_as_kubernetes_refuses_its_eviction() {
         bend(&mut api);
         let blocked = |cluster: &Cluster| cluster.pods_of("web-set")[0].0.pod.blocked_since;
         assert_eq!(blocked(&api.cluster()), expected.map(after), "{name}");
-        // The budgets come after the pod, and go again.
+        // The budgets arrive after the pod, and are then removed.
         let mut cluster = Cluster::new(api.options.clone(), STAND_DOWN);
         for object in api.objects().iter().rev() {
             api.tell(&mut cluster, object);
         }
         assert_eq!(blocked(&cluster), expected.map(after), "{name}, pods first");
         cluster.retain_budgets(&HashSet::new());
-        assert_eq!(blocked(&cluster), None, "{name}, no more");
+        assert_eq!(blocked(&cluster), None, "{name}, budgets removed");
     }
 }
 
@@ -128,7 +128,7 @@ fn a_budget_that_is_used_up_for_a_moment_takes_no_rank_away_and_for_long_it_does
     cluster.reconcile(api.now);
     assert_eq!(cluster.ranking().rank_of("a1"), None);
     assert_eq!(cluster.pending_writes(), BTreeSet::from([shop("web-001")]), "its value is to be removed");
-    // Back again.
+    // The budget allows disruptions again.
     cluster.put_budget(budget("web", ("app", "web")));
     cluster.reconcile(api.now);
     assert_eq!(cluster.ranking().rank_of("a1"), rank);
@@ -155,7 +155,7 @@ fn a_budget_that_selects_others_from_now_on_counts_for_them() {
         cluster.put_budget(budget);
         assert_eq!(protected(&mut cluster), expected);
     }
-    // A pod that carries the label from now on.
+    // A pod gains the label.
     api.change(&shop("web-001"), |known| known.labels = labels(&[("app", "api")]));
     api.tell_pod(&mut cluster, &shop("web-001"));
     assert_eq!(protected(&mut cluster), ["a1", "b1"]);
@@ -180,11 +180,11 @@ fn a_hold_that_runs_out_ceases_at_the_next_look_at_everything() {
         is_held(&cluster)
     };
     assert_eq!([0, 300, 599, 600, 601].map(&mut held), [true, true, true, false, false]);
-    // Told again as it is told then.
+    // The watch delivers the pod again, now without the hold.
     api.now = after(601);
     api.tell_all(&mut cluster);
     assert_eq!(cluster.reconcile(api.now).ranked, None);
-    // One that holds for longer, and one for ever.
+    // A longer hold, and one that never expires.
     for until in [Some(after(900)), None] {
         api.change(&shop("web-001"), |known| {
             known.pod.hold = Some(PodHold::DoNotDisrupt);

@@ -1,4 +1,4 @@
-//! Random histories: what is taken in piece by piece comes to what is decided from scratch.
+//! Checks on random histories that incremental updates give the same result as computing from scratch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,18 +32,18 @@ fn set_name(at: usize) -> String {
 struct History {
     api: Api,
     cluster: Cluster,
-    /// What changed and was not told yet.
+    /// Changes not yet delivered to the cluster.
     untold: Vec<Object>,
-    /// Where Belay stands down, as it was told.
+    /// The scopes that the cluster reported as paused.
     down: BTreeSet<Scope>,
-    /// The last look at everything was at this very time, so that time makes no difference.
+    /// Whether the last full reconcile ran at the current time, so that time cannot cause a difference.
     exact: bool,
-    /// The pods that asked for a write at the last look, and for which.
+    /// The pending writes at the last reconcile.
     asked: BTreeMap<PodName, (Box<str>, Option<i32>)>,
-    /// What every pod ought to have carried then, by UID.
+    /// The desired values at the last reconcile, by pod UID.
     desired: BTreeMap<Arc<str>, Option<i32>>,
     order: Vec<String>,
-    /// What was remembered when the nodes were ranked.
+    /// The previous ranking at the time the nodes were last ranked.
     last: Ranking,
 }
 
@@ -147,7 +147,7 @@ impl History {
         }
     }
 
-    /// Pods that come, live and go.
+    /// Applies a pod lifecycle step.
     fn live(&mut self, step: Step) {
         let now = self.api.now;
         match step {
@@ -196,11 +196,11 @@ impl History {
                 known.pod.terminating = false;
                 annotate(known, None, None);
             }),
-            other => panic!("not of pods: {other:?}"),
+            other => panic!("not a pod lifecycle step: {other:?}"),
         }
     }
 
-    /// What pods live in.
+    /// Applies a step to an object other than a pod.
     fn around(&mut self, step: Step) {
         let now = self.api.now;
         match step {
@@ -263,11 +263,11 @@ impl History {
                 self.api.sets.remove(&uid);
                 self.untold.push(Object::Set(uid));
             }
-            other => panic!("not around pods: {other:?}"),
+            other => panic!("not an object step: {other:?}"),
         }
     }
 
-    /// On the pod as it was told, which may be out of date.
+    /// Performs a pending write from the cluster's copy of the pod, which may be stale.
     fn write(&mut self, which: usize) {
         let asking = self.cluster.pending_writes();
         let Some(name) = which.checked_rem(asking.len()).and_then(|at| asking.into_iter().nth(at)) else { return };
@@ -276,7 +276,7 @@ impl History {
         }
     }
 
-    /// The watches bring what changed, in whatever order and some of it twice, and the cluster is looked at.
+    /// Delivers the changes in random order, some of them twice, and reconciles.
     fn reconcile(&mut self, seed: u32) {
         let mut untold = std::mem::take(&mut self.untold);
         untold.sort_by_key(|object| mixed(object, seed));
@@ -290,8 +290,8 @@ impl History {
         }
         for stand_down in &look.stand_downs {
             match stand_down.until {
-                Some(_) => assert!(self.down.insert(stand_down.scope.clone()), "stands down twice: {stand_down:?}"),
-                None => assert!(self.down.remove(&stand_down.scope), "was not gone: {stand_down:?}"),
+                Some(_) => assert!(self.down.insert(stand_down.scope.clone()), "paused twice: {stand_down:?}"),
+                None => assert!(self.down.remove(&stand_down.scope), "was not paused: {stand_down:?}"),
             }
         }
         self.check_asking(&look);
@@ -308,17 +308,17 @@ impl History {
         assert_eq!(self.cluster.reconcile(self.api.now), ReconcileOutcome::default(), "nothing changed");
     }
 
-    /// A node has pods and a rank that no value on them says.
+    /// Returns whether a node has pods and a rank that none of their values encodes.
     fn is_written_in_part(&self) -> bool {
         let occupancy = |node: &str| self.cluster.occupancies.get(node);
         let is_unsaid = |found: &Occupancy| found.pods > 0 && found.current_rank().is_none();
         self.cluster.ranking().order().filter_map(occupancy).any(is_unsaid)
     }
 
-    /// A pod that asks for another write than before is told.
+    /// Checks that the outcome lists every pod whose pending write changed.
     fn check_asking(&mut self, look: &ReconcileOutcome) {
         let asking = self.cluster.pending_writes().into_iter().map(|name| {
-            let (known, desired) = self.cluster.pending_write(&name.0, &name.1).expect("it asks");
+            let (known, desired) = self.cluster.pending_write(&name.0, &name.1).expect("the write is pending");
             (name.clone(), (known.resource_version.clone(), desired))
         });
         let asking: BTreeMap<_, _> = asking.collect();
@@ -346,14 +346,14 @@ impl History {
             let desired = desired_of(&self.cluster, name);
             let (known_set, written) = (known.pod.set.as_ref(), known.pod.cost_owner.written());
             if known_set.is_some_and(|uid| !self.api.sets.contains_key(uid)) {
-                // Of a ReplicaSet that is not known nothing is decided.
+                // No values are computed for an unknown ReplicaSet.
                 let before = self.desired.get(&known.pod.uid).copied();
                 assert!(desired == written || before == Some(desired) || desired.is_none(), "{name:?}: {desired:?}");
                 continue;
             }
             assert_eq!(desired, pass.desired[at], "{known:?}");
             let asks = self.cluster.pending_writes().contains(name);
-            assert_eq!(asks, pass.writes.contains(&at), "{known:?} ought to carry {desired:?}");
+            assert_eq!(asks, pass.writes.contains(&at), "{known:?} should have {desired:?}");
         }
         assert_eq!(self.cluster.pods.all().count(), names.len());
         let down = |is_node: bool| self.down.iter().filter(|scope| matches!(scope, Scope::Node(_)) == is_node).count();
@@ -365,13 +365,13 @@ fn pooled(facts: NodeFacts, pool: Option<usize>) -> NodeFacts {
     NodeFacts { pool: pool.map(|at| format!("p{at}").into()), ..facts }
 }
 
-/// A number that puts objects in another order for each seed.
+/// Returns a sort key that orders objects differently for each seed.
 fn mixed(object: &Object, seed: u32) -> u32 {
     let text = format!("{object:?}");
     text.bytes().fold(seed | 1, |mix, byte| mix.wrapping_mul(31).rotate_left(7) ^ u32::from(byte))
 }
 
-/// The cluster of a process that began just now: told all there is, in this order.
+/// Creates the cluster of a newly started process, which receives all objects in the order given by `seed`.
 fn begun(api: &Api, seed: u32) -> Cluster {
     let mut objects: Vec<Object> = api.objects().into_iter().collect();
     objects.sort_by_key(|object| mixed(object, seed));
@@ -418,8 +418,8 @@ proptest! {
         for name in world.api.pods.keys() {
             prop_assert_eq!(desired_of(&one, name), desired_of(&other, name));
             let known = |name: &PodName| world.api.pods[name].pod.set.as_ref().is_none_or(|uid| world.api.sets.contains_key(uid));
-            // A process that has watched for longer knows where it stands down, ranks that no value
-            // names yet, which nodes were kept, and who steered.
+            // A process that has run for longer also knows about pauses, unwritten ranks, recently unblocked nodes, and
+            // workloads that wrote negative values.
             let was_steered = world.api.sets.keys().any(|uid| one.set(uid) != world.cluster.set(uid));
             let knows_more = was_steered || !world.down.is_empty() || one.stood_down() != (0, 0) || world.is_written_in_part() || !world.cluster.freed.is_empty();
             if !knows_more && known(name) {

@@ -1,4 +1,4 @@
-//! Pods that keep their node and come and go all day.
+//! Short-lived pods that block their node from being emptied.
 
 use jiff::SignedDuration;
 
@@ -7,7 +7,7 @@ use super::api::*;
 use crate::cost::{PodHold, Protection, Verdict};
 use crate::testing::after;
 
-/// A node with five pods and one whose jobs come and go, beside another; all values are written.
+/// Creates two nodes with five pods each, and a job runner on the first. All values are written.
 fn with_runner() -> (Api, Cluster, PodName) {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b")]);
     api = api.with_set("web", &[("a1", 5), ("b1", 5)]);
@@ -23,7 +23,7 @@ fn hold(api: &mut Api, cluster: &mut Cluster, runner: &PodName, hold: Option<Pod
     api.tell_pod(cluster, runner);
 }
 
-/// Looks, and performs all writes; how many those were.
+/// Reconciles, performs all writes, and returns how many there were.
 fn writes(api: &mut Api, cluster: &mut Cluster) -> usize {
     cluster.reconcile(api.now);
     let count = cluster.pending_writes().len();
@@ -49,7 +49,7 @@ fn jobs_that_come_and_go_each_minute_take_a_rank_away_once() {
         api.now += SignedDuration::from_secs(20);
         written.push(writes(&mut api, &mut cluster));
     }
-    assert_eq!(written[0], 5, "the rank goes at once");
+    assert_eq!(written[0], 5, "the rank is removed immediately");
     assert_eq!(written[1..].iter().sum::<usize>(), 0, "{written:?}");
 }
 
@@ -93,7 +93,7 @@ fn a_pod_that_ends_or_goes_frees_its_node_no_sooner_than_one_that_says_so() {
         end(&mut api, &mut cluster, &runner);
         cluster.reconcile(api.now);
         assert!(is_just_freed(&cluster));
-        // Who does not remember it sees a node like any other.
+        // A new process has no such history, and ranks the node normally.
         let mut begun = api.cluster();
         begun.reconcile(api.now);
         assert!(begun.ranking().rank_of("a1").is_some());

@@ -1,4 +1,4 @@
-//! Other controllers that write values: where Belay leaves the field to them, and when it comes back.
+//! When Belay pauses for other controllers that write values, and when it resumes.
 
 use jiff::SignedDuration;
 
@@ -8,7 +8,7 @@ use crate::cost::testing::{ZONE, over};
 use crate::cost::{CostOwner, Protection, Verdict};
 use crate::testing::after;
 
-/// Two ReplicaSets with three pods each on one node, one with one on another; all values are written.
+/// Creates `web` with three pods on each of two nodes, and `api` with three on the first. All values are written.
 fn shop_at_rest() -> (Api, Cluster) {
     let mut api = Api::new(Options::default()).with_nodes(&[("a1", "a"), ("b1", "b")]);
     api = api.with_set("web", &[("a1", 3), ("b1", 3)]).with_set("api", &[("a1", 3)]);
@@ -35,7 +35,7 @@ fn strip(api: &mut Api, cluster: &mut Cluster, name: &str) {
     api.tell_pod(cluster, &name);
 }
 
-/// Another controller gives these pods a value, or takes theirs away; the last of them a while after the others.
+/// Simulates another controller that sets or removes the values of these pods, the last one 20 seconds later.
 fn come(api: &mut Api, cluster: &mut Cluster, names: [&str; 3], value: Option<&str>) {
     for (at, name) in names.into_iter().enumerate() {
         if at == 2 {
@@ -56,7 +56,7 @@ fn set(name: &str) -> Scope {
     Scope::Set(format!("{name}-set").into())
 }
 
-/// Where Belay stands down from this look on, and where it is back.
+/// Reconciles, and returns the scopes that were paused and those that resumed.
 fn stand_downs(cluster: &mut Cluster, now: Timestamp) -> (Vec<Scope>, Vec<Scope>) {
     let (down, back): (Vec<_>, Vec<_>) =
         cluster.reconcile(now).stand_downs.into_iter().partition(|one| one.until.is_some());
@@ -91,7 +91,7 @@ fn so_many_pods_of_so_many_sets_are_another_controller() {
         assert_eq!(stand_downs(&mut cluster, api.now), (expected.clone(), vec![]), "{label}");
         let count = |is_node: bool| expected.iter().filter(|one| matches!(one, Scope::Node(_)) == is_node).count();
         assert_eq!(cluster.stood_down(), (count(true), count(false)), "{label}");
-        assert_eq!(stand_downs(&mut cluster, api.now), (vec![], vec![]), "{label}: told once");
+        assert_eq!(stand_downs(&mut cluster, api.now), (vec![], vec![]), "{label}: reported once");
     }
 }
 
@@ -104,13 +104,13 @@ fn where_it_stands_down_on_a_node_its_other_values_go_and_new_pods_get_none() {
     assert!(is_stood_down(&cluster, "a1") && !is_stood_down(&cluster, "b1"));
     let others = ["web-003", "api-008", "api-009"].map(shop);
     for name in &others {
-        assert!(look.pods.contains(name), "{name:?} is told");
+        assert!(look.pods.contains(name), "{name:?} is reported");
         assert_eq!(cluster.pending_write(&name.0, &name.1).map(|(_, value)| value), Some(None), "{name:?}");
     }
     let coming = api.create("api");
     assert_eq!(cluster.value_at_bind(&api.pods[&coming].pod, "a1", api.now), None);
     assert!(cluster.value_at_bind(&api.pods[&coming].pod, "b1", api.now).is_some());
-    // Also where tiers would be written on protected nodes.
+    // The pause also applies to tiers, which are otherwise written on protected nodes.
     api.set("api").constraints = vec![over(ZONE, 1)];
     api.tell_all(&mut cluster);
     cluster.reconcile(api.now);
@@ -119,7 +119,7 @@ fn where_it_stands_down_on_a_node_its_other_values_go_and_new_pods_get_none() {
     for name in &others {
         assert_eq!(api.pods[name].present, None, "{name:?}");
     }
-    // What was rewritten is theirs for good, whatever becomes of the node.
+    // A rewritten value stays foreign permanently, regardless of the node's state.
     assert_eq!(api.pods[&shop("web-001")].present.as_deref(), Some("5"));
     assert_eq!(api.pods[&shop("web-001")].managed, None);
 }
@@ -131,7 +131,7 @@ fn where_it_stands_down_for_a_set_its_other_values_go_on_every_node() {
     let look = cluster.reconcile(api.now);
     assert_eq!(look.stand_downs, [StandDown { scope: set("web"), until: Some(api.now + STAND_DOWN) }]);
     for name in ["web-003", "web-005", "web-006"] {
-        assert!(look.pods.contains(&shop(name)), "{name} is told");
+        assert!(look.pods.contains(&shop(name)), "{name} is reported");
         assert_eq!(cluster.pending_write("shop", name).map(|(_, value)| value), Some(None), "{name}");
     }
     for name in ["api-007", "api-008", "api-009"] {
@@ -139,12 +139,12 @@ fn where_it_stands_down_for_a_set_its_other_values_go_on_every_node() {
     }
     let coming = api.create("web");
     assert_eq!(cluster.value_at_bind(&api.pods[&coming].pod, "b1", api.now), None);
-    // Also after it was scaled, and listed anew.
+    // The pause survives scaling and a re-list.
     api.set("web").replicas = 4;
     api.relist(&mut cluster);
     cluster.reconcile(api.now);
     assert_eq!(cluster.value_at_bind(&api.pods[&coming].pod, "b1", api.now), None);
-    // And after it was forgotten and came to be known again.
+    // It also survives the ReplicaSet being removed and added again.
     cluster.remove_set("web-set");
     api.tell(&mut cluster, &Object::Set("web-set".into()));
     cluster.reconcile(api.now);
@@ -169,7 +169,7 @@ fn it_comes_back_when_the_other_has_been_quiet_and_writes_its_values_again() {
     let (mut api, mut cluster) = shop_at_rest();
     come(&mut api, &mut cluster, ["web-001", "web-002", "api-007"], Some("5"));
     api.settle(&mut cluster);
-    // They are still at it, on a pod that was ours and on one that is theirs already.
+    // The other controller writes again, to a pod whose value it has already replaced.
     api.now = after(250);
     rewrite(&mut api, &mut cluster, "web-001", "6");
     api.settle(&mut cluster);
@@ -184,7 +184,7 @@ fn it_comes_back_when_the_other_has_been_quiet_and_writes_its_values_again() {
     let others = ["web-003", "api-008", "api-009"].map(shop);
     assert_eq!(cluster.pending_writes(), BTreeSet::from(others));
     api.settle(&mut cluster);
-    // Somebody else again: twice as long.
+    // More foreign writes double the pause.
     come(&mut api, &mut cluster, ["web-003", "api-008", "api-009"], Some("5"));
     let look = cluster.reconcile(api.now);
     assert_eq!(look.stand_downs, [StandDown { scope: node("a1"), until: Some(api.now + STAND_DOWN * 2) }]);
@@ -199,20 +199,20 @@ fn it_comes_back_to_a_set() {
     api.now += STAND_DOWN;
     assert_eq!(stand_downs(&mut cluster, api.now), (vec![], vec![set("web")]));
     let all: BTreeSet<_> = (1..=6).map(|at| shop(&format!("web-{at:03}"))).collect();
-    assert_eq!(cluster.pending_writes(), all, "what was taken away is not theirs");
+    assert_eq!(cluster.pending_writes(), all, "a removed value does not become foreign");
 }
 
 #[test]
 fn nothing_of_our_own_is_a_sign() {
     let (mut api, mut cluster) = shop_at_rest();
-    // Two edits, which are yielded, and then all that Belay does in its turn.
+    // Two manual edits, which Belay yields to, followed by every kind of write that Belay makes.
     for name in ["web-001", "api-007"] {
         rewrite(&mut api, &mut cluster, name, "5");
     }
     strip(&mut api, &mut cluster, "web-004");
     api.settle(&mut cluster);
     assert_eq!(api.pods[&shop("web-001")].pod.cost_owner, CostOwner::Theirs { value: 5, replaced: false });
-    assert!(matches!(api.pods[&shop("web-004")].pod.cost_owner, CostOwner::Ours(_)), "it was put back");
+    assert!(matches!(api.pods[&shop("web-004")].pod.cost_owner, CostOwner::Ours(_)), "the value was restored");
     for keep in [Some(Keep::DoNotDisrupt), None] {
         // Values are removed, and written again.
         api.node("a1").keep = keep;
@@ -220,12 +220,12 @@ fn nothing_of_our_own_is_a_sign() {
         api.tell_all(&mut cluster);
         api.settle(&mut cluster);
     }
-    // Other values.
+    // Values change.
     api.node("b1").node.unschedulable = true;
     api.set("web").constraints = vec![over(ZONE, 1)];
     api.tell_all(&mut cluster);
     api.settle(&mut cluster);
-    // What is theirs lives on.
+    // Pods with foreign values receive unrelated updates.
     for name in ["web-001", "api-007", "web-002"].map(shop) {
         api.change(&name, |known| known.pod.restarts += 1);
         api.serve(&name);
@@ -246,7 +246,7 @@ fn nothing_of_our_own_is_a_sign() {
 fn what_another_part_of_belay_writes_makes_no_while_longer() {
     let (mut api, mut cluster) = shop_at_rest();
     come(&mut api, &mut cluster, ["web-001", "web-002", "web-003"], None);
-    let until = cluster.reconcile(api.now).stand_downs[0].until.expect("it stands down");
+    let until = cluster.reconcile(api.now).stand_downs[0].until.expect("Belay is paused");
     let name = shop("web-004");
     for value in [0, 100, 0, 200] {
         api.now += SignedDuration::from_secs(60);
@@ -256,7 +256,7 @@ fn what_another_part_of_belay_writes_makes_no_while_longer() {
         assert_eq!(cluster.other_writers.next(), Some(until), "{value}");
         assert_eq!(cluster.pending_write("shop", "web-004"), None);
     }
-    // Somebody else's is one there as well.
+    // A foreign write to the same pod does extend the pause.
     api.now += SignedDuration::from_secs(60);
     rewrite(&mut api, &mut cluster, "web-004", "-7");
     assert_eq!(cluster.other_writers.next(), Some(api.now + STAND_DOWN));
@@ -282,7 +282,7 @@ fn a_pod_that_took_another_ones_name_is_no_sign() {
         for name in ["web-001", "web-002", "api-007"].map(shop) {
             api.change(&name, |known| {
                 known.pod.uid = format!("{}+", known.pod.uid).into();
-                // Without a value it carries the record of the other, as one that was put back from a file may.
+                // A pod without a value keeps the old pod's record, as a pod restored from a file might.
                 let managed = known.managed.take().filter(|_| value.is_none());
                 annotate(known, value, managed.as_deref());
             });
@@ -298,7 +298,7 @@ fn edits_that_a_process_finds_when_it_begins_are_no_sign_of_a_controller_at_work
     let (mut api, mut cluster) = shop_at_rest();
     come(&mut api, &mut cluster, ["web-001", "web-002", "api-007"], Some("5"));
     assert_eq!(stand_downs(&mut cluster, api.now), (vec![node("a1")], vec![]));
-    // Nothing was yielded yet.
+    // Belay has not yielded any value yet.
     let mut begun = Cluster::new(api.options.clone(), STAND_DOWN);
     for object in api.objects() {
         api.now += SignedDuration::from_secs(20);
@@ -307,7 +307,7 @@ fn edits_that_a_process_finds_when_it_begins_are_no_sign_of_a_controller_at_work
     assert_eq!(stand_downs(&mut begun, api.now), (vec![], vec![]));
     let yielded = ["web-001", "web-002", "api-007"].map(shop);
     assert_eq!(begun.pending_writes(), BTreeSet::from(yielded));
-    // Until it comes again.
+    // New foreign writes do cause a pause.
     api.settle(&mut begun);
     come(&mut api, &mut begun, ["web-003", "api-008", "api-009"], Some("5"));
     assert_eq!(stand_downs(&mut begun, api.now), (vec![node("a1")], vec![]));
@@ -322,14 +322,14 @@ fn one_edit_of_all_pods_stands_nothing_down_and_the_next_pass_of_a_controller_do
     api.settle(&mut cluster);
     api.now += SignedDuration::from_secs(60);
     assert_eq!(stand_downs(&mut cluster, api.now), (vec![], vec![]));
-    // A pod that has come since.
+    // The second write can be to a new pod.
     let name = api.create("web");
     api.bind(&name, "a1", Some(-1024));
     api.tell_pod(&mut cluster, &name);
     let mut other = (api.clone(), cluster.clone());
     rewrite(&mut api, &mut cluster, &name.1, "5");
     assert_eq!(stand_downs(&mut cluster, api.now), (vec![set("web")], vec![]));
-    // Or another value on one that is theirs already.
+    // Or it can change a value that is already foreign.
     rewrite(&mut other.0, &mut other.1, "web-001", "6");
     assert_eq!(stand_downs(&mut other.1, api.now), (vec![set("web")], vec![]));
 }

@@ -6,7 +6,7 @@ use super::super::*;
 use super::api::*;
 use crate::cost::PodHold;
 
-/// Three nodes, of which `full` would empty last; all values are written.
+/// Creates three nodes, of which `full` would be emptied last. All values are written.
 fn three() -> (Api, Cluster) {
     let api = Api::new(Options::default()).with_nodes(&[("full", "a"), ("half", "a"), ("spare", "a")]);
     let mut api = api.with_set("web", &[("full", 20), ("half", 10), ("spare", 2)]);
@@ -15,7 +15,7 @@ fn three() -> (Api, Cluster) {
     (api, cluster)
 }
 
-/// A plan a minute, for so many minutes, each naming the next of these; how many writes that takes.
+/// Publishes one plan per minute, cycling through `winners`. Returns the number of writes.
 fn plans(api: &mut Api, cluster: &mut Cluster, minutes: usize, winners: &[&[&str]]) -> usize {
     let each = winners.iter().cycle().take(minutes).map(|nodes| {
         cluster.put_plan(&nodes.iter().map(|node| (*node).into()).collect::<Vec<_>>(), api.now);

@@ -1,10 +1,10 @@
-//! The nodes that can go are ranked, and those that are going go first.
+//! Only removable nodes are ranked, and nodes that are being removed rank first.
 
 use super::super::*;
 use super::api::*;
 use crate::testing::after;
 
-/// A node of Karpenter's, and an emptier one of a node group.
+/// Creates a Karpenter node and an emptier node in a node group.
 fn mixed(pools: &[&str]) -> Api {
     let pools = (!pools.is_empty()).then(|| pools.iter().copied().map(Into::into).collect());
     let mut api = Api::new(Options { pools, ..Options::default() }).with_nodes(&[("own", "a"), ("fixed", "a")]);

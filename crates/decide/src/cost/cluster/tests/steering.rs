@@ -1,4 +1,4 @@
-//! Workloads that name their own pods for removal.
+//! Workloads that mark their own pods for deletion.
 
 use super::super::*;
 use super::api::*;
@@ -13,7 +13,7 @@ fn settled() -> (Api, Cluster) {
     (api, cluster)
 }
 
-/// How many pods of the agents, and of the bystander, carry values of ours at rest.
+/// Performs all writes, and counts the `agents` and `web` pods that have a value from Belay.
 fn ours(api: &mut Api, cluster: &mut Cluster) -> [usize; 2] {
     api.settle(cluster);
     let ours = api.pods.values().filter(|known| matches!(known.pod.cost_owner, CostOwner::Ours(_)));

@@ -1,4 +1,4 @@
-//! What may happen in a random history.
+//! The steps of a random history.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -13,7 +13,7 @@ pub(super) const NODES: usize = 7;
 pub(super) const SETS: usize = 4;
 pub(super) const SETTLE: i64 = 300;
 
-/// Something that happens. Numbers choose among what is there.
+/// One event in a history. Numbers are indexes into the existing objects.
 #[derive(Clone, Debug)]
 pub(super) enum Step {
     Create {
@@ -142,7 +142,7 @@ pub(super) enum Step {
         which: usize,
     },
     WriteAll,
-    /// Time that brings no look at everything.
+    /// Advances time without triggering a full reconcile.
     Tick {
         seconds: i64,
     },

@@ -1,4 +1,4 @@
-//! A cluster that gets its first values: it takes minutes to write them all, and what was decided stays so.
+//! Enabling deletion costs. The initial writes take minutes, and the decisions must not change during that time.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::cost::Verdict;
 use crate::cost::testing::{node, set};
 use crate::testing::runner;
 
-/// Nodes with so many pods each, of these ReplicaSets; whether each has just come.
+/// Creates a cluster without values. Each node is given as pod count, first ReplicaSet, and whether the node is new.
 fn untouched(nodes: &[(usize, usize, bool)]) -> Api {
     let mut api = Api::new(Options::default());
     for name in ["api", "job", "web"] {
@@ -37,7 +37,7 @@ fn order(cluster: &Cluster) -> Vec<String> {
     cluster.ranking().order().map(str::to_owned).collect()
 }
 
-/// Writes one pod after the other, by name, with a look after each. How often each was written.
+/// Writes the pods in name order, reconciling after each. Returns how often each pod was written.
 fn write_all(api: &mut Api, cluster: &mut Cluster) -> BTreeMap<PodName, usize> {
     let mut written = BTreeMap::new();
     while let Some(name) = cluster.pending_writes().pop_first() {
@@ -45,7 +45,7 @@ fn write_all(api: &mut Api, cluster: &mut Cluster) -> BTreeMap<PodName, usize> {
         api.tell_pod(cluster, &name);
         cluster.reconcile(api.now);
         *written.entry(name).or_default() += 1;
-        assert!(written.len() <= api.pods.len() && written.values().all(|times| *times < 9), "it never ends");
+        assert!(written.len() <= api.pods.len() && written.values().all(|times| *times < 9), "writes did not converge");
     }
     written
 }
@@ -67,7 +67,7 @@ proptest! {
         prop_assert_eq!(order(&cluster), first);
         prop_assert!(written.values().all(|times| *times == 1), "{:?}", written);
         prop_assert_eq!(written.into_keys().collect::<BTreeSet<_>>(), asking);
-        // Nothing of that hangs on memory any more.
+        // The result no longer depends on in-memory state.
         let mut begun = api.cluster();
         begun.reconcile(api.now);
         prop_assert_eq!(begun.ranking(), cluster.ranking());
@@ -98,7 +98,7 @@ fn what_is_remembered_of_a_node_ends_with_its_rank() {
     let mut cluster = api.cluster();
     cluster.reconcile(api.now);
     assert_eq!(order(&cluster), ["n000", "n001", "n002"]);
-    // It keeps its place like one whose values stand, until it is clearly fuller.
+    // Like a node with written values, the node keeps its position until it is clearly fuller.
     for _ in 0..3 {
         api.run("web", "n000");
     }

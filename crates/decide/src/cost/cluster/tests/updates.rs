@@ -1,4 +1,4 @@
-//! What a cluster is told, case by case: claims, pools, Deployments, whose a pod is, and what is no news.
+//! Individual updates: NodeClaims, NodePools, Deployments, pod ownership and irrelevant changes.
 
 use jiff::SignedDuration;
 
@@ -37,7 +37,7 @@ fn a_node_is_what_all_claims_of_its_name_say() {
     assert_eq!(group(&put(claim("one", None, true, true))), Group::Normal, "it names no node yet");
     assert_eq!(group(&put(claim("one", Some("a1"), false, true))), Group::Drifted);
     assert_eq!(group(&put(claim("one", Some("a1"), true, true))), Group::Draining);
-    assert_eq!(group(&put(claim("two", Some("a1"), false, false))), Group::Draining, "one of both still leaves");
+    assert_eq!(group(&put(claim("two", Some("a1"), false, false))), Group::Draining, "the first is still deleting");
     assert_eq!(group(&put(claim("two", Some("a1"), false, true))), Group::Draining);
     assert_eq!(group(&remove("one")), Group::Drifted, "the other is left");
     assert_eq!(group(&put(claim("two", Some("b1"), false, true))), Group::Normal, "it is another node's");
@@ -54,7 +54,7 @@ fn a_claim_counts_whichever_came_first() {
     cluster.put_node(api.nodes["a1"].clone());
     cluster.reconcile(api.now);
     assert_eq!(group_of(&cluster, "a1"), Some(Group::Drifted));
-    // The node's own word counts beside the claim's.
+    // The node's own state is combined with the NodeClaim's.
     cluster.put_node(NodeFacts { leaving: true, ..api.nodes["a1"].clone() });
     cluster.reconcile(api.now);
     assert_eq!(group_of(&cluster, "a1"), Some(Group::Draining));
@@ -78,7 +78,7 @@ fn a_pool_that_is_never_consolidated_protects_its_nodes_and_no_others() {
     let (off, own) = (Some(Keep::ConsolidationOff), Some(Keep::DoNotDisrupt));
     assert_eq!(verdicts(&mut cluster), [None, own, None]);
     cluster.put_pool("still", true);
-    assert_eq!(verdicts(&mut cluster), [off, own, None], "a node's own word goes first");
+    assert_eq!(verdicts(&mut cluster), [off, own, None], "the node's annotation takes precedence");
     cluster.put_pool("other", true);
     cluster.retain_pools(&HashSet::from(["still".into()]));
     assert_eq!(verdicts(&mut cluster), [off, own, None]);
@@ -98,7 +98,7 @@ fn pods_of_a_set_that_left_its_deployment_are_no_neighbours_of_those_that_stayed
         let batches = cluster.removal("new-set", after(0));
         batches[0].iter().map(|pod| pod.name.to_string()).collect()
     };
-    // It has a neighbour of its workload on the node.
+    // This pod shares its node with another pod of the same workload.
     assert_eq!(first(&cluster), ["new-002"]);
     for deployment in [None, Some("another-deployment".into())] {
         api.sets.get_mut("old-set").unwrap().deployment = deployment;
@@ -172,13 +172,13 @@ fn what_cannot_matter_is_no_reason_to_rank() {
         api.tell_all(&mut cluster);
         assert_eq!(cluster.reconcile(api.now), ReconcileOutcome::default(), "{name}");
     }
-    // And what matters is one.
+    // A relevant change does trigger a ranking.
     api.node("a1").node.unschedulable = true;
     api.tell_all(&mut cluster);
     let ranked = cluster.reconcile(api.now).ranked.expect("a cordon matters");
     assert!(ranked.new_order || ranked.changed_nodes == 0, "{ranked:?}");
     assert_eq!(group_of(&cluster, "a1"), Some(Group::Draining));
-    // Another five minutes begin: everything is looked at once.
+    // A new five-minute period triggers one full reconcile.
     api.now = after(300);
     assert_eq!(cluster.next_reconcile(after(200)), api.now);
     assert!(cluster.reconcile(api.now).ranked.is_some());
@@ -203,7 +203,7 @@ fn of_a_set_that_is_not_known_nothing_is_decided() {
     let mut cluster = api.cluster();
     api.settle(&mut cluster);
     let set = api.sets.remove("web-set").expect("it is there");
-    // A process that begins and has not heard of the ReplicaSet yet.
+    // A new process that has not observed the ReplicaSet yet.
     let mut begun = api.cluster();
     begun.reconcile(api.now);
     assert_eq!(begun.pending_writes(), BTreeSet::new(), "they keep what they have");
@@ -281,7 +281,7 @@ fn what_is_asked_of_a_cluster_is_what_it_was_told() {
     assert_eq!(cluster.pending_write("shop", "web-001").map(|(_, value)| value), Some(rank));
     assert_eq!(cluster.pending_write("shop", "web-009"), None);
     assert_eq!(cluster.pending_write("far", "web-001"), None);
-    // A value may be due on a ranked node, and of a set that is to be spread anywhere.
+    // A pod can get a value on a ranked node, or on any node if its ReplicaSet is spread.
     let may = |cluster: &Cluster| {
         [("web-set", "a1"), ("web-set", "b1"), ("x-set", "a1")].map(|(set, node)| cluster.may_have_value(set, node))
     };
@@ -313,7 +313,7 @@ fn a_bind_is_believed_for_half_a_minute_also_by_a_clock_that_was_set_back() {
 
 #[test]
 fn what_changes_between_two_steps_of_a_look_is_not_lost() {
-    // More nodes and ReplicaSets than one step takes.
+    // More nodes and ReplicaSets than one step processes.
     let names: Vec<String> = (0..70).map(|at| format!("n{at:02}")).collect();
     let nodes: Vec<(&str, &str)> = names.iter().map(|name| (&**name, "a")).collect();
     let mut api = Api::new(Options { max_nodes: 10, ..Options::default() }).with_nodes(&nodes);
@@ -322,7 +322,7 @@ fn what_changes_between_two_steps_of_a_look_is_not_lost() {
     }
     let mut begun = api.cluster();
     begun.reconcile(api.now);
-    // Everything is to be looked at.
+    // Force a full reconcile.
     api.now = after(600);
     let late = api.run("s3", "n07");
     api.node("n50").node.unschedulable = true;

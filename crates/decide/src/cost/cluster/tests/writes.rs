@@ -1,4 +1,4 @@
-//! Writes that are performed one by one: what was decided for a pod stays so while others are still being written.
+//! Writes are performed one at a time. A pod's desired value must not change while other pods are being written.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::api::*;
 use crate::cost::testing::{HOSTNAME, ZONE, node, over};
 use crate::testing::runner;
 
-/// What changes in a cluster at rest.
+/// A change to a settled cluster.
 #[derive(Clone, Debug)]
 enum Change {
     Keep(usize),
@@ -78,7 +78,7 @@ fn apply(api: &mut Api, change: &Change) {
 }
 
 prop_compose! {
-    /// A cluster at rest: set, node and whether it came lately, for each pod.
+    /// Generates a settled cluster. Each pod is given as ReplicaSet, node, and whether the pod is new.
     fn at_rest(is_spread: bool)(
         pods in vec((0..3_usize, 0..6_usize, any::<bool>()), 0..40),
         spread in vec(if is_spread { 1..4_usize } else { 0..1 }, 3),
@@ -112,10 +112,10 @@ prop_compose! {
     }
 }
 
-/// What every pod that asks for a write is to carry.
+/// Returns the desired value of every pod with a pending write.
 fn wanted(cluster: &Cluster) -> BTreeMap<PodName, Option<i32>> {
     let asked = |name: PodName| {
-        let (_, value) = cluster.pending_write(&name.0, &name.1).expect("it asks");
+        let (_, value) = cluster.pending_write(&name.0, &name.1).expect("the write is pending");
         (name, value)
     };
     cluster.pending_writes().into_iter().map(asked).collect()
@@ -161,7 +161,7 @@ proptest! {
         prop_assert_eq!(wanted(&cluster), BTreeMap::new());
     }
 
-    /// Where tiers change, what was written already may let what stands fit in another way.
+    /// When tiers change, the values already written can make the remaining ones fit differently.
     #[test]
     fn tiers_that_are_written_one_by_one_come_to_rest_and_no_pod_is_written_more_than_twice(
         (mut api, mut cluster) in at_rest(true),
