@@ -1,5 +1,5 @@
-//! The busy loop: keeps the hints of each governed pod true, and looks after the holds of busy pods, by what
-//! `decide::busy::reconcile` says.
+//! The busy controller. It updates the hints and busy holds of pods that match a busy rule, as decided by
+//! `decide::busy::reconcile`.
 
 mod foreign;
 #[cfg(test)]
@@ -28,51 +28,49 @@ use belay_cluster::project;
 use belay_cluster::project::object_ref;
 use belay_cluster::watch::{RuleHealth, settled, synced};
 
-/// How soon a pod is looked at again whose rule cannot see what it asks: the watch tries every few seconds, and touches
-/// the pod when it sees.
+/// Requeue delay for a pod whose rule's inputs cannot be watched. The watch retries every few seconds and enqueues the
+/// pod when it recovers.
 const BLIND: SignedDuration = SignedDuration::from_secs(30);
 
-/// What the loop works with.
+/// The controller for busy hints and busy holds.
 pub struct Controller {
-    /// What it has in common with others.
     pub shared: Shared,
-    /// What each rule selects.
+    /// The selectors of each rule.
     pub selects: Arc<Vec<Selects>>,
-    /// The watches that busy rules need.
+    /// Health of the watches that busy rules need.
     pub rule_health: RuleHealth,
-    /// Where what concerns a whole rule is told.
+    /// The target of Events about a whole rule.
     pub own_pod: OwnPod,
-    /// What was written and not yet seen again.
+    /// Writes that the cache does not reflect yet.
     pub written: Written<PodKey>,
-    /// What is remembered of pods.
     pub remembered: ControllerState,
 }
 
-/// What is remembered of pods between looks. Lost with the lead.
+/// Per-pod state kept between reconciles. Cleared when leadership is lost.
 #[derive(Default)]
 pub struct ControllerState {
     memories: Mutex<HashMap<PodKey, Memory>>,
-    /// Rule and state of each governed pod, as counted.
+    /// The rule and state under which each governed pod is counted in the metrics.
     states: Mutex<HashMap<PodKey, (usize, State)>>,
     foreign: Mutex<foreign::Tally>,
 }
 
-/// What is to be done about a pod.
+/// The decision for one pod.
 enum NextStep {
-    /// This; what was remembered before; the rule and state that the pod is counted under.
+    /// The plan to apply, the pod's previous memory, and the rule and state to count the pod under.
     Plan(Box<Plan>, Option<Memory>, Option<(usize, State)>),
-    /// It is to be looked at later.
+    /// Requeue the pod after this delay.
     Later(SignedDuration),
-    /// Nothing by any rule: it is neither governed nor held.
+    /// No rule governs the pod, and it has no holds.
     Free,
 }
 
 impl Controller {
-    /// Runs until `stop`, then ends what it is at.
+    /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
     pub async fn run(self, stop: CancellationToken) {
         let leadership = Arc::clone(&self.shared.leadership);
         let health: Vec<_> = self.shared.health.iter().chain(&self.rule_health.pods).cloned().collect();
-        // What is only late must not be taken for missing; what cannot be seen is passed over, rule by rule.
+        // Wait for slow watches so that their objects are not treated as missing. Skip rules whose watches fail.
         if synced(&health, &stop).await && settled(self.rule_health.inputs.iter().flatten(), &stop).await {
             queue::run(self, &leadership, &health, stop).await;
         }
@@ -153,9 +151,9 @@ impl Controller {
         wake
     }
 
-    /// Takes our hints off a pod that no rule governs any more.
+    /// Removes Belay's hints from a pod that no rule governs any more.
     async fn forget(&self, key: &PodKey, now: Timestamp) -> Option<Timestamp> {
-        // Without rules there is no right to write to pods; the cleanup Job has been there.
+        // Without rules, Belay has no permission to patch pods. The cleanup Job has already removed the hints.
         if self.shared.index.rules().is_empty() || !self.shared.index.has_busy_hints(key) {
             return None;
         }
@@ -166,7 +164,7 @@ impl Controller {
             Err(error) => return Some(failed(key, &error, now)),
         };
         let meta = &pod.metadata;
-        // Two watches bring a pod, that of all pods and that of its rule's, and one may be ahead.
+        // A pod arrives through both the all-pods watch and its rule's watch, and either can be ahead.
         let labels = meta.labels.clone().unwrap_or_default();
         let excluded = self.shared.excludes(&key.namespace);
         if !excluded && self.selects.iter().any(|selects| selects.matches(&key.namespace, &labels)) {
@@ -184,7 +182,7 @@ impl Controller {
         None
     }
 
-    /// One log line for each decision that changed something.
+    /// Logs one line for each action that changed something.
     fn log_decision(&self, key: &PodKey, sequence: &[Action]) {
         for action in sequence {
             match action {
@@ -194,22 +192,25 @@ impl Controller {
                         .map(|(key, value)| format!("{key}={}", value.as_deref().unwrap_or("(removed)")))
                         .filter(|hint| !hint.starts_with("belay.dev/managed"))
                         .collect();
-                    tracing::info!(pod = %key, hints = %hints.join(" "), "hints brought up to date");
+                    tracing::info!(pod = %key, hints = %hints.join(" "), "updated the pod's busy hints");
                 }
                 Action::DeleteOwner { kind, owner } => {
-                    tracing::info!(pod = %key, %kind, owner = %owner.name, "owner deleted to retire an idle pod");
+                    tracing::info!(pod = %key, %kind, owner = %owner.name, "retired an idle pod by deleting its owner");
                 }
                 Action::UpdateHold { hold, status } if is_ending(status) => {
                     let outcome = status.outcome.map_or("Released", belay_decide::view::hold::Outcome::as_str);
                     self.shared.metrics.busy_hold_ended(outcome);
-                    tracing::info!(pod = %key, hold = %hold.name, outcome, why = %status.message, "hold ended");
+                    tracing::info!(
+                        pod = %key, hold = %hold.name, outcome, why = %status.message,
+                        "released the eviction hold of a busy rule"
+                    );
                 }
                 _ => {}
             }
         }
     }
 
-    /// Keeps the count of pods by rule and state.
+    /// Updates the gauge of pods by rule and state.
     fn count(&self, key: &PodKey, now: Option<(usize, State)>) {
         let mut states = self.remembered.states.lock();
         let before = match now {
@@ -229,13 +230,13 @@ impl Controller {
     }
 }
 
-/// The hold ends with this status: one that was released before has been told of.
+/// Returns whether this status update ends the hold. A hold that was released earlier has already been reported.
 fn is_ending(status: &HoldStatus) -> bool {
     status.released_at.is_some_and(|at| status.completed_at.is_none_or(|completed| completed == at))
 }
 
 fn failed(key: &PodKey, error: &ApplyError, now: Timestamp) -> Timestamp {
-    queue::pod_failed(key, "hints or hold", error, 0, now)
+    queue::pod_failed(key, "busy hints or EvictionHold", error, 0, now)
 }
 
 impl Reconciler for Controller {

@@ -1,9 +1,9 @@
-//! The certificate loop: keeps the CA Secret and the `caBundle` of our webhook configurations as
-//! `webhook_certs::plan` says; or, where certificates come from a mounted Secret, the `caBundle` as its `ca.crt` says
-//! ([`webhook_certs::given`]).
+//! The certificate controller. It updates the CA Secret and the `caBundle` of Belay's webhook configurations as decided
+//! by `webhook_certs::plan`. If certificates come from a mounted Secret, it updates only the `caBundle`, from that
+//! Secret's `ca.crt` (see `webhook_certs`).
 //!
-//! It plans on what is watched, and before it writes it reads the objects live and plans again, so a stale leader
-//! changes nothing.
+//! It plans from the cache. Before it writes, it reads the objects from the API server and plans again, so a stale
+//! leader changes nothing.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,16 +32,16 @@ use belay_cluster::lease::Leadership;
 use belay_cluster::metrics::{Metrics, Role};
 use belay_cluster::watch::mounted;
 
-/// How often is planned where nothing changes: the planner's own bound.
+/// Reconcile interval when nothing changes. It matches the bound in `webhook_certs::plan`.
 const TICK: Duration = Duration::from_mins(1);
 
-/// Pause after a step failed.
+/// Retry delay after a failed step.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// What is told in the place of a step where none can be planned.
+/// The `step` metric label when the Secret is damaged and no step can be planned.
 const NO_STEP: &str = "Damaged";
 
-/// Why a step failed. The variant's name is the metric label; of a read or write, its own error's.
+/// The reason a step failed. The metric label is the variant's name, except that `Apply` uses its inner error's label.
 #[derive(Debug, Error)]
 enum StepError {
     /// A read or write failed.
@@ -50,19 +50,19 @@ enum StepError {
     /// The Secret is damaged.
     #[error("{0}")]
     Damaged(String),
-    /// No key could be made, or the step does not fit any more.
+    /// Key generation failed, or the step is outdated.
     #[error(transparent)]
     NotMade(#[from] webhook_certs::plan::ApplyError),
     /// The mounted file cannot be read.
     #[error(transparent)]
     Unreadable(#[from] mounted::ReadError),
-    /// It holds nothing that could be trusted.
+    /// The mounted file contains no usable CA certificate.
     #[error(transparent)]
     Unusable(#[from] given::ExternalCaError),
 }
 
 impl StepError {
-    /// The metric label.
+    /// Returns the metric label.
     fn label(&self) -> &'static str {
         match self {
             Self::Apply(error) => error.label(),
@@ -82,43 +82,38 @@ impl StepError {
     }
 }
 
-/// What the loop works with.
+/// The controller for the CA Secret and the webhook CA bundles.
 pub struct Controller {
-    /// The client.
     pub client: Client,
-    /// What is seen.
+    /// The cached CA Secret and CA bundles.
     pub trust: Trust,
-    /// Our own namespace.
+    /// Belay's namespace.
     pub namespace: String,
-    /// Our own pod, from which the Secret's owner is found.
+    /// This process's pod, used to find the Secret's owner.
     pub pod_name: Option<String>,
-    /// Where authorities come from.
     pub source: Source,
-    /// Names of our configurations.
+    /// Names of Belay's webhook configurations.
     pub configurations: WebhookConfigurations,
-    /// Whether this replica leads.
     pub leadership: Arc<Leadership>,
-    /// The writer.
     pub applier: Arc<Applier>,
-    /// What is told.
     pub metrics: Arc<Metrics>,
 }
 
-/// Where authorities come from.
+/// The source of CA certificates.
 pub enum Source {
-    /// Made here, and kept in the Secret of this name.
+    /// Belay generates the CA and stores it in the Secret with this name.
     Own(String),
-    /// Given in `ca.crt` in this folder; what is remembered of it since this replica leads.
+    /// The CA is read from `ca.crt` in this directory. The second field tracks the CAs seen during this leadership term.
     Files(PathBuf, Option<ExternalCa>),
 }
 
 impl Source {
-    /// The `ca.crt` in this folder.
+    /// Creates a source that reads `ca.crt` in this directory.
     pub fn files(folder: PathBuf) -> Self {
         Self::Files(folder, None)
     }
 
-    /// How long nothing is looked at where nothing changes.
+    /// Returns the reconcile interval when nothing changes.
     fn tick(&self) -> Duration {
         match self {
             Self::Own(_) => TICK,
@@ -127,7 +122,7 @@ impl Source {
     }
 }
 
-/// Our configurations as read live.
+/// Belay's webhook configurations, as read from the API server.
 struct Live {
     validating: Option<ValidatingWebhookConfiguration>,
     mutating: Option<MutatingWebhookConfiguration>,
@@ -135,7 +130,7 @@ struct Live {
 }
 
 impl Controller {
-    /// Runs until `stop`.
+    /// Runs until `stop` is cancelled.
     pub async fn run(mut self, stop: CancellationToken) {
         let mut changes = self.trust.changes();
         let mut leadership = self.leadership.changes();
@@ -151,14 +146,14 @@ impl Controller {
         }
     }
 
-    /// One look, and how long to wait until the next one. What was reported last is not told again.
+    /// Reconciles once and returns the delay until the next run. The error in `reported` is not logged again.
     async fn reconcile(&mut self, reported: &mut Option<String>) -> Duration {
         if !self.leadership.is_leader() {
             self.forget();
             return TICK;
         }
         if self.trust.ready().is_err() {
-            // The watches complete without a word of their own.
+            // The watches send no notification when they finish syncing, so poll.
             return RETRY;
         }
         match Box::pin(self.step()).await {
@@ -185,12 +180,12 @@ impl Controller {
         }
         let text = error.to_string();
         if reported.as_ref() != Some(&text) {
-            tracing::error!(error = %text, "certificates not brought up to date, trying again");
+            tracing::error!(error = %text, "failed to update the webhook certificates; retrying");
             *reported = Some(text);
         }
     }
 
-    /// Another replica knows better from now on.
+    /// Clears the metrics and CA history, which become stale once another replica is the leader.
     fn forget(&mut self) {
         self.metrics.certificate_validity(Role::Authority, None);
         self.metrics.rotation_step(None);
@@ -199,7 +194,7 @@ impl Controller {
         }
     }
 
-    /// One step; true where something was written.
+    /// Executes one step. Returns `true` if it wrote anything.
     async fn step(&mut self) -> Result<bool, StepError> {
         match &mut self.source {
             Source::Own(secret_name) => {
@@ -229,7 +224,7 @@ impl Controller {
         }
     }
 
-    /// One step of an authority of our own.
+    /// Executes one step for a CA that Belay generates.
     async fn own_step(&self, secret_name: &str) -> Result<bool, StepError> {
         let seen = match self.trust.secret() {
             Some(Err(damaged)) => return Err(StepError::Damaged(damaged)),
@@ -270,7 +265,7 @@ impl Controller {
         format!("Secret {}/{name}", self.namespace)
     }
 
-    /// Writes the Secret: created where there was none, else replaced with the version that was read.
+    /// Creates the Secret, or replaces it with the resource version of `present` as a precondition.
     async fn write(&self, name: &str, present: Option<Secret>, secret: &CaSecret) -> Result<(), StepError> {
         let api: Api<Secret> = Api::namespaced(self.client.clone(), &self.namespace);
         let data = secret.to_data().into_iter().map(|(key, value)| (key, ByteString(value))).collect();
@@ -294,8 +289,8 @@ impl Controller {
         Ok(())
     }
 
-    /// The Deployment that this pod belongs to: the Secret goes with it. Without one (a program started by hand)
-    /// the Secret stays until somebody deletes it.
+    /// Returns a reference to this pod's Deployment, so that the Secret is garbage collected with it. Without a
+    /// Deployment, such as when the binary is run manually, the Secret remains until a user deletes it.
     async fn owner(&self) -> Option<OwnerReference> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), &self.namespace);
         let sets: Api<ReplicaSet> = Api::namespaced(self.client.clone(), &self.namespace);
@@ -306,7 +301,7 @@ impl Controller {
         Some(OwnerReference { controller: None, block_owner_deletion: None, ..owner })
     }
 
-    /// Writes the bundle into the entries that lack it, each configuration with the version that was read.
+    /// Patches the `caBundle` of `targets`, with the resource versions in `live` as preconditions.
     async fn patch(&self, live: &Live, ca_bundle: &[u8], targets: &[Entry]) -> Result<(), StepError> {
         let bundle = ByteString(ca_bundle.to_vec());
         for kind in [ConfigKind::Validating, ConfigKind::Mutating] {
@@ -347,16 +342,16 @@ impl Controller {
     }
 }
 
-/// The authorities that are given in this folder.
+/// Reads the CA certificates from the directory.
 fn authorities_in(folder: &Path, now: Timestamp) -> Result<Vec<Certificate>, StepError> {
     Ok(given::authorities(&mounted::authorities(folder)?, now)?)
 }
 
 fn log_step(step: &'static str) {
-    tracing::info!(step, "certificates brought up to date");
+    tracing::info!(step, "updated the webhook certificates");
 }
 
-/// The step that is taken next, or that comes when the wait is over.
+/// Returns the name of the next step. For `Wait`, that is the step that follows the wait.
 fn next_step_name(step: &Step) -> &'static str {
     match step {
         Step::Wait { reason: WaitReason::Renewal, .. } => "Publish",

@@ -1,5 +1,5 @@
-//! The loop over deletion costs: has the nodes ranked when the cluster changed, and brings the annotation of each pod to
-//! what `decide::cost` says.
+//! The deletion cost controller. It ranks the nodes when the cluster changes, and sets each pod's annotation to the
+//! value that `decide::cost` computes.
 
 mod denials;
 mod events;
@@ -31,58 +31,56 @@ use belay_cluster::clock::Clock;
 use belay_cluster::rate::TokenBucket;
 use belay_cluster::watch::{Health, synced};
 
-/// What changes together is decided together: a scale-up binds its pods within moments of each other. No look at the
-/// nodes is sooner than this after another, whatever wakes the loop: each write does so twice, when it is answered and
-/// when it is seen.
+/// Minimum interval between rankings. It batches related changes, such as the bindings of one scale-up.
+///
+/// It applies to every wakeup, because each write wakes the loop twice: on its response and on its watch event.
 const GATHER: Duration = Duration::from_millis(250);
 
-/// How often a watch that has never been complete is asked what keeps it.
+/// Interval at which watches that have not synced yet are checked for errors.
 const ASK_AGAIN: Duration = Duration::from_secs(10);
 
-/// What the loop works with.
+/// The controller for pod deletion costs.
 pub struct Controller {
-    /// What it has in common with others.
     pub shared: Shared,
-    /// The cache.
+    /// The cache that nodes are ranked from.
     pub costs: Costs,
-    /// The watches that fill it.
+    /// Health of the watches that fill `costs`.
     pub health: Vec<Health>,
-    /// The pod that this process runs in, on which is told what concerns no other object.
+    /// The target of Events that concern no other object.
     pub own_pod: OwnPod,
-    /// How fast it may write.
+    /// The rate limit for pod patches.
     pub rate: TokenBucket,
-    /// What was written and not yet seen again.
+    /// Writes that the cache does not reflect yet.
     pub written: Written<PodKey>,
-    /// What is remembered between looks.
     pub remembered: ControllerState,
 }
 
-/// What is remembered between looks.
+/// State kept between reconciles.
 #[derive(Default)]
 pub struct ControllerState {
     leading: AtomicBool,
-    /// The lead was won, and the nodes have not been looked at since.
+    /// Whether this replica has become the leader and has not ranked the nodes since.
     taken_over: AtomicBool,
     looks: Mutex<RankingSchedule>,
     denials: Denials,
     failures: Failures<PodKey>,
-    /// All pods are to be looked at, not only those that changed.
+    /// Whether the next ranking enqueues all pods, not only those that changed.
     everything: AtomicBool,
-    /// Removals found, by the pod and its UID.
+    /// Observed removals of the annotation, by pod, with the pod's UID.
     removals: Mutex<HashMap<PodKey, (Arc<str>, Removals)>>,
     told: Mutex<LastReported>,
 }
 
-/// When the nodes were looked at, and when they are to be looked at again.
+/// The times of the last and the next ranking.
 #[derive(Default)]
 struct RankingSchedule {
     last: Option<Instant>,
-    /// Something changed; what else changes until then is gathered.
+    /// Set after a change. Further changes are batched until this time.
     due: Option<Instant>,
 }
 
 impl RankingSchedule {
-    /// It is too soon for another reconcile.
+    /// Returns whether it is too soon to rank again.
     fn is_debouncing(&self, now: Instant) -> bool {
         match (self.due, self.last) {
             (Some(due), _) => now < due,
@@ -92,7 +90,7 @@ impl RankingSchedule {
     }
 }
 
-/// What people were told last.
+/// The node order and the error that were last reported in Events.
 #[derive(Default)]
 struct LastReported {
     order: Vec<Box<str>>,
@@ -101,14 +99,14 @@ struct LastReported {
 }
 
 impl Controller {
-    /// A loop over this cache, which these watches fill.
+    /// Creates a controller for `costs`. `health` covers the watches that fill that cache.
     pub fn new(shared: Shared, costs: Costs, health: Vec<Health>, own_pod: OwnPod, writes_per_second: u32) -> Self {
         let rate = TokenBucket::new(writes_per_second);
         let (written, remembered) = (Written::default(), ControllerState::default());
         Self { shared, costs, health, own_pod, rate, written, remembered }
     }
 
-    /// Runs until `stop`, then ends what it is at.
+    /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
     pub async fn run(self, stop: CancellationToken) {
         let (leadership, health) = (Arc::clone(&self.shared.leadership), self.health.clone());
         loop {
@@ -127,8 +125,9 @@ impl Controller {
         queue::run(self, &leadership, &health, stop).await;
     }
 
-    /// Something that ranks are made from cannot be seen. The leader tells so when that begins, and when a right to write
-    /// is missing.
+    /// Returns whether a watch that ranking depends on is failing.
+    ///
+    /// On the leader, this also reports a new watch failure or a missing permission to patch pods.
     fn has_failing_watch(&self) -> bool {
         let unseen = self.health.iter().find_map(|health| Some((&health.what, health.persistent_error()?)));
         let has_failing_watch = unseen.is_some();
@@ -137,14 +136,14 @@ impl Controller {
         }
         let trouble = match unseen {
             Some((what, trouble)) => Some(format!(
-                "Nodes are not ranked, and no deletion cost is written: {what} cannot be watched: {trouble}"
+                "Stopped ranking nodes and updating pod deletion costs: cannot watch {what}: {trouble}"
             )),
-            None => self.remembered.denials.trouble().map(|trouble| format!("No deletion cost is written: {trouble}")),
+            None => self.remembered.denials.trouble().map(|trouble| format!("Cannot update pod deletion costs: {trouble}")),
         };
         let mut told = self.remembered.told.lock();
         if told.trouble != trouble {
             if let Some(trouble) = &trouble {
-                tracing::warn!(error = %trouble, "no deletion cost is written");
+                tracing::warn!(error = %trouble, "cannot update pod deletion costs");
                 self.shared.applier.publish_distinct_event(&self.own_pod.event(
                     true,
                     "RankingFailed",
@@ -152,19 +151,19 @@ impl Controller {
                     trouble.clone(),
                 ));
             } else {
-                tracing::info!("deletion costs are written again");
+                tracing::info!("resumed updating pod deletion costs");
             }
             told.trouble = trouble;
         }
         has_failing_watch
     }
 
-    /// Ranks, if everything can be seen; the pods to look at.
+    /// Ranks the nodes unless a watch is failing. Returns the pods to reconcile.
     fn rank_if_synced(&self) -> BTreeSet<PodKey> {
         if self.has_failing_watch() { BTreeSet::new() } else { self.rank(Clock::wall()) }
     }
 
-    /// Ranks, where anything changed; the pods to look at.
+    /// Ranks the nodes if anything changed. Returns the pods to reconcile.
     fn rank(&self, now: Timestamp) -> BTreeSet<PodKey> {
         let everything = self.remembered.everything.swap(false, Ordering::Relaxed);
         let (look, took) = self.costs.reconcile(now);
@@ -174,7 +173,7 @@ impl Controller {
             if everything {
                 pods = cluster.pending_writes();
             }
-            // Of a pod that is gone nothing is remembered.
+            // Drop the state of deleted pods.
             let mut removals = self.remembered.removals.lock();
             removals.retain(|key, _| cluster.known_set_of(&key.namespace, &key.name).is_some());
             cluster.stood_down()
@@ -187,11 +186,11 @@ impl Controller {
                 Some(ranked) => metrics.cost_ranking(seconds, ranked.changed_nodes, ranked.renumbered),
                 None => metrics.cost_pass_unchanged(),
             }
-            // Whatever this replica ranked before, what stands on the pods is what the leader before it left there.
+            // The pods have the previous leader's values, regardless of what this replica ranked as a follower.
             if taken_over {
                 metrics.cost_changed_nodes(self.nodes_of(&pods));
             }
-            // A new leader has yet to say how many there are, though it may have ranked them before.
+            // A new leader must export the node counts even if its ranking has not changed.
             if ranked.is_some() || everything {
                 self.costs.read(|cluster| metrics.cost_nodes(&groups(cluster)));
             }
@@ -207,7 +206,7 @@ impl Controller {
         pods.into_iter().map(|(namespace, name)| PodKey::new(&namespace, &name)).collect()
     }
 
-    /// On how many nodes these pods are.
+    /// Counts the distinct nodes that these pods run on.
     fn nodes_of(&self, pods: &BTreeSet<PodName>) -> usize {
         self.costs.read(|cluster| {
             let known = pods.iter().filter_map(|(namespace, name)| cluster.pending_write(namespace, name));
@@ -226,13 +225,13 @@ impl Controller {
         }
         self.rate.take().await;
         if self.has_failing_watch() {
-            // What it would be decided on is old. Once everything can be seen again, everything is looked at.
+            // The cache is stale. Reconcile all pods when the watch recovers.
             self.enqueue_all();
             return None;
         }
         let now = Clock::wall();
         let mut removals = self.removals_of(key);
-        // Decided only now: what had to wait for its turn may have changed.
+        // Decide after waiting for the rate limit, because the pod may have changed in the meantime.
         let plan = self.costs.read(|cluster| {
             let (known, desired) = cluster.pending_write(&key.namespace, &key.name)?;
             let version = (known.pod.uid.to_string(), known.resource_version.to_string());
@@ -264,9 +263,9 @@ impl Controller {
                 }
                 if write.yielded {
                     metrics.cost_conflict();
-                    tracing::info!(pod = %key, "deletion cost left to somebody else, who changed it");
+                    tracing::info!(pod = %key, "another client changed the pod's deletion cost; no longer managing it");
                 } else {
-                    tracing::debug!(pod = %key, ?value, "deletion cost brought up to date");
+                    tracing::debug!(pod = %key, ?value, "updated the pod's deletion cost");
                 }
                 None
             }
@@ -289,7 +288,7 @@ impl Controller {
     }
 }
 
-/// When this has passed.
+/// Returns the wall-clock time after `pause`.
 fn later(pause: Duration) -> Option<Timestamp> {
     Clock::wall().saturating_add(SignedDuration::try_from(pause).ok()?).ok()
 }
@@ -309,7 +308,7 @@ impl Reconciler for Controller {
                     () = self.costs.changed() => {}
                     () = tokio::time::sleep(pause) => {}
                 }
-                // Kept, since whatever else wakes the loop ends this wait.
+                // Store the time, because any other wakeup of the loop cancels this future.
                 *self.remembered.looks.lock().due.get_or_insert_with(|| Instant::now() + GATHER)
             }
         };
@@ -335,7 +334,8 @@ impl Reconciler for Controller {
         self.reconcile_pod(key).await
     }
 
-    /// A value that is too low sends a pod first that ought to stay; one that is too high only misses a chance.
+    /// Prioritizes raising a cost. A cost that is too low can get the wrong pod deleted, while a cost that is too high
+    /// only misses a chance to empty a node.
     fn is_urgent(&self, key: &PodKey) -> bool {
         self.costs.read(|cluster| {
             let asked = cluster.pending_write(&key.namespace, &key.name);
@@ -347,7 +347,7 @@ impl Reconciler for Controller {
         let led = self.remembered.leading.swap(leading, Ordering::Relaxed);
         if leading && !led {
             self.remembered.taken_over.store(true, Ordering::Relaxed);
-            // The leader before told of this order.
+            // The previous leader already reported this order.
             let order = self.costs.read(|cluster| cluster.ranking().order().map(Into::into).collect());
             self.remembered.told.lock().order = order;
         }

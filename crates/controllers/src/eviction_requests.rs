@@ -1,8 +1,8 @@
-//! The responder's loop: looks at the Evictions of a pod whenever one of them or a hold of the pod changes, or when a
-//! report is due, and performs what `decide::lifecycle::respond` says.
+//! The EvictionRequest responder. It reconciles a pod when one of its Evictions or holds changes or a status report is
+//! due, and executes the actions from `decide::lifecycle::respond`.
 //!
-//! Only on servers that serve them are there any ([`belay_decide::lifecycle`]). Whoever evicts otherwise is answered by
-//! the webhook, as ever.
+//! Eviction objects exist only if the API server serves them ([`belay_decide::lifecycle`]). The webhook handles all
+//! other evictions.
 
 #[cfg(test)]
 mod tests;
@@ -30,25 +30,24 @@ use belay_cluster::live::busy_rule::BusyRuleCheck;
 use belay_cluster::live::pods::LiveReader;
 use belay_cluster::watch::{Health, RuleHealth, settled};
 
-/// What the loop works with.
+/// The controller that responds to EvictionRequests.
 pub struct Controller {
-    /// What it has in common with others.
     pub shared: Shared,
-    /// The watch of Evictions.
+    /// Health of the Eviction watch.
     pub evictions: Health,
-    /// The watches that busy rules need.
+    /// Health of the watches that busy rules need.
     pub rule_health: RuleHealth,
-    /// Reads what an idle pod's state depends on.
+    /// Confirms an idle pod's state with live reads.
     pub live: LiveReader,
-    /// What was written and not yet seen again.
+    /// Writes that the cache does not reflect yet.
     pub written: Written<PodKey>,
 }
 
-/// What is known of the Evictions of pods of one name.
+/// The cached Evictions and holds for one pod name.
 struct Known {
     evictions: Vec<EvictionView>,
     holds: Vec<HoldView>,
-    /// Names of the holds whose handovers have begun.
+    /// Names of the holds whose handovers have started.
     begun: BTreeSet<String>,
 }
 
@@ -70,10 +69,10 @@ impl Known {
 }
 
 impl Controller {
-    /// Runs until `stop`, then ends what it is at.
+    /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
     pub async fn run(self, stop: CancellationToken) {
         let (leadership, health) = (Arc::clone(&self.shared.leadership), self.shared.health.clone());
-        // What a rule asks may never be seen; what is only late must not be taken for missing.
+        // A rule's watch may never sync, but wait for slow ones so that their objects are not treated as missing.
         let rules = self.rule_health.pods.iter().chain(self.rule_health.inputs.iter().flatten());
         if settled(rules.chain([&self.evictions]), &stop).await {
             queue::run(self, &leadership, &health, stop).await;
@@ -83,7 +82,7 @@ impl Controller {
     async fn reconcile_pod(&self, key: &PodKey) -> Option<Timestamp> {
         let now = Clock::wall();
         if !self.evictions.is_synced() {
-            // Holds that no Eviction is seen to want are not therefore unwanted. The list that comes touches them.
+            // An Eviction that is not cached may still exist, so keep its hold. The next list enqueues the pod.
             return None;
         }
         let known = self.shared.index.requested(key, Known::of);
@@ -117,12 +116,12 @@ impl Controller {
                 failed = Some(failed.map_or(again, |earlier: Timestamp| earlier.min(again)));
                 let is_hold = sequence.iter().any(|action| matches!(action, Action::CreateHold { .. }));
                 if is_hold && !error.is_benign() && !plan.otherwise.is_empty() {
-                    // Where this fails as well, both are tried again.
+                    // If this also fails, both sequences are retried.
                     let _ = self.perform(key, &plan.otherwise, &known.evictions).await;
                 }
             }
         }
-        // What failed is tried again after a pause of its own; sooner it would only fail again.
+        // After a failure, use its retry delay. An earlier attempt would fail again.
         failed.or_else(|| plans.iter().filter_map(|plan| plan.wake_at).min())
     }
 
@@ -131,14 +130,14 @@ impl Controller {
         self.written.add(key, superseded);
         match &result {
             Ok(()) => self.log_decision(key, sequence, evictions),
-            Err(error) if error.is_benign() => tracing::debug!(pod = %key, %error, "looking again"),
-            Err(error) => tracing::warn!(pod = %key, %error, "Eviction not responded to, trying again"),
+            Err(error) if error.is_benign() => tracing::debug!(pod = %key, %error, "write skipped; requeueing"),
+            Err(error) => tracing::warn!(pod = %key, %error, "failed to respond to the EvictionRequest; retrying"),
         }
         result
     }
 
-    /// Asks what the eviction of the pod would be answered now: its busy rule first, then handover policies, as the
-    /// webhook does. Nothing is remembered of it; the hold will be seen.
+    /// Evaluates an eviction of the pod as the webhook does: the busy rule first, then handover policies. The result is
+    /// not cached, because the hold arrives through the watch.
     async fn answer_eviction(&self, eviction: &EvictionView, now: Timestamp) -> EvictionAnswer {
         let settings = self.shared.settings.load_full();
         let moment = Moment { wall: now, uptime: Duration::ZERO };
@@ -162,26 +161,27 @@ impl Controller {
         EvictionAnswer { answer, record }
     }
 
-    /// One log line for each turn that began or ended.
+    /// Logs and counts each EvictionRequest that Belay starts or stops holding.
     fn log_decision(&self, key: &PodKey, sequence: &[Action], evictions: &[EvictionView]) {
         for action in sequence {
             match action {
                 Action::Respond { report, .. } if report.completed.is_some() => {
                     self.shared.metrics.responded("Completed");
-                    tracing::info!(pod = %key, why = %report.message, "EvictionRequest left to the next responder");
+                    tracing::info!(pod = %key, why = %report.message, "passed the EvictionRequest to the next responder");
                 }
                 Action::Respond { eviction, report } => {
                     let before = evictions.iter().find(|known| known.object == *eviction);
                     if let Some(before) = before.filter(|before| before.reported.heartbeat.is_none()) {
                         self.shared.metrics.responded("Held");
                         tracing::info!(
-                            pod = %key, requesters = %before.requesters, awaited = %report.message, "EvictionRequest held"
+                            pod = %key, requesters = %before.requesters, awaited = %report.message,
+                            "holding the EvictionRequest"
                         );
                     }
                 }
                 Action::DeleteHold { hold } => {
                     self.shared.metrics.responded("Withdrawn");
-                    tracing::info!(pod = %key, hold = %hold.name, "EvictionRequest withdrawn");
+                    tracing::info!(pod = %key, hold = %hold.name, "deleted the hold of a withdrawn EvictionRequest");
                 }
                 _ => {}
             }

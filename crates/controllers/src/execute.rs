@@ -1,5 +1,5 @@
-//! The loop of the mode `Execute`: it chooses one command at a time and carries it out, as `belay_decide::consolidation` says.
-//! In the mode `Advise` it only undoes what it finds.
+//! The consolidation executor. In `Execute` mode, it selects one command at a time and executes the steps from
+//! `belay_decide::consolidation`. In `Advise` mode, it only cleans up after earlier commands.
 
 mod basis;
 mod observe;
@@ -27,28 +27,30 @@ use belay_cluster::apply::plans::ensure;
 use belay_cluster::apply::{ApplyError, belay_patch_params, commands};
 use belay_cluster::clock::Clock;
 
-/// How often a command that is under way is looked at. A look is a few reads of single objects.
+/// Poll interval for a command in progress. Each poll reads a few single objects.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After a write: enough for its echo to come by the watch.
+/// Delay after a write, so that the watch can deliver the change.
 const ECHO: Duration = Duration::from_millis(250);
 
-/// After a read or write that failed.
+/// Retry delay after a failed read or write.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// After a write that the mode has no right to: it is the cleanup Job's then, or a person's.
+/// Retry delay after a write that `Advise` mode lacks permission for. The cleanup Job or a user must do that write.
 const WITHOUT_RIGHTS: Duration = Duration::from_mins(5);
 
-/// Where nothing can go: as often as Karpenter looks (`pkg/controllers/disruption/controller.go`) while the cluster changes.
+/// Search interval while the cluster changes but no node can be removed. It matches Karpenter's interval
+/// (`pkg/controllers/disruption/controller.go`).
 const IDLE: Duration = Duration::from_secs(10);
 
-/// But searching takes no more than one part in so many of the time.
+/// The idle interval grows to this multiple of the search duration, which limits the share of time spent searching.
 const SHARE: u32 = 10;
 
-/// Without a change, for what time alone changes: budgets' schedules, `consolidateAfter`, backoffs, busy pods.
+/// Search interval while the cluster is unchanged. Disruption budget schedules, `consolidateAfter`, backoffs and busy
+/// states can change with time alone.
 const UNCHANGED: Duration = Duration::from_mins(1);
 
-/// What the loop works with.
+/// The controller that executes consolidation commands.
 pub struct Controller {
     shared: Shared,
     planner: Planner,
@@ -57,28 +59,27 @@ pub struct Controller {
     executes: bool,
     deadline: Duration,
     turns: Turns,
-    /// What the API server said where it refused the last write for good.
+    /// The API server's error, if it permanently rejected the last write.
     refusal: Option<String>,
 }
 
-/// When to look again.
+/// The time of the next reconcile.
 enum Requeue {
     After(Duration),
-    /// Not before this, and then once something has changed.
+    /// At the first change after this delay.
     AtAChange(Duration),
-    /// When this replica becomes the leader anew.
+    /// When this replica becomes the leader again.
     AtTheNextLead,
 }
 
 impl Controller {
-    /// A loop that remembers no command.
     pub fn new(shared: Shared, planner: Planner, config: &Consolidation, busy_pods: BusyPods) -> Self {
         let (options, executes) = (config.options(), config.mode == ConsolidationMode::Execute);
         let (deadline, turns) = (config.deadline, Turns::default());
         Self { shared, planner, busy_pods, options, executes, deadline, turns, refusal: None }
     }
 
-    /// Runs until `stop`, which may come between any two writes: the next leader goes on.
+    /// Runs until `stop` is cancelled. It can stop between any two writes, because the next leader resumes the command.
     pub async fn run(mut self, stop: CancellationToken) {
         let (mut leads, mut changes) = (self.shared.leadership.changes(), self.planner.changes());
         let work = async {
@@ -110,14 +111,17 @@ impl Controller {
         }
         self.act().await.unwrap_or_else(|error| {
             if error.is_benign() {
-                tracing::debug!(%error, "looking again");
+                tracing::debug!(%error, "write skipped; requeueing");
                 return Requeue::After(ECHO);
             }
             if !self.executes && matches!(error, ApplyError::Forbidden { .. }) {
-                tracing::warn!(%error, "what is left of a consolidation may not be undone in this mode; run belay cleanup");
+                tracing::warn!(
+                    %error,
+                    "missing permission to clean up an unfinished consolidation in Advise mode; run `belay cleanup`"
+                );
                 return Requeue::After(WITHOUT_RIGHTS);
             }
-            tracing::warn!(%error, "a consolidation cannot go on, trying again");
+            tracing::warn!(%error, "consolidation step failed; retrying");
             Requeue::After(RETRY)
         })
     }
@@ -125,7 +129,7 @@ impl Controller {
     async fn act(&mut self) -> Result<Requeue, ApplyError> {
         let plan = ensure(&self.shared.client, &self.shared.applier).await?;
         let seen = observe::observe(&self.shared.client, &self.planner, &plan).await?;
-        // A cache that was lost meanwhile has shown nothing, which is not the same as that all is gone.
+        // If the cache was lost in the meantime, it returned no objects. That does not mean that they were deleted.
         if !self.planner.is_synced() {
             return Ok(Requeue::After(POLL_INTERVAL));
         }
@@ -143,13 +147,13 @@ impl Controller {
         }
     }
 
-    /// Begins the next command, where there is one.
+    /// Starts the next command, if there is one.
     async fn begin(&mut self) -> Result<Requeue, ApplyError> {
         let begun = Instant::now();
         self.back_off_undone_pools();
         let chosen = if self.executes { self.choose().await } else { Some((Vec::new(), None)) };
         let Some((refused, command)) = chosen else { return Ok(Requeue::After(RETRY)) };
-        // Read again: the search has taken its time, in which a plan may have been published.
+        // Read it again, because a new plan may have been published during the search.
         let mut plan = ensure(&self.shared.client, &self.shared.applier).await?;
         if plan.status.refused != refused {
             plan = self.publish(&refused).await?;
@@ -171,7 +175,8 @@ impl Controller {
         Ok(again)
     }
 
-    /// Karpenter consolidates only the pools that are not Belay's.
+    /// Backs off from NodePools in which Karpenter removed a replacement node. Karpenter consolidates only the
+    /// NodePools that are not in `Execute` mode.
     fn back_off_undone_pools(&mut self) {
         let is_undone = |new: &Replacement| {
             let claim = self.planner.object(Kind::NodeClaim, &new.node_claim);
@@ -179,7 +184,11 @@ impl Controller {
                 && claim.is_none_or(|claim| claim.metadata().deletion_timestamp.is_some())
         };
         for Replacement { node_pool, node_claim } in self.turns.back_off_from_undone(is_undone, Clock::wall()) {
-            tracing::warn!(node_pool, node_claim, "a replacement was removed again; its pool gets none for a while");
+            tracing::warn!(
+                node_pool,
+                node_claim,
+                "a replacement node was removed; temporarily launching no replacement nodes in its NodePool"
+            );
         }
     }
 
@@ -190,7 +199,7 @@ impl Controller {
         let written = plans.patch_status(NAME, &params, &patch);
         let plan = self.shared.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), written).await?;
         for Refused { node_pool, message } in refused {
-            tracing::warn!(node_pool, why = message, "a pool that is named for Execute is left alone");
+            tracing::warn!(node_pool, why = message, "skipping a NodePool listed in consolidation.executeNodePools");
         }
         Ok(plan)
     }
@@ -200,7 +209,7 @@ impl Controller {
         let result = commands::in_order(actions, |action| async move {
             match action {
                 Action::Event(event) if has_changed.load(Ordering::Relaxed) => {
-                    tracing::info!(reason = event.reason, note = event.note, "consolidation");
+                    tracing::info!(reason = event.reason, note = event.note, "consolidation event");
                     shared.applier.publish_distinct_event(event);
                 }
                 Action::Event(_) => {}

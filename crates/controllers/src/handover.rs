@@ -1,6 +1,6 @@
-//! The handover loop: looks at each workload that is being handed over whenever something about it changes, or when its
-//! time has come, and performs what `decide::handover::reconcile` says. Where that depends on more of the workload's pods
-//! than the cache keeps, they are read from the API first.
+//! The handover controller. It reconciles each workload with a handover in progress when the workload changes or its
+//! timer expires, and executes the actions from `decide::handover::reconcile`. If a decision needs pod fields that are
+//! not cached, it first reads the pods from the API server.
 
 #[cfg(test)]
 mod tests;
@@ -33,23 +33,22 @@ use belay_cluster::project;
 use belay_cluster::project::cost::LeftOut;
 use belay_cluster::watch::subset::PodSubset;
 
-/// What the loop works with.
+/// The controller for handovers.
 pub struct Controller {
-    /// What it has in common with others.
     shared: Shared,
-    /// What was written and not yet seen again.
+    /// Writes that the cache does not reflect yet.
     written: Written<WorkloadKey>,
-    /// Pods whose deletion cost another part of Belay writes.
+    /// Pods whose deletion cost is written by another part of Belay.
     left_out: LeftOut,
-    /// Workloads whose restart or surge the API server refuses.
+    /// Workloads whose restart or surge the API server rejects.
     refusals: Refusals,
-    /// Copies of autoscalers' surges that were written.
+    /// Autoscaler surge records that were copied to workloads.
     copies: Copies,
 }
 
-/// Where the pods of a workload are found in the API.
+/// The query that lists a workload's pods.
 struct PodsOf {
-    /// What the Deployment selects by, in a query's words.
+    /// The Deployment's selector, in `labelSelector` syntax.
     selector: String,
     /// UIDs of its ReplicaSets.
     sets: BTreeSet<Arc<str>>,
@@ -64,35 +63,34 @@ impl PodsOf {
     }
 }
 
-/// What was decided about a workload.
+/// The decision for one workload.
 struct Decided {
     plan: Plan,
-    /// Of which pods it takes a live read to decide more.
+    /// The pods to read from the API server, if the decision needs them.
     pods: Option<PodsOf>,
-    /// UID and version of what says how many replicas there are: the Deployment, and its autoscaler.
+    /// UID and resource version of the objects that set the replica count: the Deployment and its autoscaler.
     numbers: Vec<(String, String)>,
 }
 
 impl Controller {
-    /// A loop that has looked at nothing yet.
     pub fn new(shared: Shared, left_out: LeftOut) -> Self {
         Self { shared, written: Written::default(), left_out, refusals: Refusals::default(), copies: Copies::default() }
     }
 
-    /// Runs until `stop`, then ends what it is at.
+    /// Runs until `stop` is cancelled, then finishes the reconciles in progress.
     pub async fn run(self, stop: CancellationToken) {
         let (leadership, health) = (Arc::clone(&self.shared.leadership), self.shared.health.clone());
         queue::run(self, &leadership, &health, stop).await;
     }
 
-    /// Looks at one workload; when to look again.
+    /// Reconciles one workload and returns the time to requeue it.
     async fn reconcile_workload(&self, key: &WorkloadKey) -> Option<Timestamp> {
         let now = Clock::wall();
         if self.is_unwatched(key) {
             return None;
         }
         let Some(first) = self.decide(key, None, now) else {
-            // It is not being handed over any more.
+            // The workload has no handover in progress.
             self.written.forget(key);
             self.refusals.forget(key);
             self.copies.forget(key);
@@ -103,12 +101,12 @@ impl Controller {
         if let Some(pods) = first.pods {
             match self.read_live_pods(key, &pods, now).await {
                 Ok(live) => match self.decide(key, Some(&live), now) {
-                    // Decided on nothing that is older than what was read, nor on what has changed since.
+                    // Use the pods only if the Deployment and its autoscaler did not change during the read.
                     Some(second) if second.numbers == first.numbers => plan = second.plan,
                     _ => retry = now.saturating_add(RETRY).ok(),
                 },
                 Err(error) => {
-                    tracing::warn!(workload = %key, %error, "pods not read for a close look, trying again");
+                    tracing::warn!(workload = %key, %error, "failed to list the workload's pods for a handover; retrying");
                     retry = Some(queue::again(&error, now));
                 }
             }
@@ -117,14 +115,15 @@ impl Controller {
         plan.wake_at.into_iter().chain(retry).chain(performed).min()
     }
 
-    /// A Rollout that cannot be seen is not gone. It is looked at when it is seen; the webhook keeps its deadlines.
+    /// Returns whether the workload is a Rollout and Rollouts cannot be watched, so it must not be treated as deleted.
+    /// It is reconciled when the watch recovers. Until then, the webhook enforces the deadlines of its holds.
     fn is_unwatched(&self, key: &WorkloadKey) -> bool {
         let mut unseen = self.shared.health.iter().filter(|health| health.is_skipped());
         unseen.any(|health| *health.what == project::rollout::kind().to_string())
             && key.name.starts_with(&*WorkloadKind::Rollout.qualified(""))
     }
 
-    /// What is to be done; absent where the workload is not being handed over.
+    /// Decides the next actions. Returns `None` if the workload has no handover in progress.
     fn decide(&self, key: &WorkloadKey, live: Option<&[LivePod]>, now: Timestamp) -> Option<Decided> {
         let settings = self.shared.settings.load();
         let leftover = self.shared.index.leftover(key);
@@ -145,7 +144,7 @@ impl Controller {
             let (refused, rules) = (self.refusals.of(key), &settings.handovers);
             let refused = refused.as_deref();
             let mut plan = reconcile(&Input { workload, protection, holds, live, refused, rules, now });
-            // Seen at two moments: by the second there may be a Deployment.
+            // `leftover` came from an earlier cache read, and the Deployment may have been created since.
             if let Some(autoscaler) = leftover.as_ref().filter(|_| workload.is_none()) {
                 plan.sequences.push(scale::leftover(autoscaler));
             }
@@ -154,7 +153,7 @@ impl Controller {
         })
     }
 
-    /// Reads the workload's pods from the API.
+    /// Lists the workload's pods from the API server.
     async fn read_live_pods(
         &self,
         key: &WorkloadKey,
@@ -165,11 +164,11 @@ impl Controller {
         let selected = ListParams::default().labels(&pods.selector);
         let found = with_timeout(format!("the pods of Deployment {key}"), api.list(&selected)).await?;
         let found = found.items.iter().map(|pod| project::cost::live_pod(pod, &self.left_out, now));
-        // Another workload's labels may match as well.
+        // The selector may also match another workload's pods.
         Ok(found.filter(|pod| pod.pod.set.as_ref().is_some_and(|set| pods.sets.contains(set))).collect())
     }
 
-    /// Performs a plan; when to look again at what failed.
+    /// Executes a plan. If anything failed, returns the time to retry.
     async fn perform(&self, key: &WorkloadKey, plan: &Plan, now: Timestamp) -> Option<Timestamp> {
         let mut wake: Option<Timestamp> = None;
         for sequence in plan.sequences.iter().filter(|sequence| !self.copies.is_given_up(key, sequence)) {
@@ -183,15 +182,15 @@ impl Controller {
                 }
                 Err(error) => {
                     if error.is_benign() {
-                        tracing::debug!(workload = %key, %error, "looking again");
+                        tracing::debug!(workload = %key, %error, "write skipped; requeueing");
                     } else {
-                        tracing::warn!(workload = %key, %error, "handover step failed, trying again");
+                        tracing::warn!(workload = %key, %error, "handover step failed; retrying");
                     }
                     let news = self.refusals.failed(key, sequence, &error);
                     if let Some(why) = &news {
                         self.report_refusal(key, sequence, why);
                     }
-                    // The holds are to say so at once.
+                    // Requeue soon so that the holds' messages show the rejection.
                     let again = if news.is_some() { now.saturating_add(RETRY).ok() } else { None };
                     wake = wake.into_iter().chain([again.unwrap_or_else(|| queue::again(&error, now))]).min();
                 }
@@ -207,7 +206,7 @@ impl Controller {
         let (reason, action, what) = if sequence.iter().any(|action| matches!(action, Action::PatchTemplate { .. })) {
             ("RestartRefused", "Restart", "pod template")
         } else {
-            ("SurgeRefused", "Surge", "number of replicas")
+            ("SurgeRefused", "Surge", "replica count")
         };
         self.shared.applier.publish_event(&Event {
             namespace: key.namespace.to_string(),
@@ -216,41 +215,54 @@ impl Controller {
             warning: true,
             reason,
             action,
-            note: format!("The {what} cannot be changed for a handover, tried again and again: {why}"),
+            note: format!("Failed to update the {what} for a handover (Belay keeps retrying): {why}"),
         });
     }
 
-    /// One log line for each decision that changed something.
+    /// Logs one line for each action that changed something.
     fn log_decision(&self, key: &WorkloadKey, sequence: &[Action], now: Timestamp) {
         for action in sequence {
             match action {
                 Action::UpdateHold { hold, status }
                     if status.phase == Phase::Released && status.released_at == Some(now) =>
                 {
-                    // What the next drain meets is found out, and told, anew.
+                    // Let the next drain detect and report a rejection again.
                     self.refusals.forget(key);
                     let outcome = status.outcome.map_or("Released", belay_decide::view::hold::Outcome::as_str);
                     self.shared.metrics.handover(outcome);
-                    tracing::info!(workload = %key, hold = %hold.name, outcome, why = %status.message, "eviction released");
+                    tracing::info!(
+                        workload = %key, hold = %hold.name, outcome, why = %status.message, "released the eviction hold"
+                    );
                 }
                 Action::PatchTemplate { slot, .. } => {
-                    tracing::info!(workload = %key, slot = slot.as_deref().unwrap_or("none"), "pod template patched");
+                    tracing::info!(
+                        workload = %key, slot = slot.as_deref().unwrap_or("none"),
+                        "patched the pod template for a handover"
+                    );
                 }
                 Action::Surge { scaler_kind, object, number, record: Some(record), .. } => {
                     let (kind, surge) = (scaler_kind.kind(), record.surge);
-                    tracing::info!(workload = %key, kind, object = %object.name, number, surge, "replicas set for a handover");
+                    tracing::info!(
+                        workload = %key, kind, object = %object.name, number, surge,
+                        "set the replica count for a handover"
+                    );
                 }
                 Action::Surge { scaler_kind, object, number, record: None, .. } => {
                     let kind = scaler_kind.kind();
-                    tracing::info!(workload = %key, kind, object = %object.name, number, "replicas put back");
+                    tracing::info!(
+                        workload = %key, kind, object = %object.name, number,
+                        "restored the replica count after a handover"
+                    );
                 }
                 Action::Scale { replicas, .. } => {
-                    tracing::info!(workload = %key, replicas, "Deployment scaled with its autoscaler");
+                    tracing::info!(workload = %key, replicas, "scaled the Deployment along with its autoscaler");
                 }
                 Action::DeleteReplicaSet { set } => {
-                    tracing::info!(workload = %key, set = %set.name, "empty ReplicaSet of the same release deleted");
+                    tracing::info!(workload = %key, set = %set.name, "deleted an empty ReplicaSet left by a handover");
                 }
-                Action::PatchPod { pod, .. } => tracing::debug!(workload = %key, pod = %pod.name, "pod marked"),
+                Action::PatchPod { pod, .. } => {
+                    tracing::debug!(workload = %key, pod = %pod.name, "patched a pod for a handover");
+                }
                 _ => {}
             }
         }

@@ -1,4 +1,4 @@
-//! The controller's loops: each watches what changed, decides with `belay-decide`, and has the applier write.
+//! Belay's control loops. Each one watches for changes, decides with `belay-decide` and writes through the applier.
 
 pub mod busy;
 pub mod busy_pods;
@@ -27,47 +27,41 @@ use belay_cluster::metrics::Metrics;
 use belay_cluster::settings::Settings;
 use belay_cluster::watch::Health;
 
-/// What the loops over workloads, policies and pods work with.
+/// Dependencies shared by the workload, policy and pod controllers.
 #[derive(Clone)]
 pub struct Shared {
-    /// The client, for reads of what is not cached.
+    /// The client for reading objects that are not cached.
     pub client: Client,
-    /// The cache.
+    /// The object cache.
     pub index: Index,
-    /// What changes in it.
+    /// The keys that changed in `index`.
     pub dirty: Dirty,
-    /// The writer.
     pub applier: Arc<Applier>,
-    /// The configuration in force.
+    /// The current configuration.
     pub settings: Arc<ArcSwap<Settings>>,
-    /// Whether this replica leads.
     pub leadership: Arc<Leadership>,
-    /// The counters.
     pub metrics: Arc<Metrics>,
-    /// The watches that fill the cache, but for those of busy rules.
+    /// Health of the watches that fill `index`, except for those of busy rules.
     pub health: Vec<Health>,
 }
 
 impl Shared {
-    /// Nothing is held or told in this namespace, by the configuration or by its own label.
+    /// Returns whether the configuration or the namespace's label excludes the namespace from holds and hints.
     fn excludes(&self, namespace: &str) -> bool {
         self.settings.load().rules.excludes(namespace) || self.index.ignores(namespace)
     }
 }
 
-/// The pod that this process runs in, on which is told what concerns no other object.
+/// The pod that this process runs in. It is the target of Events that concern no other object.
 #[derive(Clone, Debug, Default)]
 pub struct OwnPod {
-    /// Its namespace.
     pub namespace: String,
-    /// Its name.
     pub name: String,
-    /// Its UID.
     pub uid: String,
 }
 
 impl OwnPod {
-    /// An Event on it.
+    /// Builds an Event about this pod.
     pub fn event(&self, warning: bool, reason: &'static str, action: &'static str, note: String) -> Event {
         let Self { namespace, name, uid } = self;
         let regarding = Reference::pod(name, uid);

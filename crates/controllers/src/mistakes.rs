@@ -1,4 +1,4 @@
-//! Names the mistakes of the configuration that the controller runs with, once, when it first leads.
+//! Reports mistakes in the controller's configuration once, when this replica first becomes the leader.
 
 use tokio_util::sync::CancellationToken;
 
@@ -6,7 +6,7 @@ use super::{OwnPod, Shared};
 use belay_api::config::Config;
 use belay_cluster::live::schemas;
 
-/// Runs until `stop`.
+/// Runs until `stop` is cancelled.
 pub async fn run(shared: Shared, config: Config, own_pod: OwnPod, stop: CancellationToken) {
     stop.run_until_cancelled(report(&shared, &config, &own_pod)).await;
     stop.cancelled().await;
@@ -18,10 +18,10 @@ async fn report(shared: &Shared, config: &Config, own_pod: &OwnPod) {
     }
     let (schemas, unread) = schemas::read(&shared.client, config.owner_kinds().collect()).await;
     for unread in unread {
-        tracing::info!(%unread, "fields of an owner are not checked");
+        tracing::info!(%unread, "cannot read an owner kind's schema; not checking the fields that busy rules read from it");
     }
     for mistake in config.mistakes(&schemas) {
-        tracing::warn!(%mistake, "the configuration has a mistake, and is used as it is");
+        tracing::warn!(%mistake, "found a mistake in the configuration; using the configuration unchanged");
         shared.applier.publish_distinct_event(&own_pod.event(
             true,
             "ConfigurationMistake",

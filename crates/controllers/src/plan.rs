@@ -1,7 +1,7 @@
-//! Keeps the ConsolidationPlan current, as long as this replica leads.
+//! Keeps the ConsolidationPlan up to date while this replica is the leader.
 //!
-//! A plan is made when something has changed, when the last one was not searched to its end, and when time alone makes
-//! a difference; but not sooner than `consolidation.interval` after the last one has ended.
+//! A new plan is computed when the cluster changes, when the last search was incomplete, or when the passage of time
+//! affects the result. It starts no sooner than `consolidation.interval` after the previous plan finished.
 
 mod cache;
 mod planner;
@@ -32,47 +32,42 @@ use belay_cluster::metrics::Metrics;
 use belay_cluster::watch::{self as watches, Health, Sink};
 use belay_snapshot::karpenter_metrics;
 
-/// The pause after a plan that could not be made or written: a few requests in so long trouble no API server.
+/// Retry delay after failing to compute or publish a plan. A few requests at this rate are a negligible load.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// A cache that is not current for this long is worth a word; a large one takes some of it to fill.
+/// How long the cache can be out of sync before a warning is logged. A large cache needs part of this time to fill.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// What is read for a plan besides objects, and what cannot be told without it.
+/// Plan inputs other than objects, each with the message to show if it cannot be read.
 const BESIDES: [(&str, &str); 2] = [
     (
         karpenter_metrics::KIND,
-        "Karpenter's prices are not known; set rbac.karpenterNamespace or consolidation.instanceTypes",
+        "Karpenter's instance prices are unavailable; set rbac.karpenterNamespace or consolidation.instanceTypes",
     ),
-    (cache::INSTANCE_TYPES, "only the instance types of the nodes that exist are known"),
+    (cache::INSTANCE_TYPES, "only the instance types of existing nodes are considered"),
 ];
 
-/// The loop.
+/// The controller that computes and publishes consolidation plans.
 pub struct Controller {
-    /// What plans.
     pub planner: Planner,
-    /// The pods that keep their nodes.
+    /// The pods that block the removal of their nodes.
     pub busy_pods: super::busy_pods::BusyPods,
-    /// What writes.
     pub publisher: Publisher,
-    /// What is searched, and how often.
     pub config: Consolidation,
-    /// Whether this replica leads.
     pub leadership: Arc<Leadership>,
-    /// The counters.
     pub metrics: Arc<Metrics>,
-    /// The nodes of the command that was published last; none while another replica leads.
+    /// The nodes of the last published command. Empty while another replica is the leader.
     pub winner: parking_lot::Mutex<Vec<String>>,
 }
 
-/// What comes of planning once.
+/// The result of one planning run.
 struct PlanOutcome {
     plan: Plan,
     pools: BTreeMap<String, PoolSummary>,
     next_moment: Option<Timestamp>,
-    /// The pods that it took for busy.
+    /// The pods that were treated as busy.
     busy_pods: Vec<(String, String)>,
-    /// The count of the cache's changes when it was begun.
+    /// The cache's change counter at the start of the run.
     changes: u64,
     took: Duration,
 }
@@ -85,7 +80,7 @@ impl PlanOutcome {
 }
 
 impl Controller {
-    /// Runs until `stop`.
+    /// Runs until `stop` is cancelled.
     pub async fn run(self, stop: CancellationToken) {
         let mut leads = self.leadership.changes();
         while matches!(stop.run_until_cancelled(async { leads.wait_for(|it| *it).await.is_ok() }).await, Some(true)) {
@@ -143,7 +138,8 @@ impl Controller {
         }
     }
 
-    /// A pod's state may come from objects that the planner does not watch, and from time alone.
+    /// Waits until the set of busy pods differs from `known`. It polls, because a pod's state can depend on time and on
+    /// objects that the planner does not watch.
     async fn other_pods_are_busy(&self, known: &[(String, String)]) {
         loop {
             let busy_pods = self.busy_pods.clone();
@@ -154,7 +150,7 @@ impl Controller {
         }
     }
 
-    /// Plans as soon as the cache is current.
+    /// Computes a plan as soon as the cache is synced.
     async fn make_when_possible(&self, options: &PlanOptions, changes: &mut watch::Receiver<u64>) -> PlanOutcome {
         let (since, mut told) = (Instant::now(), None);
         loop {
@@ -162,12 +158,12 @@ impl Controller {
             match self.make(options.clone()).await {
                 Ok(made) => return made,
                 Err(why) if since.elapsed() >= PATIENCE && told.as_ref() != Some(&why) => {
-                    tracing::warn!(%why, "no plan can be made; the last one stays");
+                    tracing::warn!(%why, "cannot compute a consolidation plan; keeping the previous plan");
                     told = Some(why);
                 }
                 Err(_) => {}
             }
-            // With a current cache it failed for another reason, which the next change is unlikely to end.
+            // If the cache is synced, the failure has another cause that the next change is unlikely to fix.
             let is_synced = self.planner.is_synced();
             tokio::select! {
                 _ = changes.changed(), if !is_synced => {}
@@ -196,12 +192,12 @@ impl Controller {
         Ok(made)
     }
 
-    /// False where it has to be tried again.
+    /// Publishes the plan. Returns `false` if the caller must retry.
     async fn publish(&self, made: &PlanOutcome, published: &Published) -> bool {
         let is_written = match self.publisher.publish(published).await {
             Ok(is_written) => is_written,
             Err(error) => {
-                tracing::warn!(%error, "plan not published, trying again");
+                tracing::warn!(%error, "failed to update the ConsolidationPlan; retrying");
                 return false;
             }
         };
@@ -210,23 +206,23 @@ impl Controller {
         let nodes: Vec<String> = command.iter().flat_map(|command| command.nodes.clone()).collect();
         let is_another = std::mem::replace(&mut *self.winner.lock(), nodes.clone()) != nodes;
         if is_written {
-            tracing::debug!(nodes = published.total.nodes, "plan published");
+            tracing::debug!(nodes = published.total.nodes, "updated the ConsolidationPlan");
             command.filter(|_| is_another).inspect(|command| self.metrics.pools_chosen(&command.node_pools));
         }
         true
     }
 }
 
-/// Waits until the clock shows this moment; for ever without one.
+/// Waits until the wall clock reaches `moment`, or forever if it is `None`.
 async fn until(moment: Option<Timestamp>) {
     let Some(moment) = moment else { return std::future::pending().await };
-    // The clock may be set meanwhile.
+    // Sleep in steps, because the wall clock can be adjusted.
     while let Ok(left) = Duration::try_from(moment.duration_since(Clock::wall())) {
         sleep(left.min(PATIENCE)).await;
     }
 }
 
-/// Tells when the object is missing.
+/// A sink that notifies when the ConsolidationPlan is deleted or missing.
 struct DeletionSink(Arc<Notify>);
 
 impl Sink<()> for DeletionSink {

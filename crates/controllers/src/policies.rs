@@ -1,5 +1,6 @@
-//! The policy loop: keeps each HandoverPolicy's status true, so that `kubectl describe handoverpolicy` tells what
-//! the next drain will meet. Writes only what differs. An annotation has no status, so what is wrong with one is an Event.
+//! The policy controller. It updates each HandoverPolicy's status when it differs, so that
+//! `kubectl describe handoverpolicy` shows what the next drain will do. Annotations have no status, so problems with
+//! them are reported as Events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,22 +22,21 @@ use belay_cluster::cache::index::{PolicyState, Target};
 use belay_cluster::clock::Clock;
 use belay_cluster::watch::synced;
 
-/// Deployments change many times during one rollout; their policies are looked at once it is quiet for this long.
+/// Delay that batches changes, because a Deployment changes many times during a rollout.
 const DEBOUNCE: Duration = Duration::from_millis(250);
 
-/// Pause after a failed write.
+/// Retry delay after a failed write.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Longer than any process lives: nothing is to be tried again.
+/// A delay that effectively never expires, used when there is nothing to retry.
 const FAR: Duration = Duration::from_hours(24 * 365);
 
-/// What the loop works with.
+/// The controller for HandoverPolicy status.
 pub struct Controller {
-    /// What it has in common with others.
     pub shared: Shared,
 }
 
-/// A status to be written.
+/// A pending status update.
 struct Update {
     name: String,
     uid: String,
@@ -45,7 +45,7 @@ struct Update {
 }
 
 impl Controller {
-    /// Runs until `stop`.
+    /// Runs until `stop` is cancelled.
     pub async fn run(self, stop: CancellationToken) {
         let mut leadership = self.shared.leadership.changes();
         if !synced(&self.shared.health, &stop).await {
@@ -88,7 +88,7 @@ impl Controller {
         }
     }
 
-    /// Tells of each annotation that protects nothing, once.
+    /// Publishes one Event for each handover annotation that has no effect.
     fn report_mistakes(&self, namespace: &str, told: &mut BTreeMap<Box<str>, Vec<(Reference, String)>>) {
         let (before, mistakes) = (told.remove(namespace).unwrap_or_default(), self.shared.index.mistakes(namespace));
         for (regarding, note) in mistakes.iter().filter(|mistake| !before.contains(mistake)).cloned() {
@@ -107,7 +107,7 @@ impl Controller {
         }
     }
 
-    /// Brings the policies of one namespace up to date; false where a write failed.
+    /// Updates the status of the policies in a namespace. Returns `false` if a write must be retried.
     async fn namespace(&self, namespace: &str) -> bool {
         let settings = self.shared.settings.load();
         let now = Clock::wall();
@@ -120,10 +120,10 @@ impl Controller {
             if let Err(error) = self.write(namespace, &update).await {
                 match error {
                     ApplyError::Gone { .. } => {}
-                    // Its own change, or the new leader, sees to it.
+                    // The conflicting change triggers another reconcile, or the new leader takes over.
                     ApplyError::Conflict { .. } | ApplyError::NotLeading { .. } => whole = false,
                     _ => {
-                        tracing::warn!(%error, "policy status not written, trying again");
+                        tracing::warn!(%error, "failed to update the HandoverPolicy status; retrying");
                         whole = false;
                     }
                 }
@@ -145,7 +145,7 @@ impl Controller {
     }
 }
 
-/// The status that a policy should have, where it has another one.
+/// Returns the policy's desired status if it differs from the current one.
 fn desired(state: &PolicyState<'_>, excluded: bool, abandon_after: SignedDuration, now: Timestamp) -> Option<Update> {
     let policy = state.policy;
     let invalid = match &policy.target {
@@ -168,7 +168,7 @@ fn desired(state: &PolicyState<'_>, excluded: bool, abandon_after: SignedDuratio
     let status = api::HandoverPolicyStatus {
         observed_generation: Some(policy.generation),
         conditions,
-        // The history outlives the hold that it came from.
+        // Keep `lastHandover` after its hold is deleted.
         last_handover: last.or(before.last_handover.clone()),
     };
     (status != before).then(|| Update {
@@ -179,7 +179,7 @@ fn desired(state: &PolicyState<'_>, excluded: bool, abandon_after: SignedDuratio
     })
 }
 
-/// The API's form of a condition; its time changes only when its status does.
+/// Converts a condition to its API form. `lastTransitionTime` changes only when the status does.
 fn stamped(new: Condition, before: &[ApiCondition], generation: i64, now: Timestamp) -> ApiCondition {
     let status = match new.status {
         Some(true) => "True",

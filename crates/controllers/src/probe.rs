@@ -1,5 +1,5 @@
-//! The probe's loop: while this replica leads, it asks at an interval whether the API server reaches the webhook, counts
-//! what it finds, and tells when that changes. Nothing is written but those Events: what is asked for is a dry run.
+//! The self-probe controller. The leader periodically checks whether the API server can reach the webhook, exports the
+//! result as metrics, and publishes an Event when it changes. The probe is a dry run, so only Events are written.
 
 #[cfg(test)]
 mod tests;
@@ -17,32 +17,27 @@ use belay_cluster::lease::Leadership;
 use belay_cluster::live::probe::{Found, Prober};
 use belay_cluster::metrics::Metrics;
 
-/// How soon is asked again after a probe that was not answered, where the interval is longer: an outage is known for
-/// one, and over, soon after it is.
+/// Maximum interval after an unsuccessful probe, so that the start and end of an outage are detected quickly.
 const ASK_AGAIN: Duration = Duration::from_secs(10);
 
-/// What the loop works with.
+/// The controller that runs the self-probe.
 pub struct Controller {
-    /// What asks.
     pub prober: Prober,
-    /// How often.
     pub interval: Duration,
-    /// The pod on which is told what is found.
+    /// The target of Events.
     pub own_pod: OwnPod,
-    /// Whether this replica leads.
     pub leadership: Arc<Leadership>,
-    /// The writer, of Events alone.
+    /// Used only to publish Events.
     pub applier: Arc<Applier>,
-    /// The counters.
     pub metrics: Arc<Metrics>,
-    /// What is remembered between probes.
+    /// State kept between probes.
     pub memory: Memory,
-    /// What was last told to be unread.
+    /// The last logged error from reading the webhook configuration.
     pub unread: Option<String>,
 }
 
 impl Controller {
-    /// Runs until `stop`.
+    /// Runs until `stop` is cancelled.
     pub async fn run(mut self, stop: CancellationToken) {
         let mut leadership = self.leadership.changes();
         loop {
@@ -52,7 +47,7 @@ impl Controller {
                     () = stop.cancelled() => return,
                 }
             } else {
-                // Another replica knows better from now on.
+                // Only the leader probes, so a follower's last result is stale.
                 self.memory = Memory::default();
                 self.metrics.no_probe();
                 self.interval
@@ -65,13 +60,17 @@ impl Controller {
         }
     }
 
-    /// Asks once; the pause until the next time.
+    /// Probes once and returns the delay until the next probe.
     async fn probe(&mut self) -> Duration {
         let Found { verdict, unread } = self.prober.probe().await;
         if self.leadership.is_leader() {
             if self.unread != unread {
                 if let Some(problem) = &unread {
-                    tracing::warn!(%problem, "not known whether evictions are sent where the probe is: the webhook configuration cannot be read");
+                    tracing::warn!(
+                        %problem,
+                        "cannot read the webhook configuration; the self-probe cannot verify that evictions use the \
+                         endpoint it tests"
+                    );
                 }
                 self.unread = unread;
             }
@@ -86,22 +85,22 @@ impl Controller {
     fn report(&self, news: Transition, verdict: &Verdict) {
         let (warning, reason) = match news {
             Transition::Lost => {
-                tracing::warn!(why = %verdict, "the API server does not reach the webhook");
+                tracing::warn!(why = %verdict, "the API server cannot reach the webhook");
                 (true, "WebhookNotReached")
             }
             Transition::Back => {
-                tracing::info!("the API server reaches the webhook again");
+                tracing::info!("the API server can reach the webhook again");
                 (false, "WebhookReached")
             }
             Transition::Unknown => {
-                // Where the API server is away an Event would not arrive either.
-                tracing::warn!(error = %verdict, "cannot ask whether the API server reaches the webhook, trying again");
+                // If the API server is unavailable, an Event could not be written either.
+                tracing::warn!(error = %verdict, "failed to check whether the API server can reach the webhook; retrying");
                 return;
             }
         };
         let note = match verdict {
-            Verdict::NotReached(miss) => format!("The API server does not reach the webhook: {miss}"),
-            _ => "The API server reaches the webhook again".to_owned(),
+            Verdict::NotReached(miss) => format!("The API server cannot reach Belay's webhook: {miss}"),
+            _ => "The API server can reach Belay's webhook again".to_owned(),
         };
         self.applier.publish_distinct_event(&self.own_pod.event(warning, reason, "Probe", note));
     }

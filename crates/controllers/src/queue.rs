@@ -1,8 +1,8 @@
-//! What the loops over many objects have in common: look at each when something about it changes or when its time has
-//! come, several at once, and only while leading.
+//! The work queue shared by controllers that manage many objects. It reconciles a key when its object changes or its
+//! timer expires. Keys are reconciled concurrently, and only on the leader.
 //!
-//! A loop keeps no state but when to look again. A leader that is new, or did not lead for a while, looks at everything
-//! once.
+//! The queue keeps no state except for when to reconcile. A replica that gains or regains leadership reconciles every
+//! key once.
 
 #[cfg(test)]
 mod tests;
@@ -23,66 +23,66 @@ use belay_cluster::clock::Clock;
 use belay_cluster::lease::Leadership;
 use belay_cluster::watch::{Health, synced};
 
-/// How many objects are written at once. Each waits mostly for the API server; the token bucket sets the rate.
+/// Maximum number of concurrent reconciles. They mostly wait for the API server, and the token bucket limits the rate.
 const CONCURRENCY: usize = 16;
 
-/// A watch brings a write back within milliseconds. One that takes this long is broken, or the API server's storage was
-/// put back to an older state; then the conflict is the better answer.
+/// Maximum time to wait for the cache to reflect a write, which normally takes milliseconds. After this long, the watch
+/// is broken or etcd was restored from a backup, and risking a conflict is better than waiting.
 const SEEN_WITHIN: Duration = Duration::from_secs(30);
 
-/// How soon an object is looked at again after a write failed for no fault of ours.
+/// Retry delay after a transient write failure.
 pub const RETRY: SignedDuration = SignedDuration::from_secs(2);
 
-/// How soon after a write was refused: somebody must mend rights or objects first.
+/// Retry delay after a rejected write. A user must first fix permissions or objects.
 const RETRY_REFUSED: SignedDuration = SignedDuration::from_secs(15);
 
-/// How soon a pod is looked at again whose patch the API server refuses, such as for annotations that are full: the pod
-/// itself must change, and is looked at then.
+/// Retry delay after the API server rejects a pod patch, such as when the annotations are too large. The pod must change
+/// first, and that change enqueues it anyway.
 const RETRY_POD: SignedDuration = SignedDuration::from_mins(5);
 
-/// The longest pause between writes to one pod that fail one after the other: what was mended shows within minutes.
+/// Maximum backoff for consecutive failed writes to one pod, so that a fix takes effect within minutes.
 const LONGEST_RETRY: SignedDuration = SignedDuration::from_mins(5);
 
-/// The longest where the API server was not reached: nobody has to mend anything on the pod.
+/// Maximum backoff while the API server is unreachable. It is shorter because the pod itself needs no fix.
 const LONGEST_UNREACHED: SignedDuration = SignedDuration::from_secs(30);
 
-/// Longest sleep, so that a wall clock that jumps forward is noticed in time.
+/// Maximum sleep, so that a forward jump of the wall clock is noticed in time.
 const LONGEST_SLEEP: Duration = Duration::from_secs(10);
 
-/// A kind of work.
+/// A controller that the queue drives.
 pub trait Reconciler {
-    /// What is looked at.
+    /// The identifier of an object to reconcile.
     type Key: Clone + Ord + Hash;
 
-    /// Waits until something changed.
+    /// Waits until an object changes.
     fn changed(&self) -> impl Future<Output = ()> + Send;
-    /// Takes what changed.
+    /// Removes and returns the keys that changed.
     fn take(&self) -> BTreeSet<Self::Key>;
-    /// Has everything looked at.
+    /// Marks every key as changed.
     fn enqueue_all(&self);
-    /// Looks at one; when to look again.
+    /// Reconciles one key and returns the time to requeue it.
     fn reconcile(&self, key: &Self::Key) -> impl Future<Output = Option<Timestamp>> + Send;
-    /// The lead was won or lost, or something was looked at.
+    /// Receives the leadership state each time the queue wakes up, including after each reconcile.
     fn observe(&self, leading: bool);
-    /// Somebody waits for this one: it goes before the others that are due.
+    /// Returns whether the key has priority over other due keys, such as when an eviction is waiting for it.
     fn is_urgent(&self, _key: &Self::Key) -> bool {
         false
     }
 }
 
-/// Works until `stop`, then ends what it is at.
+/// Runs the reconciler until `stop` is cancelled, then finishes the reconciles in progress.
 pub async fn run<W: Reconciler>(work: W, leadership: &Leadership, health: &[Health], stop: CancellationToken) {
     let mut wakes = RequeueTimers::default();
     let mut changes = leadership.changes();
     if !synced(health, &stop).await {
         return;
     }
-    // A lead that was won before we watched is told by nobody.
+    // There is no notification if leadership was acquired before this subscription.
     changes.mark_changed();
     let mut looks = FuturesUnordered::new();
     let mut busy: HashSet<W::Key> = HashSet::new();
     let mut due = Due::default();
-    // Nothing was looked at yet, or not all.
+    // Whether a full resync is needed because changes may have been missed.
     let mut missed = true;
     loop {
         let sleep = wakes.sleep(Clock::wall());
@@ -101,7 +101,7 @@ pub async fn run<W: Reconciler>(work: W, leadership: &Leadership, health: &[Heal
         let leading = leadership.is_leader();
         work.observe(leading);
         if !leading {
-            // Dirt gathers no dust: the next leader, be it this one again, looks at everything anyway.
+            // Discard the changes. The next leader reconciles every key anyway.
             work.take();
             due = Due::default();
             wakes = RequeueTimers::default();
@@ -130,11 +130,11 @@ pub async fn run<W: Reconciler>(work: W, leadership: &Leadership, health: &[Heal
     while looks.next().await.is_some() {}
 }
 
-/// What is due, in the order in which it became so, the urgent before the others.
+/// A FIFO queue of due keys, in which urgent keys come first.
 struct Due<K> {
     urgent: VecDeque<K>,
     others: VecDeque<K>,
-    /// What is in one of them, and whether in the first.
+    /// Each queued key, and whether it is urgent.
     known: HashMap<K, bool>,
 }
 
@@ -146,7 +146,7 @@ impl<K> Default for Due<K> {
 
 impl<K: Clone + Eq + Hash> Due<K> {
     fn insert(&mut self, key: K, is_urgent: bool) {
-        // One that became urgent is left behind in the other queue, where it is passed over.
+        // A key that becomes urgent leaves a stale entry in `others`, which `take` skips.
         if self.known.get(&key).is_some_and(|urgent| *urgent || !is_urgent) {
             return;
         }
@@ -154,7 +154,7 @@ impl<K: Clone + Eq + Hash> Due<K> {
         if is_urgent { &mut self.urgent } else { &mut self.others }.push_back(key);
     }
 
-    /// Takes so many that are not being looked at.
+    /// Removes and returns up to `room` keys, skipping those in `busy`.
     fn take(&mut self, room: usize, busy: &HashSet<K>) -> Vec<K> {
         let mut taken = Vec::new();
         for (queue, is_urgent) in [(&mut self.urgent, true), (&mut self.others, false)] {
@@ -179,7 +179,7 @@ impl<K: Clone + Eq + Hash> Due<K> {
     }
 }
 
-/// When to look at what again, the soonest first.
+/// The requeue time of each key, ordered by time.
 struct RequeueTimers<K> {
     at: BTreeMap<K, Timestamp>,
     order: BTreeSet<(Timestamp, K)>,
@@ -217,42 +217,42 @@ impl<K: Clone + Ord> RequeueTimers<K> {
 
     fn sleep(&self, now: Timestamp) -> Duration {
         let Some((next, _)) = self.order.first() else { return LONGEST_SLEEP };
-        // A moment past the mark, so that the comparison with it holds when we wake.
+        // Sleep slightly longer, so that the timer is due on wakeup.
         let wait = Duration::try_from(next.duration_since(now)).unwrap_or_default();
         wait.saturating_add(Duration::from_millis(5)).min(LONGEST_SLEEP)
     }
 }
 
-/// When to look again after a failed write.
+/// Returns the time to retry a failed write.
 pub fn again(error: &ApplyError, now: Timestamp) -> Timestamp {
     now.saturating_add(pause_after(error)).unwrap_or(Timestamp::MAX)
 }
 
 fn pause_after(error: &ApplyError) -> SignedDuration {
-    // An API server that restarts is back within seconds, and a drain waits for this write.
+    // A restarting API server is back within seconds, and a drain may be waiting for this write.
     let soon = error.is_benign() || matches!(error, ApplyError::Unreachable { .. });
     if soon { RETRY } else { RETRY_REFUSED }
 }
 
-/// Tells of a write to a pod that failed, and `what` it was about; when to look again, where so many in a row failed
-/// before, each of which doubles the pause.
+/// Logs a failed write of `what` to a pod and returns the time to retry. The delay doubles for each of the `before`
+/// previous consecutive failures.
 pub fn pod_failed(pod: &PodKey, what: &str, error: &ApplyError, before: u32, now: Timestamp) -> Timestamp {
     if error.is_benign() {
-        tracing::debug!(%pod, %error, "looking again");
+        tracing::debug!(%pod, %error, "write skipped; requeueing");
     } else {
-        tracing::warn!(%pod, what, %error, "pod not brought up to date, trying again");
+        tracing::warn!(%pod, what, %error, "failed to reconcile the pod; retrying");
     }
     let (first, longest) = match error {
         ApplyError::Refused { .. } => (RETRY_POD, LONGEST_RETRY),
         ApplyError::Unreachable { .. } => (pause_after(error), LONGEST_UNREACHED),
         _ => (pause_after(error), LONGEST_RETRY),
     };
-    // More doublings than any pause has room for.
+    // Ten doublings already exceed every maximum backoff.
     let factor = 1 << before.min(10);
     now.saturating_add((first * factor).min(longest)).unwrap_or(Timestamp::MAX)
 }
 
-/// How many writes in a row have failed, by what they were about.
+/// The number of consecutive failed writes for each key.
 pub struct Failures<K>(Mutex<HashMap<K, u32>>);
 
 impl<K> Default for Failures<K> {
@@ -262,7 +262,7 @@ impl<K> Default for Failures<K> {
 }
 
 impl<K: Clone + Eq + Hash> Failures<K> {
-    /// Notes one more; how many there were before.
+    /// Records a failure and returns the previous count.
     pub fn add(&self, key: &K) -> u32 {
         let mut all = self.0.lock();
         let count = all.entry(key.clone()).or_default();
@@ -271,21 +271,20 @@ impl<K: Clone + Eq + Hash> Failures<K> {
         before
     }
 
-    /// A write succeeded, or there is nothing to write any more.
+    /// Resets the count after a successful write, or when no write is needed any more.
     pub fn forget(&self, key: &K) {
         self.0.lock().remove(key);
     }
 
-    /// Nothing is remembered.
     pub fn clear(&self) {
         self.0.lock().clear();
     }
 }
 
-/// The versions of objects that our own writes have superseded, by what they belong to.
+/// The object versions that Belay's writes have superseded, by key.
 ///
-/// The answer to a write is here before the watch brings the object back. Deciding on the old one in between would
-/// only meet a conflict, so what it belongs to is left alone until what was written is seen.
+/// The response to a write arrives before its watch event. A decision based on the old version would cause a conflict,
+/// so the key is skipped until the cache reflects the write.
 pub struct Written<K>(Mutex<HashMap<K, (Instant, Vec<Superseded>)>>);
 
 impl<K> Default for Written<K> {
@@ -295,12 +294,12 @@ impl<K> Default for Written<K> {
 }
 
 impl<K: Clone + Eq + Hash> Written<K> {
-    /// There is nothing to wait for any more.
+    /// Stops waiting for the key's writes.
     pub fn forget(&self, key: &K) {
         self.0.lock().remove(key);
     }
 
-    /// Notes what a write has superseded.
+    /// Records the versions that a write superseded.
     pub fn add(&self, key: &K, superseded: Vec<Superseded>) {
         if !superseded.is_empty() {
             let mut all = self.0.lock();
@@ -310,7 +309,8 @@ impl<K: Clone + Eq + Hash> Written<K> {
         }
     }
 
-    /// One of these objects (UID and version) is still seen as it was before our write. Forgets what is seen anew.
+    /// Returns whether any of these cached `(UID, version)` pairs has been superseded. Clears the key's entry once the
+    /// cache has caught up or the wait has timed out.
     pub fn is_cache_stale(&self, key: &K, mut versions: impl Iterator<Item = (String, String)>) -> bool {
         let mut all = self.0.lock();
         let Some((since, superseded)) = all.get(key) else { return false };

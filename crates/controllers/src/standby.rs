@@ -1,4 +1,4 @@
-//! The standby loop: parts the webhook's replicas among the Services of the two standby entries.
+//! The standby controller. It assigns the webhook replicas to the Services of the two standby webhook entries.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use belay_cluster::project::object_ref;
 use belay_cluster::watch::subset::PodSubset;
 use belay_cluster::watch::{Sink, Watches};
 
-/// Pause after a failed write: a missing right does not come back sooner, and a changed pod wakes the loop by itself.
+/// Retry delay after a failed write. A missing permission takes time to fix, and a pod change wakes the loop anyway.
 const RETRY: Duration = Duration::from_secs(15);
 
-/// The replicas by name.
+/// The webhook replicas, by pod name.
 struct Replicas(watch::Sender<BTreeMap<String, Replica>>);
 
 impl Sink<Replica> for Replicas {
@@ -45,14 +45,14 @@ fn replica(pod: &PodSubset) -> Replica {
     }
 }
 
-/// What the loop works with.
+/// The controller that assigns webhook replicas to standby webhook entries.
 pub struct Controller {
     shared: Shared,
     replicas: watch::Receiver<BTreeMap<String, Replica>>,
 }
 
 impl Controller {
-    /// Begins to watch the pods of this namespace that the selector matches.
+    /// Creates the controller and starts watching the pods in `namespace` that match `selector`.
     pub fn new(shared: Shared, watches: &Watches, namespace: &str, selector: &str) -> Self {
         let (sender, replicas) = watch::channel(BTreeMap::new());
         let (api, config) =
@@ -61,7 +61,7 @@ impl Controller {
         Self { shared, replicas }
     }
 
-    /// Runs until `stop`.
+    /// Runs until `stop` is cancelled.
     pub async fn run(mut self, stop: CancellationToken) {
         let mut leadership = self.shared.leadership.changes();
         loop {
@@ -71,7 +71,7 @@ impl Controller {
                 && let (_, Err(error)) = self.shared.applier.perform(&actions).await
                 && !error.is_benign()
             {
-                tracing::warn!(%error, "webhook replica not given to a standby entry, trying again");
+                tracing::warn!(%error, "failed to assign a webhook replica to a standby webhook entry; retrying");
             }
             tokio::select! {
                 Ok(()) = self.replicas.changed() => {}

@@ -1,4 +1,4 @@
-//! Hints that a rule asks for and that are somebody else's: counted, and told once where they are many.
+//! Counts hints that a rule would set but that Belay does not own, and warns once if many pods are affected.
 
 use std::collections::HashMap;
 
@@ -7,13 +7,13 @@ use belay_decide::ownership::Key;
 use super::Controller;
 use belay_cluster::cache::index::PodKey;
 
-/// On so many pods it is a template's doing, and no edit by hand.
+/// With this many affected pods, the likely cause is a pod template and not a manual edit.
 const MANY: i64 = 3;
 
-/// A rule by its number, and a hint of it.
+/// A rule index and the key of one of its hints.
 type Hint = (usize, Key);
 
-/// On which pods which hints are somebody else's.
+/// The hints that Belay does not own, by pod and by hint.
 #[derive(Default)]
 pub(super) struct Tally {
     of_pods: HashMap<PodKey, Vec<Hint>>,
@@ -27,7 +27,7 @@ struct Count {
 }
 
 impl Controller {
-    /// Notes which hints are somebody else's on a pod that this rule governs, or none.
+    /// Records the hints on `pod` that Belay does not own. `rule` is `None` if no rule governs the pod.
     pub(super) fn count_foreign(&self, pod: &PodKey, rule: Option<usize>, keys: &[Key]) {
         let now: Vec<Hint> = keys.iter().filter_map(|key| Some((rule?, key.clone()))).collect();
         let mut tally = self.remembered.foreign.lock();
@@ -50,10 +50,11 @@ impl Controller {
     }
 
     fn report_foreign_hint(&self, rule: &str, hint: &str, pod: &PodKey) {
-        tracing::warn!(rule, hint, %pod, "a hint is somebody else's on many pods");
+        tracing::warn!(rule, hint, %pod, "cannot manage a hint that was set outside Belay on several pods");
         let note = format!(
-            "Rule {rule}: {hint} is somebody else's on {MANY} pods or more, such as {pod}, and does not follow what they \
-             do: take it out of their pod template, or switch this hint off in the rule"
+            "Busy rule {rule} cannot manage {hint} on {MANY} or more pods, such as {pod}, because it was set outside \
+             Belay. Its value does not change when the pods become busy or idle. Remove it from the pod template, or \
+             disable this hint in the rule"
         );
         self.shared.applier.publish_distinct_event(&self.own_pod.event(true, "HintNotManaged", "Yield", note));
     }

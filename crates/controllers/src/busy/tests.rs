@@ -1,4 +1,4 @@
-//! The loop's looks, one by one, before a server on the loopback that keeps one pod as an API server does.
+//! Tests single reconciles against a mock API server that stores one pod.
 
 use arc_swap::ArcSwap;
 use belay_decide::view::GroupKind;
@@ -14,7 +14,7 @@ use belay_cluster::testing::{self, ApiServer, Asked, Reply};
 use belay_cluster::watch::subset::PodSubset;
 use belay_cluster::watch::{Health, Sink as _};
 
-/// A rule for pods that tell by themselves, and one for such as have an owner to be deleted.
+/// One rule that reads the pod's state from the pod, and one that reads it from an owner that can be deleted.
 const RULES: &str = "
 - name: plain
   podSelector: {matchLabels: {app: plain}}
@@ -34,7 +34,7 @@ const DELETE_OWNER: &str = "DELETE /apis/ci.example/v2/namespaces/ci/runners/r";
 const SAFE: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 const MANAGED: &str = "belay.dev/managed";
 
-/// The pod as it stands in the API; null where there is none.
+/// The pod stored in the mock API server, or null if it does not exist.
 #[derive(Clone, Default)]
 struct Stored(Arc<Mutex<Value>>);
 
@@ -43,7 +43,7 @@ impl Stored {
         self.0.lock().clone()
     }
 
-    /// A write, by whomever.
+    /// Applies a merge patch and increments the resource version.
     fn write(&self, merge: &Value) -> Value {
         let mut pod = self.0.lock();
         json_patch::merge(&mut pod, merge);
@@ -73,7 +73,7 @@ impl Stored {
                 hold["metadata"]["resourceVersion"] = json!("2");
                 Reply::Json(hold)
             }
-            _ => Reply::Status(403, "who asks this?"),
+            _ => Reply::Status(403, "unexpected request"),
         }
     }
 }
@@ -101,7 +101,7 @@ fn pod(app: &str, annotations: &Value) -> Value {
     })
 }
 
-/// What Belay writes on an idle pod.
+/// Returns the annotations that Belay sets on an idle pod.
 fn idle() -> Value {
     json!({SAFE: "true", MANAGED: format!("{{\"{SAFE}\":\"true\"}}")})
 }
@@ -158,7 +158,7 @@ impl Stage {
         self.work.shared.index.clone()
     }
 
-    /// The watches bring the pod as it stands: that of all pods, and that of its rule's.
+    /// Delivers the stored pod through the all-pods watch and its rule's watch.
     fn see(&self) {
         let pod = self.stored.get();
         let rule = match pod["metadata"]["labels"]["app"].as_str() {
@@ -182,7 +182,7 @@ impl Stage {
         sink.apply(owner);
     }
 
-    /// Looks once; what was asked of the API server, and in how many seconds it is to be looked at again.
+    /// Reconciles once. Returns the API requests and the requeue delay in seconds.
     async fn reconcile(&self) -> (Vec<String>, Option<i64>) {
         let before = Clock::wall();
         let wake = self.work.reconcile(&key()).await;
@@ -200,7 +200,6 @@ impl Stage {
     }
 }
 
-/// Nothing was asked.
 fn nothing() -> Vec<String> {
     Vec::new()
 }
@@ -217,7 +216,7 @@ async fn hints_follow_what_a_pod_does_by_one_patch_each_time_and_none_in_between
 
     stage.stored.write(&json!({"metadata": {"annotations": {"work": ""}}}));
     stage.see();
-    assert_eq!(stage.reconcile().await.0, [PATCH], "at once");
+    assert_eq!(stage.reconcile().await.0, [PATCH], "marked busy immediately");
     let meta = stage.stored.get()["metadata"].clone();
     assert_eq!((&meta["annotations"][SAFE], &meta["labels"]["belay.dev/busy"]), (&json!("false"), &json!("true")));
     assert_eq!(
@@ -243,7 +242,7 @@ async fn a_pod_is_left_alone_until_our_own_write_is_seen() {
     stage.see();
     stage.reconcile().await;
     for _ in 0..3 {
-        assert_eq!(stage.reconcile().await, (nothing(), Some(2)), "it would only meet a conflict");
+        assert_eq!(stage.reconcile().await, (nothing(), Some(2)), "another patch would conflict");
     }
     stage.see();
     assert_eq!(stage.reconcile().await, (nothing(), None));
@@ -274,7 +273,7 @@ async fn a_hint_that_somebody_changed_is_theirs_and_counted_once_that_is_written
     assert_eq!(stage.stored.get()["metadata"]["annotations"], json!({SAFE: "false", "note": "x"}));
     assert_eq!(stage.metric("belay_hint_conflicts_total").as_deref(), Some("1"));
     stage.see();
-    assert_eq!(stage.reconcile().await, (nothing(), None), "it is not fought over");
+    assert_eq!(stage.reconcile().await, (nothing(), None), "the hint is not overwritten");
 }
 
 #[tokio::test]
@@ -283,7 +282,7 @@ async fn what_a_rule_cannot_see_is_not_acted_on_and_other_rules_go_on() {
     let health = RuleHealth { pods: Vec::new(), inputs: vec![Vec::new(), vec![blind.clone()]] };
     let stage = stage_with(pod("runner", &idle()), "", health).await;
     stage.see();
-    assert_eq!(stage.reconcile().await, (nothing(), Some(30)), "that its owner is missing is not known");
+    assert_eq!(stage.reconcile().await, (nothing(), Some(30)), "the owner is not known to be missing");
     blind.absent();
     stage.see_owner(true);
     assert_eq!(stage.reconcile().await.0, [PATCH]);
@@ -307,9 +306,9 @@ async fn what_is_left_on_a_pod_that_no_rule_governs_is_taken_off() {
     stage.see();
     assert_eq!(stage.reconcile().await, (vec![GET.into(), PATCH.into()], None));
     let meta = stage.stored.get()["metadata"].clone();
-    assert_eq!(meta["annotations"], json!({"karpenter.sh/do-not-disrupt": "true"}), "which is somebody else's");
+    assert_eq!(meta["annotations"], json!({"karpenter.sh/do-not-disrupt": "true"}), "not owned by Belay");
     assert_eq!(meta["labels"], json!({"app": "none"}));
-    // The watch has yet to bring that.
+    // The watch has not delivered the patch yet.
     assert_eq!(stage.reconcile().await, (vec![GET.into()], None));
     stage.see();
     assert_eq!(stage.reconcile().await, (nothing(), None));
@@ -327,7 +326,7 @@ async fn a_pod_that_a_rule_selects_is_nobodys_leftover_though_its_watch_is_late(
         stage_with(pod("none", &idle()), "evictionHold: {excludedNamespaces: [ci]}", RuleHealth::default()).await;
     excluded.see();
     excluded.stored.write(&json!({"metadata": {"labels": {"app": "plain"}}}));
-    assert_eq!(excluded.reconcile().await, (vec![GET.into(), PATCH.into()], None), "rules are not for its namespace");
+    assert_eq!(excluded.reconcile().await, (vec![GET.into(), PATCH.into()], None), "its namespace is excluded");
 
     let gone = self::stage(pod("none", &idle())).await;
     gone.see();
@@ -344,7 +343,7 @@ async fn an_idle_pods_owner_is_deleted_once_for_its_hold() {
     let (asked, _) = stage.reconcile().await;
     assert_eq!(asked[0], DELETE_OWNER);
     assert!(asked[1].starts_with("PATCH /apis/belay.dev/v1alpha1/namespaces/ci/evictionholds/"), "{asked:?}");
-    assert_eq!(stage.reconcile().await.0, nothing(), "until the hold is seen as it was written");
+    assert_eq!(stage.reconcile().await.0, nothing(), "waits for the cache to reflect the hold update");
     let mut taken_up = retire_hold();
     taken_up.metadata.resource_version = Some("2".into());
     taken_up.status = Some(serde_json::from_value(json!({"phase": "Active", "reason": "OwnerRetiring"})).unwrap());
@@ -365,7 +364,7 @@ async fn with_the_lead_goes_what_was_counted_and_remembered() {
     stage.work.observe(true);
     stage.see();
     stage.reconcile().await;
-    assert_eq!(stage.counted("plain", "Busy").as_deref(), Some("1"), "counted anew");
+    assert_eq!(stage.counted("plain", "Busy").as_deref(), Some("1"), "counted again");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! What the loop tells and remembers, look by look, before a server on the loopback.
+//! Tests the certificate controller's metrics and state against a mock API server.
 
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -11,7 +11,7 @@ use belay_testing::Folder;
 
 const ENTRY: &str = "eviction.hold.belay.dev";
 
-/// The API: one entry that trusts this.
+/// A controller and a mock API server with one webhook entry, whose `caBundle` is `bundle`.
 struct Stage {
     bundle: Arc<Mutex<Vec<u8>>>,
     refuses: Arc<Mutex<bool>>,
@@ -27,7 +27,7 @@ impl Stage {
         let (bundle, refuses) = (Arc::<Mutex<Vec<u8>>>::default(), Arc::<Mutex<bool>>::default());
         let (stored, refusing) = (Arc::clone(&bundle), Arc::clone(&refuses));
         let api = ApiServer::start(move |asked| {
-            if *refusing.lock() { Reply::Status(403, "no such right") } else { answer(asked, &mut stored.lock()) }
+            if *refusing.lock() { Reply::Status(403, "forbidden") } else { answer(asked, &mut stored.lock()) }
         })
         .await;
         let (applier, leadership, metrics) = testing::leading_applier(&api, Resources::default(), None);
@@ -46,7 +46,7 @@ impl Stage {
         Self { bundle, refuses, work, leadership, metrics, told: None, _api: api }
     }
 
-    /// The watch catches up, and one look is taken; what the entry trusts then.
+    /// Syncs the cache and reconciles once. Returns the entry's `caBundle`.
     async fn reconcile(&mut self) -> Vec<u8> {
         self.work.trust.set_bundles(live(&self.bundle.lock()));
         self.work.reconcile(&mut self.told).await;
@@ -99,12 +99,12 @@ fn secret() -> CaSecret {
     Step::Create { keep: Vec::new() }.apply(None, "belay", Clock::wall()).unwrap().unwrap()
 }
 
-/// A new authority's certificate.
+/// Generates a CA certificate.
 fn authority() -> String {
     secret().active().certificate().to_pem()
 }
 
-/// Whether the bundle is these, in this order.
+/// Returns whether the bundle consists of exactly these CAs, in order.
 fn is(bundle: &[u8], authorities: &[&str]) -> bool {
     bundle == authorities.concat().as_bytes()
 }
@@ -171,18 +171,18 @@ async fn what_a_leader_remembers_of_authorities_ends_with_its_lead() {
     let mut stage = Stage::new(Source::files(folder.path().to_owned())).await;
     assert!(is(&stage.reconcile().await, &[&old]));
     folder.write("ca.crt", &new);
-    assert!(is(&stage.reconcile().await, &[&new, &old]), "the old one was given");
+    assert!(is(&stage.reconcile().await, &[&new, &old]), "the old CA came from ca.crt");
     *stage.bundle.lock() = foreign.clone().into_bytes();
-    assert!(is(&stage.reconcile().await, &[&new, &old]), "the foreign one was not");
+    assert!(is(&stage.reconcile().await, &[&new, &old]), "the foreign CA did not come from ca.crt");
 
     stage.leadership.lose();
-    // Meanwhile another leader has dropped the old one.
+    // Another leader removes the old CA in the meantime.
     *stage.bundle.lock() = new.clone().into_bytes();
     stage.reconcile().await;
     assert!(is(&stage.bundle.lock(), &[&new]));
     stage.leadership.win();
-    assert!(is(&stage.reconcile().await, &[&new]), "nothing of an earlier lead comes back");
-    // What it finds as it begins, it believes.
+    assert!(is(&stage.reconcile().await, &[&new]), "CAs from an earlier leadership term are not restored");
+    // A new leader trusts the bundle that it finds.
     stage.leadership.lose();
     stage.reconcile().await;
     *stage.bundle.lock() = format!("{new}{old}").into_bytes();

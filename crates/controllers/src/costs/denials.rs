@@ -1,5 +1,5 @@
-//! What becomes of writes while the right to them is missing: none is tried but one now and then, whichever pod it is
-//! about. Ten requests a second for ever would tell the API server, and who reads its audit log, nothing new.
+//! Backoff for all pod patches while Belay lacks the permission. Only an occasional patch is attempted, because ten
+//! denied requests per second would only add load and fill the audit log.
 
 use std::time::Duration;
 
@@ -8,38 +8,38 @@ use tokio::time::Instant;
 
 use belay_cluster::apply::ApplyError;
 
-/// The first pause, which doubles with each try.
+/// The initial delay, which doubles after each attempt.
 const FIRST: Duration = Duration::from_secs(5);
 
-/// The longest: who grants the right sees within a minute that it was that.
+/// The maximum delay, so that granting the permission takes effect within a minute.
 const LONGEST: Duration = Duration::from_mins(1);
 
-/// How long a try may take before there is another: as long as any write.
+/// How long an attempt blocks the next one. It equals the timeout of a write.
 const TRYING: Duration = Duration::from_secs(10);
 
-/// How long no write is denied before the right counts as granted. It may be granted in some namespaces alone, and then
-/// writes succeed and are denied by turns.
+/// Time without a denial after which the permission is treated as granted. If it is granted in only some namespaces,
+/// successes and denials alternate.
 const FORGOTTEN: Duration = Duration::from_mins(2);
 
-/// Whether a right is missing.
+/// The backoff state for a missing permission.
 #[derive(Debug, Default)]
 pub(super) struct Denials(Mutex<Option<Denial>>);
 
 #[derive(Debug)]
 struct Denial {
-    /// What was said the first time; another pod's words differ and say the same.
+    /// The first error message. Later ones differ only in the pod's name.
     trouble: String,
-    /// When a write was denied last.
+    /// The time of the last denial.
     at: Instant,
     pause: Duration,
-    /// Until when none is tried; absent since one succeeded.
+    /// The end of the backoff, or `None` after a successful write.
     until: Option<Instant>,
-    /// One is being tried.
+    /// Whether an attempt is in progress.
     trying: bool,
 }
 
 impl Denials {
-    /// How long a write has to wait; absent where it may be tried.
+    /// Returns how long a write must wait, or `None` if the caller can attempt it now.
     pub(super) fn pause(&self) -> Option<Duration> {
         let mut denial = self.0.lock();
         let denial = denial.as_mut()?;
@@ -52,7 +52,7 @@ impl Denials {
         None
     }
 
-    /// A write failed for this; how long all writes have to wait, if it was for want of a right.
+    /// Records a failed write. If a missing permission caused it, returns how long all writes must wait.
     pub(super) fn of(&self, error: &ApplyError) -> Option<Duration> {
         if !is_missing_right(error) {
             return None;
@@ -60,7 +60,7 @@ impl Denials {
         let (mut denial, now) = (self.0.lock(), Instant::now());
         let before = denial.take_if(|denial| denial.until.is_some() || now < denial.at + FORGOTTEN);
         let next = match before {
-            // Of those that were under way together one counts.
+            // Concurrent writes count as one attempt.
             Some(before) if !before.trying && before.until.is_some_and(|until| now < until) => {
                 Denial { at: now, ..before }
             }
@@ -78,7 +78,7 @@ impl Denials {
         pause
     }
 
-    /// A write succeeded.
+    /// Records a successful write.
     pub(super) fn granted(&self) {
         if let Some(denial) = self.0.lock().as_mut() {
             denial.until = None;
@@ -86,21 +86,20 @@ impl Denials {
         }
     }
 
-    /// What is missing, in the words of the write that met it first.
+    /// Returns the first denial's message while the permission is treated as missing.
     pub(super) fn trouble(&self) -> Option<String> {
         let mut denial = self.0.lock();
         denial.take_if(|denial| denial.until.is_none() && denial.at.elapsed() >= FORGOTTEN);
         denial.as_ref().map(|denial| denial.trouble.clone())
     }
 
-    /// Nothing is remembered.
     pub(super) fn clear(&self) {
         *self.0.lock() = None;
     }
 }
 
-/// The API server does not let us write at all (`forbiddenMessage` in its `responsewriters/errors.go`, or 401), where
-/// an admission policy denies one pod's write in words of its own.
+/// Returns whether the error is an authorization failure (`forbiddenMessage` in the API server's
+/// `responsewriters/errors.go`) or a 401. An admission denial has a different message and affects only one pod.
 fn is_missing_right(error: &ApplyError) -> bool {
     let ApplyError::Forbidden { message, .. } = error else { return false };
     message.contains(" cannot patch ") || message.contains("Unauthorized")

@@ -1,4 +1,4 @@
-//! What people are told of deletion costs: the order, and who is yielded to.
+//! Events about the node order and about other controllers that write deletion costs.
 
 use belay_decide::action::{Event, Reference};
 use belay_decide::cost::cluster::{Cluster, Scope, StandDown, Steered};
@@ -7,11 +7,11 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::Controller;
 
-/// A new order is told at most so often: in a cluster that scales all day, every minute is often enough to read.
+/// Minimum interval between Events about the order, which changes constantly in a cluster that keeps scaling.
 const TOLD_EVERY: SignedDuration = SignedDuration::from_mins(1);
 
 impl Controller {
-    /// Tells of a new order, if there is one and the last was told long enough ago.
+    /// Publishes an Event if the node order changed, at most once per [`ORDER_EVENT_INTERVAL`].
     pub(super) fn report_order(&self, now: Timestamp) {
         let mut told = self.remembered.told.lock();
         if told.at.is_some_and(|at| now.duration_since(at) < TOLD_EVERY) {
@@ -27,7 +27,7 @@ impl Controller {
         });
         let Some(note) = note else { return };
         told.at = Some(now);
-        tracing::info!(order = %note, "nodes ranked");
+        tracing::info!(order = %note, "ranked nodes for scale-down");
         self.shared.applier.publish_distinct_event(&self.own_pod.event(false, "RankingCompleted", "Rank", note));
     }
 
@@ -37,10 +37,14 @@ impl Controller {
             Some((set.namespace.to_string(), reference(set)))
         });
         let Some((namespace, regarding)) = object else { return };
-        tracing::warn!(%namespace, %pod, "a workload names its own pods for removal; leaving it alone");
+        tracing::warn!(
+            %namespace, %pod,
+            "stopped managing a workload's deletion costs because another client set a negative cost"
+        );
         let note = format!(
-            "Somebody else wrote a deletion cost below 0 on pod {pod}: Belay leaves this workload alone until Belay \
-             restarts. So that the pod that is named always goes, annotate the workload with {OPT_OUT}=Off"
+            "Another client set a negative deletion cost on pod {pod}, so Belay does not manage this workload's \
+             deletion costs until Belay restarts. To ensure that such pods are always deleted first, annotate the \
+             workload with {OPT_OUT}=Off"
         );
         let (reason, action) = ("DeletionCostLeftAlone", "Yield");
         self.shared.applier.publish_distinct_event(&Event {
@@ -66,16 +70,20 @@ impl Controller {
         let name = format!("{} {}", regarding.kind, regarding.name);
         let (reason, note) = match stand_down.until {
             Some(until) => {
-                tracing::warn!(object = %name, %until, "another controller writes deletion costs here; standing down");
+                tracing::warn!(
+                    object = %name, until = %format!("{until:.0}"),
+                    "paused deletion cost updates because another controller overwrites them"
+                );
                 let note = format!(
-                    "Another controller rewrites deletion costs here: Belay writes none until it has been still for a \
-                     while, at the earliest at {until:.0}"
+                    "Another controller is overwriting pod deletion costs for {name}. Belay has paused its updates \
+                     until that controller stops, and at least until {until:.0}"
                 );
                 ("DeletionCostStoodDown", note)
             }
             None => {
-                tracing::info!(object = %name, "no other controller writes deletion costs here any more");
-                ("DeletionCostResumed", "No other controller rewrites deletion costs here any more".to_owned())
+                tracing::info!(object = %name, "resumed deletion cost updates because the other controller stopped");
+                let note = format!("Resumed pod deletion cost updates for {name}: no other controller overwrites them");
+                ("DeletionCostResumed", note)
             }
         };
         let warning = stand_down.until.is_some();
@@ -95,7 +103,7 @@ fn reference(set: &SetView) -> Reference {
 /// The groups of nodes that have a rank.
 const RANKED: [Group; 4] = [Group::Draining, Group::Planned, Group::Drifted, Group::Normal];
 
-/// How many nodes are in each group.
+/// Counts the nodes in each group.
 pub(super) fn groups(cluster: &Cluster) -> [(&'static str, i64); 6] {
     let [draining, planned, drifted, normal] = RANKED.map(|group| (group.as_str(), 0));
     let mut counts = [draining, planned, drifted, normal, ("Waiting", 0), ("Protected", 0)];
@@ -110,19 +118,23 @@ pub(super) fn groups(cluster: &Cluster) -> [(&'static str, i64); 6] {
     counts
 }
 
-/// How many nodes the note of an Event names.
+/// Maximum number of nodes listed in an Event.
 const NAMED: usize = 5;
 
-/// The order for people.
+/// Summarizes the node order for the Event and the log.
 pub(super) fn describe(cluster: &Cluster) -> String {
     let ranking = cluster.ranking();
     let count = ranking.order().count();
     if count == 0 {
-        return "No node is to empty: none may be ranked".to_owned();
+        return "No nodes ranked for scale-down: no node is currently eligible".to_owned();
     }
     let groups = groups(cluster).into_iter().take(RANKED.len()).filter(|(_, count)| *count > 0);
     let groups: Vec<_> = groups.map(|(group, count)| format!("{count} {}", group.to_lowercase())).collect();
     let first: Vec<_> = ranking.order().take(NAMED).collect();
     let more = if count > NAMED { ", …" } else { "" };
-    format!("{count} nodes ranked ({}); first to empty: {}{more}", groups.join(", "), first.join(", "))
+    format!(
+        "Ranked {count} node(s) ({}); scale-downs delete pods from these nodes first: {}{more}",
+        groups.join(", "),
+        first.join(", ")
+    )
 }

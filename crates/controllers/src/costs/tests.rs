@@ -1,4 +1,4 @@
-//! The loop's looks, one by one, before a server on the loopback that keeps pods and Events as an API server does.
+//! Tests single reconciles against a mock API server that stores pods and Events.
 
 mod told;
 mod writes;
@@ -26,23 +26,23 @@ use belay_cluster::watch::discovery::Resources;
 
 const PODS: &str = "/api/v1/namespaces/shop/pods/";
 
-/// Longer than anything takes that is awaited.
+/// Generous timeout for anything that a test waits for.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What the API server has.
+/// The state of the mock API server.
 #[derive(Default)]
 struct Stored {
     pods: BTreeMap<String, Value>,
-    /// Patches of pods as they came in.
+    /// Pod patches in the order received.
     patches: Vec<Asked>,
-    /// Events as they came in, new ones and those that raise a count.
+    /// Events in the order received, including count updates.
     events: Vec<Value>,
-    /// The answer to patches of pods, where it is none that a healthy API server would give.
+    /// If set, the error response to every pod patch.
     trouble: Option<Reply>,
 }
 
 impl Stored {
-    /// A write, by whomever.
+    /// Applies a merge patch and increments the resource version.
     fn write(&mut self, name: &str, merge: &Value) -> Value {
         let pod = self.pods.get_mut(name).expect("the test names a pod that is there");
         json_patch::merge(pod, merge);
@@ -59,7 +59,7 @@ impl Stored {
             return Reply::Json(event);
         }
         let Some((_, name)) = asked.what.split_once(PODS).filter(|(method, _)| *method == "PATCH ") else {
-            return Reply::Status(403, "who asks this?");
+            return Reply::Status(403, "unexpected request");
         };
         self.patches.push(asked.clone());
         if let Some(trouble) = &self.trouble {
@@ -74,8 +74,8 @@ impl Stored {
     }
 }
 
-/// The loop over three nodes and what runs there: on `n1` one pod of `web` and one of `api`, on `n2` two of `web` and
-/// one of `api`, on `n3` the rest of both and one of `single`. All of it has been there for long.
+/// A controller and three nodes with long-running pods. `n1` has one `web` pod and one `api` pod, `n2` has two `web`
+/// pods and one `api` pod, and `n3` has the remaining pods of both and one `single` pod.
 struct Stage {
     stored: Arc<Mutex<Stored>>,
     leadership: Arc<Leadership>,
@@ -114,7 +114,7 @@ fn keys(names: &[&str]) -> BTreeSet<PodKey> {
     names.iter().map(|name| key(name)).collect()
 }
 
-/// The pods that are to carry a value.
+/// The pods that are expected to get a deletion cost.
 const RANKED: [&str; 8] = ["api-1", "api-2", "api-3", "web-1", "web-2", "web-3", "web-4", "web-5"];
 
 async fn stage() -> Stage {
@@ -168,7 +168,7 @@ async fn stage_with(health: Vec<Health>, writes_per_second: u32) -> Stage {
 }
 
 impl Stage {
-    /// The watch brings this pod as it stands.
+    /// Delivers the stored pod to the cache.
     fn see(&self, name: &str) {
         let pod = serde_json::from_value(self.stored.lock().pods[name].clone()).unwrap();
         CostSink(Some(self.work.costs.clone())).apply(project::cost::pod(&pod, &LeftOut::default(), Clock::wall()));
@@ -193,20 +193,20 @@ impl Stage {
         CostSink(Some(self.work.costs.clone())).apply(KnownSet { set, deployment: None });
     }
 
-    /// A write by somebody else, which the watch brings.
+    /// Patches a pod's annotations as another client, and syncs the cache.
     fn meddle(&self, name: &str, annotations: &Value) {
         self.stored.lock().write(name, &json!({"metadata": {"annotations": annotations}}));
         self.see(name);
     }
 
-    /// The same at this time.
+    /// Like `annotate`, but the cache observes the change at `now`.
     fn meddle_at(&self, name: &str, annotations: &Value, now: Timestamp) {
         let pod = self.stored.lock().write(name, &json!({"metadata": {"annotations": annotations}}));
         let pod = project::cost::pod(&serde_json::from_value(pod).unwrap(), &LeftOut::default(), now);
         self.work.costs.write(|cluster| cluster.put_pod(pod, now));
     }
 
-    /// Looks at one pod; how many patches came of it, and in how many seconds it is to be looked at again.
+    /// Reconciles one pod. Returns the number of patches and the requeue delay in seconds.
     async fn reconcile(&self, name: &str) -> (usize, Option<i64>) {
         let before = (Clock::wall(), self.stored.lock().patches.len());
         let wake = self.work.reconcile(&key(name)).await;
@@ -214,7 +214,7 @@ impl Stage {
         (patches, wake.map(|at| at.duration_since(before.0).as_secs_f64().round() as i64))
     }
 
-    /// Takes what there is and looks at all of it, and the watch brings what came of that; the pods that were patched.
+    /// Ranks the nodes, reconciles the resulting pods and syncs the cache. Returns the patched pods.
     async fn work_off(&self) -> BTreeSet<PodKey> {
         let taken = self.work.rank_if_synced();
         self.look_at_all(&taken).await
@@ -233,7 +233,6 @@ impl Stage {
         patched
     }
 
-    /// What stands on a pod.
     fn annotations(&self, name: &str) -> Value {
         self.stored.lock().pods[name]["metadata"].get("annotations").cloned().unwrap_or_default()
     }
@@ -246,13 +245,13 @@ impl Stage {
         std::mem::take(&mut self.stored.lock().patches)
     }
 
-    /// The Events told so far: reason, and what each is about. Those that are still under way are waited for.
+    /// Waits for pending Events, and returns the reason and object of each.
     async fn events(&self) -> Vec<(String, String)> {
         let events = self.told().await;
         events.iter().map(|event| (text(&event["reason"]), about(event))).collect()
     }
 
-    /// The same, whole. Told Events are forgotten.
+    /// Waits for pending Events, then removes and returns all stored Events.
     async fn told(&self) -> Vec<Value> {
         let applier = &self.work.shared.applier;
         let mark = Event { namespace: "end".into(), ..self.work.own_pod.event(false, "Mark", "Mark", String::new()) };
@@ -271,7 +270,7 @@ impl Stage {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, told).await.expect("Events are not told")
+        tokio::time::timeout(PATIENCE, told).await.expect("timed out waiting for Events")
     }
 
     fn metric(&self, name: &str) -> Option<String> {
@@ -285,7 +284,7 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
-/// Kind and name, with the namespace that the Event is in.
+/// Returns the kind and name of the Event's object, with the Event's namespace.
 fn about(event: &Value) -> String {
     let (namespace, regarding) = (&event["metadata"]["namespace"], &event["regarding"]);
     format!("{} {}/{}", text(&regarding["kind"]), text(namespace), text(&regarding["name"]))

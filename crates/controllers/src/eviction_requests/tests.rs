@@ -1,4 +1,4 @@
-//! The loop's looks, one by one, before a server on the loopback that keeps one Eviction as an API server does.
+//! Tests single reconciles against a mock API server that stores one Eviction.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -29,12 +29,12 @@ const NOTE: &str = "PATCH /apis/belay.dev/v1alpha1/namespaces/shop/evictionholds
 const RESPOND: &str = "PATCH /apis/lifecycle.k8s.io/v1alpha1/namespaces/shop/evictions/e/status";
 const GET_POD: &str = "GET /api/v1/namespaces/shop/pods/web-1";
 
-/// The Eviction and the pod as they stand in the API.
+/// The Eviction and the pod stored in the mock API server.
 #[derive(Clone)]
 struct Stored {
     eviction: Arc<Mutex<Value>>,
     pod: Arc<Mutex<Value>>,
-    /// No hold is taken.
+    /// Whether requests to create a hold are denied.
     refuses: Arc<AtomicBool>,
 }
 
@@ -51,14 +51,14 @@ impl Stored {
                 if eviction["metadata"]["resourceVersion"] != asked.body["metadata"]["resourceVersion"] {
                     return Reply::Status(409, "the object has been modified");
                 }
-                // As a strategic merge patch does by the entries' names.
+                // Mimic a strategic merge patch, which merges entries by name.
                 let ours = asked.body["status"]["responders"][0].clone();
                 json_patch::merge(&mut eviction["status"]["responders"][1], &ours);
                 let version: u64 = eviction["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
                 eviction["metadata"]["resourceVersion"] = json!((version + 1).to_string());
                 Reply::Json(eviction.clone())
             }
-            _ => Reply::Status(403, "who asks this?"),
+            _ => Reply::Status(403, "unexpected request"),
         }
     }
 }
@@ -105,7 +105,7 @@ fn eviction() -> Value {
     })
 }
 
-/// The hold that the Eviction began, with this status.
+/// Returns the hold created for the Eviction, with this status.
 fn hold(version: &str, status: &Value) -> Value {
     json!({
         "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
@@ -119,7 +119,7 @@ fn hold(version: &str, status: &Value) -> Value {
     })
 }
 
-/// Everything is known, and the Deployment protected.
+/// Creates a fixture with synced caches and a protected Deployment.
 async fn stage(pod: Value) -> Stage {
     let (eviction, pod) = (Arc::new(Mutex::new(eviction())), Arc::new(Mutex::new(pod)));
     let stored = Stored { eviction, pod, refuses: Arc::default() };
@@ -204,12 +204,12 @@ impl Stage {
         self.sink().apply(project::hold(&hold));
     }
 
-    /// What Belay has reported.
+    /// Returns Belay's responder status on the Eviction.
     fn reported(&self) -> Value {
         self.stored.eviction.lock()["status"]["responders"][1].clone()
     }
 
-    /// Looks once; what was asked of the API server, and in how many seconds it is to be looked at again.
+    /// Reconciles once. Returns the API requests and the requeue delay in seconds.
     async fn reconcile(&self) -> (Vec<String>, Option<i64>) {
         let before = Clock::wall();
         let wake = self.work.reconcile(&key()).await;
@@ -230,28 +230,28 @@ fn nothing() -> Vec<String> {
 #[tokio::test]
 async fn a_turn_goes_from_the_hold_over_reports_to_completion() {
     let stage = stage(pod("web")).await;
-    assert_eq!(stage.work.take(), BTreeSet::from([key()]), "an Eviction is looked at when it comes");
+    assert_eq!(stage.work.take(), BTreeSet::from([key()]), "a new Eviction enqueues the pod");
     assert_eq!(stage.reconcile().await, (vec![CREATE.into()], Some(30)));
 
     stage.see_hold(&json!({}));
-    assert_eq!(stage.work.take(), BTreeSet::from([key()]), "and when its hold does");
+    assert_eq!(stage.work.take(), BTreeSet::from([key()]), "a new hold enqueues the pod");
     assert_eq!(stage.reconcile().await, (vec![RESPOND.into()], Some(120)));
     assert!(stage.reported()["heartbeatTime"].is_string() && stage.counted("Held"), "{}", stage.reported());
-    assert_eq!(stage.reconcile().await, (nothing(), Some(2)), "not before the own write is seen");
+    assert_eq!(stage.reconcile().await, (nothing(), Some(2)), "waits for the cache to reflect the write");
     stage.see_eviction();
     let (asked, wake) = stage.reconcile().await;
     assert_eq!(asked, nothing());
-    // By the report's own time, which is of whole seconds.
+    // Measured from the report's timestamp, which has whole seconds.
     assert!(wake.is_some_and(|wake| (100..=120).contains(&wake)), "{wake:?}");
 
     stage.see_hold(&json!({"phase": "Active", "message": "replacement web-2 is starting"}));
     let (asked, wake) = stage.reconcile().await;
-    assert_eq!(asked, nothing(), "reports keep their distance");
+    assert_eq!(asked, nothing(), "reports are rate limited");
     assert!(wake.is_some_and(|wake| (1..=20).contains(&wake)), "{wake:?}");
     let status = json!({"phase": "Released", "outcome": "HandedOver", "message": "replacement web-2 is available",
         "fromRevision": 1, "releasedAt": Clock::wall()});
     stage.see_hold(&status);
-    assert_eq!(stage.reconcile().await.0, [NOTE, RESPOND], "completion does not wait; its victim is still wanted gone");
+    assert_eq!(stage.reconcile().await.0, [NOTE, RESPOND], "completes immediately; the eviction is still requested");
     assert_eq!(stage.reported()["message"], "HandedOver: replacement web-2 is available");
     assert!(stage.reported()["completionTime"].is_string() && stage.counted("Completed"), "{}", stage.reported());
     stage.stored.eviction.lock()["status"]["targetResponders"][1]["state"] = json!("Completed");
@@ -269,7 +269,7 @@ async fn an_eviction_that_changed_meanwhile_is_looked_at_again_soon() {
     stage.see_hold(&json!({}));
     stage.stored.eviction.lock()["metadata"]["resourceVersion"] = json!("9");
     assert_eq!(stage.reconcile().await, (vec![RESPOND.into()], Some(2)));
-    assert!(!stage.counted("Held"), "nothing was told");
+    assert!(!stage.counted("Held"), "nothing was reported");
     stage.see_eviction();
     assert_eq!(stage.reconcile().await.0, [RESPOND]);
     assert!(stage.counted("Held"));
@@ -284,7 +284,7 @@ async fn a_hold_that_is_refused_is_tried_again_at_leisure_and_the_turn_ended_whe
         stage.see_eviction();
     };
     began(10);
-    assert_eq!(stage.reconcile().await, (vec![CREATE.into()], Some(15)), "somebody has to mend it first");
+    assert_eq!(stage.reconcile().await, (vec![CREATE.into()], Some(15)), "a user must fix the cause first");
     assert!(stage.reported()["completionTime"].is_null());
     began(31);
     assert_eq!(stage.reconcile().await, (vec![CREATE.into(), RESPOND.into()], Some(15)));
@@ -328,7 +328,7 @@ async fn a_busy_pod_is_held_and_an_idle_one_looked_at_once_more_live() {
     assert_eq!(stage.reconcile().await.0, [RESPOND]);
     stage.see_eviction();
 
-    // Its job is over by the cache, and not by the API server.
+    // The cache shows the pod as idle, but the API server shows it as busy.
     let with_job = stage.stored.pod.lock().clone();
     stage.stored.pod.lock()["metadata"]["annotations"] = json!({});
     stage.see_pod();
@@ -350,7 +350,7 @@ async fn a_hold_is_forgotten_when_its_request_is_withdrawn_unless_that_is_not_kn
         }
         stage.work.take();
         stage.sink().delete(project::lifecycle::eviction(&serde_json::from_value(eviction).unwrap()));
-        assert_eq!(stage.work.take(), BTreeSet::from([key()]), "looked at when its Eviction goes");
+        assert_eq!(stage.work.take(), BTreeSet::from([key()]), "a deleted Eviction enqueues the pod");
         let asked = stage.reconcile().await.0;
         (asked, stage.counted("Withdrawn"))
     };

@@ -1,7 +1,8 @@
-//! What a validation counted on, to be held against the API server before anything is done about it, a withdrawal too.
+//! The inputs of a validation. They are compared with the API server before Belay acts on the result, even to withdraw
+//! a command.
 //!
-//! Each kind comes by a watch of its own, and any of them may be late. Who annotates a node or a pod, or closes a budget, and
-//! has the API server's answer must be able to rely on it.
+//! Each kind has its own watch, and any watch can lag. Once the API server has accepted an annotation on a node or pod,
+//! or a stricter NodePool disruption budget, the user must be able to rely on it.
 
 use std::collections::BTreeMap;
 
@@ -14,19 +15,19 @@ use kube::Client;
 use belay_cluster::apply::ApplyError;
 use belay_cluster::live::commands::{live_node, live_pods, live_pool, node_view};
 
-/// The nodes of a question, their pools and their pods, as they were simulated.
+/// A command's nodes, NodePools and pods, as they were simulated.
 #[derive(Debug, Default)]
 pub(super) struct Basis {
     nodes: Vec<NodeView>,
     pools: Vec<NodePool>,
-    /// Each of the nodes has one, so without any the cache has missed the kind.
+    /// Whether any NodeClaim was cached. Every node of a command has one, so `false` means that the cache missed the kind.
     has_claims: bool,
-    /// `karpenter.sh/do-not-disrupt`, by the pods' UIDs.
+    /// The value of `karpenter.sh/do-not-disrupt`, by pod UID.
     pods: BTreeMap<String, Option<String>>,
 }
 
 impl Basis {
-    /// Notes an object that is simulated, where the question is about it.
+    /// Records a simulated object if it is relevant to the request.
     pub(super) fn note(&mut self, question: &ValidationRequest, object: &Object) {
         match object {
             Object::Node(node) if question.nodes.contains(&node.metadata.name) => self.nodes.push(node_view(node)),
@@ -41,7 +42,7 @@ impl Basis {
         }
     }
 
-    /// The API server says the same now, but for pods that have left.
+    /// Returns whether the inputs still match the API server, ignoring pods that have left the nodes.
     pub(super) async fn is_current(&self, question: &ValidationRequest, client: &Client) -> Result<bool, ApplyError> {
         if !self.has_claims {
             return Ok(false);

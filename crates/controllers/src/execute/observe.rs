@@ -1,8 +1,8 @@
-//! Gathers what a command is decided from.
+//! Collects the state that determines a command's next step.
 //!
-//! The taints are read from the planner's cache, so that a command is validated only on a cluster that has them. Whether a
-//! NodeClaim that Belay may have written is there or going is read from the API server: a replacement must not be taken for
-//! failed, or for unused, because a watch is late.
+//! Taints are read from the planner's cache, so that a command is validated only against a cluster that has them.
+//! NodeClaims that Belay may have created or deleted are read from the API server, so that a lagging watch cannot make
+//! a replacement look failed or unused.
 
 use belay_core::node_pool::KARPENTER;
 use belay_decide::consolidation::{Execution, NodeClaimView, NodeView, ObservedState, Source, Step};
@@ -24,7 +24,7 @@ pub(super) async fn observe(
         Some(execution) => of_command(client, planner, &execution, &mut seen).await?,
         None => left_over(client, planner, &mut seen).await?,
     }
-    // Asked only by who ends a command.
+    // Only needed to finish or clean up a command.
     if seen.execution.as_ref().is_none_or(|execution| matches!(execution.step, Step::Deleting | Step::Withdrawing)) {
         check_replacement_pods(client, &mut seen).await?;
     }
@@ -47,7 +47,7 @@ async fn of_command(
             cached => cached,
         });
     }
-    // An API server that starts may say that it does not serve the kind. That must not pass for nodes that were removed.
+    // A starting API server may report that it does not serve NodeClaims. Do not mistake that for removed nodes.
     if command.step == Step::Deleting && seen.claims.is_empty() {
         for source in &command.sources {
             seen.claims.extend(live_claim(client, &source.node_claim).await?.map(|(claim, _)| claim));
@@ -83,7 +83,7 @@ async fn add_replacement(client: &Client, name: &str, seen: &mut ObservedState) 
     Ok(())
 }
 
-/// These nodes with their NodeClaims; absent where one has none.
+/// Pairs these nodes with their NodeClaims. Returns `None` if any node has no NodeClaim.
 pub(super) async fn sources(planner: &Planner, names: &[String]) -> Option<Vec<Source>> {
     let (nodes, claims) = all(planner).await;
     let source = |name: &String| {
@@ -94,7 +94,7 @@ pub(super) async fn sources(planner: &Planner, names: &[String]) -> Option<Vec<S
     names.iter().map(source).collect()
 }
 
-/// The NodeClaims that others have created in the pools of a command since its nodes were deleted.
+/// Returns the NodeClaims that other controllers have created in the command's NodePools since its nodes were deleted.
 pub(super) async fn unplanned(planner: &Planner, command: &Execution) -> Vec<String> {
     let (planner, command) = (planner.clone(), command.clone());
     let read = move || {
@@ -110,13 +110,13 @@ pub(super) async fn unplanned(planner: &Planner, command: &Execution) -> Vec<Str
     tokio::task::spawn_blocking(read).await.unwrap_or_default()
 }
 
-/// The name of a NodeClaim's node, where it has one.
+/// Returns the node name in a NodeClaim's status, or `None` if the NodeClaim is not cached.
 pub(super) fn node_of(planner: &Planner, claim: &str) -> Option<String> {
     let Object::NodeClaim(claim) = planner.object(Kind::NodeClaim, claim)? else { return None };
     Some(claim.status.node_name)
 }
 
-/// Beside the runtime's threads: the cache keeps its objects packed, and there may be thousands.
+/// Returns all nodes and NodeClaims. It uses a blocking thread, because it may unpack thousands of cached objects.
 async fn all(planner: &Planner) -> (Vec<NodeView>, Vec<NodeClaimView>) {
     let planner = planner.clone();
     let read = move || {

@@ -1,4 +1,4 @@
-//! What the loop asks the planner: which command comes next, and whether one still holds.
+//! Simulations that select the next command and check that a command is still valid.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -24,14 +24,14 @@ use belay_cluster::client::node_pools;
 use belay_cluster::clock::Clock;
 
 impl Controller {
-    /// The options with the pods that are busy when it is called, which is on the planner's thread. Absent while it is not
-    /// known which pods the busy rules govern.
+    /// Returns a closure that builds the plan options with the current busy pods, to be called on the planner's thread.
+    /// Returns `None` until the watches of governed pods have synced.
     fn options(&self) -> Option<impl FnOnce() -> PlanOptions + Send + 'static> {
         let (busy_pods, options) = (self.busy_pods.clone(), self.options.clone());
         busy_pods.are_known().then_some(move || PlanOptions { busy_pods: busy_pods.now(), ..options })
     }
 
-    /// The pools that are refused, and the next command of the others. Absent where nothing can be told now.
+    /// Returns the rejected NodePools and the next command for the remaining ones, or `None` if the planner is not ready.
     pub(super) async fn choose(&self) -> Option<(Vec<Refused>, Option<CommandReport>)> {
         let (options, turns, deadline) = (self.options()?, self.turns.clone(), self.deadline);
         let waiting = turns.claims_in_backoff(Clock::wall());
@@ -48,7 +48,7 @@ impl Controller {
             };
             let order = turns.order(&pools);
             let command = order.iter().find_map(|pools| {
-                // No pool uses up the time of those after it.
+                // Give each group of NodePools its own share of the deadline, so that it cannot starve later groups.
                 let (begun, share) = (Instant::now(), deadline / order.len() as u32);
                 let mut is_in_time = |is_last| has_time() && begun.elapsed() < if is_last { share } else { share / 2 };
                 choose_command(cluster, &options, pools, &is_wanted, &mut is_in_time)
@@ -58,7 +58,7 @@ impl Controller {
         self.planner.on_cluster(|_| true, job).await
     }
 
-    /// Absent where it cannot be told now: the cache is behind the cluster.
+    /// Validates a command. Returns `None` if there is no result yet because the cache lags behind the cluster.
     pub(super) async fn validate(&self, question: &ValidationRequest) -> Result<Option<ValidationResult>, ApplyError> {
         let Some(options) =
             self.options().filter(|_| question.started.as_ref().is_none_or(|name| self.has_started(name)))
@@ -75,7 +75,7 @@ impl Controller {
             true
         };
         let job = move |cluster: &Cluster, _: &mut dyn FnMut() -> bool| match unread_for_commands(cluster) {
-            // An API server that starts denies all rights for a moment. Where that lasts, the step's time runs out.
+            // A starting API server briefly denies all requests. If the denials persist, the step times out.
             Some(_) => None,
             None => Some(validate(cluster, &options(), &nodes, &replaced).map_err(withdrawal)),
         };
@@ -94,17 +94,17 @@ impl Controller {
         }
     }
 
-    /// The cache shows the node of this NodeClaim as one that takes pods.
+    /// Returns whether the cache shows this NodeClaim's node as initialized.
     fn has_started(&self, claim: &str) -> bool {
         let node = node_of(&self.planner, claim).and_then(|node| self.planner.object(Kind::Node, &node));
         node.is_some_and(|node| node.metadata().label("karpenter.sh/initialized") == Some("true"))
     }
 
-    /// Of the whole NodePool, of which the cache has only what plans read.
+    /// Builds the replacement NodeClaim from the live NodePool, because the cache keeps only the fields that plans need.
     async fn node_claim(&self, new: &Replacement, needs: NodeClaimNeeds) -> Result<ValidationResult, ApplyError> {
         let (pools, name) = (node_pools(&self.shared.client), &new.node_pool);
         let Some(pool) = with_timeout(format!("NodePool {name}"), pools.get_opt(name)).await? else {
-            return Ok(Err(Reason::ReplacementChanged.because(format!("the NodePool {name} is gone"))));
+            return Ok(Err(Reason::ReplacementChanged.because(format!("NodePool {name} no longer exists"))));
         };
         let NodeClaimNeeds { requirements, requests, labels } = needs;
         let needs = NodeClaimRequirements { requirements: json!(requirements), requests, labels };

@@ -1,7 +1,8 @@
-//! Copies of an autoscaler's surge that somebody keeps taking off the workload.
+//! Limits how often an autoscaler's surge record is copied to a workload if another controller keeps removing the copy.
 //!
-//! An operator that sets a Deployment's labels at every turn would be answered with the same write at every turn. As with
-//! the number and the template, the second time is its word: the surge goes on by the autoscaler's record alone.
+//! An operator that resets a Deployment's labels on every reconcile would otherwise cause an endless write loop. As with
+//! the replica count and the pod template, Belay yields after the second removal. The surge then continues with only the
+//! record on the autoscaler.
 
 use std::collections::HashMap;
 
@@ -11,21 +12,21 @@ use parking_lot::Mutex;
 
 use belay_cluster::cache::index::WorkloadKey;
 
-/// Once, and once more.
+/// The first write and one retry.
 const MOST_WRITES: u8 = 2;
 
-/// The last copy that was written on each workload, and how often.
+/// The last copy written to each workload, and the number of times it was written.
 #[derive(Default)]
 pub(super) struct Copies(Mutex<HashMap<WorkloadKey, (Option<String>, u8)>>);
 
 impl Copies {
-    /// These actions write a copy that was taken away too often.
+    /// Returns whether these actions write a copy that has been removed too often.
     pub(super) fn is_given_up(&self, key: &WorkloadKey, sequence: &[Action]) -> bool {
         let all = self.0.lock();
         all.get(key).is_some_and(|(label, writes)| *writes >= MOST_WRITES && label_of(sequence).as_ref() == Some(label))
     }
 
-    /// These actions were performed.
+    /// Records that these actions succeeded.
     pub(super) fn succeeded(&self, key: &WorkloadKey, sequence: &[Action]) {
         let Some(label) = label_of(sequence) else { return };
         let mut all = self.0.lock();
@@ -33,14 +34,14 @@ impl Copies {
         all.insert(key.clone(), (label, before.saturating_add(1)));
     }
 
-    /// The workload is not being handed over any more.
+    /// Drops the state of a workload whose handover has ended.
     pub(super) fn forget(&self, key: &WorkloadKey) {
         self.0.lock().remove(key);
     }
 }
 
-/// The label that these actions write, or none where they take it away.
-#[allow(clippy::option_option, reason = "writing no label is not writing that there is none")]
+/// Returns the label that these actions write, `Some(None)` if they remove it, or `None` if they do not affect it.
+#[allow(clippy::option_option, reason = "not writing the label differs from removing it")]
 fn label_of(sequence: &[Action]) -> Option<Option<String>> {
     let [Action::CopySurge { record, .. }] = sequence else { return None };
     Some(record.as_ref().map(|record| RaisedField::Minimum.label(record)))

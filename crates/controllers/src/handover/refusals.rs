@@ -1,7 +1,8 @@
-//! Restarts and surges that the API server refuses: a right is missing, or a policy or another webhook is against them.
+//! Tracks restarts and surges that the API server rejects because of RBAC, an admission policy or another webhook.
 //!
-//! Nobody but the log would know, while the holds say that one is about to be made. So the reason is remembered for
-//! as long as it lasts, and goes into their messages and into one Event. A new leader finds out by its first try.
+//! Otherwise only the log would show the failure, while the holds report that the change is about to happen. The error
+//! is kept while it persists, and appears in the holds' messages and in one Event. A new leader detects it again on its
+//! first attempt.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -14,45 +15,45 @@ use belay_cluster::apply::{ApplyError, governor_name};
 use belay_cluster::cache::index::WorkloadKey;
 use belay_cluster::project::quote;
 
-/// Why changes were refused, by the workload they were for.
+/// The error for each workload whose last change was rejected.
 #[derive(Default)]
 pub(super) struct Refusals(Mutex<HashMap<WorkloadKey, String>>);
 
 impl Refusals {
-    /// Why the last change was refused; absent where it was not.
+    /// Returns the error if the workload's last change was rejected.
     pub(super) fn of(&self, key: &WorkloadKey) -> Option<String> {
         self.0.lock().get(key).cloned()
     }
 
-    /// There is nothing to change any more.
+    /// Drops the workload's error.
     pub(super) fn forget(&self, key: &WorkloadKey) {
         self.0.lock().remove(key);
     }
 
-    /// These actions were performed.
+    /// Clears the error if these successful actions include a restart or surge.
     pub(super) fn succeeded(&self, key: &WorkloadKey, sequence: &[Action]) {
         if sequence.iter().any(|action| changed_by(action).is_some()) {
             self.forget(key);
         }
     }
 
-    /// One of these actions failed. Says why, where it was such a change, and its refusal is news.
+    /// Records that one of these actions failed. Returns the error if it is a new rejection of a restart or surge.
     pub(super) fn failed(&self, key: &WorkloadKey, sequence: &[Action], error: &ApplyError) -> Option<String> {
         let refused = match error {
             ApplyError::Forbidden { object, .. } | ApplyError::Refused { object, .. } => object,
-            // A webhook that fails closed, or denies with such a code.
+            // A webhook that fails closed, or that denies with a status code that maps to `Unreachable`.
             ApplyError::Unreachable { object, message } if message.contains("webhook") => object,
             _ => return None,
         };
         sequence.iter().filter_map(changed_by).find(|object| object == refused)?;
-        // The first words stay: others may differ with each try, and each difference would be a write and another try.
+        // Keep the first message. It may differ on each attempt, and each change would cause a write and another attempt.
         let mut all = self.0.lock();
         let Entry::Vacant(entry) = all.entry(key.clone()) else { return None };
         Some(entry.insert(quote(&error.to_string())).clone())
     }
 }
 
-/// Whose number or template an action changes, as errors name it.
+/// Returns the object whose replica count or pod template the action changes, named as in [`ApplyError`].
 fn changed_by(action: &Action) -> Option<String> {
     match action {
         Action::Surge { scaler_kind, object, .. } => Some(governor_name(*scaler_kind, object)),

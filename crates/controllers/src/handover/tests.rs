@@ -1,4 +1,4 @@
-//! The loop's looks, one by one, before a server on the loopback.
+//! Tests single reconciles against a mock API server.
 
 mod surge;
 
@@ -22,7 +22,7 @@ fn key() -> WorkloadKey {
     WorkloadKey::new("shop", "web")
 }
 
-/// A pod of this ReplicaSet, which Belay gave a deletion cost.
+/// Returns a pod of this ReplicaSet with a deletion cost set by Belay.
 fn pod(name: &str, set: &str) -> Value {
     json!({
         "metadata": {"namespace": "shop", "name": name, "uid": format!("uid of {name}"), "resourceVersion": "7",
@@ -39,7 +39,7 @@ struct Stage {
     work: Controller,
 }
 
-/// A Deployment with one ReplicaSet, as the watches brought it.
+/// Creates a fixture whose cache has a Deployment with one ReplicaSet.
 async fn stage(answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Stage {
     let api = ApiServer::start(answer).await;
     let (index, dirty) = Index::following(Vec::new());
@@ -128,9 +128,9 @@ async fn what_was_put_back_is_awaited_before_the_workload_is_looked_at_again() {
             "labels": {"belay.dev/surge": null}}});
     assert_eq!(asked[0].body, expected);
     assert_eq!(asked[0].query["fieldManager"], "flux");
-    let wake = stage.work.reconcile(&key()).await.expect("it is looked at again");
-    assert!(wake > now, "what is cached is still as it was before the write");
-    assert!(stage.api.asked().is_empty(), "so nothing is decided on it");
+    let wake = stage.work.reconcile(&key()).await.expect("the workload is requeued");
+    assert!(wake > now, "the cache does not reflect the write yet");
+    assert!(stage.api.asked().is_empty(), "nothing is decided from a stale cache");
 }
 
 #[tokio::test]
@@ -159,6 +159,6 @@ async fn a_minimum_is_put_back_whose_deployment_was_deleted_while_it_was_raised(
     let expected = json!({"spec": {"minReplicas": 3},
         "metadata": {"uid": "h", "resourceVersion": "7", "annotations": {SURGE_ANNOTATION: null}}});
     assert_eq!(asked[0].body, expected);
-    assert!(stage.work.reconcile(&key()).await.is_some(), "what was written is awaited");
+    assert!(stage.work.reconcile(&key()).await.is_some(), "waits for the cache to reflect the write");
     assert!(stage.api.asked().iter().all(|asked| asked.what.contains("events")), "and not written again");
 }

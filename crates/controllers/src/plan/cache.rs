@@ -1,4 +1,4 @@
-//! All that a plan is made from, kept current: the planner's kinds, and what could be launched.
+//! The planner's cache of Kubernetes objects and of the instance types that can be launched.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,27 +20,27 @@ use belay_cluster::watch::discovery::{Followed, Resources, follow};
 use belay_cluster::watch::{Health, Sink, Watches};
 use belay_snapshot::{Header, Read, Unread, instance_types, karpenter_metrics};
 
-/// What `unread` calls the ConfigMap of `consolidation.instanceTypes`.
+/// The kind under which the `consolidation.instanceTypes` ConfigMap appears in `unread`.
 pub(super) const INSTANCE_TYPES: &str = "InstanceTypes";
 
-/// Objects in one page of a list. Each is there whole until its page is read, and a pod may have 50 kB then.
+/// Page size for lists. A page holds complete objects until it is processed, and a pod can take 50 kB.
 const PAGE: u32 = 100;
 
-/// How often Karpenter's metrics and the API server's version are asked for: prices change by the hour.
+/// Refresh interval for Karpenter's metrics and the API server's version. Prices change about hourly.
 pub(super) const ASK_AGAIN: Duration = Duration::from_mins(5);
 
-/// The types of a ConfigMap, or why it has none.
+/// The instance types in a ConfigMap, or the reason they cannot be read.
 type Types = Result<Vec<InstanceType>, String>;
 
-/// What no watch tells.
+/// Inputs that cannot be watched and are polled instead.
 #[derive(Clone, Debug, PartialEq)]
 struct Asked {
     server_version: String,
-    /// Absent where there was no reason to ask.
+    /// `None` if Karpenter's metrics were not needed.
     karpenter: Option<Result<Option<KarpenterMetrics>, String>>,
 }
 
-/// The cache, which its watches fill until they are stopped.
+/// The planner's cache. Its watches update it until they are stopped.
 pub(super) struct Cache {
     pub(super) objects: Objects,
     client: Client,
@@ -49,14 +49,14 @@ pub(super) struct Cache {
     asked: tokio::sync::Mutex<Option<(Instant, Asked)>>,
 }
 
-/// What is known of the cluster besides its objects.
+/// Information about the cluster other than its objects.
 pub(super) struct ClusterInfo {
     pub(super) about: Read,
     pub(super) types: Vec<InstanceType>,
 }
 
 impl Cache {
-    /// Begins to watch. `types` names a ConfigMap in `namespace`, or is empty.
+    /// Starts the watches. `types` is the name of the instance types ConfigMap in `namespace`, or is empty.
     pub(super) fn start(watches: &Watches, namespace: &str, types: &str, changes: watch::Sender<u64>) -> Self {
         let objects = Objects::new(changes);
         let kinds = Kind::ALL.iter().map(|&kind| {
@@ -68,7 +68,7 @@ impl Cache {
         });
         let kinds = kinds.collect();
         let types = (!types.is_empty()).then(|| {
-            let name = format!("the ConfigMap {namespace}/{types}");
+            let name = format!("ConfigMap {namespace}/{types}");
             let sink = TypesSink { objects: objects.clone(), name: name.clone(), found: Arc::default() };
             let api: Api<ConfigMap> = Api::namespaced(watches.client.clone(), namespace);
             let config = watcher::Config::default().fields(&format!("metadata.name={types}"));
@@ -78,29 +78,31 @@ impl Cache {
         Self { objects, client: watches.client.clone(), kinds, types, asked: tokio::sync::Mutex::default() }
     }
 
-    /// The watches.
+    /// Returns the health of each watch.
     pub(super) fn health(&self) -> impl Iterator<Item = &Health> {
         self.kinds.iter().map(|(_, health)| health).chain(self.types.iter().map(|(_, health)| health))
     }
 
-    /// Which kinds may not be read, and why. `Err` with one line while any other is behind the cluster.
+    /// Returns the kinds that Belay is denied access to, with the reasons.
+    ///
+    /// Fails if they include nodes or pods, or if any other kind is out of sync.
     pub(super) fn refusals(&self) -> Result<Vec<Unread>, String> {
         let kinds = self.kinds.iter().map(|(kind, health)| (kind.name(), health));
         let mut unread = Vec::new();
         for (kind, health) in kinds.chain(self.types.iter().map(|(_, health)| (INSTANCE_TYPES, health))) {
             match health.refusal() {
                 Some(why) if [Kind::Node.name(), Kind::Pod.name()].contains(&kind) => {
-                    return Err(format!("nothing can be told without the nodes and the pods of all namespaces: {why}"));
+                    return Err(format!("planning requires access to nodes and to pods in all namespaces: {why}"));
                 }
                 Some(message) => unread.push(Unread { kind: kind.to_owned(), message }),
                 None if health.is_current() => {}
-                None => return Err(format!("the cache of {} is not current", health.what)),
+                None => return Err(format!("the cache of {} is not in sync with the API server", health.what)),
             }
         }
         Ok(unread)
     }
 
-    /// What is known besides the objects. `Err` with one line while no plan may be made.
+    /// Returns the inputs other than objects. Fails with a one-line reason if a plan cannot be computed now.
     pub(super) async fn cluster_info(&self) -> Result<ClusterInfo, String> {
         self.refusals()?;
         let Asked { server_version, karpenter } = self.ask().await?;
@@ -116,7 +118,7 @@ impl Cache {
         Ok(ClusterInfo { about: Read { header: Some(header), ..Read::default() }, types: types.unwrap_or_default() })
     }
 
-    /// Asks for what no watch tells, unless that was done lately.
+    /// Fetches the inputs that cannot be watched, unless a recent result is cached.
     async fn ask(&self) -> Result<Asked, String> {
         let mut last = self.asked.lock().await;
         let needs_metrics = self.types.is_none() && self.objects.has(Kind::NodePool);
@@ -127,10 +129,10 @@ impl Cache {
             return Ok(asked.clone());
         }
         let version = with_timeout(String::new(), self.client.apiserver_version()).await;
-        let version = version.map_err(|_| "the API server does not tell its version".to_owned())?;
+        let version = version.map_err(|_| "failed to get the API server's version".to_owned())?;
         let before = last.take().map(|(_, asked)| asked);
         let known = before.as_ref().and_then(|asked| asked.karpenter.clone()?.ok()?);
-        // Prices of a while ago are better than none, while Karpenter restarts.
+        // Keep the previous prices if the scrape fails, such as while Karpenter restarts.
         let karpenter = match (needs_metrics, known) {
             (false, _) => None,
             (true, None) => Some(belay_cluster::live::karpenter_metrics::scrape(&self.client).await),
@@ -148,7 +150,7 @@ impl Cache {
 }
 
 fn entry(objects: &Objects, kind: Kind, object: &DynamicObject) -> Entry {
-    // By way of text, for which the readers of all kinds are compiled already: those for values would add megabytes.
+    // Convert through a string, whose deserializers are already compiled in. Those for `Value` would add megabytes.
     let json = serde_json::to_string(object);
     json.and_then(|json| kind.deserialize(&mut serde_json::Deserializer::from_str(&json))).map_or_else(
         |error| {
@@ -163,17 +165,18 @@ fn types_of(name: &str, map: &ConfigMap) -> Types {
     let texts: Vec<&String> = map.data.iter().flat_map(|data| data.values()).collect();
     if texts.is_empty() && map.binary_data.is_some() {
         return Err(format!(
-            "{name} has binaryData alone, as of a file that is not UTF-8; save it so, and create it anew"
+            "{name} has only binaryData, so its source file was probably not UTF-8; save the file as UTF-8 and recreate \
+             the ConfigMap"
         ));
     }
     let [text] = texts[..] else {
-        return Err(format!("{name} has {} keys in its data; give it one, with the types", texts.len()));
+        return Err(format!("{name} has {} keys in data; it needs exactly one, listing instance types", texts.len()));
     };
     let types = instance_types::of_text(name, text).map_err(|error| error.to_string())?;
     Ok(types.into_iter().map(Into::into).collect())
 }
 
-/// Takes in the ConfigMap.
+/// A sink for the instance types ConfigMap.
 #[derive(Clone)]
 struct TypesSink {
     objects: Objects,
@@ -183,7 +186,7 @@ struct TypesSink {
 
 impl TypesSink {
     fn types(&self) -> Types {
-        let missing = || Err(format!("{} is not there; create it, or change consolidation.instanceTypes", self.name));
+        let missing = || Err(format!("{} does not exist; create it or change consolidation.instanceTypes", self.name));
         self.found.lock().clone().unwrap_or_else(missing)
     }
 

@@ -1,6 +1,6 @@
-//! The handle on the planner's cache, and on the thread on which it is simulated.
+//! A handle to the planner's cache and simulation thread.
 //!
-//! Only the leader has the cache. One job runs at a time, beside the runtime's threads, so that no hold waits for it.
+//! Only the leader has the cache. Jobs run one at a time on a dedicated thread, so that they never delay a hold.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,10 +20,10 @@ use belay_cluster::tasks::{Tasks, lower_thread_priority};
 use belay_cluster::watch::{Health, Watches};
 use belay_snapshot::Read;
 
-/// How often is looked whether the cache has become current, or stale: its watches do not tell.
+/// Interval for checking whether the cache is synced. Its watches send no notification for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// About a tenth of the weight of the other threads: a plan still ends on a core that is never idle.
+/// Gives the thread about a tenth of the default CPU weight, so a plan still finishes on a fully loaded core.
 const NICENESS: i32 = 10;
 
 /// The planner. Cheap to clone.
@@ -32,50 +32,51 @@ pub struct Planner(Arc<Inner>);
 
 struct Inner {
     config: Consolidation,
-    /// Absent while another replica leads.
+    /// `None` while another replica is the leader.
     cache: ArcSwapOption<(Cache, CancellationToken)>,
     changes: watch::Sender<u64>,
     at_once: Notify,
-    /// Held by the job that runs.
+    /// Held by the running job.
     turn: Arc<Mutex<()>>,
 }
 
-/// What a job has come to.
+/// The result of a planner job.
 pub(super) struct Done<T> {
     pub(super) result: T,
-    /// Nothing has changed since it began.
+    /// Whether the cache has not changed since the job started.
     pub(super) is_current: bool,
 }
 
 impl Planner {
-    /// A planner without a cache, until [`Planner::keep_cache`] runs.
+    /// Creates a planner. It has no cache until [`Planner::maintain_cache`] runs.
     pub fn new(config: Consolidation) -> Self {
         let (cache, changes) = (ArcSwapOption::empty(), watch::Sender::new(0));
         Self(Arc::new(Inner { config, cache, changes, at_once: Notify::new(), turn: Arc::default() }))
     }
 
-    /// Runs `job` on the cluster of now; `edit` may change each object, and drops it by `false`. The job's closure tells
-    /// whether to go on: not after `consolidation.deadline`, nor once it is cancelled, by the end of the lead or by
-    /// dropping this future.
+    /// Runs `job` on a model of the current cluster. `edit` can modify each object, or drop it by returning `false`.
     ///
-    /// Absent where it was cancelled, or the cache is not current.
+    /// `job` receives a closure that returns whether to continue. It returns `false` after `consolidation.deadline` or
+    /// on cancellation, which happens when leadership is lost or this future is dropped.
+    ///
+    /// Returns `None` if the job was cancelled or the cache is not synced.
     pub async fn on_cluster<T: Send + 'static>(
         &self,
         edit: impl FnMut(&mut Object) -> bool + Send + 'static,
         job: impl FnOnce(&Cluster, &mut dyn FnMut() -> bool) -> T + Send + 'static,
     ) -> Option<T> {
         let done = self.run(edit, |cluster, _, has_time| job(cluster, has_time)).await.map(|done| done.result);
-        done.inspect_err(|why| tracing::debug!(%why, "not simulated")).ok()
+        done.inspect_err(|why| tracing::debug!(%why, "skipped a consolidation simulation")).ok()
     }
 
-    /// The same for a job that asks what was read. `Err` with one line where it was not done.
+    /// Like [`Planner::on_cluster`], but also tells `job` which inputs were read. Fails with a one-line reason.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         edit: impl FnMut(&mut Object) -> bool + Send + 'static,
         job: impl FnOnce(&Cluster, &Read, &mut dyn FnMut() -> bool) -> T + Send + 'static,
     ) -> Result<Done<T>, String> {
         let turn = Arc::clone(&self.0.turn).lock_owned().await;
-        let kept = self.0.cache.load_full().ok_or("another replica leads")?;
+        let kept = self.0.cache.load_full().ok_or("this replica is not the leader")?;
         let (cache, cancelled) = (&kept.0, kept.1.child_token());
         let ClusterInfo { about, types } = cache.cluster_info().await?;
         let changes = *self.0.changes.borrow();
@@ -91,45 +92,45 @@ impl Planner {
                 let (options, deadline) = (config.rules(about.configure_builder(&mut builder)), config.deadline);
                 let (cluster, begun) = (builder.finish(Clock::wall(), options), Instant::now());
                 let result = job(&cluster, &about, &mut || !cancelled.is_cancelled() && begun.elapsed() < deadline);
-                if cancelled.is_cancelled() { Err("it was cancelled".to_owned()) } else { Ok(result) }
+                if cancelled.is_cancelled() { Err("the simulation was cancelled".to_owned()) } else { Ok(result) }
             });
-            // Who has gone away needs no answer.
+            // The receiver is gone if the caller was cancelled.
             drop(done.send(result));
         };
         let thread = std::thread::Builder::new().name("planner".to_owned()).spawn(work);
-        thread.map_err(|error| format!("cannot start the planner's thread: {error}"))?;
+        thread.map_err(|error| format!("cannot start the planner thread: {error}"))?;
         let result =
-            result.await.map_err(|_| "the planner's thread failed, which is a defect; see the log above")??;
+            result.await.map_err(|_| "the planner thread panicked; this is a bug in Belay, see the log for details")??;
         Ok(Done { result, is_current: *self.0.changes.borrow() == changes })
     }
 
-    /// An object of a kind without namespaces, with its `resourceVersion`.
+    /// Returns a cached cluster-scoped object, including its `resourceVersion`.
     pub fn object(&self, kind: Kind, name: &str) -> Option<Object> {
         self.namespaced(kind, "", name)
     }
 
-    /// An object of a namespace.
+    /// Returns a cached namespaced object.
     pub fn namespaced(&self, kind: Kind, namespace: &str, name: &str) -> Option<Object> {
         self.0.cache.load().as_ref()?.0.objects.get(kind, namespace, name)?.object().ok()
     }
 
-    /// All objects of a kind, by name.
+    /// Returns all cached objects of a kind, sorted by name.
     pub fn objects(&self, kind: Kind) -> Vec<Object> {
         let entries = self.0.cache.load().as_ref().map(|kept| kept.0.objects.of(kind));
         entries.iter().flatten().filter_map(|entry| entry.object().ok()).collect()
     }
 
-    /// The cache is there and shows the cluster as it is. Until then an object that is not found may exist.
+    /// Returns whether the cache exists and is synced. Until then, an object that is not found may still exist.
     pub fn is_synced(&self) -> bool {
         self.0.cache.load().as_ref().is_some_and(|kept| kept.0.refusals().is_ok())
     }
 
-    /// Counts the changes of what the planner reads; it also wakes when the cache becomes current, or stale.
+    /// Returns a counter of changes to the planner's inputs. It also notifies when the cache's sync state changes.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.changes.subscribe()
     }
 
-    /// Has the next plan made without the usual pause.
+    /// Requests a new plan without waiting for `consolidation.interval`.
     pub fn request_replan(&self) {
         self.0.at_once.notify_one();
     }
@@ -139,7 +140,7 @@ impl Planner {
         self.0.at_once.notified().await;
     }
 
-    /// Keeps the cache while this replica leads, until `stop` or until a watch ends by itself.
+    /// Maintains the cache while this replica is the leader, until `stop` is cancelled or a watch ends unexpectedly.
     pub async fn keep_cache(self, like: Watches, namespace: String, lead: Arc<Leadership>, stop: CancellationToken) {
         let mut leads = lead.changes();
         while matches!(stop.run_until_cancelled(async { leads.wait_for(|it| *it).await.is_ok() }).await, Some(true)) {
@@ -157,16 +158,16 @@ impl Planner {
             };
             ended.cancel();
             self.0.cache.store(None);
-            // A watch that is not wanted any more does not fail.
+            // Do not report stopped watches as failing.
             kept.0.health().for_each(Health::absent);
             if let Some(task) = failed {
-                return tracing::error!(task, "a watch of the planner's ended by itself");
+                return tracing::error!(task, "a watch of the consolidation planner ended unexpectedly");
             }
         }
     }
 }
 
-/// Wakes the loops for what no watch tells of: that the cache is current again, or a kind refused, and new prices.
+/// Wakes the controllers on changes that no watch reports: the cache's sync state, denied kinds and new prices.
 async fn poll_unwatched_changes(cache: &Cache) {
     let (mut before, mut asked) = (None, Instant::now());
     loop {
@@ -177,7 +178,7 @@ async fn poll_unwatched_changes(cache: &Cache) {
         }
         if asked.elapsed() > super::cache::ASK_AGAIN {
             asked = Instant::now();
-            // What is wrong is told by who plans.
+            // The plan controller reports any error.
             drop(cache.cluster_info().await);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -190,9 +191,9 @@ fn fill(
     about: &Read,
     mut edit: impl FnMut(&mut Object) -> bool,
 ) -> Result<(), String> {
-    // What was seen of a kind before it was refused is stale.
+    // Skip kinds that Belay can no longer read, because their cached objects are stale.
     for entry in entries.into_iter().filter(|entry| about.why_unread(entry.kind().name()).is_none()) {
-        let wrong = |error| format!("the {} {} cannot be read: {error}", entry.kind().name(), entry.name());
+        let wrong = |error| format!("cannot parse {} {}: {error}", entry.kind().name(), entry.name());
         let mut object = entry.object().map_err(wrong)?;
         if edit(&mut object) {
             builder.take(object);

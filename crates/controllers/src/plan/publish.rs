@@ -1,4 +1,4 @@
-//! Writes a plan into the ConsolidationPlan, and tells what keeps a pool.
+//! Writes a plan to the ConsolidationPlan, and publishes Events for pools that cannot be consolidated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,27 +20,25 @@ use belay_api::consolidation_plan::{NAME, OBJECT, Published};
 use belay_cluster::apply::plans::ensure;
 use belay_cluster::apply::{Applier, ApplyError, belay_patch_params, with_timeout};
 
-/// Letters of an Event's note, of which the API server takes 1,024 bytes.
+/// Maximum number of characters in an Event's note. The API server accepts 1,024 bytes.
 const NOTE: usize = 1000;
 
-/// So long the API server keeps an Event by default (`--event-ttl`).
+/// The API server's default retention for Events (`--event-ttl`).
 const EVENT_TTL: Duration = Duration::from_hours(1);
 
-/// What writes the plan.
+/// The writer of the ConsolidationPlan.
 pub struct Publisher {
-    /// The client.
     pub client: Client,
-    /// The writer.
     pub applier: Arc<Applier>,
-    /// A ClusterRole that exists as long as plans are made. As the object's owner it takes it along, so that no plan
-    /// stays behind as if it were current, whichever release runs then, or none.
+    /// A ClusterRole that exists only while planning is enabled. It owns the ConsolidationPlan, so an outdated plan is
+    /// garbage collected regardless of which version of Belay is running, if any.
     pub owner: Option<String>,
-    /// When was told that something keeps a pool, by the two. While other nodes go, a plan may say so and not so in turn.
+    /// The time of the last Event, by pool and blocker. A blocker can disappear and return while other nodes are removed.
     pub told: Mutex<BTreeMap<(String, String), Instant>>,
 }
 
 impl Publisher {
-    /// Makes the object say this. True where that took a write of the plan.
+    /// Updates the ConsolidationPlan to match `plan`. Returns `true` if its status had to be written.
     pub(super) async fn publish(&self, plan: &Published) -> Result<bool, ApplyError> {
         let api: Api<ConsolidationPlan> = Api::all(self.client.clone());
         let owner = self.owner().await?;
@@ -51,7 +49,7 @@ impl Publisher {
             self.applier.write("ConsolidationPlan", OBJECT.to_owned(), api.patch(NAME, &params, &patch)).await?;
         }
         let Some(status) = status::patch(&standing.status.plan, plan) else { return Ok(false) };
-        // No version: who writes beside it writes other fields.
+        // No resource version is needed, because other writers set different fields.
         let patch = Patch::Merge(json!({"metadata": {"uid": uid}, "status": status}));
         let write = api.patch_status(NAME, &params, &patch);
         self.applier.write("ConsolidationPlanStatus", OBJECT.to_owned(), write).await?;
@@ -83,7 +81,8 @@ impl Publisher {
 fn event(uid: &str, KeptBy { node_pool, by, message }: &KeptBy) -> Event {
     let (api_version, kind) = (ConsolidationPlan::API_VERSION, ConsolidationPlan::KIND);
     let regarding = Reference { api_version, kind, name: NAME.to_owned(), uid: uid.to_owned(), field: None };
-    let note = format!("No node of {node_pool} can go, because of {by}: {message}").chars().take(NOTE).collect();
+    let note = format!("No node in pool {node_pool} can be removed because of {by}: {message}");
+    let note = note.chars().take(NOTE).collect();
     Event {
         namespace: String::new(),
         regarding,

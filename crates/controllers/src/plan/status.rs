@@ -1,4 +1,4 @@
-//! What of a plan stands in the ConsolidationPlan, and whether it has to be written. Pure.
+//! Pure functions that build the ConsolidationPlan's status and decide whether it must be written.
 
 #[cfg(test)]
 mod tests;
@@ -9,10 +9,10 @@ use serde_json::{Map, Value};
 
 use belay_api::consolidation_plan::{LeftOut, Published, Total};
 
-/// Bytes of a plan. The object stays below 256 KiB, with its metadata and what is said of its execution.
+/// Maximum size of a plan in bytes. It keeps the object below 256 KiB, including metadata and execution status.
 const LARGEST: usize = 200 << 10;
 
-/// A list of a plan, or one that each command or lane has.
+/// A list that can be truncated, in the plan itself or in each command or lane.
 #[derive(Clone, Copy)]
 enum List {
     Excluded,
@@ -26,7 +26,7 @@ enum List {
     KeptBy,
 }
 
-/// A plan as it is published. While it is too large, the list that takes most room loses its second half.
+/// Converts a plan to its published form. While the result is too large, the largest list is halved.
 pub(super) fn published(plan: &Plan, kept_by: Vec<KeptBy>) -> Published {
     let (savings, nodes) = worth(plan);
     let savings_per_hour = savings.map(|savings| format!("{:.4}", savings.abs()));
@@ -43,14 +43,15 @@ pub(super) fn published(plan: &Plan, kept_by: Vec<KeptBy>) -> Published {
     cut
 }
 
-/// What all its commands save, where that is known, and how many nodes they remove.
+/// Returns the total savings of all commands, if known, and the number of nodes that they remove.
 fn worth(plan: &Plan) -> (Option<f64>, usize) {
     let savings = commands(plan).map(|command| command.savings_per_hour.as_ref()?.parse::<f64>().ok());
     (savings.sum(), commands(plan).map(|command| command.nodes.len()).sum())
 }
 
-/// Of two plans of one cluster, the new one was cut short and has found no more. Such searches begin with another lane each
-/// time and end by the clock, so that they would differ for ever.
+/// Returns whether `new` timed out without improving on `old`, a plan for the same cluster state.
+///
+/// Searches that time out start from a different lane each time, so their results would otherwise keep changing.
 pub(super) fn is_no_better(old: &Plan, new: &Plan) -> bool {
     let known = |plan: &Plan| {
         let savings = commands(plan).filter_map(|command| command.savings_per_hour.as_ref()?.parse::<f64>().ok());
@@ -72,7 +73,8 @@ impl List {
         Self::KeptBy,
     ];
 
-    /// The room of its entries, without the lists in them that are cut by themselves; 0 only where there is none.
+    /// Returns the size of the list's entries, excluding nested lists that are truncated separately. It is 0 only if
+    /// the list is empty.
     fn bytes(self, Published { plan, kept_by, .. }: &Published) -> usize {
         let of_command = |one: &CommandReport| sizes(&one.moves) + sizes(&one.nodes) + sizes(types(one));
         match self {
@@ -113,7 +115,7 @@ impl List {
     }
 }
 
-/// Cuts lists to half the length of the longest.
+/// Truncates the lists to half the length of the longest.
 fn halve<'a, T: 'a>(lists: impl IntoIterator<Item = &'a mut Vec<T>>) {
     let lists: Vec<&mut Vec<T>> = lists.into_iter().collect();
     let length = lists.iter().map(|list| list.len()).max().unwrap_or_default() / 2;
@@ -154,8 +156,8 @@ fn sizes<T: Serialize>(entries: &[T]) -> usize {
     entries.iter().map(size).sum()
 }
 
-/// The merge patch of the status from the plan that stands there to a new one; absent where they differ only in their
-/// moment and in how many sets there was time for. It names no field that is in neither.
+/// Returns the merge patch from the stored status to `new`, or `None` if they differ only in the timestamp and in how
+/// many node sets were searched. The patch includes only fields that appear in one of the two plans.
 pub(super) fn patch(standing: &Map<String, Value>, new: &Published) -> Option<Map<String, Value>> {
     let Ok(Value::Object(new)) = serde_json::to_value(new) else { return None };
     (substance(standing.clone()) != substance(new.clone())).then(|| replacing(standing, new))
@@ -173,7 +175,7 @@ fn substance(mut plan: Map<String, Value>) -> Map<String, Value> {
     plan
 }
 
-/// A merge patch leaves what it does not name, so what is to go is `null`.
+/// Builds a merge patch that replaces `old` with `new`, by setting removed fields to `null`.
 fn replacing(old: &Map<String, Value>, mut new: Map<String, Value>) -> Map<String, Value> {
     for (key, old) in old {
         if let (Value::Object(old), Value::Object(new)) = (old, new.entry(key).or_insert(Value::Null)) {
@@ -183,7 +185,7 @@ fn replacing(old: &Map<String, Value>, mut new: Map<String, Value>) -> Map<Strin
     new
 }
 
-/// What keeps pools, as far as the plan that stands there does not say so already: whoever leads, it is told once.
+/// Returns the pool blockers that the stored plan does not list, so that each is reported once across leaders.
 pub(super) fn newly_kept<'a>(standing: &Map<String, Value>, new: &'a Published) -> Vec<&'a KeptBy> {
     let told = standing.get("keptBy").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     let is_told = |one: &KeptBy| told.iter().any(|told| told["nodePool"] == one.node_pool && told["by"] == one.by);

@@ -1,4 +1,4 @@
-//! Probes one by one, before a server on the loopback that is told whether it reaches the webhook.
+//! Tests single probes against a mock API server with configurable webhook reachability.
 
 use belay_decide::probe::{ANNOTATION, CANARY_ENTRY, EVICTION_ENTRY, echo};
 use parking_lot::Mutex;
@@ -8,12 +8,12 @@ use super::*;
 use belay_cluster::testing::{self, ApiServer, Asked, Reply};
 use belay_cluster::watch::discovery::Resources;
 
-/// For what runs beside a test, on a machine that is busy.
+/// Generous timeout for background work on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 const INTERVAL: Duration = Duration::from_mins(1);
 
-/// What the API server does with the eviction that is asked for.
+/// The mock API server's handling of the probe's eviction.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Way {
     Open,
@@ -44,11 +44,11 @@ impl Stored {
                 "webhooks": [entry(EVICTION_ENTRY, "/validate/eviction"), entry(CANARY_ENTRY, "/validate/canary")],
             }));
         }
-        let nonce = asked.body["metadata"]["annotations"][ANNOTATION].as_str().expect("an eviction, which has a word");
+        let nonce = asked.body["metadata"]["annotations"][ANNOTATION].as_str().expect("an eviction with a nonce");
         match self.way {
             Way::Open => Reply::NoSuchPod(vec![echo(nonce, "belay-webhook-1").unwrap()]),
             Way::Blocked => Reply::NoSuchPod(Vec::new()),
-            Way::Forbidden => Reply::Status(403, "no such right"),
+            Way::Forbidden => Reply::Status(403, "forbidden"),
         }
     }
 }
@@ -78,13 +78,13 @@ impl Stage {
         self.work.probe().await
     }
 
-    /// Whether the webhook is reached, as it is served.
+    /// Returns the value of `belay_probe_reached`.
     fn reached(&self) -> Option<String> {
         let text = self.work.metrics.encode().unwrap();
         text.lines().find_map(|line| Some(line.strip_prefix("belay_probe_reached ")?.to_owned()))
     }
 
-    /// The Event that is told next.
+    /// Waits for the next Event.
     async fn event(&self) -> Value {
         let next = async {
             loop {
@@ -94,7 +94,7 @@ impl Stage {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, next).await.expect("no Event is told")
+        tokio::time::timeout(PATIENCE, next).await.expect("timed out waiting for an Event")
     }
 }
 
@@ -104,7 +104,7 @@ async fn an_outage_is_told_once_on_the_controllers_own_pod_and_so_is_its_end() {
     assert_eq!(stage.probe(Way::Open).await, INTERVAL);
     assert_eq!(stage.reached().as_deref(), Some("1"));
     for _ in 0..4 {
-        assert_eq!(stage.probe(Way::Blocked).await, ASK_AGAIN, "its end is to be known soon");
+        assert_eq!(stage.probe(Way::Blocked).await, ASK_AGAIN, "probes more often during an outage");
         assert_eq!(stage.reached().as_deref(), Some("0"), "at the first miss");
     }
     let lost = stage.event().await;
@@ -117,7 +117,7 @@ async fn an_outage_is_told_once_on_the_controllers_own_pod_and_so_is_its_end() {
     let back = stage.event().await;
     assert_eq!((&back["reason"], &back["type"]), (&json!("WebhookReached"), &json!("Normal")));
     assert_eq!(stage.reached().as_deref(), Some("1"));
-    assert!(stage.stored.lock().events.is_empty(), "each is told once");
+    assert!(stage.stored.lock().events.is_empty(), "each Event is published once");
 }
 
 #[tokio::test]
@@ -132,7 +132,7 @@ async fn what_cannot_be_asked_is_not_said() {
     assert!(text.contains("belay_probes_total{result=\"Refused\"} 3"), "{text}");
     stage.probe(Way::Blocked).await;
     stage.probe(Way::Blocked).await;
-    assert_eq!(stage.event().await["reason"], "WebhookNotReached", "nothing was told before");
+    assert_eq!(stage.event().await["reason"], "WebhookNotReached", "this is the first Event");
 }
 
 #[tokio::test]
@@ -153,7 +153,7 @@ async fn who_does_not_lead_neither_asks_nor_says_what_was_so_before() {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, waiting).await.expect("it is never so");
+        tokio::time::timeout(PATIENCE, waiting).await.expect("timed out waiting for the condition");
     };
     until(&|| !is_served("1")).await;
     assert!(api.asked().is_empty() && !is_served("0"));

@@ -6,10 +6,10 @@ use tokio::task::JoinHandle;
 
 use super::*;
 
-/// Long enough for anything here to happen on a busy machine, and still an end.
+/// Generous timeout for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Work on numbers. Each look waits until the test ends it.
+/// A reconciler with numeric keys. Each reconcile blocks until the test ends it.
 struct Numbers {
     shared: Arc<Shared>,
     looks: mpsc::UnboundedSender<Look>,
@@ -25,7 +25,7 @@ struct Shared {
     most_at_once: Mutex<usize>,
 }
 
-/// A look that has begun.
+/// A reconcile in progress.
 struct Look {
     key: u32,
     end: oneshot::Sender<Option<Timestamp>>,
@@ -54,7 +54,7 @@ impl Reconciler for Numbers {
     }
 
     async fn reconcile(&self, key: &u32) -> Option<Timestamp> {
-        assert!(self.shared.under_way.lock().insert(*key), "{key} is looked at twice at once");
+        assert!(self.shared.under_way.lock().insert(*key), "{key} is reconciled concurrently");
         let now = self.shared.under_way.lock().len();
         {
             let mut most = self.shared.most_at_once.lock();
@@ -62,7 +62,7 @@ impl Reconciler for Numbers {
         }
         let (end, ended) = oneshot::channel();
         self.looks.send(Look { key: *key, end }).expect("the test listens");
-        let wake = ended.await.expect("the test ends each look");
+        let wake = ended.await.expect("the test ends each reconcile");
         self.shared.under_way.lock().remove(key);
         wake
     }
@@ -71,7 +71,6 @@ impl Reconciler for Numbers {
         self.observed.send_replace(Some(leading));
     }
 
-    /// From here on.
     fn is_urgent(&self, key: &u32) -> bool {
         *key >= URGENT
     }
@@ -79,7 +78,7 @@ impl Reconciler for Numbers {
 
 const URGENT: u32 = 1000;
 
-/// A loop that runs.
+/// A running queue.
 struct Running {
     shared: Arc<Shared>,
     looks: mpsc::UnboundedReceiver<Look>,
@@ -90,7 +89,7 @@ struct Running {
     task: JoinHandle<()>,
 }
 
-/// A loop over these numbers that neither leads nor sees.
+/// Starts a queue for these keys, as a follower with an unsynced cache.
 fn start(all: impl IntoIterator<Item = u32>) -> Running {
     let shared = Arc::new(Shared { all: Mutex::new(all.into_iter().collect()), ..Shared::default() });
     let (sender, looks) = mpsc::unbounded_channel();
@@ -105,7 +104,7 @@ fn start(all: impl IntoIterator<Item = u32>) -> Running {
     Running { shared, looks, observed, leadership, health, stop, task }
 }
 
-/// One that sees and leads.
+/// Starts a queue as the leader with a synced cache.
 fn leading(all: impl IntoIterator<Item = u32>) -> Running {
     let running = start(all);
     running.health.absent();
@@ -119,42 +118,42 @@ impl Running {
         self.shared.changed.notify_one();
     }
 
-    /// The next look that begins.
+    /// Waits for the next reconcile to start.
     async fn next(&mut self) -> Look {
-        tokio::time::timeout(PATIENCE, self.looks.recv()).await.expect("nothing is looked at").unwrap()
+        tokio::time::timeout(PATIENCE, self.looks.recv()).await.expect("no reconcile started").unwrap()
     }
 
-    /// The next look is at this number; ends it.
+    /// Asserts that this key is reconciled next, and ends that reconcile.
     async fn looks_at(&mut self, key: u32, wake: Option<Timestamp>) {
         let look = self.next().await;
         assert_eq!(look.key, key);
         look.end(wake);
     }
 
-    /// All of these are looked at next, in any order; ends each.
+    /// Asserts that these keys are reconciled next, in any order, and ends each reconcile.
     async fn looks_at_all(&mut self, keys: impl IntoIterator<Item = u32>) {
         let mut keys: BTreeSet<_> = keys.into_iter().collect();
         while !keys.is_empty() {
             let look = self.next().await;
-            assert!(keys.remove(&look.key), "{} is looked at out of turn", look.key);
+            assert!(keys.remove(&look.key), "unexpected reconcile of {}", look.key);
             look.end(None);
         }
     }
 
-    /// The loop has seen whether it leads.
+    /// Waits until the queue observes this leadership state.
     async fn observes(&mut self, leading: bool) {
         let seen = self.observed.wait_for(|seen| *seen == Some(leading));
-        tokio::time::timeout(PATIENCE, seen).await.expect("the lead is not looked at").unwrap();
+        tokio::time::timeout(PATIENCE, seen).await.expect("the leadership state was not observed").unwrap();
     }
 
-    /// The loop has taken what changed.
+    /// Waits until the queue has taken all changed keys.
     async fn takes(&self) {
         let taken = async {
             while !self.shared.dirty.lock().is_empty() {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(PATIENCE, taken).await.expect("what changed is not taken");
+        tokio::time::timeout(PATIENCE, taken).await.expect("the changed keys were not taken");
     }
 
     async fn ended(self) {
@@ -166,7 +165,7 @@ fn within(millis: i64) -> Timestamp {
     Clock::wall().checked_add(SignedDuration::from_millis(millis)).unwrap()
 }
 
-/// After the end of any test.
+/// Returns a time after the end of any test.
 fn never() -> Timestamp {
     within(3_600_000)
 }
@@ -179,7 +178,7 @@ async fn what_changed_is_looked_at_and_again_when_its_time_has_come() {
     running.looks_at(1, Some(wake)).await;
     running.looks_at(1, None).await;
     assert!(Clock::wall() >= wake, "not before");
-    // Without a time, only when it changes: of these the other one is next.
+    // Without a timer, key 1 is reconciled only when it changes, so key 2 is next.
     running.touch([2]);
     running.looks_at(2, None).await;
     running.touch([1]);
@@ -226,7 +225,7 @@ async fn no_more_are_under_way_than_may_be_and_none_is_forgotten() {
     while seen.len() < 60 {
         under_way.pop().expect("one is under way").end(None);
         let next = running.next().await;
-        assert!(seen.insert(next.key), "{} comes again", next.key);
+        assert!(seen.insert(next.key), "{} was reconciled twice", next.key);
         under_way.push(next);
     }
     assert_eq!(*running.shared.most_at_once.lock(), CONCURRENCY);
@@ -279,7 +278,7 @@ async fn everything_is_looked_at_once_after_the_lead_was_lost_and_won_again() {
     running.observes(false).await;
     running.touch([1, 3]);
     running.takes().await;
-    // Begun while it led, it is ended; that it would come again is forgotten.
+    // A reconcile that started on the leader finishes, but its requeue time is dropped.
     late.end(Some(never()));
     running.leadership.win();
     running.looks_at_all([1, 2]).await;
@@ -306,7 +305,7 @@ async fn nothing_is_looked_at_before_the_caches_are_filled() {
     let mut running = start([1]);
     running.leadership.win();
     running.touch([2]);
-    // As often as the loop could have gone round.
+    // Give the queue many chances to run.
     for _ in 0..100 {
         tokio::task::yield_now().await;
     }
@@ -335,7 +334,7 @@ async fn told_to_stop_it_ends_what_is_under_way_and_begins_nothing_new() {
     }
     let mut looks = std::mem::replace(&mut running.looks, mpsc::unbounded_channel().1);
     running.ended().await;
-    assert!(looks.recv().await.is_none(), "something was begun after the stop");
+    assert!(looks.recv().await.is_none(), "a reconcile started after the stop");
 }
 
 #[test]
@@ -344,7 +343,7 @@ fn the_urgent_go_first_and_the_others_in_their_order() {
     for (key, is_urgent) in [("z", false), ("a", false), ("m", false), ("u", true), ("m", true), ("z", false)] {
         due.insert(key, is_urgent);
     }
-    assert_eq!(due.take(2, &HashSet::from(["u"])), ["m", "z"], "one that is being looked at waits");
+    assert_eq!(due.take(2, &HashSet::from(["u"])), ["m", "z"], "a key that is being reconciled waits");
     assert_eq!(due.take(9, &HashSet::new()), ["u", "a"]);
     assert!(due.take(9, &HashSet::new()).is_empty() && due.known.is_empty());
     due.insert("m", false);
@@ -422,13 +421,13 @@ fn what_was_written_is_awaited_until_another_version_is_seen() {
         assert!(written.is_cache_stale(&1, seen(&versions)), "{versions:?}");
     }
     assert!(!written.is_cache_stale(&2, seen(&[("a", "1")])), "another key, or a write that changed nothing");
-    assert!(!written.is_cache_stale(&1, seen(&[("a", "3"), ("b", "6")])), "all is seen");
-    assert!(!written.is_cache_stale(&1, seen(&[("a", "1")])), "and nothing is remembered");
+    assert!(!written.is_cache_stale(&1, seen(&[("a", "3"), ("b", "6")])), "the cache has caught up");
+    assert!(!written.is_cache_stale(&1, seen(&[("a", "1")])), "the entry is cleared");
 
     written.add(&1, vec![old("a", "1")]);
     assert!(!written.is_cache_stale(&1, seen(&[])), "the object is gone");
     written.add(&1, vec![old("a", "1")]);
     written.forget(&1);
     assert!(!written.is_cache_stale(&1, seen(&[("a", "1")])));
-    assert!(written.0.lock().is_empty(), "nothing is kept for ever");
+    assert!(written.0.lock().is_empty(), "no entries are leaked");
 }

@@ -13,7 +13,7 @@ async fn one_write_is_tried_after_a_pause_that_grows_to_a_minute() {
     let denials = Denials::default();
     assert_eq!(denials.pause(), None);
     for pod in ["a", "b", "c"] {
-        assert_eq!(denials.of(&missing(pod)), Some(FIRST), "{pod}: those under way count once");
+        assert_eq!(denials.of(&missing(pod)), Some(FIRST), "{pod}: concurrent writes count once");
     }
     for pause in [5, 10, 20, 40, 60, 60] {
         assert_eq!(denials.pause(), Some(Duration::from_secs(pause)));
@@ -24,7 +24,7 @@ async fn one_write_is_tried_after_a_pause_that_grows_to_a_minute() {
     }
     let trouble = denials.trouble().expect("it is missing");
     assert!(trouble.contains("\"a\" is forbidden") && trouble.contains("cannot patch"), "{trouble}");
-    // A try that came to nothing is followed by another.
+    // An attempt without a result is followed by another.
     tokio::time::advance(LONGEST).await;
     assert_eq!(denials.pause(), None);
     tokio::time::advance(TRYING).await;
@@ -44,7 +44,7 @@ async fn a_right_that_is_granted_in_some_namespaces_is_one_trouble_until_nothing
     denials.granted();
     tokio::time::advance(FORGOTTEN).await;
     assert_eq!(denials.trouble(), None);
-    assert_eq!(denials.of(&missing("c")), Some(FIRST), "it begins anew");
+    assert_eq!(denials.of(&missing("c")), Some(FIRST), "the backoff is reset");
 }
 
 #[tokio::test(start_paused = true)]

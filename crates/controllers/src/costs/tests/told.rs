@@ -1,4 +1,4 @@
-//! What people are told: Events and counts.
+//! Tests for Events and metrics.
 
 use super::*;
 
@@ -21,8 +21,8 @@ async fn an_order_is_told_when_it_changed_and_at_most_once_a_minute() {
     let event = &told[0];
     assert_eq!((event["type"].as_str(), event["reason"].as_str()), (Some("Normal"), Some("RankingCompleted")));
     assert_eq!((about(event), &event["regarding"]["uid"]), (own(), &json!("own")));
-    assert_eq!(event["note"], "3 nodes ranked (3 normal); first to empty: n1, n2, n3");
-    // Another order, too soon, and once more.
+    assert_eq!(event["note"], "Ranked 3 node(s) (3 normal); scale-downs delete pods from these nodes first: n1, n2, n3");
+    // The order changes within a minute of the last Event.
     stage.see_node("n3", &json!({"spec": {"unschedulable": true}}));
     for seconds in [1, 30, 59] {
         stage.work.rank(after(seconds));
@@ -30,10 +30,10 @@ async fn an_order_is_told_when_it_changed_and_at_most_once_a_minute() {
     }
     stage.work.rank(after(60));
     let told = stage.told().await;
-    assert_eq!(told.len(), 1, "by then, though nothing has changed since");
-    let note = "3 nodes ranked (1 draining, 2 normal); first to empty: n3, n1, n2";
-    assert_eq!((&told[0]["note"], &told[0]["series"]), (&json!(note), &Value::Null), "no repetition of the first");
-    // The same order: another number of nodes to be ranked changes it, another pod does not.
+    assert_eq!(told.len(), 1, "reported after a minute without a further change");
+    let note = "Ranked 3 node(s) (1 draining, 2 normal); scale-downs delete pods from these nodes first: n3, n1, n2";
+    assert_eq!((&told[0]["note"], &told[0]["series"]), (&json!(note), &Value::Null), "a new Event, not a series");
+    // A new pod does not change the order, but a different set of ranked nodes does.
     stage.stored.lock().pods.insert("web-6".into(), pod("web", "web-6", "n3"));
     stage.see("web-6");
     stage.work.rank(after(200));
@@ -41,7 +41,7 @@ async fn an_order_is_told_when_it_changed_and_at_most_once_a_minute() {
     stage.see_node("n1", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
     stage.work.rank(after(300));
     assert_eq!(stage.events().await, [completed()]);
-    // Who takes the lead over tells of the next order, and not once more of the one that it finds.
+    // A new leader reports the next change, not the existing order.
     stage.work.observe(false);
     stage.work.rank(after(301));
     stage.work.observe(true);
@@ -58,7 +58,7 @@ async fn a_new_leader_counts_the_nodes_whose_pods_do_not_say_yet_what_it_ranked_
     let changed = || stage.metric("changed_nodes_total");
     stage.work.observe(false);
     stage.work.rank_if_synced();
-    assert_eq!(changed().as_deref(), Some("0"), "who does not lead writes nothing of it");
+    assert_eq!(changed().as_deref(), Some("0"), "a follower counts no changes");
     for written in [false, true] {
         stage.work.observe(true);
         stage.work.enqueue_all();
@@ -76,13 +76,16 @@ async fn an_order_is_described_by_its_groups_and_its_first_nodes() {
     }
     stage.work.rank_if_synced();
     let described = || stage.work.costs.read(events::describe);
-    assert_eq!(described(), "6 nodes ranked (1 draining, 5 normal); first to empty: n4, n5, n6, n1, n2, …");
+    assert_eq!(
+        described(),
+        "Ranked 6 node(s) (1 draining, 5 normal); scale-downs delete pods from these nodes first: n4, n5, n6, n1, n2, …"
+    );
     for at in 1..=6 {
         let still = json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}});
         stage.see_node(&format!("n{at}"), &still);
     }
     stage.work.rank_if_synced();
-    assert_eq!(described(), "No node is to empty: none may be ranked");
+    assert_eq!(described(), "No nodes ranked for scale-down: no node is currently eligible");
 }
 
 #[tokio::test]
@@ -90,12 +93,12 @@ async fn that_something_cannot_be_watched_is_told_by_the_leader_once_each_time_i
     let health = Health::new("poddisruptionbudgets", Gauge::default());
     let stage = stage_with(vec![health.clone()], 1000).await;
     stage.leadership.lose();
-    health.note("missing right: poddisruptionbudgets is forbidden", true);
+    health.note("missing permission: poddisruptionbudgets is forbidden", true);
     stage.work.observe(false);
     for _ in 0..3 {
         assert_eq!(stage.work.rank_if_synced(), keys(&[]));
     }
-    assert_eq!(stage.events().await, [], "not by who does not lead");
+    assert_eq!(stage.events().await, [], "a follower publishes no Events");
     stage.leadership.win();
     stage.work.observe(true);
     for _ in 0..3 {
@@ -107,9 +110,9 @@ async fn that_something_cannot_be_watched_is_told_by_the_leader_once_each_time_i
     assert_eq!((event["type"].as_str(), event["reason"].as_str()), (Some("Warning"), Some("RankingFailed")));
     assert_eq!(about(event), own());
     let note = text(&event["note"]);
-    assert!(note.contains("no deletion cost is written"), "{note}");
-    assert!(note.contains("poddisruptionbudgets cannot be watched: missing right"), "{note}");
-    health.note("missing right: poddisruptionbudgets is still forbidden", true);
+    assert!(note.contains("Stopped ranking nodes and updating pod deletion costs"), "{note}");
+    assert!(note.contains("cannot watch poddisruptionbudgets: missing permission"), "{note}");
+    health.note("missing permission: poddisruptionbudgets is still forbidden", true);
     stage.work.rank_if_synced();
     let told = stage.told().await;
     let notes: Vec<_> = told.iter().map(|event| text(&event["note"])).collect();
@@ -127,7 +130,7 @@ async fn a_value_that_somebody_changed_is_theirs_and_told_on_the_pod_and_counted
     stage.patches();
     stage.meddle("web-1", &json!({COST: "5"}));
     assert_eq!(stage.work_off().await, keys(&["web-1"]));
-    assert_eq!(stage.patches()[0].body["metadata"]["annotations"], json!({MANAGED: null}), "only the record goes");
+    assert_eq!(stage.patches()[0].body["metadata"]["annotations"], json!({MANAGED: null}), "only the record is removed");
     assert_eq!(stage.annotations("web-1"), json!({COST: "5"}));
     let told = stage.told().await;
     assert_eq!(told.len(), 1, "{told:?}");
@@ -173,12 +176,12 @@ async fn another_controller_of_a_replica_set_is_yielded_to_and_told_there() {
     assert_eq!(stage.metric("stood_down{kind=\"ReplicaSet\"}").as_deref(), Some("1"));
     assert_eq!(stage.metric("stood_down{kind=\"Node\"}").as_deref(), Some("0"));
     for name in ["web-3", "web-5"] {
-        assert_eq!(stage.annotations(name), json!({}), "{name}: our other values there are taken away");
+        assert_eq!(stage.annotations(name), json!({}), "{name}: Belay's other costs in the ReplicaSet are removed");
     }
-    assert_eq!(stage.annotations("api-1"), ours(stage.rank("n1")), "and no others");
+    assert_eq!(stage.annotations("api-1"), ours(stage.rank("n1")), "other ReplicaSets keep their costs");
 
     let taken = stage.work.rank(began + SignedDuration::from_mins(12));
-    assert_eq!(taken, keys(&["web-3", "web-5"]), "what the other changed stays theirs");
+    assert_eq!(taken, keys(&["web-3", "web-5"]), "the other controller's costs are not overwritten");
     let told = stage.told().await;
     let resumed: Vec<_> = told.iter().filter(|event| event["reason"] == "DeletionCostResumed").collect();
     assert_eq!(resumed.iter().map(|event| about(event)).collect::<Vec<_>>(), ["ReplicaSet shop/web"]);
@@ -199,11 +202,11 @@ async fn another_controller_of_a_node_is_yielded_to_and_told_there() {
     let told = stage.told().await;
     let stood_down: Vec<_> = told.iter().filter(|event| event["reason"] == "DeletionCostStoodDown").collect();
     assert_eq!(stood_down.iter().map(|event| about(event)).collect::<Vec<_>>(), ["Node default/n2"]);
-    assert_eq!(stood_down[0]["regarding"]["uid"], "n2", "as the kubelet has it, so that it is found there");
+    assert_eq!(stood_down[0]["regarding"]["uid"], "n2", "the UID is the node name, as in kubelet Events");
     assert_eq!(stage.metric("stood_down{kind=\"Node\"}").as_deref(), Some("1"));
     assert_eq!(stage.metric("nodes{group=\"Protected\"}").as_deref(), Some("1"));
     for name in ["web-2", "web-3", "api-2"] {
-        assert_eq!(stage.annotations(name), json!({}), "{name}: not put back, and no record either");
+        assert_eq!(stage.annotations(name), json!({}), "{name}: neither the cost nor the record is restored");
     }
 }
 

@@ -1,4 +1,4 @@
-//! What is written, and when not.
+//! Tests for when deletion costs are written.
 
 use super::*;
 
@@ -10,7 +10,7 @@ async fn each_pod_whose_value_differs_gets_it_in_one_patch_and_then_nothing_is_w
     assert_eq!(
         taken,
         keys(&["api-1", "api-2", "api-3", "web-1", "web-3", "web-4", "web-5"]),
-        "what is a user's is not asked for"
+        "a pod with a user's cost is not enqueued"
     );
     assert!(stage.rank("n1") < stage.rank("n2") && stage.rank("n2") < stage.rank("n3"), "by the number of pods");
     assert_eq!(stage.reconcile("api-2").await, (1, None));
@@ -33,7 +33,7 @@ async fn each_pod_whose_value_differs_gets_it_in_one_patch_and_then_nothing_is_w
 
     assert_eq!(stage.work_off().await, keys(&[]));
     stage.work.enqueue_all();
-    assert_eq!(stage.work_off().await, keys(&[]), "not even where everything is looked at");
+    assert_eq!(stage.work_off().await, keys(&[]), "a full resync writes nothing");
     assert_eq!(stage.reconcile("api-2").await, (0, None));
 }
 
@@ -47,7 +47,7 @@ async fn one_nodes_change_is_written_to_that_nodes_pods_alone() {
     assert_eq!(stage.work_off().await, keys(&["api-2", "web-2", "web-3"]));
     let nothing = json!({COST: null, MANAGED: null});
     assert!(stage.patches().iter().all(|patch| patch.body["metadata"]["annotations"] == nothing));
-    assert_eq!(stage.annotations("web-2"), json!({}), "what is to stay carries nothing");
+    assert_eq!(stage.annotations("web-2"), json!({}), "pods on a protected node have no cost");
     assert_eq!((changed.as_str(), stage.metric("changed_nodes_total").as_deref()), ("3", Some("4")));
     stage.see_node("n2", &json!({}));
     assert_eq!(stage.work_off().await, keys(&["api-2", "web-2", "web-3"]), "and back");
@@ -59,7 +59,7 @@ async fn a_pod_is_left_alone_until_our_own_write_is_seen() {
     stage.work.rank_if_synced();
     assert_eq!(stage.reconcile("web-1").await, (1, None));
     for _ in 0..3 {
-        assert_eq!(stage.reconcile("web-1").await, (0, Some(2)), "it would only meet a conflict");
+        assert_eq!(stage.reconcile("web-1").await, (0, Some(2)), "another patch would conflict");
     }
     stage.see("web-1");
     assert_eq!(stage.reconcile("web-1").await, (0, None));
@@ -76,7 +76,7 @@ async fn who_wrote_in_between_is_met_by_a_new_decision() {
         stage.see(name);
         assert_eq!(stage.reconcile(name).await, (decided, None), "{name}");
     }
-    assert_eq!(stage.annotations("web-1"), json!({COST: "5"}), "a user's from the start, which is no conflict");
+    assert_eq!(stage.annotations("web-1"), json!({COST: "5"}), "the user set it first, so it is not a conflict");
     assert_eq!(stage.annotations("web-2")[COST], stage.rank("n2").to_string());
     assert_eq!(stage.metric("writes_total{result=\"Conflict\"}").as_deref(), Some("2"));
     assert_eq!(stage.metric("conflicts_total").as_deref(), Some("0"));
@@ -92,7 +92,7 @@ async fn another_pod_of_that_name_is_not_written() {
     assert_eq!(stage.reconcile("web-1").await, (1, Some(2)));
     assert_eq!(stage.annotations("web-1"), Value::Null);
     stage.see("web-1");
-    assert_eq!(stage.reconcile("web-1").await, (0, None), "what it is to carry is not decided yet");
+    assert_eq!(stage.reconcile("web-1").await, (0, None), "its cost is not computed yet");
     assert!(stage.work.rank_if_synced().contains(&key("web-1")));
     assert_eq!(stage.reconcile("web-1").await, (1, None));
     assert_eq!(stage.patches()[1].body["metadata"]["uid"], "next");
@@ -115,7 +115,7 @@ async fn a_pod_whose_patch_fails_is_looked_at_again_as_soon_as_that_makes_sense(
         assert_eq!(stage.reconcile("web-1").await, (1, Some(seconds)), "{label}");
         assert_eq!(stage.metric(&format!("writes_total{{result=\"{label}\"}}")).as_deref(), Some("1"));
         stage.stored.lock().trouble = None;
-        assert_eq!(stage.reconcile("web-1").await, (1, None), "{label}: nothing is awaited of a write that failed");
+        assert_eq!(stage.reconcile("web-1").await, (1, None), "{label}: a failed write is not pending");
     }
 }
 
@@ -132,7 +132,7 @@ async fn a_pod_whose_patch_fails_again_and_again_waits_longer_each_time() {
         for pause in pauses {
             assert_eq!(stage.reconcile("web-1").await, (1, Some(*pause)), "{trouble:?}");
         }
-        assert_eq!(stage.reconcile("web-2").await, (1, Some(pauses[0])), "another pod's own");
+        assert_eq!(stage.reconcile("web-2").await, (1, Some(pauses[0])), "the backoff is per pod");
         stage.stored.lock().trouble = None;
         for name in ["web-1", "web-2"] {
             assert_eq!(stage.reconcile(name).await, (1, None), "{trouble:?}");
@@ -168,7 +168,7 @@ async fn without_the_right_to_write_one_pod_is_tried_now_and_then_and_it_is_told
     let [(reason, note)] = notes.as_slice() else { panic!("{notes:?}") };
     assert_eq!(reason, "RankingFailed");
     assert!(note.contains("cannot patch resource \"pods\"") && note.contains("grant it"), "{note}");
-    // It is granted.
+    // The permission is granted.
     stage.stored.lock().trouble = None;
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(40)).await;
@@ -183,13 +183,13 @@ async fn nodes_are_looked_at_once_in_so_long_whatever_wakes_the_loop() {
     let passes = |result: &str| stage.metric(&format!("passes_total{{result=\"{result}\"}}"));
     let began = Instant::now();
     stage.work.changed().await;
-    assert_eq!(began.elapsed(), GATHER, "what comes together is gathered");
+    assert_eq!(began.elapsed(), GATHER, "changes are batched");
     assert_eq!(stage.work.take(), keys(&RANKED));
     for _ in 0..50 {
         assert_eq!(stage.work.take(), keys(&[]), "as after a write");
     }
     assert_eq!((passes("Ranked").as_deref(), passes("Unchanged")), (Some("1"), None));
-    // Writes that end break the wait for a change off, and it is neither forgotten nor put off.
+    // Completed writes cancel `changed()`. That must neither lose nor delay the pending change.
     tokio::time::advance(GATHER * 2).await;
     assert_eq!(stage.work.take(), keys(&[]));
     assert_eq!(passes("Unchanged").as_deref(), Some("1"));
@@ -208,7 +208,7 @@ async fn nodes_are_looked_at_once_in_so_long_whatever_wakes_the_loop() {
     stage.work.take();
     assert_eq!(passes("Ranked").as_deref(), Some("2"));
     stage.work.enqueue_all();
-    assert!(!stage.work.take().is_empty(), "where everything is to be looked at nothing is waited for");
+    assert!(!stage.work.take().is_empty(), "a full resync is not debounced");
 }
 
 #[tokio::test]
@@ -216,15 +216,15 @@ async fn a_value_that_is_too_low_goes_before_one_that_is_too_high() {
     let stage = stage().await;
     let urgent = || RANKED.into_iter().filter(|name| stage.work.is_urgent(&key(name))).collect::<Vec<_>>();
     let taken = stage.work.rank_if_synced();
-    assert_eq!(urgent(), [""; 0], "none stands yet, which reads as the highest");
+    assert_eq!(urgent(), [""; 0], "an unset cost is treated as the highest");
     stage.look_at_all(&taken).await;
     stage.see_node("n1", &json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}}));
     let taken = stage.work.rank_if_synced();
-    assert_eq!(urgent(), ["api-1", "web-1"], "their node is to stay now");
+    assert_eq!(urgent(), ["api-1", "web-1"], "their node is now protected");
     stage.look_at_all(&taken).await;
     stage.see_node("n1", &json!({}));
     assert!(stage.work.rank_if_synced().is_superset(&keys(&["api-1", "web-1"])));
-    assert_eq!(urgent().iter().filter(|name| ["api-1", "web-1"].contains(name)).count(), 0, "and may go again");
+    assert_eq!(urgent().iter().filter(|name| ["api-1", "web-1"].contains(name)).count(), 0, "it is ranked again");
 }
 
 #[tokio::test]
@@ -237,7 +237,7 @@ async fn what_is_removed_is_put_back_twice_and_then_given_up() {
         assert_eq!(stage.work_off().await, keys(&["web-1"]), "removal {removal}");
         assert_eq!(stage.annotations("web-1"), value, "removal {removal}");
     }
-    // A write that fails is no answer to a removal, and the same removal is counted once.
+    // Failed writes do not count the same removal again.
     stage.stored.lock().trouble = Some(Reply::Status(500, "etcdserver: leader changed"));
     stage.meddle("web-1", &json!({COST: null}));
     stage.work.rank_if_synced();
@@ -250,11 +250,11 @@ async fn what_is_removed_is_put_back_twice_and_then_given_up() {
     assert_eq!(stage.annotations("web-1"), json!({MANAGED: json!({COST: null}).to_string()}));
     assert_eq!(stage.metric("conflicts_total").as_deref(), Some("1"));
     let events = stage.told().await;
-    let conflict = events.iter().find(|event| event["reason"] == "DeletionCostConflict").expect("it is told");
+    let conflict = events.iter().find(|event| event["reason"] == "DeletionCostConflict").expect("no conflict Event");
     assert!(text(&conflict["note"]).contains("keeps removing"), "{conflict}");
     stage.see("web-1");
     stage.see_node("n1", &json!({"spec": {"unschedulable": true}}));
-    assert!(!stage.work_off().await.contains(&key("web-1")), "whatever becomes of its node");
+    assert!(!stage.work_off().await.contains(&key("web-1")), "not patched even if its node changes");
 }
 
 #[tokio::test]
@@ -266,7 +266,7 @@ async fn removals_are_a_pods_own_and_forgotten_with_it() {
         stage.work_off().await;
     }
     assert_eq!(stage.work.remembered.removals.lock().len(), 1);
-    // The next pod of that name begins anew.
+    // A new pod with the same name starts from zero.
     stage.stored.lock().pods.get_mut("web-1").unwrap()["metadata"]["uid"] = json!("next");
     stage.meddle("web-1", &json!({COST: null}));
     stage.work_off().await;
@@ -282,7 +282,7 @@ async fn removals_are_a_pods_own_and_forgotten_with_it() {
 async fn nothing_is_written_while_something_cannot_be_watched_and_everything_is_looked_at_after() {
     let health = Health::new("poddisruptionbudgets", Gauge::default());
     let stage = stage_with(vec![health.clone()], 1000).await;
-    assert_eq!(stage.work.rank_if_synced(), keys(&RANKED), "found before the trouble began");
+    assert_eq!(stage.work.rank_if_synced(), keys(&RANKED), "enqueued before the watch failed");
     health.note("poddisruptionbudgets is forbidden", true);
     assert_eq!(stage.reconcile("web-1").await, (0, None));
     assert_eq!(stage.work_off().await, keys(&[]));
@@ -315,29 +315,29 @@ async fn a_new_leader_looks_at_everything_and_who_loses_the_lead_stops() {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, so).await.unwrap_or_else(|_| panic!("never: {what}"));
+        tokio::time::timeout(PATIENCE, so).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
     };
     let sink = || CostSink(Some(costs.clone()));
     let see_node = |name: &str, more: &Value| {
         sink().apply(project::cost::node(&serde_json::from_value(node(name, more)).unwrap(), Clock::wall()));
     };
     let count = || costs.read(|cluster| cluster.ranking().order().count());
-    until("it ranks nodes without leading", &|| count() == 3).await;
+    until("the follower ranks nodes", &|| count() == 3).await;
     see_node("n4", &json!({}));
     until("it ranks another one", &|| count() == 4).await;
     let told = {
         let stored = stored.lock();
         (stored.patches.len(), stored.events.len())
     };
-    assert_eq!(told, (0, 0), "but tells nobody");
+    assert_eq!(told, (0, 0), "a follower writes no patches or Events");
     assert!(!metrics.encode().unwrap().contains("deletion_cost_nodes{"));
 
     leadership.win();
     until("all pods have their value", &|| stored.lock().patches.len() == 8).await;
     leadership.lose();
-    until("nobody is told how many nodes there are", &|| !metrics.encode().unwrap().contains("deletion_cost_nodes{"))
+    until("the node counts are cleared", &|| !metrics.encode().unwrap().contains("deletion_cost_nodes{"))
         .await;
-    // None of the writes is seen yet. A later one is of the pods as they are by then.
+    // The cache has not seen the patches yet. Sync it so that later patches use the current pods.
     let pods: Vec<_> = stored.lock().pods.values().cloned().collect();
     for pod in pods {
         let pod = serde_json::from_value(pod).unwrap();
@@ -348,11 +348,11 @@ async fn a_new_leader_looks_at_everything_and_who_loses_the_lead_stops() {
     assert_eq!(stored.lock().patches.len(), 8);
     leadership.win();
     until("its pods lose their values", &|| stored.lock().patches.len() == 11).await;
-    until("it is told how many nodes there are", &|| metrics.encode().unwrap().contains("deletion_cost_nodes{")).await;
+    until("the node counts are exported", &|| metrics.encode().unwrap().contains("deletion_cost_nodes{")).await;
     stop.cancel();
-    tokio::time::timeout(PATIENCE, running).await.expect("it goes on").unwrap();
+    tokio::time::timeout(PATIENCE, running).await.expect("the controller did not stop").unwrap();
     assert_eq!(stored.lock().patches.len(), 11);
-    assert_eq!(stored.lock().events.len(), 0, "each lead found the order as it is");
+    assert_eq!(stored.lock().events.len(), 0, "the order did not change during a leadership term");
 }
 
 #[tokio::test]
@@ -361,7 +361,7 @@ async fn writes_keep_to_a_rate_of_their_own_and_what_has_to_wait_is_decided_only
 
     let stage = stage_with(Vec::new(), 1).await;
     stage.work.rank_if_synced();
-    // Twice as many as in a second may come at once.
+    // The burst is twice the rate per second.
     for name in ["web-1", "web-2"] {
         assert_eq!(stage.reconcile(name).await, (1, None));
     }
@@ -369,11 +369,11 @@ async fn writes_keep_to_a_rate_of_their_own_and_what_has_to_wait_is_decided_only
     assert_eq!(
         stage.work.reconcile(&key("web-1")).now_or_never(),
         Some(None),
-        "where nothing is to be written nothing waits"
+        "a pod that needs no patch does not wait"
     );
     let started = Instant::now();
     let (looked, ()) = tokio::join!(stage.reconcile("web-3"), async { stage.meddle("web-3", &json!({COST: "5"})) });
-    assert_eq!(looked, (0, None), "it became a user's while it waited");
+    assert_eq!(looked, (0, None), "a user set the cost during the wait");
     assert_eq!(stage.reconcile("web-4").await, (1, None));
     assert!(started.elapsed() >= Duration::from_millis(1900), "{:?} for two", started.elapsed());
 }

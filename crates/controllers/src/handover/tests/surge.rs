@@ -1,4 +1,4 @@
-//! A surge from its first write to its last, with the objects that an API server would keep.
+//! Tests a complete surge against a mock API server that stores objects.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 const HOLD: &str = "/apis/belay.dev/v1alpha1/namespaces/shop/evictionholds/web-a-uidofweb";
 const PODS: &str = "/api/v1/namespaces/shop/pods";
 
-/// Stands among the objects while the Deployment may not be written to.
+/// While this key is stored, patches of the Deployment are denied.
 const REFUSED: &str = "refused";
 
 /// Objects by their paths.
@@ -33,7 +33,7 @@ impl Stored {
         self.0.lock().remove(path);
     }
 
-    /// A write, by whomever: what it makes of the object.
+    /// Applies a merge patch, increments the resource version and returns the object.
     fn write(&self, path: &str, merge: &Value) -> Value {
         let mut all = self.0.lock();
         let object = all.get_mut(path).expect("it is there");
@@ -69,7 +69,7 @@ impl Stored {
         Reply::Json(self.write(path, &asked.body))
     }
 
-    /// The watches bring everything as it stands.
+    /// Delivers all stored objects to the cache.
     fn see(&self, index: &Index) {
         let mut sink = IndexSink(index.clone());
         let deployment: DeploymentSubset = serde_json::from_value(self.get(DEPLOYMENT)).unwrap();
@@ -85,7 +85,7 @@ fn ago(minutes: i64) -> Timestamp {
     Clock::wall().saturating_sub(SignedDuration::from_mins(minutes)).unwrap()
 }
 
-/// A pod of the Deployment that has served since then, on a node of its own.
+/// Returns the path and object of a Deployment pod that has been ready since `since`, on a dedicated node.
 fn serving(name: &str, since: Timestamp) -> (String, Value) {
     let name = format!("web-{name}");
     let pod = json!({
@@ -100,13 +100,13 @@ fn serving(name: &str, since: Timestamp) -> (String, Value) {
     (format!("{PODS}/{name}"), pod)
 }
 
-/// So many replicas are there, by the Deployment controller's word.
+/// Returns a patch that sets the replica counts in the Deployment's status.
 fn counted(replicas: i32) -> Value {
     json!({"status": {"observedGeneration": 1, "replicas": replicas, "updatedReplicas": replicas,
         "availableReplicas": replicas}})
 }
 
-/// Three replicas, of which the eviction of `web-a` was asked for; `bent` answers before the API server does.
+/// Creates a Deployment with three replicas and a hold for `web-a`. `on_request` runs before each response is sent.
 async fn drained(bent: impl Fn(&Stored, &Index, &Asked) + Send + Sync + 'static) -> (Stage, Stored) {
     let stored = Stored::default();
     stored.put(
@@ -153,13 +153,13 @@ async fn drained(bent: impl Fn(&Stored, &Index, &Asked) + Send + Sync + 'static)
     (stage, stored)
 }
 
-/// What was asked for since this was last called, but for Events, which come when they may.
+/// Returns the requests since the last call, except for Events, which are sent asynchronously.
 fn asked(stage: &Stage) -> Vec<String> {
     let asked = stage.api.asked().into_iter().map(|asked| asked.what);
     asked.filter(|what| !what.contains("events.k8s.io")).collect()
 }
 
-/// Looks until there is nothing more to be written; what was asked for meanwhile, in its order.
+/// Reconciles until nothing is written. Returns the requests in order.
 async fn settle(stage: &Stage, stored: &Stored) -> Vec<String> {
     let mut all = Vec::new();
     for _ in 0..20 {
@@ -172,7 +172,7 @@ async fn settle(stage: &Stage, stored: &Stored) -> Vec<String> {
             return all;
         }
     }
-    panic!("it does not come to rest: {all:#?}");
+    panic!("the controller did not converge: {all:#?}");
 }
 
 fn patched(path: &str) -> String {
@@ -187,21 +187,21 @@ async fn a_victim_is_marked_let_go_and_the_replicas_put_back_each_by_what_was_re
     let list = format!("GET {PODS}");
 
     let asked = settle(&stage, &stored).await;
-    assert_eq!(asked[..2], [status.clone(), deployment.clone()], "the hold is seen to be as it was before the surge");
+    assert_eq!(asked[..2], [status.clone(), deployment.clone()], "the hold's version is checked before the surge");
     let raised = stored.get(DEPLOYMENT);
     assert_eq!(raised["spec"]["replicas"], 4);
     assert!(raised["metadata"]["annotations"][SURGE_ANNOTATION].is_string());
     assert!(asked.contains(&victim), "{asked:#?}");
     assert_eq!(stored.get(&format!("{PODS}/web-a"))["metadata"]["annotations"][COST_ANNOTATION], "-1048576");
 
-    // Not even another pod that serves is enough, where it served before.
+    // Pods that were ready before the surge do not count as replacements.
     assert_eq!(stored.get(HOLD)["status"]["phase"], "Active");
     let (path, stand_in) = serving("d", Clock::wall());
     stored.put(&path, stand_in);
     stored.write(DEPLOYMENT, &counted(4));
     let asked = settle(&stage, &stored).await;
-    assert_eq!(asked[..3], [list, deployment.clone(), status], "read, written into the record, and only then let go");
-    assert_eq!(stored.get(DEPLOYMENT)["spec"]["replicas"], 3, "the ReplicaSet takes it");
+    assert_eq!(asked[..3], [list, deployment.clone(), status], "list pods, update the record, then release");
+    assert_eq!(stored.get(DEPLOYMENT)["spec"]["replicas"], 3, "the ReplicaSet deletes the held pod");
     let hold = stored.get(HOLD);
     assert_eq!((&hold["status"]["phase"], &hold["status"]["outcome"]), (&json!("Released"), &json!("HandedOver")));
 
@@ -220,7 +220,7 @@ async fn a_surge_that_is_refused_is_said_in_the_hold_and_in_one_event() {
     let look = async || {
         stored.see(&stage.work.shared.index);
         let before = Clock::wall();
-        let wake = stage.work.reconcile(&key()).await.expect("it is looked at again");
+        let wake = stage.work.reconcile(&key()).await.expect("the workload is requeued");
         (wake.duration_since(before).as_secs_f64().round() as i64, stored.get(HOLD)["status"]["message"].clone())
     };
     let (again, message) = look().await;
@@ -240,7 +240,7 @@ async fn a_surge_that_is_refused_is_said_in_the_hold_and_in_one_event() {
             tokio::task::yield_now().await;
         }
     };
-    let events = tokio::time::timeout(std::time::Duration::from_secs(30), events).await.expect("it is told");
+    let events = tokio::time::timeout(std::time::Duration::from_secs(30), events).await.expect("no Event arrived");
     assert_eq!(events.iter().filter(|reason| *reason == "SurgeRefused").count(), 1, "{events:?}");
 
     stored.remove(REFUSED);
@@ -253,7 +253,7 @@ async fn a_surge_that_is_refused_is_said_in_the_hold_and_in_one_event() {
 #[tokio::test]
 async fn nothing_is_decided_on_pods_that_were_read_before_the_deployment_changed() {
     let (stage, stored) = drained(|stored, index, asked| {
-        // While the pods are read somebody else writes to the Deployment, and the watch brings that first.
+        // Another client updates the Deployment during the pod list, and the watch delivers that update first.
         if asked.what == format!("GET {PODS}") && stored.pods().len() == 4 {
             stored.write(DEPLOYMENT, &json!({"metadata": {"labels": {"team": "shop"}}}));
             stored.see(index);
@@ -266,11 +266,11 @@ async fn nothing_is_decided_on_pods_that_were_read_before_the_deployment_changed
     stored.write(DEPLOYMENT, &counted(4));
     stored.see(&stage.work.shared.index);
     let before = Clock::wall();
-    let wake = stage.work.reconcile(&key()).await.expect("it is looked at again");
+    let wake = stage.work.reconcile(&key()).await.expect("the workload is requeued");
     assert!(wake.duration_since(before) <= RETRY + SignedDuration::from_secs(1), "soon");
     let asked = asked(&stage);
     assert!(asked.contains(&format!("GET {PODS}")), "{asked:#?}");
-    assert!(!asked.contains(&patched(DEPLOYMENT)), "nothing is decided on them: {asked:#?}");
+    assert!(!asked.contains(&patched(DEPLOYMENT)), "the stale pod list is not used: {asked:#?}");
     assert_eq!(stored.get(HOLD)["status"]["phase"], "Active");
 }
 
@@ -283,12 +283,12 @@ async fn switched_off_the_controller_puts_replicas_back_by_itself() {
     stage.work.shared.settings.store(Arc::new(off));
     stage.work.shared.dirty.take_workloads();
     stage.work.enqueue_all();
-    assert_eq!(stage.work.take(), BTreeSet::from([key()]), "it is looked at when the configuration changes");
+    assert_eq!(stage.work.take(), BTreeSet::from([key()]), "a configuration change enqueues the workload");
     settle(&stage, &stored).await;
     let back = stored.get(DEPLOYMENT);
     assert_eq!((&back["spec"]["replicas"], back["metadata"]["annotations"].get(SURGE_ANNOTATION)), (&json!(3), None));
     let hold = stored.get(HOLD);
     assert_eq!((&hold["status"]["phase"], &hold["status"]["outcome"]), (&json!("Released"), &json!("NotNeeded")));
     let cost = stored.get(&format!("{PODS}/web-a"))["metadata"]["annotations"].get(COST_ANNOTATION).cloned();
-    assert_eq!(cost, None, "and nobody is marked any more");
+    assert_eq!(cost, None, "the held pod's deletion cost is removed");
 }

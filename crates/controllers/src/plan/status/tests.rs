@@ -9,7 +9,7 @@ fn node(number: usize) -> String {
     format!("ip-10-0-0-{number}.eu-west-1.compute.internal")
 }
 
-/// A plan with so many entries in each list.
+/// Returns a plan with this many entries in each list.
 fn plan(entries: usize) -> Plan {
     let moved = |number| Move { pod: format!("shop/web-{number}"), from: node(number), to: node(0) };
     let command = CommandReport {
