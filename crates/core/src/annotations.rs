@@ -1,36 +1,35 @@
-//! Annotations that keep a pod or a node. Karpenter's, which has rules of its own, is [`crate::do_not_disrupt`].
+//! Annotations that affect pod and node removal. For `karpenter.sh/do-not-disrupt`, see [`crate::do_not_disrupt`].
 
-/// On a pod, for Cluster Autoscaler (`simulator/drainability/rules/safetoevict`, `utils/drain`).
+/// Pod annotation read by Cluster Autoscaler (`simulator/drainability/rules/safetoevict`, `utils/drain`).
 pub const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 
-/// On a node that Cluster Autoscaler leaves alone (`core/scaledown/eligibility`).
+/// Node annotation that excludes the node from Cluster Autoscaler scale-down (`core/scaledown/eligibility`).
 pub const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
 
-/// On a pod, for a ReplicaSet's scale-down. Karpenter reads it too.
+/// Pod annotation that orders a ReplicaSet's scale-down. Karpenter also reads it.
 pub const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
-/// Cluster Autoscaler overlooks pods of a lower priority, whatever they say (`--expendable-pods-priority-cutoff`,
-/// `core/utils/expendable.go`).
+/// Cluster Autoscaler ignores pods below this priority, regardless of their annotations
+/// (`--expendable-pods-priority-cutoff`, `core/utils/expendable.go`).
 pub const EXPENDABLE_BELOW: i32 = -10;
 
-/// What [`SAFE_TO_EVICT`] says.
+/// A value of the [`SAFE_TO_EVICT`] annotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SafeToEvict {
-    /// The pod may go, whatever its owner.
+    /// The pod can be evicted, regardless of its owner.
     True,
-    /// It keeps its node.
+    /// The pod blocks removal of its node.
     False,
-    /// It keeps its node until it has ended; since Cluster Autoscaler 1.36.
+    /// The pod blocks removal of its node until it terminates. Requires Cluster Autoscaler 1.36.
     OnCompletion,
 }
 
 impl SafeToEvict {
-    /// Reads the annotation's value; any other spelling says nothing.
+    /// Parses the annotation's value. Returns `None` unless it matches exactly.
     pub fn read(value: &str) -> Option<Self> {
         [Self::True, Self::False, Self::OnCompletion].into_iter().find(|known| known.as_str() == value)
     }
 
-    /// As it is written.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::True => "true",

@@ -1,29 +1,29 @@
-//! Karpenter's annotation by which a pod keeps its node (`pkg/utils/pod/scheduling.go`, `IsDoNotDisruptActive`).
+//! Karpenter's `do-not-disrupt` annotation (`pkg/utils/pod/scheduling.go`, `IsDoNotDisruptActive`).
 
 use jiff::{SignedDuration, Timestamp};
 
 use crate::duration;
 
-/// The annotation, on pods and on nodes.
+/// The annotation key, valid on pods and nodes.
 pub const DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
 
-/// What the annotation of a pod comes to.
+/// The effect of the annotation on a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DoNotDisrupt {
-    /// It says nothing that Karpenter reads.
+    /// The value is invalid, so Karpenter ignores it.
     Unreadable,
-    /// It holds for as long as it stands there.
+    /// Active while the annotation is set.
     Always,
-    /// It holds for a time from the pod's start, which is not known yet.
+    /// Active for a duration from the pod's start time, which is not known yet.
     NotStarted,
-    /// It holds until then, as long as the pod's start and the time in it say.
+    /// Active until this time: the pod's start time plus the duration.
     Until(Timestamp),
-    /// It was a time from the pod's start, which is over.
+    /// The duration has elapsed.
     Over,
 }
 
 impl DoNotDisrupt {
-    /// Reads the annotation's value on a pod that started then.
+    /// Parses the annotation's value. `started` is the pod's start time.
     pub fn read(value: &str, started: Option<Timestamp>, now: Timestamp) -> Self {
         if value == "true" {
             return Self::Always;
@@ -35,12 +35,12 @@ impl DoNotDisrupt {
         match started.checked_add(time) {
             Ok(until) if until <= now => Self::Over,
             Ok(until) => Self::Until(until),
-            // A time beyond all times.
+            // The end time overflows the timestamp range.
             Err(_) => Self::Always,
         }
     }
 
-    /// The pod keeps its node now.
+    /// Returns whether the pod currently blocks disruption of its node.
     pub fn is_active(self) -> bool {
         matches!(self, Self::Always | Self::NotStarted | Self::Until(_))
     }

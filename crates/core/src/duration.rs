@@ -1,9 +1,9 @@
-//! Durations as Go writes them, exactly as `time.ParseDuration` reads them: Karpenter's annotation is in this form, and
-//! what it does not read it takes for no hint.
+//! Parses durations exactly like Go's `time.ParseDuration`. Karpenter's `do-not-disrupt` annotation uses this format,
+//! and Karpenter ignores values that it cannot parse.
 
 use jiff::SignedDuration;
 
-/// The duration; absent where Go would answer with an error.
+/// Parses a Go duration. Returns `None` if Go would return an error.
 pub fn parse(text: &str) -> Option<SignedDuration> {
     let (negative, mut rest) = match text.as_bytes().first()? {
         b'-' => (true, &text[1..]),
@@ -28,7 +28,7 @@ pub fn parse(text: &str) -> Option<SignedDuration> {
     Some(SignedDuration::from_nanos(nanos))
 }
 
-/// The nanoseconds of the first number with its unit, and what comes after.
+/// Parses the first number and its unit. Returns the nanoseconds and the remaining text.
 fn component(text: &str) -> Option<(u128, &str)> {
     let (whole, after) = digits(text);
     let (fraction, after) = match after.strip_prefix('.') {

@@ -1,7 +1,7 @@
-//! What decisions and the simulation both know of Kubernetes: plain data types, and rules of other programs that each of
-//! them asks about.
+//! Kubernetes vocabulary shared by `belay-decide` and `belay-simulate`: plain data types, and rules of other
+//! components that both crates evaluate.
 //!
-//! It knows neither of the two, and like them no client, no runtime, no clock and no randomness.
+//! This crate depends on neither of them. Like them, it uses no client, runtime, clock or randomness.
 
 pub mod annotations;
 pub mod do_not_disrupt;

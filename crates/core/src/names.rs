@@ -1,28 +1,26 @@
-//! What the API server takes as a name (`apimachinery/pkg/util/validation` of Kubernetes).
+//! Validates names like the API server does (Kubernetes `apimachinery/pkg/util/validation`).
 
-/// Longest DNS label, and longest value of a label.
+/// Maximum length of a DNS label and of a label value.
 const LABEL: usize = 63;
 
-/// Longest DNS name.
+/// Maximum length of a DNS subdomain.
 const DOMAIN: usize = 253;
 
-/// As the name of a namespace is.
+/// Returns whether `text` is a valid DNS label, such as a namespace name.
 pub fn is_dns_label(text: &str) -> bool {
     text.len() <= LABEL && is_word(text, is_small, b"-")
 }
 
-/// As an API group is.
+/// Returns whether `text` is a valid DNS subdomain, such as an API group.
 pub fn is_dns_subdomain(text: &str) -> bool {
     text.len() <= DOMAIN && text.split('.').all(|part| is_word(part, is_small, b"-"))
 }
 
-/// The key of a label.
 pub fn is_label_key(text: &str) -> bool {
     let (prefix, name) = text.split_once('/').map_or((None, text), |(prefix, name)| (Some(prefix), name));
     !name.is_empty() && is_label_value(name) && prefix.is_none_or(is_dns_subdomain)
 }
 
-/// The value of a label.
 pub fn is_label_value(text: &str) -> bool {
     text.is_empty() || (text.len() <= LABEL && is_word(text, |byte| byte.is_ascii_alphanumeric(), b"-_."))
 }

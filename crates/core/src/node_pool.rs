@@ -1,10 +1,10 @@
-//! Whose pool a node is of.
+//! Determines which pool a node belongs to.
 
-/// Label of Karpenter's nodes that names their NodePool.
+/// Node label that contains the name of the Karpenter NodePool.
 pub const KARPENTER: &str = "karpenter.sh/nodepool";
 
-/// Labels that name the group of a node that Karpenter did not make, in the order in which they count: GKE's, EKS managed
-/// node groups', AKS', eksctl's and kOps'.
+/// Node group labels for nodes that Karpenter does not manage, in order of precedence: GKE, EKS managed node groups,
+/// AKS, eksctl and kOps.
 pub const GROUPS: [&str; 5] = [
     "cloud.google.com/gke-nodepool",
     "eks.amazonaws.com/nodegroup",
@@ -13,7 +13,7 @@ pub const GROUPS: [&str; 5] = [
     "kops.k8s.io/instancegroup",
 ];
 
-/// The pool that a node's labels name, Karpenter's before any other.
+/// Returns the pool name from a node's labels. Karpenter's label takes precedence.
 pub fn of_labels<'a>(label: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
     std::iter::once(KARPENTER).chain(GROUPS).find_map(|key| label(key).filter(|name| !name.is_empty()))
 }

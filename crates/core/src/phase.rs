@@ -1,23 +1,23 @@
-//! How far a pod's life has come.
+//! The lifecycle phase of a pod.
 
 /// `status.phase` of a pod.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum PodPhase {
-    /// Not all containers were started yet.
+    /// Not all containers have started.
     #[default]
     Pending,
-    /// Bound, and at least one container runs, starts or restarts.
+    /// The pod is bound, and at least one container is running, starting or restarting.
     Running,
-    /// All containers ended well; the pod is finished.
+    /// All containers terminated successfully.
     Succeeded,
-    /// All containers ended, at least one badly; the pod is finished.
+    /// All containers terminated, and at least one failed.
     Failed,
-    /// The node does not answer.
+    /// The node is unreachable.
     Unknown,
 }
 
 impl PodPhase {
-    /// Reads `status.phase`; what is absent or unheard of has not started.
+    /// Parses `status.phase`. A missing or unrecognized value is treated as `Pending`.
     pub fn parse(phase: Option<&str>) -> Self {
         match phase {
             Some("Running") => Self::Running,
@@ -28,7 +28,7 @@ impl PodPhase {
         }
     }
 
-    /// The pod has ended, well or badly: it serves nobody and needs no room.
+    /// Returns whether the pod succeeded or failed. A finished pod serves no traffic and uses no capacity.
     pub fn is_finished(self) -> bool {
         matches!(self, Self::Succeeded | Self::Failed)
     }

@@ -1,24 +1,24 @@
-//! Whether PodDisruptionBudgets let a pod be evicted (`pkg/registry/core/pod/storage/eviction.go` of Kubernetes).
+//! Checks whether PodDisruptionBudgets allow an eviction (Kubernetes `pkg/registry/core/pod/storage/eviction.go`).
 
-/// What a budget says of the pods that it selects.
+/// The state of a PodDisruptionBudget that affects evictions.
 #[derive(Clone, Copy, Debug)]
 pub struct BudgetStatus {
-    /// It allows no disruption.
+    /// The budget allows no disruptions.
     pub is_exhausted: bool,
-    /// Pods that are not ready may go all the same.
+    /// Pods that are not ready can be evicted even if the budget is exhausted.
     pub lets_unready_go: bool,
 }
 
-/// Why a pod cannot be evicted.
+/// The reason that a pod cannot be evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blocked {
-    /// Its one budget allows no disruption.
+    /// The pod's only budget allows no disruptions.
     Exhausted,
-    /// It has several, which no eviction can have, whatever they allow.
+    /// Several budgets select the pod. The API server rejects such evictions, regardless of what the budgets allow.
     SeveralBudgets,
 }
 
-/// Why a pod that these budgets select cannot be evicted; absent where it can.
+/// Returns why a pod that these budgets select cannot be evicted, or `None` if it can be.
 pub fn blocks(budgets: impl IntoIterator<Item = BudgetStatus>, is_ready: bool) -> Option<Blocked> {
     let mut budgets = budgets.into_iter();
     let only = budgets.next()?;

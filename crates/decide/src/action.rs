@@ -1,8 +1,8 @@
 //! Effects as values.
 //!
-//! A decision never writes. It returns actions; one applier performs them, checks leadership and preconditions,
-//! counts outcomes, and abandons a sequence at the first action that did not succeed. Every action carries what
-//! makes it safe to perform twice: the object's UID and the `resourceVersion` that the decision was made on.
+//! A decision never writes. It returns actions, and a single applier executes them. The applier checks leadership and
+//! preconditions, counts outcomes, and stops a sequence at the first action that fails. Every action includes the
+//! object's UID and the `resourceVersion` that the decision was based on, so it is safe to execute twice.
 
 use std::collections::BTreeMap;
 
@@ -14,120 +14,104 @@ use crate::view::hold::{HoldSpec, HoldStatus};
 use crate::view::surge::SurgeRecord;
 use crate::view::{DeploymentView, GroupKind, ObjectRef, ScalerKind, WorkloadKind};
 
-/// One write.
+/// A write to the API server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Write the status of an EvictionHold.
     UpdateHold {
-        /// The hold.
         hold: ObjectRef,
-        /// Its whole new status.
+        /// The complete new status.
         status: HoldStatus,
     },
-    /// Note in an EvictionHold that its victim's eviction is still asked for.
+    /// Record in an EvictionHold that the pod's eviction is still being requested.
     NoteRequest {
-        /// The hold; its version is no precondition, since whatever was written to it does not change that.
+        /// The `resourceVersion` is not a precondition, because other writes to the hold do not affect this one.
         hold: ObjectRef,
-        /// When it was.
+        /// Time of the request.
         at: Timestamp,
     },
-    /// Delete an EvictionHold whose history has been kept long enough, or whose eviction is not wanted any more.
+    /// Delete an EvictionHold whose history TTL has expired, or whose eviction is no longer wanted.
     DeleteHold {
-        /// The hold.
         hold: ObjectRef,
     },
-    /// Change the restart slot of a Deployment's template, and the records on the Deployment, in one write.
+    /// Update the restart slot in a Deployment's pod template and the Deployment's handover records in one write.
     PatchTemplate {
-        /// The Deployment.
         deployment: ObjectRef,
-        /// The new slot; absent takes the annotation away.
+        /// The new value of `belay.dev/restart`. `None` removes the annotation.
         slot: Option<String>,
-        /// All records that the Deployment carries from then on.
+        /// The complete new list of records.
         records: Vec<HandoverRecord>,
-        /// Field manager to write as; absent for Belay's own.
+        /// Field manager for the write. `None` uses Belay's default.
         field_manager: Option<String>,
     },
-    /// Delete an empty ReplicaSet that a restart has left beside another one of the same release.
+    /// Delete an empty ReplicaSet that differs from another ReplicaSet only in its restart slot.
     DeleteReplicaSet {
-        /// The ReplicaSet.
         set: ObjectRef,
     },
-    /// Change the copy that a workload carries of its autoscaler's surge.
+    /// Update a workload's copy of its autoscaler's surge record.
     CopySurge {
-        /// Which kind of workload.
         kind: WorkloadKind,
-        /// The workload.
         workload: ObjectRef,
-        /// The surge; absent takes the copy away.
+        /// `None` removes the copy.
         record: Option<SurgeRecord>,
     },
-    /// Create an EvictionHold for an eviction that nobody asked for yet. Where it exists, that is as well.
+    /// Create an EvictionHold before any client has requested the eviction. Succeeds if the hold already exists.
     CreateHold {
-        /// Its namespace.
         namespace: String,
-        /// What it says; its name derives from that.
+        /// The hold's name is derived from the spec.
         spec: HoldSpec,
     },
-    /// Change the number that a workload's replicas follow, and the record of its surge, in one write on one object.
+    /// Update the replica count or autoscaler minimum, and the surge record on the same object, in one write.
     Surge {
-        /// Which kind of object.
         scaler_kind: ScalerKind,
-        /// The object.
         object: ObjectRef,
-        /// The number; absent takes the field away.
+        /// The new value of [`ScalerKind::field`]. `None` removes the field.
         number: Option<i32>,
-        /// The record that the object carries from then on; absent takes it away.
+        /// The new surge record. `None` removes it.
         record: Option<SurgeRecord>,
-        /// Field manager to write as; absent for Belay's own.
+        /// Field manager for the write. `None` uses Belay's default.
         field_manager: Option<String>,
     },
-    /// Change the record of a surge, and leave the number as it is. Where that changes nothing at all it still fails on
-    /// another version of the object.
+    /// Update only the surge record. Fails if the object's `resourceVersion` has changed, even if the record is the
+    /// same.
     NoteSurge {
-        /// Which kind of object.
         scaler_kind: ScalerKind,
-        /// The object.
         object: ObjectRef,
-        /// The record that the object carries from then on; absent takes it away.
+        /// The new surge record. `None` removes it.
         record: Option<SurgeRecord>,
     },
-    /// Set `spec.replicas` of a Deployment whose autoscaler was put back, so that it need not find out by itself.
+    /// Set a workload's `spec.replicas` after its autoscaler's minimum was restored, instead of waiting for the
+    /// autoscaler to scale down.
     Scale {
-        /// Which kind of workload.
         kind: WorkloadKind,
-        /// The Deployment.
         deployment: ObjectRef,
-        /// The number.
         replicas: i32,
-        /// Field manager to write as; absent for Belay's own.
+        /// Field manager for the write. `None` uses Belay's default.
         field_manager: Option<String>,
     },
-    /// Change labels and annotations of a pod, in one write.
+    /// Update a pod's labels and annotations in one write.
     PatchPod {
-        /// The pod.
         pod: ObjectRef,
-        /// New values; nothing takes the key away.
+        /// New values. `None` removes the key.
         changes: BTreeMap<Key, Option<String>>,
     },
-    /// Delete the owner of a pod that is to go. Its finalizer decides when.
+    /// Delete the owner of a pod that is being retired. The owner's finalizer decides when the pod is removed.
     DeleteOwner {
-        /// Its kind.
         kind: GroupKind,
-        /// The owner; without a version, since whatever was written to it does not change whether it is to go.
+        /// Has no `resourceVersion`, because other writes to the owner do not affect the decision to delete it.
         owner: ObjectRef,
     },
-    /// Report to an Eviction of `lifecycle.k8s.io` how far Belay is with it, as one of its responders.
+    /// Report Belay's progress as a responder to a `lifecycle.k8s.io` Eviction.
     Respond {
-        /// The Eviction.
         eviction: ObjectRef,
-        /// What to report.
         report: Report,
     },
-    /// Tell people.
+    /// Publish a Kubernetes Event.
     Event(Event),
 }
 
-/// What is to be reported to an Eviction. Absent fields stay as they are. All times are of whole seconds, as they stand in the API.
+/// A responder status update for an Eviction. Fields that are `None` are not modified. Times are whole seconds, as in
+/// the API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// `heartbeatTime`.
@@ -143,31 +127,25 @@ pub struct Report {
 /// An object that an Event is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reference {
-    /// `apiVersion`.
     pub api_version: &'static str,
-    /// `kind`.
     pub kind: &'static str,
-    /// Its name.
     pub name: String,
-    /// Its UID.
     pub uid: String,
-    /// Which field of it, in dots and brackets; absent for the whole object. Events of one reason that differ in this
-    /// are told apart, where otherwise the later ones only raise a count.
+    /// Field path within the object, or `None` for the whole object. Events with the same reason but different paths
+    /// are published separately. Otherwise later Events only increment a count.
     pub field: Option<String>,
 }
 
 impl Reference {
-    /// A Deployment.
     pub fn deployment(name: &str, uid: &str) -> Self {
         Self { api_version: "apps/v1", kind: "Deployment", name: name.to_owned(), uid: uid.to_owned(), field: None }
     }
 
-    /// A workload.
     pub fn workload(workload: &DeploymentView) -> Self {
         Self::of_kind(workload.kind, &workload.name, &workload.uid)
     }
 
-    /// The workload of a handover's hold.
+    /// Returns a reference to the workload of a handover hold.
     pub fn workload_of(hold: &HoldSpec) -> Self {
         Self::of_kind(WorkloadKind::of(&hold.workload.kind), &hold.workload.name, &hold.workload.uid)
     }
@@ -176,22 +154,21 @@ impl Reference {
         Self { api_version: kind.api_version(), kind: kind.as_str(), ..Self::deployment(name, uid) }
     }
 
-    /// A Node. Its UID is its name, as the kubelet has it in its Events, which `kubectl describe node` looks for.
+    /// Returns a reference to a Node. The UID is the node's name, as in kubelet Events, because `kubectl describe node`
+    /// searches for that.
     pub fn node(name: &str) -> Self {
         Self { api_version: "v1", kind: "Node", name: name.to_owned(), uid: name.to_owned(), field: None }
     }
 
-    /// A ReplicaSet.
     pub fn replica_set(name: &str, uid: &str) -> Self {
         Self { api_version: "apps/v1", kind: "ReplicaSet", name: name.to_owned(), uid: uid.to_owned(), field: None }
     }
 
-    /// A Pod.
     pub fn pod(name: &str, uid: &str) -> Self {
         Self { api_version: "v1", kind: "Pod", name: name.to_owned(), uid: uid.to_owned(), field: None }
     }
 
-    /// A label or annotation of a pod.
+    /// Returns a reference to a label or annotation of a pod.
     pub fn pod_mark(name: &str, uid: &str, key: &Key) -> Self {
         let map = match key {
             Key::Label(_) => "labels",
@@ -201,21 +178,21 @@ impl Reference {
     }
 }
 
-/// An Event.
+/// A Kubernetes Event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// Namespace of the objects; empty for those of the cluster.
+    /// Namespace of the objects. Empty for cluster-scoped objects.
     pub namespace: String,
-    /// What it is about, where `kubectl describe` shows it.
+    /// The object for which `kubectl describe` shows the Event.
     pub regarding: Reference,
-    /// What else it has to do with.
+    /// An optional secondary object.
     pub related: Option<Reference>,
-    /// Warning rather than Normal.
+    /// Whether the type is `Warning` instead of `Normal`.
     pub warning: bool,
     /// Machine-readable reason, in CamelCase.
     pub reason: &'static str,
-    /// What was done, in CamelCase.
+    /// The action taken, in CamelCase.
     pub action: &'static str,
-    /// The sentence for people.
+    /// Human-readable message.
     pub note: String,
 }

@@ -1,7 +1,7 @@
-//! Where one drain of a pod ends and the next one begins.
+//! Determines when one drain of a pod ends and the next one starts.
 //!
-//! One drain is all requests for a pod, by whoever, with less than `abandonAfter` between them. Deadline, restart and
-//! release are those of one drain: what is left of an earlier one is history, and binds nobody.
+//! A drain consists of all eviction requests for a pod, from any client, that are less than `abandonAfter` apart. The
+//! deadline, restart and release apply to one drain. State left by an earlier drain has no effect.
 
 use std::time::Duration;
 
@@ -11,57 +11,56 @@ use crate::view::DeploymentView;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldTrigger, HoldView, Outcome};
 
-/// `abandonAfter` where nobody said otherwise. Cluster Autoscaler asks for two minutes and then leaves the node alone for
-/// three: with less, each of its tries would be a new drain, and none would reach its deadline.
+/// The default `abandonAfter`. Cluster Autoscaler retries for two minutes and then skips the node for three. With a
+/// lower value, each of its attempts would be a new drain, and none would reach its deadline.
 pub const DEFAULT_ABANDON_AFTER: SignedDuration = SignedDuration::from_mins(6);
 
-/// Times in the API are whole seconds: a request was up to so much later than is written.
+/// The API truncates times to whole seconds, so a request can be up to this much later than recorded.
 const CUT_OFF: SignedDuration = SignedDuration::from_secs(1);
 
-/// A moment by two clocks. Wall time compares with what other replicas wrote; uptime cannot jump, so a wall
-/// clock set back cannot prolong a hold.
+/// A point in time on two clocks. Wall time can be compared with times that other replicas wrote. Uptime is monotonic,
+/// so setting the wall clock back cannot extend a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// Wall clock.
     pub wall: Timestamp,
     /// Monotonic time since the process started.
     pub uptime: Duration,
 }
 
-/// What a replica remembers of a victim that it held. Lost with the process; everything that must outlive it is
-/// in the API.
+/// A webhook replica's in-memory state for a pod that it held. State that must outlive the process is in the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memory {
-    /// When this replica was first asked.
+    /// When this replica received the first request.
     pub first: Moment,
-    /// Its uptime when it was last asked.
+    /// Uptime at the latest request.
     pub last: Duration,
-    /// The longest hold that the policy allowed then.
+    /// The maximum hold duration that the policy allowed at that time.
     pub limit: Duration,
-    /// Released by this replica: stays released in this drain, even where a PodDisruptionBudget refused after us.
+    /// This replica released the pod. The release lasts for the whole drain, even if a PodDisruptionBudget then denies
+    /// the eviction.
     pub released: bool,
 }
 
-/// The hold began by itself, and nobody has asked for the eviction.
+/// Returns whether node removal triggered the hold and no client has requested the eviction yet.
 pub fn is_unrequested(hold: &HoldView) -> bool {
     hold.spec.trigger == HoldTrigger::NodeRemoval && hold.status.last_requested_at.is_none()
 }
 
-/// When the eviction of a hold's victim was last asked for, as far as that is written down.
+/// Returns the time of the last recorded eviction request for the held pod.
 pub(crate) fn last_request(hold: &HoldView) -> Timestamp {
     let recorded = (!hold.status.phase.is_released()).then_some(hold.created_at);
     hold.status.last_requested_at.into_iter().chain(recorded).fold(hold.spec.requested_at, Timestamp::max)
 }
 
-/// When the drain that a hold is of is over, unless somebody asks before.
+/// Returns when the hold's drain ends if no further request arrives.
 pub fn ends_at(hold: &HoldView, abandon_after: SignedDuration) -> Timestamp {
     let released = hold.status.released_at.unwrap_or(hold.spec.deadline);
     let last = match (hold.status.outcome, hold.spec.trigger) {
-        // Its replacement serves: whoever comes for it next may have it.
+        // The replacement is serving, so the next client can evict the pod.
         (Some(Outcome::HandedOver), _) => released.max(last_request(hold)),
-        // There was no drain, so the first request begins one.
+        // No drain has started, so the first request starts one.
         _ if is_unrequested(hold) => return released,
-        // It asks for as long as it stands, which is noted only once something was begun for it.
+        // An EvictionRequest is a continuous request while it exists. That is only recorded after the handover starts.
         (_, HoldTrigger::EvictionRequest) if hold.status.last_requested_at.is_none() => {
             hold.status.restarted_at.unwrap_or(released).max(last_request(hold))
         }
@@ -70,21 +69,20 @@ pub fn ends_at(hold: &HoldView, abandon_after: SignedDuration) -> Timestamp {
     last.saturating_add(abandon_after.saturating_add(CUT_OFF)).unwrap_or(Timestamp::MAX)
 }
 
-/// What is known of the drain that a request belongs to; nothing where it begins one.
+/// The known state of the drain that a request belongs to. Empty if the request starts a new drain.
 #[derive(Clone, Copy, Debug)]
 pub struct Drain<'a> {
-    /// What this replica remembers of it.
+    /// This replica's in-memory state.
     pub memory: Option<Memory>,
-    /// Its hold.
     pub hold: Option<&'a HoldView>,
-    /// The record of its restart.
+    /// The record of the restart in this drain.
     pub record: Option<&'a HandoverRecord>,
-    /// The pause that ends it.
+    /// The drain ends after this long without a request.
     pub abandon_after: SignedDuration,
 }
 
 impl<'a> Drain<'a> {
-    /// Leaves out, of all that is known of a victim, what is of earlier drains.
+    /// Selects the pod's state for the current drain, and ignores state from earlier drains.
     pub fn of(
         victim_uid: &str,
         memory: Option<&Memory>,
@@ -95,7 +93,7 @@ impl<'a> Drain<'a> {
     ) -> Self {
         let goes_on = |memory: &Memory| now.uptime.saturating_sub(memory.last) < abandon_after.unsigned_abs();
         let memory = memory.copied().filter(goes_on);
-        // Since then this replica was asked without such a pause, whether or not that could be written down.
+        // This replica has received requests continuously since this time, whether or not they could be recorded.
         let since = memory.map_or(now.wall, |memory| memory.first.wall.min(now.wall));
         let (hold, record) = match hold {
             Some(hold) if since < ends_at(hold, abandon_after) => (Some(hold), deployment.record_for(hold)),
@@ -112,13 +110,13 @@ impl<'a> Drain<'a> {
         Self { memory, hold, record, abandon_after }
     }
 
-    /// Its hold, unless that ended because nobody needed it: who is protected and asked for again is held again, for
-    /// what is left of the deadline.
+    /// Returns the hold, unless it ended as `NotNeeded` or `Abandoned`. In those cases a new request for a protected
+    /// pod is held again until the original deadline.
     pub fn binding_hold(&self) -> Option<&'a HoldView> {
         self.hold.filter(|hold| !matches!(hold.status.outcome, Some(Outcome::NotNeeded | Outcome::Abandoned)))
     }
 
-    /// The victim was held in it.
+    /// Returns whether the pod has been held in this drain.
     pub fn has_begun(&self) -> bool {
         self.binding_hold().is_some() || self.hold.is_none() && (self.memory.is_some() || self.record.is_some())
     }

@@ -1,11 +1,11 @@
-//! The answer to an eviction: the order of questions, composed once for the webhook, the responder and `belay explain`.
+//! Decides an eviction. The webhook, the EvictionRequest responder and `belay explain` all use this module.
 //!
-//! As in `docs/eviction-hold.md`, "The order of questions":
+//! The checks run in this order (see `docs/concepts/holds.md`):
 //!
-//! 1. the pod's busy rule ([`crate::busy::eviction::decide`]), which may answer by itself;
-//! 2. the policy that protects its workload ([`crate::hold::decide`]);
-//! 3. whether the cache was behind ([`crate::hold::unseen`]), which only the webhook asks;
-//! 4. a dry run is told what came of that, and passes. Nothing is kept of it: each of the above sees to that.
+//! 1. The pod's busy rule ([`crate::busy::eviction::decide`]), which can decide the eviction alone.
+//! 2. The policy that protects the pod's workload ([`crate::hold::decide`]).
+//! 3. Whether the cache is stale ([`crate::hold::unseen`]). Only the webhook checks this.
+//! 4. A dry run is allowed, and reports the result of the other checks. None of them stores state for a dry run.
 
 #[cfg(test)]
 mod tests;
@@ -15,44 +15,43 @@ use crate::busy::eviction::{PassReason, Step};
 use crate::hold::{self, Request};
 use crate::view::hold::HoldSpec;
 
-/// What came of the first question.
+/// The result of the busy rule check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ByRule {
-    /// No rule governs the pod.
+    /// No rule matches the pod.
     NoRule,
-    /// One may, and nobody knows.
+    /// A rule might match the pod, but the cache has not synced.
     NotSynced,
-    /// Its rule says this.
+    /// The result of the pod's rule.
     Says(Step),
 }
 
-/// What rule and policy say of a request, were it no dry run.
+/// The combined decision of the busy rule and the policy, before dry run handling.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EvictionOutcome {
-    /// The answer.
     pub answer: Answer,
-    /// A hold that is yet to be recorded.
+    /// A hold that still has to be recorded.
     pub record: Option<HoldSpec>,
-    /// The rule has answered, and no policy was asked.
+    /// The busy rule decided the eviction, so no policy was evaluated.
     pub is_of_rule: bool,
-    /// The rule has judged a pod that runs, and lets it go: no look at the pod alone knows better.
+    /// The busy rule evaluated a running pod and allows its eviction. A live read of the pod cannot change that.
     pub is_allowed_by_rule: bool,
-    /// A capability that is on has anything to do with the pod.
+    /// An enabled feature applies to the pod, so the eviction is counted in metrics.
     pub is_counted: bool,
 }
 
-/// Asks the rule and then the policy. `by_policy` is called only where the rule leaves the pod to it, and answers nothing
-/// where handovers are switched off.
+/// Evaluates the busy rule and then the policy. `by_policy` is called only if the rule does not decide the eviction. It
+/// returns `None` if handovers are disabled.
 pub fn decide(by_rule: ByRule, by_policy: impl FnOnce() -> Option<hold::Decision>) -> EvictionOutcome {
     let is_allowed_by_rule = matches!(&by_rule, ByRule::Says(step) if step.is_allowed_by_rule());
-    // Why the pod goes where no policy protects it.
+    // The reason for allowing the eviction if no policy protects the pod.
     let unprotected = match by_rule {
         ByRule::NoRule | ByRule::Says(Step::Pass(PassReason::NotHeld) | Step::ReadLive) => Allowed::NotProtected,
-        // Fail open, and say so.
+        // Fail open, and report it.
         ByRule::NotSynced => Allowed::NotSynced,
         ByRule::Says(Step::Pass(PassReason::Idle | PassReason::NotBegun)) => Allowed::Idle,
         ByRule::Says(Step::Decided(decision)) => match decision.release() {
-            // Released by its rule, it may still be its Deployment's only one.
+            // The rule released the pod, but it could still be its Deployment's only replica.
             Some(released) => released.clone(),
             None => {
                 let (answer, record) = (decision.answer, decision.record);
@@ -70,11 +69,11 @@ pub fn decide(by_rule: ByRule, by_policy: impl FnOnce() -> Option<hold::Decision
 }
 
 impl EvictionOutcome {
-    /// What the evictor is told; `unseen` is the hold of a pod that has got further than the cache. Absent where Belay has
-    /// nothing to say, and counts nothing.
+    /// Returns the response for the eviction client, or `None` if no enabled feature applies to the pod. `unseen` is
+    /// the hold for a pod whose state is newer than the cache.
     pub fn answer_to(self, request: &Request<'_>, unseen: Option<Held>) -> Option<Answer> {
         let answer = unseen.map(Answer::Hold).or(self.is_counted.then_some(self.answer))?;
-        // These are said before anything about the pod is.
+        // These two responses do not depend on the pod, so a dry run receives them unchanged.
         let is_about_pod = !matches!(answer, Answer::Allow(Allowed::ExcludedNamespace | Allowed::NotSynced));
         Some(if request.dry_run && is_about_pod { Answer::Allow(Allowed::DryRun(Box::new(answer))) } else { answer })
     }

@@ -1,14 +1,13 @@
-//! Who asks for evictions, and for how long each goes on asking.
+//! Known eviction clients and how long each one retries.
 //!
-//! A hold helps only as long as the drainer waits. A job may need hours where Cluster Autoscaler gives a pod two
-//! minutes, and then it is better to say so at the drainer and in an Event than to let somebody find out. So what is
-//! known of each evictor stands in one table, with where it is known from.
+//! A hold only helps while the client retries. A job can run for hours, but Cluster Autoscaler gives up on a pod after
+//! two minutes. Belay reports such a mismatch to the client and in an Event. One table lists the behavior of each
+//! client and the source of that information.
 //!
-//! An AdmissionReview carries the user's name and nothing else that would tell the program: the `User-Agent` it comes
-//! with is the API server's own. Service accounts are recognised by name; their namespace is the operator's choice, and
-//! a Helm release may put its own name before. An evictor that acts as an ordinary user (kubectl, Cluster API), or
-//! whose user no public source names (the upgraders of AKS and GKE), is in the table for what it does, but is never
-//! recognised: a guess would put wrong limits into messages.
+//! The user name is the only field of an AdmissionReview that identifies the client, because the `User-Agent` is the
+//! API server's. Service accounts are matched by name: the namespace varies, and Helm can add the release name as a
+//! prefix. Some clients run as an ordinary user (kubectl, Cluster API) or as an undocumented user (AKS and GKE
+//! upgrades). The table describes them, but they are never matched, because a guess would put wrong limits in messages.
 
 pub mod pace;
 mod table;
@@ -20,61 +19,59 @@ pub use table::{
     GKE_UPGRADE, KARPENTER, KUBECTL, KURED,
 };
 
-/// A program that evicts pods.
+/// An eviction client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Evictor {
-    /// What people call it.
+    /// Display name.
     pub name: &'static str,
-    /// Under which users it comes; empty where that cannot be told from a name.
+    /// The users that the client authenticates as. Empty if a user name does not identify it.
     pub users: &'static [User],
-    /// It restarts or resizes pods, wherever they are; it does not empty nodes.
+    /// The client evicts pods to restart or resize them, not to drain nodes.
     pub restarts: bool,
-    /// How long it goes on asking for one pod.
+    /// How long the client retries for one pod.
     pub limit: Limit,
-    /// What it does when it is refused with 429, as a sentence without its end.
+    /// What the client does after a 429 response, as a clause without a subject or period.
     pub when_refused: &'static str,
-    /// Where this is known from: repository and file, or document.
+    /// Source of this information: a repository and file, or a document.
     pub source: &'static str,
 }
 
-/// How an evictor's user is recognised.
+/// A pattern that matches an eviction client's user name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum User {
-    /// The whole user name.
+    /// The complete user name.
     Exact(&'static str),
-    /// A service account of that name in any namespace; a Helm release may put its own name and a hyphen before.
+    /// A service account with this name in any namespace, optionally prefixed with a Helm release name and a hyphen.
     ServiceAccount(&'static str),
-    /// The service account of that name in that namespace only, where the name alone is no proof.
+    /// A service account in one specific namespace, for names that are ambiguous on their own.
     ServiceAccountIn {
-        /// Its namespace.
         namespace: &'static str,
-        /// Its name.
         name: &'static str,
     },
 }
 
-/// How long an evictor goes on asking for one pod.
+/// How long an eviction client retries for one pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
-    /// That long, unless its operator set something else.
+    /// A fixed timeout.
     Fixed {
-        /// The default.
+        /// The default timeout.
         limit: Duration,
-        /// The setting that changes it, where there is one.
+        /// The setting that overrides the default, if any.
         setting: Option<&'static str>,
     },
-    /// It asks once and does not wait; a later pass of its own may ask again.
+    /// The client does not retry, but can try again in a later cycle.
     Once,
-    /// As long as it takes.
+    /// The client retries indefinitely.
     Unlimited,
-    /// As long as it takes, or as a setting says that the cluster does not show with the request.
+    /// The client retries indefinitely unless this setting is used. The request does not show the setting's value.
     Told(&'static str),
-    /// Nobody says.
+    /// The timeout is not documented.
     Unknown,
 }
 
 impl Limit {
-    /// The longest wait that can be counted on not to be exceeded; absent where there is none or none is known.
+    /// Returns the maximum retry duration, or `None` if it is unlimited or unknown.
     pub fn at_most(&self) -> Option<Duration> {
         match self {
             Self::Fixed { limit, .. } => Some(*limit),
@@ -85,25 +82,25 @@ impl Limit {
 }
 
 impl Evictor {
-    /// It is known to give up before `wait` has passed.
+    /// Returns whether the client is known to give up before `wait` has elapsed.
     pub fn gives_up_before(&self, wait: Duration) -> bool {
         self.limit.at_most().is_some_and(|limit| limit < wait)
     }
 
-    /// How long it waits, for people: `waits up to 2 min (--max-pod-eviction-time)`.
+    /// Describes how long the client waits, for example `waits up to 2 min (--max-pod-eviction-time)`.
     pub fn patience(&self) -> String {
         match self.limit {
             Limit::Fixed { limit, setting: Some(setting) } => format!("waits up to {} ({setting})", in_words(limit)),
             Limit::Fixed { limit, setting: None } => format!("waits up to {}", in_words(limit)),
-            Limit::Once => "asks once a pass and does not wait".to_owned(),
-            Limit::Unlimited => "waits for as long as it takes".to_owned(),
-            Limit::Told(setting) => format!("waits for as long as it takes, or as told ({setting})"),
-            Limit::Unknown => "waits for an unknown time".to_owned(),
+            Limit::Once => "tries once per cycle and does not wait".to_owned(),
+            Limit::Unlimited => "waits indefinitely".to_owned(),
+            Limit::Told(setting) => format!("waits indefinitely unless a timeout is set ({setting})"),
+            Limit::Unknown => "has no documented timeout".to_owned(),
         }
     }
 }
 
-/// The evictor that comes under this user (`userInfo.username` of the review), where that can be told.
+/// Returns the known eviction client for a user name (`userInfo.username` of the AdmissionReview).
 pub fn recognise(username: &str) -> Option<&'static Evictor> {
     let account = username.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
     known().iter().find(|evictor| {
@@ -115,12 +112,12 @@ pub fn recognise(username: &str) -> Option<&'static Evictor> {
     })
 }
 
-/// Everything that is known, in a fixed order.
+/// Returns all known eviction clients, in a fixed order.
 pub fn known() -> &'static [Evictor] {
     table::KNOWN
 }
 
-/// `account` is `name`, or a Helm release's name, a hyphen and `name`.
+/// Returns whether `account` is `name` or `<Helm release>-<name>`.
 fn is_or_ends_with(account: &str, name: &str) -> bool {
     account
         .strip_suffix(name)

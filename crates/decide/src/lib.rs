@@ -1,13 +1,13 @@
-//! What Belay does, as pure functions of what it sees.
+//! Belay's decisions, as pure functions of the observed cluster state.
 //!
-//! Nothing here can reach the cluster: no client, no runtime, no clock, no randomness. Callers project API
-//! objects into the small [`view`]s, pass the time in, and get back an answer (for the webhook) or a list of
-//! [`action::Action`]s (for the controller). The same input gives the same output, byte for byte, which is what
-//! makes the rules testable as tables and properties, and an answer in production reproducible from a log line.
+//! This crate uses no client, runtime, clock or randomness. Callers project API objects into small [`view`]s and pass
+//! in the time. They receive an admission response (for the webhook) or a list of [`action::Action`]s (for the
+//! controller). The same input always gives the same output, so the rules can be tested with tables and properties,
+//! and a production decision can be reproduced from a log line.
 //!
-//! The way of one eviction: [`eviction::decide`] answers the request from the views; the recorded hold wakes the
-//! controller, whose [`handover::reconcile`] says what to write; both read the state of the workload through
-//! the one function [`handover::situation`], so they cannot disagree about whether a replacement serves.
+//! For an eviction, [`eviction::decide`] computes the response from the views. The recorded hold wakes the controller,
+//! and [`handover::reconcile`] returns the writes. Both get the workload's state from [`handover::situation`], so they
+//! cannot disagree about whether a replacement is serving.
 
 pub mod action;
 pub mod answer;

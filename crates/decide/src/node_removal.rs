@@ -1,17 +1,20 @@
-//! Which nodes are about to go.
+//! Detects nodes that are about to be removed.
 //!
-//! A replacement that serves from a leaving node is no replacement: it would be the next victim. So nodes that
-//! are cordoned or tainted for removal do not count, and where a policy says so a handover begins by such a signal
-//! before anybody asks for an eviction.
+//! A pod on such a node is not a valid replacement, because it would be evicted next. Replacements on nodes that are
+//! cordoned or tainted for removal are therefore ignored. If a policy enables it, a node removal signal also starts a
+//! handover before any eviction is requested.
 //!
-//! What node removers say stands in one table, [`SIGNALS`]. Soft signals come and go and may mean nothing (Cluster
-//! Autoscaler sets and clears `DeletionCandidateOfClusterAutoscaler` in every loop): counted for placement, one that
-//! comes and goes would make a finished handover look unfinished, so they only begin Scale handovers, and those only
-//! where the platform says so. Left out on purpose is what says that a node is old rather than going (Cluster API's
-//! `node.cluster.x-k8s.io/outdated-revision` stands on every node of a pool from the start of its update) or unwell
-//! (node-problem-detector's conditions, Azure's `VMEventScheduled`, which a pause of some seconds sets too): whoever
-//! removes nodes for that configures it ([`Signals`]). Nor is Belay's own taint among them: its command may be withdrawn, and
-//! Karpenter's taint follows where it is not.
+//! [`SIGNALS`] lists the known signals. Soft signals are transient and do not always lead to a removal: Cluster
+//! Autoscaler sets and clears `DeletionCandidateOfClusterAutoscaler` in every loop. If they affected placement, a
+//! finished handover could appear unfinished. They only start Scale handovers, and only if the configuration enables it.
+//!
+//! The table deliberately omits the following. Clusters that remove nodes for the first two can configure [`Signals`].
+//!
+//! - Signals that a node is outdated. Cluster API sets `node.cluster.x-k8s.io/outdated-revision` on every node of a
+//!   pool when an update starts.
+//! - Signals that a node is unhealthy, such as node-problem-detector's conditions and Azure's `VMEventScheduled`, which
+//!   is also set for a pause of a few seconds.
+//! - Belay's own taint. Its command can be canceled, and otherwise Karpenter's taint follows.
 
 use std::borrow::Cow;
 
@@ -20,27 +23,27 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::view::{NodeView, Preemption};
 
-/// A node that is about to go, or may be.
+/// An imminent or possible removal of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRemoval {
-    /// Who says so, for people: `cordoned`, or the remover's name.
+    /// The source of the signal, for display: `cordoned`, or the name of the tool that removes the node.
     pub by: Box<str>,
-    /// Since when this process has seen it said, without a break.
+    /// Since when this process has continuously observed the signal.
     pub since: Timestamp,
-    /// It comes and goes, and may mean nothing: no pod is kept off such a node, and only a Scale handover begins for it,
-    /// where the configuration says so.
+    /// The signal is transient. Pods are not kept off the node. The signal only starts a Scale handover, and only if
+    /// the configuration enables that.
     pub soft: bool,
-    /// How long after `since` an eviction from it may be held, where the node goes at a time of its own.
+    /// The notice period: how long after `since` evictions can be held, if the node is removed without waiting for them.
     pub notice: Option<SignedDuration>,
-    /// Until when it may be held, where the signal names a time; that goes before the notice.
+    /// Until when evictions can be held, if the signal specifies a time. Takes precedence over `notice`.
     pub deadline: Option<Timestamp>,
-    /// Nothing but a cordon says so.
+    /// A cordon is the only hard signal.
     pub only_cordoned: bool,
 }
 
 impl NodeRemoval {
-    /// What is known now of a node of which `before` was known. Another signal that says as much goes on where the one
-    /// before it stopped; one that says more, or that the node goes at another time, is news.
+    /// Updates the previous state `before` with the current signals. `since` is kept if the softness and notice period
+    /// are unchanged, even if the signal is a different one. Otherwise `since` is reset to `now`.
     pub fn seen(before: Option<&Self>, judged: SignalSummary, now: Timestamp) -> Self {
         let goes_on = before.filter(|before| before.soft == judged.soft && before.notice == judged.notice);
         let since = goes_on.map_or(now, |before| before.since);
@@ -48,53 +51,52 @@ impl NodeRemoval {
         Self { by: by.into(), since, soft, notice, deadline, only_cordoned }
     }
 
-    /// Until when an eviction from the node may be held; absent where the node waits for its pods.
+    /// Returns until when evictions from the node can be held, or `None` if the removal waits for the pods.
     pub fn until(&self) -> Option<Timestamp> {
         self.deadline.or(self.notice.map(|notice| self.since.saturating_add(notice).unwrap_or(Timestamp::MAX)))
     }
 }
 
-/// Where a signal stands on a node.
+/// The way a signal appears on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SignalKind {
-    /// A taint of that key, whatever its effect.
+    /// A taint with the key, and any effect.
     Taint,
-    /// A condition of that type that is true.
+    /// A condition of the type, with status `True`.
     Condition,
 }
 
-/// A word by which a node remover says that a node is going.
+/// A taint or condition that announces the removal of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Signal {
-    /// What it is.
     pub place: SignalKind,
     /// The taint's key or the condition's type.
     pub key: &'static str,
-    /// Who sets it, for people.
+    /// Display name of the component that sets the signal.
     pub by: &'static str,
     /// See [`NodeRemoval::soft`].
     pub soft: bool,
     /// See [`NodeRemoval::notice`].
     pub notice: Option<SignedDuration>,
-    /// Where this is known from: repository and file, or document.
+    /// Source of this information: a repository and file, or a document.
     pub source: &'static str,
 }
 
-/// A Spot instance of AWS ends two minutes after its notice. What is left after these 90 s is what a pod has to stop in
-/// by default (`terminationGracePeriodSeconds`).
+/// An AWS Spot instance terminates two minutes after its interruption notice. Holding for 90 s leaves a pod the default
+/// `terminationGracePeriodSeconds` to stop.
 const AWS_SPOT: SignedDuration = SignedDuration::from_secs(90);
 
-/// A Spot VM of Google has at most 30 s, of which the kubelet gives 15 to pods that are not critical. (A VM with GPUs or
-/// TPUs may have an hour under the same taint; who runs on such configures the taint with another notice.)
+/// A Google Spot VM has at most 30 s, of which the kubelet gives 15 s to non-critical pods. A VM with GPUs or TPUs can
+/// have an hour under the same taint. For those, configure the taint with a longer notice period.
 const GOOGLE_SPOT: SignedDuration = SignedDuration::from_secs(15);
 
-/// A Spot VM of Azure has 30 s or a little more (`Preempt` of the Scheduled Events documentation); ten are left to stop in.
+/// An Azure Spot VM has at least 30 s (`Preempt` in the Scheduled Events documentation). This leaves pods 10 s to stop.
 const AZURE_SPOT: SignedDuration = SignedDuration::from_secs(20);
 
-/// What is left to stop in before the time that Azure names, as with [`AZURE_SPOT`].
+/// Time reserved for pods to stop before the preemption time that Azure specifies, as in [`AZURE_SPOT`].
 const AZURE_STOP: SignedDuration = SignedDuration::from_secs(10);
 
-/// The condition by which AKS tells of a Spot VM's end, and of a mere advice to leave it.
+/// The condition that AKS sets for both a Spot VM preemption and a rebalance recommendation.
 pub const PREEMPTION_SCHEDULED: &str = "PreemptionScheduled";
 
 const fn taint(key: &'static str, by: &'static str, source: &'static str) -> Signal {
@@ -110,10 +112,10 @@ const NTH_SOURCE: &str = "aws/aws-node-termination-handler pkg/node/node.go";
 const AKS_NTH: &str = "aks-node-termination-handler";
 const AKS_NTH_SOURCE: &str = "maksim-paskal/aks-node-termination-handler pkg/api/api.go (getTaintKey)";
 
-/// All that is known, in a fixed order.
+/// All known node removal signals, in a fixed order.
 pub const SIGNALS: &[Signal] = &[
     taint(taints::DISRUPTED, "Karpenter", "kubernetes-sigs/karpenter pkg/apis/v1/taints.go"),
-    // Before version 1.
+    // Karpenter before v1.
     taint(taints::DISRUPTION, "Karpenter", "kubernetes-sigs/karpenter pkg/apis/v1beta1/taints.go"),
     taint(
         taints::TO_BE_DELETED,
@@ -141,7 +143,7 @@ pub const SIGNALS: &[Signal] = &[
         ),
     ),
     taint("remediator.kubernetes.azure.com/unschedulable", "AKS", "AKS documentation, node-auto-drain"),
-    // Its older name.
+    // The older name of the previous taint.
     taint("remediator.aks.microsoft.com/unschedulable", "AKS", "Azure/AKS CHANGELOG.md"),
     within(
         AZURE_SPOT,
@@ -163,16 +165,16 @@ pub const SIGNALS: &[Signal] = &[
     taint("node.kubernetes.io/out-of-service", "an operator", "kubernetes/api core/v1/well_known_taints.go"),
 ];
 
-/// Signals of the platform's own, beside the table. They are hard.
+/// Signals from the configuration, in addition to [`SIGNALS`]. They are never soft.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Signals {
-    /// Taints by key, each with its notice. One that the table has too replaces what the table says of it.
+    /// Taint keys with their notice periods. An entry overrides a built-in signal with the same key.
     pub taints: Vec<(String, Option<SignedDuration>)>,
-    /// Types of conditions.
+    /// Condition types.
     pub conditions: Vec<String>,
 }
 
-/// What a node's signals come to.
+/// The combined result of a node's signals.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SignalSummary {
     /// See [`NodeRemoval::by`].
@@ -188,7 +190,7 @@ pub struct SignalSummary {
 }
 
 impl Signal {
-    /// What it says on this node.
+    /// Evaluates this signal for a node that has it.
     fn on(&self, node: &NodeView) -> SignalSummary {
         let judged =
             SignalSummary { by: self.by.into(), soft: self.soft, notice: self.notice, ..SignalSummary::default() };
@@ -200,10 +202,10 @@ impl Signal {
     }
 }
 
-/// Whether the node is about to go, or may be; absent for a node that stays.
+/// Evaluates a node's removal signals. Returns `None` if the node has none.
 ///
-/// Of several signals a hard one tells, and among those the one with the shortest notice; then a cordon, then what the
-/// platform configured, then the order of the table.
+/// A hard signal takes precedence over a soft one, then the shortest notice period wins. Remaining ties are resolved in
+/// this order: a cordon, configured signals, the order of [`SIGNALS`].
 pub fn evaluate_signals(node: &NodeView, signals: &Signals) -> Option<SignalSummary> {
     let has_taint = |key: &str| node.taints.iter().any(|taint| **taint == *key);
     let has_condition = |kind: &str| node.conditions.iter().any(|condition| **condition == *kind);
@@ -233,11 +235,11 @@ pub fn evaluate_signals(node: &NodeView, signals: &Signals) -> Option<SignalSumm
     let cordon =
         node.unschedulable.then(|| SignalSummary { by: "cordoned".into(), only_cordoned, ..SignalSummary::default() });
     let all = cordon.into_iter().chain(others);
-    // Of equals the first.
+    // `min_by_key` returns the first of several equal elements.
     all.min_by_key(|judged| (judged.soft, judged.notice.unwrap_or(SignedDuration::MAX)))
 }
 
-/// Why a node is being removed, by the table alone and without soft signals; absent for a node that stays.
+/// Returns why a node is being removed, or `None` if it is not. Ignores configured signals and soft signals.
 pub fn reason(node: &NodeView) -> Option<Cow<'static, str>> {
     evaluate_signals(node, &Signals::default()).filter(|judged| !judged.soft).map(|judged| judged.by)
 }

@@ -1,52 +1,48 @@
-//! Which workloads are protected, and with which settings.
+//! Determines which workloads are protected, and with which settings.
 //!
-//! Three sources, from the most particular to the most general: the annotation `belay.dev/handover` on the
-//! Deployment, the HandoverPolicy that selects it, the platform's default for chosen namespaces. The annotation
-//! decides *whether*, and by which mode; the policy or the default decides everything else.
+//! There are three sources, from most to least specific: the Deployment's `belay.dev/handover` annotation, the
+//! HandoverPolicy that selects it, and the default policy for configured namespaces. The annotation determines whether
+//! the workload is protected and in which mode. All other settings come from the HandoverPolicy or the default policy.
 
 use crate::view::{AutoscalerView, DeploymentView, Strategy, WorkloadKind};
 
-/// Annotation on a Deployment: `Restart` or `Scale` opts it in (with or without a policy) and says how, `Off` opts it
-/// out.
+/// Workload annotation. `Restart` or `Scale` opts in with that mode, with or without a policy. `Off` opts out.
 pub const HANDOVER_ANNOTATION: &str = "belay.dev/handover";
 
-/// How long a victim is held at most where nobody said otherwise, in seconds. Equals the default
-/// `progressDeadlineSeconds` of a Deployment: a rollout that takes longer counts as failed there too.
+/// The default maximum duration of a hold. Equals a Deployment's default `progressDeadlineSeconds`, after which
+/// Kubernetes also treats a rollout as failed.
 pub const DEFAULT_READINESS_DEADLINE_SECONDS: u32 = 600;
 
 /// A HandoverPolicy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PolicyView {
-    /// `metadata.namespace`.
     pub namespace: String,
-    /// `metadata.name`.
     pub name: String,
-    /// `metadata.creationTimestamp` in seconds: among several policies for one Deployment the oldest governs.
+    /// `metadata.creationTimestamp` in seconds. If several policies select a Deployment, the oldest applies.
     pub created: i64,
-    /// The policy names its Deployment (`targetRef`); one that does governs before one that selects.
+    /// The policy uses `targetRef`, which takes precedence over a selector.
     pub by_name: bool,
-    /// What the policy sets.
     pub settings: Settings,
 }
 
-/// How a workload is handed over.
+/// The handover settings of a workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// `handover`: how the replacement is made to serve.
+    /// `handover`.
     pub mode: Mode,
-    /// `trigger`: when a handover begins.
+    /// `trigger`.
     pub trigger: Trigger,
-    /// `surgeReplicas`: how many pods are added at most while victims wait for their stand-ins ([`Mode::Scale`]).
+    /// `surgeReplicas`: the maximum number of pods that a [`Mode::Scale`] handover adds.
     pub surge_replicas: i32,
-    /// `readinessDeadlineSeconds`: a victim is held at most this long.
+    /// `readinessDeadlineSeconds`: the maximum duration of a hold.
     pub readiness_deadline_seconds: u32,
     /// `onFailure`.
     pub on_failure: OnFailure,
-    /// `fieldManager`: under which name the template is patched; absent for Belay's own.
+    /// `fieldManager`: the field manager for pod template patches. `None` uses Belay's default.
     pub field_manager: Option<String>,
-    /// `ignoreEvictors`: user names whose evictions pass; a trailing `*` matches a prefix.
+    /// `ignoreEvictors`: users whose evictions are never held. A trailing `*` matches a prefix.
     pub ignore_evictors: Vec<String>,
-    /// The platform has switched Scale off (`evictionHold.scale.enabled`), which no policy overrules.
+    /// `evictionHold.scale.enabled` is false. No policy can override this.
     pub scale_disabled: bool,
 }
 
@@ -65,21 +61,21 @@ impl Default for Settings {
     }
 }
 
-/// How many pods are added where nobody said otherwise. One is enough for any number of victims, one after the other.
+/// The default `surgeReplicas`. One surge pod is enough to replace any number of held pods, one at a time.
 pub const DEFAULT_SURGE_REPLICAS: i32 = 1;
 
-/// How the replacement is made to serve.
+/// The method that a handover uses to start a replacement pod.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// One rollout of the Deployment. For one replica.
+    /// Restart the Deployment with one rollout. Requires a single replica.
     #[default]
     Restart,
-    /// More replicas for a while. For workloads that tolerate another copy.
+    /// Add replicas temporarily. Requires a workload that tolerates an extra replica.
     Scale,
 }
 
 impl Mode {
-    /// As written in a policy and in the annotation.
+    /// Returns the value used in a HandoverPolicy and in the annotation.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Restart => "Restart",
@@ -87,70 +83,67 @@ impl Mode {
         }
     }
 
-    /// Reads the annotation's value, in any case of letters.
+    /// Parses the annotation's value, ignoring case.
     fn parse(text: &str) -> Option<Self> {
         [Self::Restart, Self::Scale].into_iter().find(|mode| text.eq_ignore_ascii_case(mode.as_str()))
     }
 }
 
-/// When a handover begins.
+/// The event that starts a handover.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Trigger {
-    /// When the eviction of a pod is asked for.
+    /// The pod's eviction is requested.
     #[default]
     OnEviction,
-    /// When the pod's node is about to go, or the pod's eviction is asked for, whichever comes first.
+    /// The pod's node is about to be removed or the pod's eviction is requested, whichever happens first.
     OnNodeRemoval,
 }
 
-/// What happens to the workload when its replacement did not come in time.
+/// The action to take if the replacement pod is not available by the deadline.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnFailure {
-    /// The victim is released; the template stays as it is.
+    /// Release the held pod without modifying the pod template.
     #[default]
     Release,
-    /// The template is put back as it was, once, and the victim is released.
+    /// Revert the pod template once, and release the held pod.
     RollBack,
 }
 
-/// The platform's default (`evictionHold.defaultPolicy`).
+/// The cluster's default policy (`evictionHold.defaultPolicy`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DefaultPolicy {
-    /// Off: only annotated Deployments and those with a policy are protected.
+    /// If false, only Deployments with the annotation or a HandoverPolicy are protected.
     pub enabled: bool,
-    /// Namespaces it covers; `*` covers all.
+    /// The namespaces that the policy applies to. `*` matches all namespaces.
     pub namespaces: Vec<String>,
-    /// How.
     pub settings: Settings,
 }
 
-/// Where a Deployment's protection comes from.
+/// The source of a Deployment's protection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// The HandoverPolicy of this name.
+    /// The HandoverPolicy with this name.
     Policy(String),
-    /// The annotation alone.
+    /// The annotation, without a HandoverPolicy.
     Annotation,
-    /// The platform's default.
+    /// The default policy.
     Default,
 }
 
-/// A Deployment's protection: that it has one, from where, and how.
+/// The effective handover settings of a protected Deployment, and their source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Protection {
-    /// Where it comes from.
     pub source: Source,
-    /// How the workload is handed over.
     pub settings: Settings,
 }
 
-/// The policy that governs a Deployment, among those that select it: by name before by selector, then the
-/// oldest, then by name, so that every replica picks the same.
+/// Returns the policy that applies among those that select a Deployment. `targetRef` takes precedence over a selector,
+/// then the oldest policy wins, then the first by name. Every replica therefore chooses the same policy.
 pub fn governing<'a>(policies: &[&'a PolicyView]) -> Option<&'a PolicyView> {
     policies.iter().min_by_key(|policy| (!policy.by_name, policy.created, policy.name.as_str())).copied()
 }
 
-/// The protection of a Deployment; `policies` are those that select it.
+/// Returns a Deployment's protection, if any. `policies` are the policies that select the Deployment.
 pub fn protection(
     deployment: &DeploymentView,
     policies: &[&PolicyView],
@@ -179,60 +172,61 @@ fn is_off(annotation: &str) -> bool {
     annotation.trim().eq_ignore_ascii_case("off")
 }
 
-/// What is wrong with a workload's annotation, where it has one that says nothing.
+/// Returns an error message if the workload's handover annotation has an invalid value.
 pub fn annotation_error(deployment: &DeploymentView) -> Option<String> {
-    /// As much of a value as tells which one is meant; an Event's note is short.
+    /// Enough characters to identify the value while keeping the Event short.
     const SHOWN: usize = 40;
     let value = deployment.handover.as_deref().filter(|value| !is_off(value) && Mode::parse(value.trim()).is_none())?;
     let value: String = value.chars().take(SHOWN).collect();
     Some(format!(
-        "{HANDOVER_ANNOTATION}: {value:?} on {} says nothing; write Restart, Scale or Off",
+        "invalid annotation {HANDOVER_ANNOTATION}: {value:?} on {} is ignored; must be Restart, Scale or Off",
         deployment.title()
     ))
 }
 
-/// What is wrong with a StatefulSet that has this annotation.
+/// Returns an error message if a StatefulSet opts in with the handover annotation.
 pub fn opted_in_stateful_set(name: &str, annotation: &str) -> Option<String> {
     (!is_off(annotation)).then(|| {
         format!(
-            "StatefulSet {name} has {HANDOVER_ANNOTATION}, but a StatefulSet is not handed over: a pod's successor takes \
-             its name, so it starts only when the pod is gone; give it a PodDisruptionBudget"
+            "StatefulSet {name} has {HANDOVER_ANNOTATION}, but handovers do not support StatefulSets: a replacement \
+             pod cannot start until the old pod is deleted; use a PodDisruptionBudget if it has several replicas"
         )
     })
 }
 
-/// Why a Deployment cannot be handed over in its mode, right now.
+/// The reason that a workload cannot currently be handed over in its mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsupported {
-    /// A paused Deployment does not roll.
+    /// A paused Deployment does not roll out.
     Paused,
     /// There is nothing to hand over.
     ZeroReplicas,
-    /// A restart would churn healthy pods.
+    /// A restart would also replace healthy pods.
     MoreThanOneReplica(i32),
-    /// The rollout itself takes the pod away before its replacement serves.
+    /// The rollout would delete the old pod before its replacement is available.
     LossyStrategy,
-    /// Two copies must never run, so none can be added (Scale).
+    /// The Recreate strategy implies that two copies must never run, so no replica can be added (Scale).
     Recreate,
-    /// The autoscaler that governs the replicas is at its maximum, which is the user's bound (Scale).
+    /// The autoscaler is at its maximum, which Belay does not exceed (Scale).
     AutoscalerAtMaximum(i32),
-    /// The autoscaler that governs the replicas is paused, so raising its minimum does nothing (Scale).
+    /// The autoscaler is paused, so raising its minimum has no effect (Scale).
     AutoscalerPaused,
-    /// The platform has switched Scale off.
+    /// Scale handovers are disabled in the configuration.
     ScaleDisabled,
-    /// A new template would take a Rollout through all its steps (Restart).
+    /// A pod template change would run all of the Rollout's steps (Restart).
     RolloutNeedsScale,
-    /// A Rollout is between two revisions, for as long as people like, and gives a replica to either (Scale).
+    /// The Rollout can stay between two revisions indefinitely, and could add the replica to either one (Scale).
     RolloutInProgress,
 }
 
 impl Unsupported {
-    /// Somebody has let go: holds that have begun end too. Any other reason only keeps new ones from beginning.
+    /// Returns whether this reason also ends existing holds, because a user no longer wants the handover. The other
+    /// reasons only prevent new holds.
     pub fn ends_holds(self) -> bool {
         matches!(self, Self::ZeroReplicas | Self::ScaleDisabled)
     }
 
-    /// The reason in conditions, Events and metrics.
+    /// Returns the reason used in conditions, Events and metrics.
     pub fn reason(self) -> &'static str {
         match self {
             Self::Paused => "Paused",
@@ -248,45 +242,45 @@ impl Unsupported {
         }
     }
 
-    /// What it means and what to do about it.
+    /// Describes the problem and how to fix it.
     pub fn advice(self) -> String {
         match self {
-            Self::Paused => "the Deployment is paused and cannot roll out a replacement; \
-                 `kubectl rollout resume` protects it again"
+            Self::Paused => "the Deployment is paused and cannot roll out a replacement pod; \
+                 run `kubectl rollout resume` to restore protection"
                 .to_owned(),
             Self::ZeroReplicas => "the Deployment has zero replicas; there is nothing to hand over".to_owned(),
             Self::MoreThanOneReplica(replicas) => format!(
-                "the Deployment has {replicas} replicas and Restart is for one: it would replace healthy pods too; \
-                 set handover: Scale, or protect several replicas with a PodDisruptionBudget"
+                "the Deployment has {replicas} replicas, but handover: Restart supports only one because it replaces \
+                 every pod; set handover: Scale, or use a PodDisruptionBudget"
             ),
-            Self::LossyStrategy => "the Deployment's strategy lets its only pod go before the replacement serves; \
-                 set maxUnavailable: 0 and maxSurge: 1"
+            Self::LossyStrategy => "the Deployment's rollout strategy deletes its only pod before the replacement is \
+                 available; set maxUnavailable: 0 and maxSurge: 1"
                 .to_owned(),
-            Self::Recreate => "the Deployment's strategy is Recreate, so two copies of it must never run and Scale \
-                 would run one more; set handover: Restart, or strategy RollingUpdate if it does tolerate a second copy"
+            Self::Recreate => "the Deployment's Recreate strategy rules out the extra pod that Scale adds; \
+                 set handover: Restart, or use RollingUpdate if two pods can run concurrently"
                 .to_owned(),
             Self::AutoscalerAtMaximum(maximum) => format!(
-                "the Deployment's autoscaler is at its maximum of {maximum} replicas and leaves no room for a stand-in; \
+                "the Deployment's autoscaler is at its maximum of {maximum} replicas, so no surge pod can be added; \
                  raise its maximum by one"
             ),
-            Self::ScaleDisabled => "handover: Scale is switched off in this cluster (Helm value \
+            Self::ScaleDisabled => "handover: Scale is disabled in this cluster (Helm value \
                  evictionHold.scale.enabled); set handover: Restart for one replica, or use a PodDisruptionBudget"
                 .to_owned(),
             Self::RolloutNeedsScale => {
-                "a restart would take the Rollout through all its steps; set handover: Scale".to_owned()
+                "a restart would run all steps of the Argo Rollout; set handover: Scale".to_owned()
             }
-            Self::RolloutInProgress => "the Rollout is between two revisions and may give one more replica to either; \
-                 promoting it or going back to the stable revision protects it again"
+            Self::RolloutInProgress => "the Argo Rollout is between two revisions and could add the surge pod to \
+                 either; promote it or return to the stable revision to restore protection"
                 .to_owned(),
-            Self::AutoscalerPaused => "the Deployment's autoscaler is paused, so no stand-in can be asked of it; \
-                 take the annotation that pauses it away"
+            Self::AutoscalerPaused => "the Deployment's autoscaler is paused, so no surge pod can be added; \
+                 remove its autoscaling.keda.sh/paused or paused-replicas annotation"
                 .to_owned(),
         }
     }
 }
 
-/// Whether a Deployment can be handed over in this mode, judged from its live state each time: replicas, pause,
-/// strategy and autoscaler may change after a policy was accepted.
+/// Checks whether a Deployment can be handed over in the configured mode. The check uses the current state, because
+/// replicas, pause, strategy and autoscaler can change after a policy is created.
 pub fn supported(
     deployment: &DeploymentView,
     settings: &Settings,
@@ -313,8 +307,8 @@ fn supports_scale(deployment: &DeploymentView, autoscaler: Option<&AutoscalerVie
     if autoscaler.paused {
         return Err(Unsupported::AutoscalerPaused);
     }
-    // In a surge its own pods may be those that fill it, until the last victim has gone: the minimum comes down before the
-    // replicas do.
+    // During a surge, the surge pods can be what reaches the maximum. That lasts until the last held pod is deleted,
+    // because the minimum is lowered before the replica count is.
     let is_surged = autoscaler.surge.as_ref().is_some_and(|record| record.workload == deployment.uid);
     if !is_surged && deployment.replicas >= autoscaler.maximum {
         return Err(Unsupported::AutoscalerAtMaximum(autoscaler.maximum));
@@ -323,7 +317,7 @@ fn supports_scale(deployment: &DeploymentView, autoscaler: Option<&AutoscalerVie
 }
 
 fn supports_restart(deployment: &DeploymentView, autoscaler: Option<&AutoscalerView>) -> Result<(), Unsupported> {
-    // A policy that was switched in mid-surge finds replicas that are about to be put back, and are nobody's wish.
+    // If the mode changed during a surge, ignore the surge replicas, which are about to be removed.
     let surges = [deployment.surge.as_ref(), autoscaler.and_then(|autoscaler| autoscaler.surge.as_ref())];
     let ours = surges
         .into_iter()
@@ -342,7 +336,7 @@ fn supports_restart(deployment: &DeploymentView, autoscaler: Option<&AutoscalerV
     Ok(())
 }
 
-/// A user name matches a list; a trailing `*` in a pattern matches any rest.
+/// Returns whether a user name matches any of the patterns. A trailing `*` matches a prefix.
 pub fn evictor_matches(patterns: &[String], user: &str) -> bool {
     patterns.iter().any(|pattern| match pattern.strip_suffix('*') {
         Some(prefix) => user.starts_with(prefix),

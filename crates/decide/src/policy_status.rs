@@ -1,6 +1,7 @@
-//! What a HandoverPolicy's status says: whether the next drain will find its workloads protected, and if not, why.
+//! Computes the status conditions of a HandoverPolicy.
 //!
-//! Told before the drain, not during it: `kubectl describe handoverpolicy` answers from these conditions.
+//! With these conditions, `kubectl describe handoverpolicy` shows before a drain whether the policy's workloads are
+//! protected, and if not, why.
 
 use jiff::SignedDuration;
 
@@ -8,48 +9,46 @@ use crate::policy::{self, Mode, PolicyView, Protection, Settings, Source, Trigge
 use crate::view::hold::{HoldView, Outcome};
 use crate::view::{AutoscalerView, DeploymentView, Strategy};
 
-/// How many Deployments a message names; the rest is counted.
+/// Maximum number of Deployments that a message lists. The rest are counted.
 const NAMED: usize = 5;
 
-/// One condition, without its times.
+/// A status condition without its timestamps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
     /// `type`.
     pub kind: &'static str,
-    /// `status`; absent means Unknown.
+    /// `status`. `None` means `Unknown`.
     pub status: Option<bool>,
-    /// `reason`.
     pub reason: &'static str,
-    /// `message`.
     pub message: String,
 }
 
-/// One Deployment that the policy selects.
+/// A Deployment that the policy selects.
 #[derive(Clone, Debug)]
 pub struct Target<'a> {
-    /// It.
     pub deployment: &'a DeploymentView,
-    /// What protects it; absent where nothing does.
+    /// `None` if the Deployment is not protected.
     pub protection: Option<&'a Protection>,
-    /// What governs its replicas, where that is not the Deployment itself.
+    /// The autoscaler that controls the Deployment's replicas, if any.
     pub autoscaler: Option<&'a AutoscalerView>,
-    /// A claim of its pods that only one node can mount.
+    /// A PersistentVolumeClaim of the Deployment's pods that only one node can mount.
     pub exclusive_claim: Option<&'a str>,
-    /// The holds of its pods that are still there, as far as their drains go on.
+    /// Holds whose pod still exists and whose drain has not ended.
     pub draining: Vec<&'a HoldView>,
-    /// The pause that ends a drain.
+    /// A drain ends after this long without an eviction request.
     pub abandon_after: SignedDuration,
 }
 
 impl Target<'_> {
-    /// What its owner should know although it is protected.
+    /// Returns warnings that apply even though the Deployment is protected.
     fn caveats(&self) -> impl Iterator<Item = String> {
         let blocked = self.draining.iter().find(|hold| hold.status.is_blocked());
-        let blocked = blocked.map(|hold| format!("{} is held now: {}", hold.spec.victim_name, hold.status.message));
+        let blocked = blocked
+            .map(|hold| format!("the handover of {} is blocked: {}", hold.spec.victim_name, hold.status.message));
         let tolerates = self.deployment.tolerates_disruption.then(|| {
             format!(
-                "the pods of {} tolerate the taint {}, so Karpenter neither evicts them nor waits for them: narrow \
-                 the toleration where Karpenter runs",
+                "the pods of {} tolerate the taint {}, so Karpenter removes their nodes without evicting them first: \
+                 narrow the toleration if you use Karpenter",
                 self.deployment.name,
                 belay_core::taints::DISRUPTED
             )
@@ -57,18 +56,18 @@ impl Target<'_> {
         [blocked, tolerates, policy::annotation_error(self.deployment)].into_iter().flatten()
     }
 
-    /// Why an eviction of its pods would pass unheld, where it would.
+    /// Checks whether the Deployment can be handed over. If it cannot, its evictions are allowed without a hold.
     fn supported(&self, settings: &Settings) -> Result<(), Unsupported> {
         policy::supported(self.deployment, settings, self.autoscaler)
     }
 
-    /// How it is handed over, as far as its own source says; else as the policy does.
+    /// Returns the Deployment's effective settings, or the policy's settings if it is not protected.
     fn settings<'a>(&'a self, policy: &'a PolicyView) -> &'a Settings {
         self.protection.map_or(&policy.settings, |protection| &protection.settings)
     }
 
-    /// Its rollouts' loss, for people: `web (1 of 4)`; absent where they lose none, or all at once. Of one that is
-    /// scaled by itself, at its maximum: a status that followed its replicas would be written all day.
+    /// Describes how many pods can be unavailable in a rollout, for example `web (1 of 4)`. Returns `None` if none can
+    /// be, or if the strategy is Recreate. Uses the autoscaler's maximum, so that scaling does not cause status writes.
     fn loss(&self) -> Option<String> {
         let own = self.deployment.surge.as_ref().map_or(self.deployment.replicas, |surge| surge.base);
         let replicas = self.autoscaler.map_or(own, |autoscaler| autoscaler.maximum).max(1);
@@ -77,10 +76,10 @@ impl Target<'_> {
     }
 }
 
-/// The conditions of a policy: `TargetSupported`, `ZeroDowntimeUpdateStrategy`, `Protected`, in this order.
+/// Returns the conditions `TargetSupported`, `ZeroDowntimeUpdateStrategy` and `Protected`, in that order.
 ///
-/// `invalid` says why the policy selects nothing whatever there is; `excluded`, that no eviction in its namespace is
-/// ever held.
+/// `invalid` is the validation error of a policy that cannot select anything. `excluded` is true if evictions in the
+/// policy's namespace are never held.
 pub fn conditions(
     policy: &PolicyView,
     invalid: Option<&str>,
@@ -89,14 +88,14 @@ pub fn conditions(
 ) -> [Condition; 3] {
     let [supported, strategy, mut protected] = by_targets(policy, invalid, targets);
     if excluded {
-        // Whatever else is wrong, this is what keeps evictions from being held.
+        // This takes precedence over all other reasons.
         protected = Condition {
             kind: protected.kind,
             status: Some(false),
             reason: "NamespaceExcluded",
             message: format!(
-                "evictions in the namespace {} are never held: it is kube-system, Belay's own, or excluded by \
-                 configuration or its label belay.dev/ignore",
+                "evictions in namespace {} are never held: Belay excludes kube-system, its own namespace, namespaces \
+                 excluded in its configuration, and namespaces with the label belay.dev/ignore",
                 policy.namespace
             ),
         };
@@ -122,9 +121,9 @@ fn by_targets(policy: &PolicyView, invalid: Option<&str>, targets: &[Target<'_>]
     }
     if targets.is_empty() {
         let message = if policy.by_name {
-            "no workload of that kind and name exists in this namespace"
+            "the workload in spec.targetRef does not exist in this namespace"
         } else {
-            "no Deployment in this namespace has labels that the selector matches"
+            "no Deployment in this namespace matches spec.selector"
         };
         let refuse =
             |kind| Condition { kind, status: Some(false), reason: "TargetNotFound", message: message.to_owned() };
@@ -137,7 +136,7 @@ fn by_targets(policy: &PolicyView, invalid: Option<&str>, targets: &[Target<'_>]
     [supported(policy, targets), strategy(policy, targets), protected(policy, targets)]
 }
 
-/// Whether each target can be handed over at all, leaving the strategy to its own condition.
+/// Computes `TargetSupported`. `LossyStrategy` is reported in `ZeroDowntimeUpdateStrategy` instead.
 fn supported(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     let kind = "TargetSupported";
     let failing: Vec<_> = targets
@@ -157,15 +156,16 @@ fn supported(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     }
 }
 
-/// Whether the targets' own rollouts lose no pod before its replacement serves.
+/// Computes `ZeroDowntimeUpdateStrategy`: whether rollouts keep each pod until its replacement is available.
 fn strategy(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     let kind = "ZeroDowntimeUpdateStrategy";
     let lossy: Vec<_> = targets.iter().filter_map(Target::loss).collect();
     if !lossy.is_empty() {
         let by_restart = targets.iter().any(|target| target.settings(policy).mode == Mode::Restart);
-        let handovers = if by_restart { ", and a handover by a rollout would too" } else { "; handovers are not" };
+        let handovers =
+            if by_restart { "; Restart handovers are also affected" } else { "; Scale handovers are not affected" };
         let message = format!(
-            "maxUnavailable and maxSurge let rollouts take pods away before their replacements serve: {}{handovers}; \
+            "rollouts can delete pods before their replacements are available: {}{handovers}; \
              set maxUnavailable: 0 and maxSurge: 1",
             shown(&lossy)
         );
@@ -174,21 +174,21 @@ fn strategy(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     let recreate: Vec<_> = targets.iter().filter(|target| target.deployment.strategy == Strategy::Recreate).collect();
     if !recreate.is_empty() {
         let message = format!(
-            "{}: strategy Recreate stops the old pod before the new one starts, so each rollout has a gap, and so has \
-             a handover by Restart; no two copies run while an eviction is held",
+            "{}: the Recreate strategy stops the old pod before the new one starts, so rollouts and Restart handovers \
+             cause downtime; no two copies run while an eviction is held",
             names(recreate.into_iter())
         );
         return Condition { kind, status: Some(false), reason: "Recreate", message };
     }
     if let Some((target, claim)) = targets.iter().find_map(|target| Some((target, target.exclusive_claim?))) {
         let message = format!(
-            "{}: the volume of PersistentVolumeClaim {claim} is ReadWriteOnce, so a replacement on another node cannot \
-             start while the old pod runs; set strategy Recreate",
+            "{}: PersistentVolumeClaim {claim} is ReadWriteOnce, so a replacement pod cannot start on another node \
+             while the old pod is running; use the Recreate strategy",
             target.deployment.name
         );
         return Condition { kind, status: Some(false), reason: "ReadWriteOnceVolume", message };
     }
-    let message = "the replacement serves before the old pod goes".to_owned();
+    let message = "rollouts keep the old pod until its replacement is available".to_owned();
     Condition { kind, status: Some(true), reason: "SurgingStrategy", message }
 }
 
@@ -204,7 +204,7 @@ fn protected(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
                 return refuse("OptedOut", message);
             }
             Some(Source::Policy(name)) if *name != policy.name => {
-                let message = format!("{} is governed by HandoverPolicy {name}", deployment.name);
+                let message = format!("HandoverPolicy {name} takes precedence for {}", deployment.name);
                 return refuse("GovernedByAnotherPolicy", message);
             }
             Some(_) => {}
@@ -219,27 +219,27 @@ fn protected(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     let of_mode = |mode: Mode| targets.iter().filter(move |target| target.settings(policy).mode == mode);
     let by_restart = of_mode(Mode::Restart).next().map(|_| {
         format!(
-            "an eviction of {} is held while its Deployment replaces it by one rollout",
+            "evictions of {} wait for a restart of the Deployment to replace the pod",
             names(of_mode(Mode::Restart))
         )
     });
     let surges: Vec<_> = of_mode(Mode::Scale).map(|target| surge(target, target.settings(policy))).collect();
     let by_scale = (!surges.is_empty())
-        .then(|| format!("an eviction of {} is held until a stand-in is available", shown(&surges)));
+        .then(|| format!("evictions of {} wait until a surge pod is available", shown(&surges)));
     let both: Vec<_> = by_restart.into_iter().chain(by_scale).collect();
     let by_itself = match policy.settings.trigger {
         Trigger::OnEviction => "",
-        Trigger::OnNodeRemoval => "; a handover begins by itself when a pod's node is seen to be about to go",
+        Trigger::OnNodeRemoval => "; a handover also starts automatically when a pod's node is about to be removed",
     };
     let promise = format!(
-        "{}, for {} s at most in each drain{by_itself}",
+        "{}, for at most {}s per drain{by_itself}",
         both.join(", "),
         policy.settings.readiness_deadline_seconds
     );
     let rarely = targets.first().map(|target| {
         format!(
-            "a request after a pause of {:#} (abandonAfter) begins a new drain, so an evictor that asks more rarely is \
-             refused for as long as no replacement can start",
+            "the deadline resets after {:#} (abandonAfter) without an eviction request, so a client that retries less \
+             often is denied until a replacement pod can start",
             target.abandon_after
         )
     });
@@ -248,17 +248,17 @@ fn protected(policy: &PolicyView, targets: &[Target<'_>]) -> Condition {
     Condition { kind, status: Some(true), reason: "Protected", message }
 }
 
-/// What the next victims of a workload bring about, for people: `web (3 replicas, 4 meanwhile)`; without the number that
-/// an autoscaler changes all day.
+/// Describes a workload's surge, for example `web (3 replicas, 4 during a handover)`. Omits the replica count if an
+/// autoscaler controls it, because it changes frequently.
 fn surge(target: &Target<'_>, settings: &Settings) -> String {
     let (deployment, more) = (target.deployment, settings.surge_replicas);
     match target.autoscaler {
         None => {
             let base = deployment.surge.as_ref().map_or(deployment.replicas, |record| record.base);
-            format!("{} ({base} replicas, {} meanwhile)", deployment.name, base.saturating_add(more))
+            format!("{} ({base} replicas, {} during a handover)", deployment.name, base.saturating_add(more))
         }
         Some(autoscaler) => format!(
-            "{} ({more} more meanwhile, by the minimum of {} {}, {} at most)",
+            "{} (adds {more} by raising the minimum of {} {}, up to {} replicas)",
             deployment.name,
             autoscaler.scaler_kind.kind(),
             autoscaler.object.name,

@@ -1,8 +1,8 @@
-//! Which webhook replica stands behind which of the two standby entries.
+//! Assigns webhook replicas to the two standby webhook entries.
 //!
-//! Under `failurePolicy: Ignore` an eviction passes that meets a replica which has just died. So the API server asks two
-//! more entries, either of which can hold, each by a Service of its own. The pods of a Deployment are all alike; a label
-//! parts them, so that no death takes both.
+//! With `failurePolicy: Ignore`, an eviction is allowed if it is sent to a replica that has just crashed. The API server
+//! therefore calls two more webhook entries. Each has a dedicated Service and can hold the eviction. A label splits the
+//! Deployment's pods into two groups, so that one failed replica cannot affect both entries.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::action::Action;
 use crate::ownership::Key;
 use crate::view::ObjectRef;
 
-/// The label by which the two Services select.
+/// The label that the two standby Services select on.
 pub const STANDBY_LABEL: &str = "belay.dev/standby";
 
 const GROUPS: [&str; 2] = ["a", "b"];
@@ -18,18 +18,17 @@ const GROUPS: [&str; 2] = ["a", "b"];
 /// A webhook replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// Its pod.
     pub pod: ObjectRef,
     /// Label `pod-template-hash`.
     pub revision: String,
-    /// Its [`STANDBY_LABEL`].
+    /// The value of [`STANDBY_LABEL`].
     pub group: Option<String>,
-    /// It has not ended, and was not asked to.
+    /// The pod is neither finished nor terminating.
     pub active: bool,
 }
 
-/// The labels that leave no replica outside a group, and no group empty while the other has two. Each revision is parted
-/// by itself, so that a rollout ends without a replica changing its group.
+/// Returns label patches that put every replica in a group, and leave no group empty while the other has two replicas.
+/// Each revision is split separately, so that no replica has to change groups at the end of a rollout.
 pub fn assign<'a>(replicas: impl Iterator<Item = &'a Replica>) -> Vec<Action> {
     let mut revisions: BTreeMap<&str, Vec<&Replica>> = BTreeMap::new();
     for replica in replicas.filter(|replica| replica.active) {

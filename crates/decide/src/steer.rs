@@ -1,12 +1,12 @@
-//! Keeps a replacement off its victim's node.
+//! Keeps a replacement pod off the held pod's node.
 //!
-//! A drainer that does not cordon (the descheduler, an eviction by hand) leaves the victim's node open, and the
-//! scheduler would happily put the replacement there. So while a handover runs, a new pod of the workload is
-//! created with a *preferred* node affinity against that node.
+//! Some eviction clients, such as the descheduler or a manual eviction, do not cordon the node, so the scheduler could
+//! place the replacement there. During a handover, the workload's new pods therefore get a *preferred* node affinity
+//! against that node.
 //!
-//! Whatever a pod is given stays on it for life, so nothing that is required will do. A pod anti-affinity against the
-//! victim's revision would keep a rollout back to that revision off the replacement's node. And Karpenter does not
-//! provision for a pod whose required node affinity has `matchFields` or names `kubernetes.io/hostname`
+//! A pod keeps its affinity for its lifetime, so a required rule is not an option. A pod anti-affinity against the old
+//! revision would keep a rollback to that revision off the replacement's node. Karpenter also does not provision nodes
+//! for a pod whose required node affinity uses `matchFields` or `kubernetes.io/hostname`
 //! (`provisioning/provisioner.go`, `validateNodeSelectorTerm`; `apis/v1/labels.go`, `RestrictedLabels`).
 
 use std::collections::BTreeSet;
@@ -18,11 +18,12 @@ use crate::view::hold::{HoldView, Phase};
 /// Label that a Deployment's ReplicaSets put on their pods.
 pub const TEMPLATE_HASH_LABEL: &str = "pod-template-hash";
 
-/// The same of a Rollout (argoproj/argo-rollouts `pkg/apis/rollouts/v1alpha1/types.go`, `DefaultRolloutUniqueLabelKey`).
+/// The equivalent label for a Rollout (argoproj/argo-rollouts `pkg/apis/rollouts/v1alpha1/types.go`,
+/// `DefaultRolloutUniqueLabelKey`).
 pub const ROLLOUT_HASH_LABEL: &str = "rollouts-pod-template-hash";
 
-/// How many nodes a new pod is asked to avoid at most. Nodes that are cordoned or tainted take few new pods anyway, and
-/// a list of all that are going in an upgrade of a large cluster would be most of the pod.
+/// Maximum number of nodes that a new pod avoids. Cordoned and tainted nodes accept few new pods anyway, and during an
+/// upgrade of a large cluster the full list would be most of the pod's size.
 const MOST_NODES: usize = 50;
 
 /// The longest label value. A node's name can be longer, and then its hostname label is not its name. The API server
@@ -31,7 +32,7 @@ const LONGEST_LABEL_VALUE: usize = 63;
 
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
-/// Where the term goes, within what is absent around it: the path, and the JSON before and behind it.
+/// An insertion point for the term: the patch path, and the JSON prefix and suffix that create missing parent fields.
 type Site = [&'static str; 3];
 
 const AFFINITY: Site =
@@ -41,28 +42,29 @@ const NODE_AFFINITY: Site =
 const TERMS: Site = ["/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution", "[", "]"];
 const NEXT_TERM: Site = ["/spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution/-", "", ""];
 
-/// The term, before and behind the list of nodes. As text it costs a fifth of what it does to serialise it.
+/// The term's JSON before and after the node list. Writing it as text is five times faster than serializing it.
 const TERM: [&str; 2] = [
     r#"{"weight":100,"preference":{"matchExpressions":[{"key":"kubernetes.io/hostname","operator":"NotIn","values":"#,
     "}]}}",
 ];
 
-/// The most that the API lets one term weigh.
+/// The maximum weight that the API allows for one term.
 const WEIGHT: u64 = 100;
 
-/// How often the term is repeated at most: each repeats the list of nodes.
+/// Maximum number of copies of the term. Each copy repeats the node list.
 const MOST_TERMS: usize = 5;
 
-/// The workload of a new pod, and its handovers.
+/// The handover state of a new pod's workload.
 #[derive(Clone, Copy, Debug)]
 pub struct Replacing<'a> {
-    /// Its holds for handovers.
+    /// The workload's handover holds.
     pub holds: &'a [&'a HoldView],
-    /// Names of all nodes that are about to go.
+    /// Names of all nodes that are about to be removed.
     pub going: &'a BTreeSet<&'a str>,
 }
 
-/// The nodes that a new pod of the workload is to avoid, in ascending order: those of victims, and then others that are going.
+/// Returns the sorted nodes that a new pod should avoid: the nodes of held pods and, up to the limit, other nodes that
+/// are being removed.
 pub fn avoid(workload: &Replacing<'_>) -> Vec<String> {
     let running = workload.holds.iter().filter(|hold| hold.status.phase != Phase::Completed);
     let victims = running.map(|hold| &*hold.spec.victim_node).filter(|node| !node.is_empty());
@@ -81,7 +83,7 @@ pub fn avoid(workload: &Replacing<'_>) -> Vec<String> {
     nodes
 }
 
-/// The operations of a JSON Patch by which a pod avoids nodes: one `add`, so many times.
+/// A JSON Patch that makes a pod avoid nodes: one `add` operation, repeated `times` times.
 #[derive(Clone, Copy, Debug)]
 pub struct Adds<'a> {
     site: Site,
@@ -90,7 +92,7 @@ pub struct Adds<'a> {
 }
 
 impl Adds<'_> {
-    /// Writes them as elements of a JSON list, without its brackets.
+    /// Writes the operations as JSON array elements, without the brackets.
     pub fn write(&self, json: &mut Vec<u8>) {
         let [path, before, behind] = self.site;
         for time in 0..self.times {
@@ -103,7 +105,7 @@ impl Adds<'_> {
 
 fn write_term(json: &mut Vec<u8>, nodes: &[String]) {
     extend(json, [TERM[0]]);
-    // Strings always serialise.
+    // Serializing strings cannot fail.
     let _ = serde_json::to_writer(&mut *json, nodes);
     extend(json, [TERM[1]]);
 }
@@ -114,11 +116,11 @@ fn extend<const N: usize>(json: &mut Vec<u8>, texts: [&str; N]) {
     }
 }
 
-/// The patch that makes a pod avoid them, given the pod's `spec.affinity` as it stands in the request.
+/// Returns the patch that makes a pod avoid `nodes`, given the `spec.affinity` in the admission request.
 ///
-/// Only `add` of what is absent, or at the end of a list that is there: such a patch cannot be refused, which
-/// matters because a refused patch blocks the pod's creation even under `failurePolicy: Ignore`. Where the
-/// affinity has a shape that the API would refuse anyway, the pod is left alone.
+/// The patch only adds missing fields or appends to an existing list, so it always applies. This matters because a
+/// failed patch blocks pod creation even with `failurePolicy: Ignore`. Returns `None` if the affinity is malformed,
+/// because the API server rejects such a pod anyway.
 pub fn patch<'a>(nodes: &'a [String], affinity: Option<&Value>) -> Option<Adds<'a>> {
     if nodes.is_empty() {
         return None;
@@ -129,11 +131,11 @@ pub fn patch<'a>(nodes: &'a [String], affinity: Option<&Value>) -> Option<Adds<'
         (Value::Null, ..) => AFFINITY,
         (Value::Object(_), Value::Null, _) => NODE_AFFINITY,
         (_, Value::Object(_), Value::Null) => TERMS,
-        // The API server asks again when a later webhook changed the pod.
+        // The API server reinvokes the webhook if a later webhook changed the pod.
         (.., Value::Array(terms)) if !terms.contains(&term(nodes)?) => NEXT_TERM,
         _ => return None,
     };
-    // The pod's own wishes may all speak for its victim's node: it is said as often as outweighs them.
+    // The pod's own preferences could all favor the held pod's node, so repeat the term until it outweighs them.
     let weights = wishes.as_array().into_iter().flatten().filter_map(|wish| wish["weight"].as_u64());
     let total: u64 = weights.map(|weight| weight.min(WEIGHT)).sum();
     Some(Adds { site, nodes, times: usize::try_from(total / WEIGHT + 1).unwrap_or(1).min(MOST_TERMS) })

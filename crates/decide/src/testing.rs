@@ -1,7 +1,7 @@
 //! Builders for tests: a surging single-replica Deployment `web`, its ReplicaSets and pods, at a fixed time.
 //!
-//! A [`Scene`] is one moment of a handover that every test may bend: the victim `web-7d9f-x` of revision 1 runs on
-//! the leaving `node-1`, its replacement `web-58c6-y` of revision 2 comes up on `node-2`.
+//! A [`Scene`] is a point in a handover that a test can modify. The held pod `web-7d9f-x` of revision 1 runs on
+//! `node-1`, which is being removed. Its replacement `web-58c6-y` of revision 2 starts on `node-2`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,7 +94,7 @@ pub(crate) fn protection() -> Protection {
     Protection { source: Source::Policy("web".into()), settings: Settings::default() }
 }
 
-/// A hold of a victim on node-1, asked for at [`START`], with the default deadline.
+/// Returns a hold for a pod on `node-1`, requested at [`START`], with the default deadline.
 pub(crate) fn hold(victim: &str, hash: &str) -> HoldView {
     let uid = format!("{victim}-uid");
     HoldView {
@@ -137,38 +137,38 @@ pub(crate) fn workload<'a>(
     }
 }
 
-/// How properties are run: the same cases every time, so that a red build is red for everybody. To look further, ask for
-/// more and for others: `PROPTEST_CASES=100000 PROPTEST_RNG_SEED=7 cargo test -p belay-decide`. A history that breaks a
-/// law becomes a named test (`model/found.rs`), so no file of seeds is kept.
+/// Returns a proptest configuration with a fixed seed, so that failures are reproducible. To run more and different
+/// cases: `PROPTEST_CASES=100000 PROPTEST_RNG_SEED=7 cargo test -p belay-decide`. A history that violates an invariant
+/// becomes a named test in `model/regressions.rs`, so no seed file is kept.
 pub(crate) fn runner(cases: u32) -> Config {
     Config { failure_persistence: None, rng_seed: RngSeed::Fixed(1), ..Config::with_cases(cases) }
 }
 
-/// The victim of every scene.
+/// The held pod in every scene.
 pub(crate) const VICTIM: &str = "web-7d9f-x";
-/// Its template hash.
+/// The held pod's template hash.
 pub(crate) const OLD: &str = "7d9f";
-/// The replacement of every scene that has one.
+/// The replacement pod in every scene that has one.
 pub(crate) const REPLACEMENT: &str = "web-58c6-y";
-/// Its template hash.
+/// The replacement pod's template hash.
 pub(crate) const NEW: &str = "58c6";
 
-/// One moment of a handover.
+/// The cluster state at one point in a handover.
 #[derive(Clone)]
 pub(crate) struct Scene {
     pub(crate) deployment: DeploymentView,
     pub(crate) sets: Vec<ReplicaSetView>,
-    /// The victim first, where it exists.
+    /// The held pod is first, if it exists.
     pub(crate) pods: Vec<PodView>,
     pub(crate) leaving: Vec<&'static str>,
     pub(crate) protection: Option<Protection>,
-    /// The victim's hold first, where it is recorded.
+    /// The held pod's hold is first, if it is recorded.
     pub(crate) holds: Vec<HoldView>,
     pub(crate) now: Timestamp,
 }
 
 impl Scene {
-    /// Nothing was asked for yet: the victim serves alone on the leaving node.
+    /// No eviction has been requested. The only pod runs on the node that is being removed.
     pub(crate) fn quiet() -> Self {
         Self {
             deployment: deployment("shop", "web"),
@@ -181,12 +181,12 @@ impl Scene {
         }
     }
 
-    /// The webhook held the eviction and recorded it; the controller has not looked yet.
+    /// The webhook has held and recorded the eviction. The controller has not reconciled it yet.
     pub(crate) fn asked() -> Self {
         Self { holds: vec![hold(VICTIM, OLD)], ..Self::quiet() }
     }
 
-    /// The restart was written, and nobody has observed it yet.
+    /// The restart has been written, but the Deployment controller has not observed it yet.
     pub(crate) fn restarted() -> Self {
         let mut scene = Self::asked();
         scene.deployment.slot = Some("a".into());
@@ -202,7 +202,7 @@ impl Scene {
         scene
     }
 
-    /// The Deployment controller has made the new ReplicaSet; there is no pod of it yet.
+    /// The Deployment controller has created the new ReplicaSet, which has no pod yet.
     pub(crate) fn rolling() -> Self {
         let mut scene = Self::restarted();
         scene.deployment.revision = Some(2);
@@ -212,7 +212,7 @@ impl Scene {
         scene
     }
 
-    /// The replacement was scheduled to `node-2` and starts.
+    /// The replacement is starting on `node-2`.
     pub(crate) fn starting() -> Self {
         let mut scene = Self::rolling();
         scene.deployment.status.replicas = 2;
@@ -231,7 +231,7 @@ impl Scene {
         scene
     }
 
-    /// Somebody put the template back, and the rollout to it is over: the victim is of the newest revision again.
+    /// The pod template was reverted and that rollout is complete, so the held pod has the newest revision again.
     pub(crate) fn reverted() -> Self {
         let mut scene = Self::rolling();
         scene.deployment.slot = None;
@@ -243,7 +243,7 @@ impl Scene {
         scene
     }
 
-    /// The victim is gone after its replacement became available, and the rollout is complete.
+    /// The held pod was deleted after its replacement became available, and the rollout is complete.
     pub(crate) fn handed_over() -> Self {
         let mut scene = Self::ready_for(10);
         scene.pods.remove(0);
@@ -264,12 +264,12 @@ impl Scene {
     }
 
     pub(crate) fn situation(&self) -> Situation<'_> {
-        // The workload's parts outlive the collection of references to them.
+        // The result borrows from the scene, not from this temporary collection of references.
         let workload: Workload<'_> = self.workload();
         situation(&workload, &self.pods[0], self.now)
     }
 
-    /// The controller's step, for a history kept one hour.
+    /// Runs one reconcile with a history TTL of one hour.
     pub(crate) fn plan(&self) -> Plan {
         let workload = self.workload();
         let of = |hold: &HoldView| self.pods.iter().find(|pod| *pod.uid == *hold.spec.victim_uid);
@@ -284,7 +284,7 @@ impl Scene {
         })
     }
 
-    /// This scene, bent.
+    /// Returns the scene after applying a modification.
     pub(crate) fn with(mut self, bend: impl FnOnce(&mut Self)) -> Self {
         bend(&mut self);
         self
@@ -306,7 +306,7 @@ pub(crate) fn record() -> HandoverRecord {
     }
 }
 
-/// A plan in words, one line an action: what tables compare.
+/// Renders a plan as one string per action, for comparison in table tests.
 pub(crate) fn in_words(plan: &Plan) -> Vec<Vec<String>> {
     let words = |action: &Action| match action {
         Action::UpdateHold { hold, status } => format!("{}: {} {}", hold.name, status.phase.as_str(), status.reason),
@@ -341,7 +341,7 @@ pub(crate) fn in_words(plan: &Plan) -> Vec<Vec<String>> {
     plan.sequences.iter().map(|sequence| sequence.iter().map(words).collect()).collect()
 }
 
-/// What is known of a cordoned node: enough to begin by at once.
+/// Returns the state of a node that has been cordoned long enough to start a handover immediately.
 pub(crate) fn cordoned_long_ago() -> NodeRemoval {
     NodeRemoval {
         by: "cordoned".into(),
@@ -353,7 +353,7 @@ pub(crate) fn cordoned_long_ago() -> NodeRemoval {
     }
 }
 
-/// The policy's decision, with its answer as the evictor is told it.
+/// Returns the policy's decision, with the response that the eviction client would receive.
 pub(crate) fn decide_eviction(
     request: &crate::hold::Request<'_>,
     rules: &crate::hold::Rules,
@@ -363,5 +363,5 @@ pub(crate) fn decide_eviction(
 ) -> crate::hold::Decision {
     let decision = crate::hold::decide(request, rules, facts, memory, now);
     let verdict = crate::eviction::decide(crate::eviction::ByRule::NoRule, || Some(decision.clone()));
-    crate::hold::Decision { answer: verdict.answer_to(request, None).expect("a policy was asked"), ..decision }
+    crate::hold::Decision { answer: verdict.answer_to(request, None).expect("a policy was evaluated"), ..decision }
 }

@@ -1,8 +1,8 @@
-//! Plain data, below all decisions: small projections of API objects with exactly what decisions read, and the records that
-//! Belay keeps on them.
+//! Small projections of API objects with only the fields that decisions read, and the records that Belay stores on those
+//! objects.
 //!
-//! Tens of thousands of pods stand in memory as [`PodView`]s, so their strings are shared ones, of which each stands
-//! there once, and whole sub-objects (containers, volumes, managed fields) never get here.
+//! The cache holds tens of thousands of [`PodView`]s, so their strings are interned, and large fields (containers,
+//! volumes, managed fields) are omitted.
 
 pub mod cost;
 pub mod handover;
@@ -25,50 +25,46 @@ pub use self::node::{NodeView, Preemption};
 pub use self::object::{GroupKind, ObjectRef};
 use self::surge::SurgeRecord;
 
-/// A pod, as far as decisions care.
+/// The fields of a pod that decisions read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodView {
-    /// `metadata.namespace`.
     pub namespace: Arc<str>,
-    /// `metadata.name`.
     pub name: Arc<str>,
-    /// `metadata.uid`.
     pub uid: Arc<str>,
-    /// `spec.nodeName`; absent until the pod is bound.
+    /// `spec.nodeName`. `None` until the pod is bound.
     pub node: Option<Arc<str>>,
-    /// UID of the ReplicaSet that controls the pod; absent for every other kind of owner.
+    /// UID of the ReplicaSet that controls the pod. `None` for any other kind of owner.
     pub replica_set: Option<Arc<str>>,
     /// Label `pod-template-hash`, which a Deployment's ReplicaSets put on their pods.
     pub template_hash: Option<Arc<str>>,
-    /// `status.phase`.
     pub phase: PodPhase,
-    /// When the `Ready` condition became true; absent while it is not true.
+    /// When the `Ready` condition became true. `None` while the pod is not ready.
     pub ready_since: Option<Timestamp>,
     /// `metadata.deletionTimestamp` is set.
     pub terminating: bool,
-    /// The scheduler said that no node fits (`PodScheduled` false, reason `Unschedulable`).
+    /// The scheduler reported that no node fits (`PodScheduled` is false with reason `Unschedulable`).
     pub unschedulable: bool,
-    /// It carries hints that Belay wrote because of a busy rule.
+    /// The pod has hints that Belay wrote for a busy rule.
     pub has_busy_hints: bool,
-    /// Whether it is marked to go first in a scale-down.
+    /// Whether the pod is marked to be deleted first in a scale-down.
     pub scale_down_mark: ScaleDownMark,
 }
 
 impl PodView {
-    /// When the pod counts as available: ready for `min_ready_seconds` without a break.
+    /// Returns when the pod becomes available, or `None` if it is not ready.
     ///
-    /// The rule is Kubernetes' own (`pkg/api/v1/pod`, `IsPodAvailable`). Absent while the pod is not ready.
+    /// As in Kubernetes, the pod must be continuously ready for `min_ready_seconds` (`pkg/api/v1/pod`, `IsPodAvailable`).
     pub fn available_at(&self, min_ready_seconds: i32) -> Option<Timestamp> {
         let wait = SignedDuration::from_secs(i64::from(min_ready_seconds.max(0)));
         self.ready_since.map(|since| since.saturating_add(wait).unwrap_or(Timestamp::MAX))
     }
 
-    /// The pod is ready and has been so for `min_ready_seconds`.
+    /// Returns whether the pod has been ready for `min_ready_seconds`.
     pub fn is_available(&self, min_ready_seconds: i32, now: Timestamp) -> bool {
         self.available_at(min_ready_seconds).is_some_and(|at| at <= now)
     }
 
-    /// The pod has ended, well or badly, and serves nobody.
+    /// Returns whether the pod has succeeded or failed.
     pub fn is_finished(&self) -> bool {
         self.phase.is_finished()
     }
@@ -77,13 +73,10 @@ impl PodView {
 /// A ReplicaSet of a Deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaSetView {
-    /// `metadata.namespace`.
     pub namespace: Box<str>,
-    /// `metadata.name`.
     pub name: Box<str>,
-    /// `metadata.uid`.
     pub uid: Arc<str>,
-    /// UID of the Deployment that controls it; absent for a ReplicaSet that stands alone.
+    /// UID of the controlling Deployment. `None` for a standalone ReplicaSet.
     pub deployment: Option<Box<str>>,
     /// Annotation `deployment.kubernetes.io/revision`.
     pub revision: Option<u64>,
@@ -91,43 +84,41 @@ pub struct ReplicaSetView {
     pub template_hash: Option<Arc<str>>,
     /// Template annotation `belay.dev/restart`.
     pub slot: Option<Box<str>>,
-    /// `metadata.resourceVersion`: the precondition of its deletion.
+    /// `metadata.resourceVersion`, the precondition for deleting the ReplicaSet.
     pub resource_version: Box<str>,
     /// `spec.replicas`.
     pub replicas: i32,
-    /// A hash of its pod template without slot and template hash: what a restart leaves as it is.
+    /// Hash of the pod template without the restart slot and template hash label. A restart does not change it.
     pub release: u64,
-    /// Why the API server refuses its pods (condition `ReplicaFailure`): a quota, an admission policy.
+    /// Why the API server rejects the ReplicaSet's pods (condition `ReplicaFailure`), such as a quota or admission policy.
     pub failure: Option<Box<str>>,
 }
 
-/// What makes the ReplicaSets of a workload.
+/// The kind of object that owns a workload's ReplicaSets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WorkloadKind {
-    /// A Deployment.
     #[default]
     Deployment,
-    /// A Rollout of Argo Rollouts, which at rest is scaled as a Deployment is.
+    /// An Argo Rollouts Rollout. Outside of an update, it scales like a Deployment.
     Rollout,
 }
 
 impl WorkloadKind {
-    /// Reads a `kind`; what is no Rollout is a Deployment.
+    /// Converts a `kind`. Anything other than `Rollout` is treated as a Deployment.
     pub fn of(kind: &str) -> Self {
         if kind == Self::Rollout.as_str() { Self::Rollout } else { Self::Deployment }
     }
 
-    /// Its `kind`.
+    /// Returns the `kind`.
     pub fn as_str(self) -> &'static str {
         self.scaler_kind().kind()
     }
 
-    /// Its `apiVersion`.
     pub fn api_version(self) -> &'static str {
         self.scaler_kind().api_version()
     }
 
-    /// Itself, as what says how many replicas it has.
+    /// Returns the scaler kind for a workload that sets its own replica count.
     pub fn scaler_kind(self) -> ScalerKind {
         match self {
             Self::Deployment => ScalerKind::Deployment,
@@ -135,8 +126,8 @@ impl WorkloadKind {
         }
     }
 
-    /// What tells a workload from all others of its namespace. A Rollout often has the name of the Deployment that its
-    /// `workloadRef` names.
+    /// Returns a name that is unique among a namespace's workloads. A Rollout often has the same name as the Deployment
+    /// in its `workloadRef`.
     pub fn qualified(self, name: &str) -> Cow<'_, str> {
         match self {
             Self::Deployment => name.into(),
@@ -145,71 +136,62 @@ impl WorkloadKind {
     }
 }
 
-/// A Deployment, or a Rollout in a Deployment's terms.
+/// A Deployment, or a Rollout mapped to a Deployment's fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeploymentView {
-    /// Which of the two.
     pub kind: WorkloadKind,
-    /// `metadata.namespace`.
     pub namespace: String,
-    /// `metadata.name`.
     pub name: String,
-    /// `metadata.uid`.
     pub uid: String,
-    /// `metadata.resourceVersion`: the precondition of every write.
+    /// `metadata.resourceVersion`, the precondition of every write.
     pub resource_version: String,
-    /// `metadata.generation`.
     pub generation: i64,
-    /// `metadata.labels`: what a HandoverPolicy's selector matches.
+    /// `metadata.labels`, which a HandoverPolicy's selector matches.
     pub labels: BTreeMap<String, String>,
-    /// `spec.selector`, as a query for pods states it.
+    /// `spec.selector`, formatted as a label selector query.
     pub query: String,
-    /// Annotation `belay.dev/handover`, as written.
+    /// The unparsed value of the `belay.dev/handover` annotation.
     pub handover: Option<String>,
     /// Annotation `belay.dev/handovers`: the durable record of restarts, oldest first.
     pub records: Vec<HandoverRecord>,
     /// Annotation `belay.dev/surge`: the durable record of raised `spec.replicas`.
     pub surge: Option<SurgeRecord>,
-    /// The copy that it carries of its autoscaler's surge, for the case that the autoscaler is deleted.
+    /// The workload's copy of its autoscaler's surge record, used if the autoscaler is deleted.
     pub autoscaler_surge: Option<SurgeRecord>,
     /// Names of the PersistentVolumeClaims that its pods share.
     pub claims: Vec<String>,
-    /// Its pods tolerate the taint by which Karpenter removes a node.
+    /// The pods tolerate the taint that Karpenter sets when it removes a node.
     pub tolerates_disruption: bool,
-    /// `spec.replicas` (1 where absent, as the API server defaults it).
+    /// `spec.replicas`. Defaults to 1, as in the API server.
     pub replicas: i32,
-    /// `spec.paused`; of a Rollout, that its newest revision is not promoted yet.
+    /// `spec.paused`. For a Rollout, true until the newest revision is promoted.
     pub paused: bool,
-    /// `spec.minReadySeconds`.
     pub min_ready_seconds: i32,
-    /// `spec.strategy`.
     pub strategy: Strategy,
-    /// Template annotation `belay.dev/restart`: the slot that Belay alternates.
+    /// Pod template annotation `belay.dev/restart`: the *slot*, whose value Belay alternates to trigger a rollout.
     pub slot: Option<String>,
     /// Annotation `deployment.kubernetes.io/revision`: the revision of the newest ReplicaSet, once the
     /// Deployment controller has observed `generation`.
     pub revision: Option<u64>,
-    /// Why the API server refuses its newest ReplicaSet (condition `Progressing`, reason `ReplicaSetCreateError`).
+    /// Why the API server rejects the newest ReplicaSet (condition `Progressing`, reason `ReplicaSetCreateError`).
     pub failure: Option<String>,
-    /// `status`, as far as rollouts need it.
     pub status: DeploymentStatus,
 }
 
-/// What says how many replicas a Deployment has.
+/// The kind of object that determines a workload's replica count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ScalerKind {
-    /// The Deployment itself, by `spec.replicas`.
+    /// The Deployment itself, through `spec.replicas`.
     Deployment,
-    /// The Rollout itself, by `spec.replicas`.
+    /// The Rollout itself, through `spec.replicas`.
     Rollout,
-    /// A HorizontalPodAutoscaler, from `spec.minReplicas` up.
+    /// A HorizontalPodAutoscaler, with the minimum in `spec.minReplicas`.
     HorizontalPodAutoscaler,
-    /// A KEDA ScaledObject, from `spec.minReplicaCount` up; KEDA makes a HorizontalPodAutoscaler of it.
+    /// A KEDA ScaledObject, with the minimum in `spec.minReplicaCount`. KEDA creates a HorizontalPodAutoscaler for it.
     ScaledObject,
 }
 
 impl ScalerKind {
-    /// Its kind.
     pub fn kind(self) -> &'static str {
         match self {
             Self::Deployment => "Deployment",
@@ -219,7 +201,6 @@ impl ScalerKind {
         }
     }
 
-    /// Its `apiVersion`.
     pub fn api_version(self) -> &'static str {
         match self {
             Self::Deployment => "apps/v1",
@@ -229,7 +210,7 @@ impl ScalerKind {
         }
     }
 
-    /// The field of `spec` that says how many replicas there are to be, at least.
+    /// Returns the `spec` field that contains the replica count or its minimum.
     pub fn field(self) -> &'static str {
         match self {
             Self::Deployment | Self::Rollout => "replicas",
@@ -238,27 +219,25 @@ impl ScalerKind {
         }
     }
 
-    /// It is not the workload itself.
     pub fn is_autoscaler(self) -> bool {
         matches!(self, Self::HorizontalPodAutoscaler | Self::ScaledObject)
     }
 }
 
-/// A HorizontalPodAutoscaler that nobody else owns, or a KEDA ScaledObject, whose target is a Deployment.
+/// A HorizontalPodAutoscaler without an owner, or a KEDA ScaledObject, that targets a Deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AutoscalerView {
-    /// Which of the two; never [`ScalerKind::Deployment`].
+    /// Never [`ScalerKind::Deployment`].
     pub scaler_kind: ScalerKind,
-    /// The object, for a write.
     pub object: ObjectRef,
-    /// [Name](WorkloadKind::qualified) of the workload that it scales; empty where it scales none any more, and a surge is left on
-    /// it.
+    /// [Qualified name](WorkloadKind::qualified) of the scaled workload. Empty if the autoscaler no longer scales a
+    /// workload but still has a surge record.
     pub target: String,
-    /// `spec.minReplicas` or `spec.minReplicaCount`; absent where the object leaves it out.
+    /// `spec.minReplicas` or `spec.minReplicaCount`, if set.
     pub minimum: Option<i32>,
     /// `spec.maxReplicas` or `spec.maxReplicaCount`.
     pub maximum: i32,
-    /// It does not act: KEDA's annotations `autoscaling.keda.sh/paused` and `…/paused-replicas`.
+    /// Set by KEDA's annotations `autoscaling.keda.sh/paused` and `autoscaling.keda.sh/paused-replicas`.
     pub paused: bool,
     /// Annotation `belay.dev/surge`: the durable record of a raised minimum.
     pub surge: Option<SurgeRecord>,
@@ -267,41 +246,39 @@ pub struct AutoscalerView {
 /// The part of a Deployment's status that `kubectl rollout status` reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeploymentStatus {
-    /// `status.observedGeneration`.
     pub observed_generation: i64,
     /// `status.replicas`: pods of all revisions that are not terminating.
     pub replicas: i32,
-    /// `status.updatedReplicas`: those of the newest revision.
+    /// `status.updatedReplicas`: pods of the newest revision.
     pub updated: i32,
-    /// `status.availableReplicas`: those ready for `minReadySeconds`.
+    /// `status.availableReplicas`: pods that have been ready for `minReadySeconds`.
     pub available: i32,
 }
 
-/// How a Deployment replaces pods.
+/// A Deployment's rollout strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strategy {
     /// All old pods terminate before a new one starts.
     Recreate,
-    /// New pods start beside old ones, within these bounds.
+    /// New pods start alongside old ones, within these limits.
     RollingUpdate {
         /// How many pods may exist above `replicas`.
         max_surge: IntOrPercent,
-        /// How many pods may be missing below `replicas`.
+        /// How many of the `replicas` pods can be unavailable.
         max_unavailable: IntOrPercent,
     },
 }
 
-/// A count, or a share of `replicas`.
+/// A pod count, or a percentage of `replicas`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IntOrPercent {
-    /// A number of pods.
     Int(i32),
-    /// Percent of `replicas`, 0 to 100 and above.
+    /// Can exceed 100.
     Percent(i32),
 }
 
 impl IntOrPercent {
-    /// Reads the API's string form, `"25%"`. Absent for anything else.
+    /// Parses the API's string form, such as `"25%"`. Returns `None` for anything else.
     pub fn parse_percent(text: &str) -> Option<Self> {
         text.strip_suffix('%')?.parse().ok().filter(|percent| *percent >= 0).map(Self::Percent)
     }
@@ -319,10 +296,10 @@ impl IntOrPercent {
 }
 
 impl Strategy {
-    /// How many pods may be missing during a rollout of `replicas` pods; `None` for Recreate, where all are.
+    /// Returns how many of `replicas` pods can be unavailable during a rollout, or `None` for Recreate.
     ///
-    /// Surge rounds up, unavailable rounds down, and where both come to nothing one pod may be missing, or no
-    /// rollout could move (`pkg/controller/deployment/util`, `ResolveFenceposts`).
+    /// `maxSurge` rounds up and `maxUnavailable` rounds down. If both are zero, one pod can be unavailable so that the
+    /// rollout can progress (`pkg/controller/deployment/util`, `ResolveFenceposts`).
     pub fn max_missing(self, replicas: i32) -> Option<i32> {
         match self {
             Self::Recreate => None,
@@ -336,12 +313,12 @@ impl Strategy {
 }
 
 impl DeploymentView {
-    /// The Deployment controller has seen the newest spec, so `status` and `revision` speak of it.
+    /// Returns whether the Deployment controller has observed the latest spec, so `status` and `revision` are current.
     pub fn is_observed(&self) -> bool {
         self.status.observed_generation >= self.generation
     }
 
-    /// The rollout of the newest spec is complete, as `kubectl rollout status` judges it
+    /// Returns whether the rollout of the latest spec is complete, like `kubectl rollout status`
     /// (`kubectl/pkg/polymorphichelpers/rollout_status.go`).
     pub fn is_rolled_out(&self) -> bool {
         let status = &self.status;
@@ -351,18 +328,18 @@ impl DeploymentView {
             && status.available >= status.updated
     }
 
-    /// Kind and name, for people.
+    /// Returns the kind and name for use in messages.
     pub fn title(&self) -> String {
         format!("{} {}", self.kind.as_str(), self.name)
     }
 
-    /// The record of the restart made in the drain that this hold is of, if one was.
+    /// Returns the record of the restart in this hold's drain, if any.
     pub fn record_for(&self, hold: &HoldView) -> Option<&HandoverRecord> {
         self.record_of(&hold.spec.victim_uid)
             .filter(|record| record.requested_at.max(record.restarted_at) >= hold.spec.requested_at)
     }
 
-    /// The record of the last restart made for this victim, in whichever drain.
+    /// Returns the record of the last restart for this pod, in any drain.
     pub fn record_of(&self, victim_uid: &str) -> Option<&HandoverRecord> {
         self.records.iter().find(|record| record.victim == victim_uid)
     }

@@ -53,5 +53,5 @@ fn where_nobody_knows_of_rules_an_unprotected_pod_passes_with_that_said_to_a_dry
 
 #[test]
 fn no_policy_is_asked_about_a_pod_that_its_rule_holds() {
-    assert!(decide(rule(Answer::Hold(held("PodBusy"))), || panic!("it was asked")).is_of_rule);
+    assert!(decide(rule(Answer::Hold(held("PodBusy"))), || panic!("the policy was evaluated")).is_of_rule);
 }

@@ -1,36 +1,36 @@
-//! Evictors that ask again without a pause, and are told to make one.
+//! Detects eviction clients that retry without a delay, and tells them to back off.
 //!
-//! Since 0.35 the drain library pauses only where its user says for how long (`k8s.io/kubectl` `pkg/drain/drain.go`,
-//! `EvictErrorRetryDelay`). kured does not, and others will follow with their next library. `retryAfterSeconds` has
-//! client-go pause for them, ten times within one call (`rest/with_retry.go`). Who pauses by itself is not told to: its
-//! calls would hang for most of a minute without a word.
+//! Since 0.35, the drain library only waits between retries if its caller sets `EvictErrorRetryDelay` (`k8s.io/kubectl`
+//! `pkg/drain/drain.go`). kured does not set it, and other clients will be affected when they update the library.
+//! `retryAfterSeconds` makes client-go wait instead, up to ten times per call (`rest/with_retry.go`). Clients that
+//! already wait do not receive it, because each of their calls would block silently for almost a minute.
 
 use std::time::Duration;
 
 use super::{KURED, recognise};
 
-/// As long as kubectl pauses.
+/// Matches kubectl's retry interval.
 const RETRY_AFTER_SECONDS: i32 = 5;
 
-/// A request so soon after the last one came without a pause: client-go's own limit lets two or three through a second.
+/// A shorter interval is treated as no delay. client-go's rate limit allows two or three requests per second.
 const NO_PAUSE: Duration = Duration::from_secs(1);
 
-/// So many in a row are more than a back-off that begins short makes: Karpenter's doubles from 100 ms.
+/// More consecutive rapid retries than exponential backoff produces. Karpenter's backoff doubles from 100 ms.
 const IN_A_ROW: u8 = 10;
 
-/// So long without a request is more than it was told to wait: whoever asks now begins anew.
+/// The count resets after this long without a request, which is well above [`RETRY_AFTER_SECONDS`].
 const GONE: Duration = Duration::from_secs(30);
 
-/// How one evictor has been asking for one pod.
+/// The retry rate of one eviction client for one pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// Uptime at its last request.
+    /// Uptime at the client's last request.
     pub last: Duration,
     hasty: u8,
 }
 
 impl Pace {
-    /// With one more request, at this uptime.
+    /// Returns the state after another request at uptime `now`.
     pub fn after(before: Option<Self>, now: Duration) -> Self {
         let hasty = before.map_or(0, |before| match now.saturating_sub(before.last) {
             pause if pause < NO_PAUSE => before.hasty.saturating_add(1),
@@ -40,7 +40,7 @@ impl Pace {
         Self { last: now, hasty }
     }
 
-    /// `retryAfterSeconds` of a refusal to this user.
+    /// Returns the `retryAfterSeconds` to include in a denial for this user.
     pub fn retry_after_seconds(self, user: &str) -> Option<i32> {
         (self.hasty >= IN_A_ROW || recognise(user) == Some(&KURED)).then_some(RETRY_AFTER_SECONDS)
     }

@@ -77,7 +77,7 @@ fn an_evictor_gives_up_only_before_a_longer_wait_than_its_own() {
     assert!(CLUSTER_AUTOSCALER.gives_up_before(two_minutes + Duration::from_secs(1)));
     assert!(!CLUSTER_AUTOSCALER.gives_up_before(two_minutes));
     assert!(DESCHEDULER.gives_up_before(Duration::from_secs(1)));
-    assert!(!KUBECTL.gives_up_before(Duration::from_hours(999)), "nothing is known of its --timeout");
+    assert!(!KUBECTL.gives_up_before(Duration::from_hours(999)), "its --timeout is unknown");
 }
 
 #[test]
@@ -85,8 +85,8 @@ fn patience_is_told_in_words() {
     assert_eq!(CLUSTER_AUTOSCALER.patience(), "waits up to 2 min (--max-pod-eviction-time)");
     assert_eq!(EKS_NODE_GROUP.patience(), "waits up to 15 min");
     assert_eq!(GKE_UPGRADE.patience(), "waits up to 1 h");
-    assert_eq!(DESCHEDULER.patience(), "asks once a pass and does not wait");
-    assert_eq!(KUBECTL.patience(), "waits for as long as it takes, or as told (--timeout, none by default)");
+    assert_eq!(DESCHEDULER.patience(), "tries once per cycle and does not wait");
+    assert_eq!(KUBECTL.patience(), "waits indefinitely unless a timeout is set (--timeout, none by default)");
     assert_eq!(in_words(Duration::from_secs(510)), "8 min 30 s");
     assert_eq!(in_words(Duration::from_secs(45)), "45 s");
     assert_eq!(in_words(Duration::from_mins(90)), "1 h 30 min");

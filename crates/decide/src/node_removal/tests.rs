@@ -32,10 +32,10 @@ fn a_node_is_judged_by_its_hardest_and_most_urgent_signal() {
         ("a cordon", node(true, &[], &[]), &none, Some(("cordoned", false, None))),
         ("a taint", node(false, &["x", "karpenter.sh/disrupted"], &[]), &none, Some(("Karpenter", false, None))),
         ("a soft taint", node(false, &[soft], &[]), &none, Some(("Cluster Autoscaler", true, None))),
-        ("a cordon beside a soft one", node(true, &[soft], &[]), &none, Some(("cordoned", false, None))),
-        ("a notice beside a cordon", node(true, &[spot], &[]), &none, Some((NTH, false, seconds(90)))),
+        ("a cordon and a soft taint", node(true, &[soft], &[]), &none, Some(("cordoned", false, None))),
+        ("a notice and a cordon", node(true, &[spot], &[]), &none, Some((NTH, false, seconds(90)))),
         ("a condition", node(false, &[], &["PreemptionScheduled"]), &none, Some(("AKS", false, seconds(20)))),
-        ("a condition of no known remover", node(false, &[], &["KernelDeadlock"]), &none, None),
+        ("an unknown condition", node(false, &[], &["KernelDeadlock"]), &none, None),
         (
             "a configured condition",
             node(false, &[], &["KernelDeadlock"]),
@@ -49,13 +49,13 @@ fn a_node_is_judged_by_its_hardest_and_most_urgent_signal() {
             Some(("taint example.com/going", false, seconds(60))),
         ),
         (
-            "a configured notice in place of the table's",
+            "a configured notice period overrides the built-in one",
             node(false, &["cloud.google.com/impending-node-termination"], &[]),
             &own,
             Some(("taint cloud.google.com/impending-node-termination", false, seconds(3000))),
         ),
         (
-            "a soft taint that the platform takes for hard",
+            "a soft taint that is configured as hard",
             node(false, &[soft], &[]),
             &own,
             Some(("taint DeletionCandidateOfClusterAutoscaler", false, None)),
@@ -110,9 +110,9 @@ fn a_signal_goes_on_while_nothing_new_is_said() {
     assert_eq!((first.since, first.until()), (START, None));
     let other = SignalSummary { by: "Karpenter".into(), ..hard() };
     let next = NodeRemoval::seen(Some(&first), other, after(9));
-    assert_eq!((next.since, &*next.by), (START, "Karpenter"), "who says it may change");
+    assert_eq!((next.since, &*next.by), (START, "Karpenter"), "the source of the signal can change");
     let urgent = NodeRemoval::seen(Some(&next), noticed(), after(20));
-    assert_eq!(urgent.until(), Some(after(110)), "a notice counts from when it is seen");
+    assert_eq!(urgent.until(), Some(after(110)), "the notice period starts when the signal is observed");
     assert_eq!(NodeRemoval::seen(Some(&urgent), noticed(), after(30)).until(), Some(after(110)));
     let weak = NodeRemoval::seen(None, soft(), START);
     assert_eq!(NodeRemoval::seen(Some(&weak), hard(), after(40)).since, after(40), "it was only soft before");
@@ -122,6 +122,6 @@ fn a_signal_goes_on_while_nothing_new_is_said() {
 fn each_signal_stands_once_and_names_its_remover_and_its_source() {
     for (at, signal) in SIGNALS.iter().enumerate() {
         assert!(!signal.by.is_empty() && !signal.source.is_empty(), "{}", signal.key);
-        assert!(SIGNALS[at + 1..].iter().all(|other| other.key != signal.key), "{} stands twice", signal.key);
+        assert!(SIGNALS[at + 1..].iter().all(|other| other.key != signal.key), "{} is listed twice", signal.key);
     }
 }

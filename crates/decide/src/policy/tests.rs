@@ -21,7 +21,7 @@ fn the_most_particular_source_decides() {
     let off = DefaultPolicy { enabled: false, ..covering.clone() };
     let one = policy("one", 1, true);
     let table: &[Case<'_>] = &[
-        ("nothing said", None, &[], &off, None),
+        ("no source", None, &[], &off, None),
         ("a policy", None, &[&one], &off, Some(Source::Policy("one".into()))),
         ("a policy before the default", None, &[&one], &covering, Some(Source::Policy("one".into()))),
         ("Off beats a policy", Some("Off"), &[&one], &covering, None),
@@ -94,11 +94,11 @@ fn a_surge_needs_room_below_the_autoscalers_maximum_but_for_what_it_has_taken_it
     let ours = target(4).uid;
     let full = Err(Unsupported::AutoscalerAtMaximum(4));
     let table = [
-        ("room", 3, autoscaler(None, false), Ok(())),
-        ("no room", 4, autoscaler(None, false), full),
+        ("below the maximum", 3, autoscaler(None, false), Ok(())),
+        ("at the maximum", 4, autoscaler(None, false), full),
         ("paused", 3, autoscaler(None, true), Err(Unsupported::AutoscalerPaused)),
         ("its own surge", 4, autoscaler(of(&ours, 1), false), Ok(())),
-        ("its own surge, the minimum already back", 4, autoscaler(of(&ours, 0), false), Ok(())),
+        ("its own surge, minimum already restored", 4, autoscaler(of(&ours, 0), false), Ok(())),
         ("a surge of its predecessor", 4, autoscaler(of("other", 1), false), full),
     ];
     for (name, replicas, autoscaler, expected) in table {
@@ -125,8 +125,8 @@ fn replicas_of_a_surge_are_not_held_against_a_restart() {
     let table = [
         ("raised from one", 2, Some(surge(1, 1)), Ok(())),
         ("raised from two", 3, Some(surge(2, 1)), Err(Unsupported::MoreThanOneReplica(2))),
-        ("changed by somebody", 3, Some(surge(1, 1)), Err(Unsupported::MoreThanOneReplica(3))),
-        ("put back already", 2, Some(surge(1, 0)), Err(Unsupported::MoreThanOneReplica(2))),
+        ("changed by another client", 3, Some(surge(1, 1)), Err(Unsupported::MoreThanOneReplica(3))),
+        ("already restored", 2, Some(surge(1, 0)), Err(Unsupported::MoreThanOneReplica(2))),
         ("another workload's", 2, Some(others), Err(Unsupported::MoreThanOneReplica(2))),
         ("none", 2, None, Err(Unsupported::MoreThanOneReplica(2))),
     ];

@@ -64,7 +64,7 @@ fn the_status_tells_what_the_next_drain_will_meet() {
             [(Some(true), "Supported"), (Some(true), "SurgingStrategy"), (Some(true), "Protected")],
         ),
         (
-            "Recreate is protected, with a gap",
+            "Recreate is protected, with downtime",
             None,
             vec![target(&recreate, Some(&ours))],
             [(Some(true), "Supported"), (Some(false), "Recreate"), (Some(true), "Protected")],
@@ -94,7 +94,7 @@ fn the_status_tells_what_the_next_drain_will_meet() {
             [(Some(true), "Supported"), (Some(true), "SurgingStrategy"), (Some(false), "OptedOut")],
         ),
         (
-            "an older policy governs",
+            "an older policy takes precedence",
             None,
             vec![target(&plain, Some(&others))],
             [(Some(true), "Supported"), (Some(true), "SurgingStrategy"), (Some(false), "GovernedByAnotherPolicy")],
@@ -156,19 +156,24 @@ fn the_status_of_a_policy_that_scales_says_by_what_and_how_far() {
     };
     let table = [
         (of(&three, None), "TargetSupported", "Supported", "web can be handed over"),
-        (of(&three, None), "Protected", "Protected", "web (3 replicas, 4 meanwhile)"),
-        (of(&three, None), "Protected", "Protected", "begins by itself"),
-        (of(&raised, None), "Protected", "Protected", "web (3 replicas, 4 meanwhile)"),
+        (of(&three, None), "Protected", "Protected", "web (3 replicas, 4 during a handover)"),
+        (of(&three, None), "Protected", "Protected", "starts automatically"),
+        (of(&raised, None), "Protected", "Protected", "web (3 replicas, 4 during a handover)"),
         (
             of(&three, Some(&room)),
             "Protected",
             "Protected",
-            "web (1 more meanwhile, by the minimum of HorizontalPodAutoscaler web-hpa, 9 at most)",
+            "web (adds 1 by raising the minimum of HorizontalPodAutoscaler web-hpa, up to 9 replicas)",
         ),
         (of(&three, Some(&full)), "Protected", "AutoscalerAtMaximum", "maximum of 3"),
         (of(&recreate, None), "Protected", "Recreate", "handover: Restart"),
         (of(&recreate, None), "ZeroDowntimeUpdateStrategy", "Recreate", "no two copies run while an eviction is held"),
-        (of(&lossy, None), "ZeroDowntimeUpdateStrategy", "LossyStrategy", "web (3 of 3); handovers are not"),
+        (
+            of(&lossy, None),
+            "ZeroDowntimeUpdateStrategy",
+            "LossyStrategy",
+            "web (3 of 3); Scale handovers are not affected",
+        ),
         (of(&lossy, None), "Protected", "Protected", "3 replicas"),
     ];
     for (target, kind, reason, words) in table {
@@ -213,7 +218,7 @@ fn a_policy_in_an_excluded_namespace_protects_nothing() {
     let [_, _, protected] = conditions(&policy(), None, true, &[target(&web, Some(&ours))]);
     assert_eq!((protected.status, protected.reason), (Some(false), "NamespaceExcluded"));
     let [_, _, protected] = conditions(&policy(), None, true, &[]);
-    assert_eq!(protected.reason, "NamespaceExcluded", "it comes before a target that is not found");
+    assert_eq!(protected.reason, "NamespaceExcluded", "takes precedence over TargetNotFound");
 }
 
 #[test]

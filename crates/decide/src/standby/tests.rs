@@ -1,6 +1,6 @@
 use super::*;
 
-/// Each word is a replica: its revision, its group or `-`, and `!` where it is going.
+/// Runs [`assign`]. Each word describes a replica: its revision, its group or `-`, and `!` if it is terminating.
 fn assigned(replicas: &str) -> String {
     let replica = |(number, word): (usize, &str)| Replica {
         pod: ObjectRef { name: number.to_string(), ..crate::testing::hold("", "").object() },
@@ -20,12 +20,12 @@ fn assigned(replicas: &str) -> String {
 fn both_groups_have_a_replica_wherever_there_are_two() {
     for (name, replicas, expected) in [
         ("new ones", "x- x- x-", "0a 1b 2a"),
-        ("at rest", "xa xb xb xb", ""),
+        ("already assigned", "xa xb xb xb", ""),
         ("alone", "xb", ""),
         ("one is replaced", "xa xb! x-", "2b"),
         ("scaled down to one group", "xa xa", "0b"),
         ("a rollout", "xb ya y-", "2b"),
-        ("a label of somebody's", "xa xq", "1b"),
+        ("an unknown label value", "xa xq", "1b"),
     ] {
         assert_eq!(assigned(replicas), expected, "{name}");
     }

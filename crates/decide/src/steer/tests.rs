@@ -11,7 +11,7 @@ fn avoided(phase: Phase, going: &[&str]) -> Vec<String> {
     avoid(&Replacing { holds: &[&hold], going: &going.iter().copied().collect() })
 }
 
-/// As who applies it reads it.
+/// Returns the patch as the API server would parse it.
 fn patch(nodes: &[String], affinity: Option<&Value>) -> Vec<AddOperation> {
     let mut json = b"[".to_vec();
     if let Some(adds) = super::patch(nodes, affinity) {
@@ -21,7 +21,7 @@ fn patch(nodes: &[String], affinity: Option<&Value>) -> Vec<AddOperation> {
     let Patch(operations) = serde_json::from_slice(&json).unwrap();
     let add = |operation| match operation {
         PatchOperation::Add(add) => add,
-        other => panic!("{other} may be refused"),
+        other => panic!("{other} could fail to apply"),
     };
     operations.into_iter().map(add).collect()
 }
@@ -38,7 +38,7 @@ fn a_new_pod_prefers_nodes_that_stay_and_is_set_against_nobody() {
             patch(&nodes, None),
             [AddOperation { path: "/spec/affinity".parse().unwrap(), value: expected.clone() }]
         );
-        assert_eq!(patch(&nodes, Some(&expected)), [], "asked again it adds nothing");
+        assert_eq!(patch(&nodes, Some(&expected)), [], "reinvocation adds nothing");
     }
     assert_eq!(patch(&avoided(Phase::Completed, &["node-7"]), None), [], "no handover runs");
 }
@@ -86,9 +86,9 @@ fn the_patch_adds_only_what_is_absent() {
         ("null affinity", Value::Null, Some("/spec/affinity")),
         ("another kind", json!({"podAntiAffinity": {}}), Some("/spec/affinity/nodeAffinity")),
         ("an empty kind", json!({"nodeAffinity": {}}), Some(&*list)),
-        ("terms of the user's", json!({"nodeAffinity": {PREFERRED: [{"weight": 1}]}}), Some(&*end)),
-        ("a shape that the API refuses", json!({"nodeAffinity": "x"}), None),
-        ("a shape that the API refuses, deeper", json!({"nodeAffinity": {PREFERRED: {}}}), None),
+        ("existing terms", json!({"nodeAffinity": {PREFERRED: [{"weight": 1}]}}), Some(&*end)),
+        ("malformed nodeAffinity", json!({"nodeAffinity": "x"}), None),
+        ("malformed term list", json!({"nodeAffinity": {PREFERRED: {}}}), None),
     ];
     for (name, affinity, expected) in table {
         let path = patch(&avoided(Phase::Active, &[]), Some(&affinity)).pop().map(|add| add.path.to_string());

@@ -1,14 +1,19 @@
-//! A small cluster to run whole histories of handovers in, without a cluster.
+//! A simulated cluster that runs complete handover histories.
 //!
-//! The tables beside the code say what one decision is. What must *always* hold speaks of histories: of caches that
-//! lag behind each other, of writes that are lost or answered and not performed, of clocks that jump, of users and
-//! Kubernetes' own controllers in between. So the world is modelled here, down to what decisions read: the API
-//! server's objects and versions ([`cluster`]), the Deployment and ReplicaSet controllers, scheduler and kubelets
-//! ([`kubernetes`]), Belay's webhook replicas and leaders ([`belay`]), the people ([`people`]), and what is watched
-//! throughout ([`laws`]). [`histories`] draws histories at random and states what is proved of them; [`drains`] are the
-//! histories in which all goes well, [`found`] those that once broke a law.
+//! Table tests cover single decisions. Invariants apply to histories, which include stale caches, lost writes and
+//! responses, clock jumps, and concurrent changes by users and Kubernetes controllers. The model covers everything that
+//! decisions read:
 //!
-//! Time is a number of seconds that the history itself advances; nothing here waits or reads a clock.
+//! - [`cluster`]: the API server's objects and resource versions.
+//! - [`kubernetes`]: the Deployment and ReplicaSet controllers, the scheduler and the kubelets.
+//! - [`belay`]: Belay's webhook replicas and leaders.
+//! - [`users`]: changes by users and their tools.
+//! - [`invariants`]: the checks after every step.
+//!
+//! [`histories`] tests random histories, [`drains`] tests histories without failures, and [`regressions`] contains
+//! specific histories that random testing found.
+//!
+//! Time is a counter of seconds that the history advances. Nothing sleeps or reads a clock.
 
 mod belay;
 mod cluster;
@@ -28,7 +33,7 @@ use laws::Laws;
 use crate::policy::OnFailure;
 use crate::view::hold::HoldSpec;
 
-/// What stays the same during one history.
+/// Settings that are constant during one history.
 #[derive(Clone, Debug)]
 struct Config {
     recreate: bool,
@@ -36,21 +41,21 @@ struct Config {
     /// `readinessDeadlineSeconds`.
     limit: u32,
     on_failure: OnFailure,
-    /// How long a pod terminates, in seconds.
+    /// How long a pod takes to terminate, in seconds.
     grace: i64,
-    /// Holds are recorded at once; else they wait in the replica's queue.
+    /// Holds are recorded immediately instead of waiting in the replica's queue.
     prompt_records: bool,
 }
 
-/// The whole world.
+/// The complete state of the simulation.
 struct World {
     config: Config,
     /// True time, in seconds since [`crate::testing::START`].
     time: i64,
-    /// How long a pod that is created now takes to be ready; absent for one that never is.
+    /// Seconds that a newly created pod takes to become ready. `None` if it never does.
     startup: Option<i64>,
     api: Api,
-    /// What a cache may show: the objects after every step so far.
+    /// The objects after every step so far. A cache can show any of these states.
     history: Vec<Seen>,
     replicas: [Replica; 2],
     leaders: [Leader; 2],
@@ -58,7 +63,7 @@ struct World {
 }
 
 impl World {
-    /// One Deployment at rest: its pod serves on `node-1`.
+    /// Creates a cluster with one stable Deployment, whose pod runs on `node-1`.
     fn new(config: Config, startup: Option<i64>) -> Self {
         let mut world = Self {
             api: Api::new(&config),
@@ -78,18 +83,17 @@ impl World {
         world
     }
 
-    /// Keeps what there is for the caches, after a step.
+    /// Appends the current state to the history that caches read. Called after every step.
     fn see(&mut self) {
         self.history.push(self.api.seen(self.history.last()));
         self.check();
     }
 
-    /// Lets time pass.
     fn advance(&mut self, seconds: i64) {
         self.time += seconds;
     }
 
-    /// One second in which every controller of Kubernetes comes to its turn.
+    /// Simulates one second in which every Kubernetes controller runs.
     fn round(&mut self) {
         self.roll_out();
         self.replicate();
@@ -103,5 +107,4 @@ impl World {
 /// Holds that a replica has not recorded yet, oldest first.
 type Queue = Vec<(Option<crate::view::ObjectRef>, HoldSpec)>;
 
-/// By UID.
 type ByUid<T> = BTreeMap<String, T>;

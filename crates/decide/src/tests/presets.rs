@@ -1,8 +1,8 @@
-//! The presets that the chart ships, on objects as their systems have them.
+//! Tests the chart's presets against realistic objects of each system.
 //!
-//! A preset is as good as its expressions: one that fails on an object of another version, or takes an idle runner for
-//! a busy one, costs nodes or jobs on every cluster that uses it. So each is compiled as the program compiles it, and
-//! judged on the shapes that its system's API has: old and new fields, none yet, and what is left of a former job.
+//! An expression that fails on another API version, or treats an idle runner as busy, wastes nodes or loses jobs on
+//! every cluster that uses the preset. Each preset is therefore compiled as in production, and evaluated on old and new
+//! fields, missing fields, and fields left by a previous job.
 
 use std::collections::BTreeMap;
 
@@ -13,16 +13,16 @@ use crate::busy::testing::{PRESETS, preset_rule, preset_rules};
 use crate::busy::{BusyPod, OnIdle, OnUnknown, Owner, OwnerLookup, Rule, RuleSpec, State, StateInputs, evaluate_state};
 use crate::view::PodPhase;
 
-/// The compiled rule, without its grace: that is the business of other tests.
+/// Compiles a preset rule without its startup grace period, which other tests cover.
 fn rule(name: &str) -> Rule {
-    // An expression that fails must not pass for a busy pod.
+    // A failing expression must not be mistaken for a busy pod.
     let spec = RuleSpec { on_unknown: OnUnknown::Idle, startup_grace: SignedDuration::ZERO, ..preset_rule(name) };
     Rule::compile(spec).unwrap()
 }
 
 const CREATED: &str = "2026-09-20T09:00:00Z";
 
-/// What the rule takes the pod for, from just what the rule keeps of the objects in memory.
+/// Evaluates the pod's state, using only the fields that the rule caches.
 #[track_caller]
 fn state(rule: &Rule, pod: &Json, owner: Option<&Json>, linked: &[Json], written: &[(&str, &str)]) -> State {
     let at = |text: &str| -> Timestamp { text.parse().unwrap() };
@@ -92,18 +92,18 @@ fn a_runner_is_busy_by_the_job_fields_of_any_version_and_by_its_jobs_own_pods() 
         (plain(json!({"phase": "Pending", "ready": false})), &[], State::Starting),
         (ready(json!({})), &[], State::Idle),
         (ready(json!({"jobId": "", "jobRequestId": 0, "workflowRunId": 0})), &[], State::Idle),
-        // From 0.13 on, before it, and with the last of the fields alone.
+        // ARC 0.13 and later, earlier versions, and only the last field.
         (ready(json!({"jobId": "0f9c", "jobRequestId": 12, "workflowRunId": 17_012_345_678_i64})), &[], State::Busy),
         (ready(json!({"jobRequestId": 12, "jobRepositoryName": "o/r"})), &[], State::Busy),
         (ready(json!({"workflowRunId": 17_012_345_678_i64})), &[], State::Busy),
         (plain(json!({"phase": "Running", "ready": false, "jobId": "1"})), &[], State::Busy),
-        // The start was never told, but the job has a pod.
+        // The job's start was never reported, but the job has a pod.
         (ready(json!({})), &job, State::Busy),
         (json!({"metadata": {"name": "a"}}), &job, State::Busy),
         (plain(json!({"phase": "Failed", "ready": false, "jobId": "1"})), &job, State::Done),
         (plain(json!({"phase": "Succeeded"})), &[], State::Done),
         (plain(json!({"phase": "Outdated"})), &[], State::Done),
-        // On its way out, and refused by GitHub.
+        // The runner is being deleted. After some time, that means GitHub refused to remove it.
         (deleted("2026-09-20T09:59:30Z"), &[], State::Idle),
         (deleted("2026-09-20T09:58:00Z"), &[], State::Busy),
     ] {
@@ -182,7 +182,7 @@ fn a_pod_that_was_made_for_one_job_is_busy_from_its_creation_to_its_end() {
     for name in ["arc-job", "gitlab-runner-job", "buildkite-job", "argo-workflows-pod"] {
         let rule = rule(name);
         for (pod, expected) in [
-            // As it is in its own create.
+            // The pod as it appears in its create request.
             (json!({"metadata": {}}), State::Busy),
             (json!({"metadata": {}, "status": {}}), State::Busy),
             (json!({"metadata": {}, "status": {"phase": "Pending"}}), State::Busy),

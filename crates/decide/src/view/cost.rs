@@ -1,50 +1,50 @@
-//! A pod's deletion cost as it stands, and whose it is.
+//! The current value and owner of a pod's deletion cost.
 
 use crate::ownership::{self, Holder, Key, Record};
 
 /// The annotation that a ReplicaSet's scale-down reads.
 pub const COST_ANNOTATION: &str = belay_core::annotations::DELETION_COST;
 
-/// No value of ours is further from nothing than this. See the words of [`crate::cost`] on Karpenter: at 2^27 a pod would be
-/// free.
+/// The maximum magnitude of a cost that Belay writes. At -2^27, Karpenter would treat a pod as free to disrupt. See
+/// [`crate::cost`].
 pub const BOUND: i32 = 1 << 20;
 
-/// The value of a victim of the Scale handover: it goes before every pod that says nothing or carries a rank. No rank is
-/// as low, so whoever reads it back knows whose it is.
+/// The cost of a pod that a Scale handover holds. The pod is deleted before any pod that has no cost or has a rank. No
+/// rank is this low, so the value also shows that a handover wrote it.
 pub const VICTIM: i32 = -BOUND;
 
-/// The annotation of a pod as it stands, and whose it is.
+/// The state of a pod's deletion cost annotation, by owner.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CostOwner {
-    /// There is none.
+    /// The annotation is not set.
     #[default]
     Absent,
-    /// Belay wrote it.
+    /// Belay wrote this value.
     Ours(i32),
-    /// Belay wrote this, and somebody took it away.
+    /// Belay wrote this value, and another client removed it.
     Stripped(i32),
-    /// Somebody else's.
+    /// Another client owns the annotation.
     Theirs {
-        /// What Kubernetes reads there: 0 for what is not a number.
+        /// The value as Kubernetes reads it: 0 if it is not a number.
         value: i32,
-        /// It replaced one of ours, and this was not recorded yet.
+        /// The value replaced one that Belay wrote, and the ownership record does not show that yet.
         replaced: bool,
     },
-    /// There is none, and Belay has given up writing one.
+    /// The annotation is not set, and Belay has stopped trying to write it.
     GivenUp,
-    /// Another part of Belay sees to it, and wrote this; 0 where there is none. Ranks leave it alone like somebody
-    /// else's, but it is no sign of another controller.
+    /// A Scale handover manages the annotation. The value is 0 if the annotation is missing. Ranking does not modify
+    /// it, but does not treat it as a sign of another controller.
     OtherPart(i32),
 }
 
 impl CostOwner {
-    /// Reads the annotation against the record of what Belay wrote.
+    /// Determines the owner from the annotation's value and the record of what Belay wrote.
     pub fn read(present: Option<&str>, record: &Record) -> Self {
         let key = Key::annotation(COST_ANNOTATION);
         let written = record.written(&key);
         match (ownership::holder(record, &key, present), present) {
             (Holder::Nobody, _) => Self::Absent,
-            // The handover's, which sees to it by itself. Ranks do not go as low.
+            // Ranks are never this low, so a handover wrote the value and manages it.
             (Holder::Belay, present) if written.and_then(parse_cost) == Some(VICTIM) => {
                 Self::OtherPart(if present.is_some() { VICTIM } else { 0 })
             }
@@ -57,7 +57,7 @@ impl CostOwner {
         }
     }
 
-    /// The value that Kubernetes sorts by.
+    /// Returns the value that Kubernetes sorts by.
     pub fn effective(self) -> i32 {
         match self {
             Self::Ours(value) | Self::Theirs { value, .. } | Self::OtherPart(value) => value,
@@ -65,7 +65,7 @@ impl CostOwner {
         }
     }
 
-    /// The last value that Belay wrote and that nobody replaced.
+    /// Returns the last value that Belay wrote, unless another client replaced it.
     pub fn written(self) -> Option<i32> {
         match self {
             Self::Ours(value) | Self::Stripped(value) => Some(value),
@@ -73,13 +73,13 @@ impl CostOwner {
         }
     }
 
-    /// Belay may write a value here.
+    /// Returns whether Belay can write a value.
     pub fn is_open(self) -> bool {
         !matches!(self, Self::Theirs { .. } | Self::GivenUp | Self::OtherPart(_))
     }
 
-    /// There is something to write, or a record to give up, where this value is desired. Exactly then
-    /// [`ownership::reconcile`] has something to say.
+    /// Returns whether the annotation or its ownership record needs an update for the `desired` value. This is true
+    /// exactly when [`ownership::reconcile`] returns changes.
     pub fn needs_write(self, desired: Option<i32>) -> bool {
         match self {
             Self::Absent => desired.is_some(),
@@ -91,8 +91,8 @@ impl CostOwner {
     }
 }
 
-/// Reads a value as Kubernetes does (`pkg/apis/core/helper`, `GetDeletionCostFromPodAnnotations`): 32 bits, no plus
-/// sign, no leading zero. Absent for anything else, which then counts as 0.
+/// Parses a cost like Kubernetes (`pkg/apis/core/helper`, `GetDeletionCostFromPodAnnotations`): 32 bits, no plus sign,
+/// no leading zero. Returns `None` for anything else, which Kubernetes treats as 0.
 pub fn parse_cost(text: &str) -> Option<i32> {
     let plain = match text.as_bytes() {
         [b'0'] | [b'1'..=b'9', ..] => true,
@@ -102,23 +102,22 @@ pub fn parse_cost(text: &str) -> Option<i32> {
     plain.then(|| text.parse().ok())?
 }
 
-/// Whether a pod is marked to go first in a scale-down, as victims of the Scale handover are
-/// ([`VICTIM`]).
+/// Whether a Scale handover has marked a pod with [`HELD_POD_COST`], so that a scale-down deletes it first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ScaleDownMark {
-    /// It is not, and may be.
+    /// The pod is not marked, and can be.
     #[default]
     Free,
-    /// It is.
+    /// The pod is marked.
     Lowest,
-    /// It was, and somebody took that away.
+    /// The pod was marked, and another client removed the annotation.
     Stripped,
-    /// Its deletion cost is somebody else's.
+    /// Another client owns the pod's deletion cost.
     Taken,
 }
 
 impl ScaleDownMark {
-    /// Reads it off what stands on the pod: the annotation's value, and the record of what Belay wrote.
+    /// Determines the mark from the annotation's value and the record of what Belay wrote.
     pub fn read(cost: Option<&str>, record: &Record) -> Self {
         let victim = record.written(&Key::annotation(COST_ANNOTATION)).and_then(parse_cost) == Some(VICTIM);
         match (CostOwner::read(cost, record), victim) {

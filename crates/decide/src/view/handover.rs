@@ -1,64 +1,63 @@
-//! The durable record of restarts, kept on the Deployment itself.
+//! The durable record of restarts, stored on the Deployment.
 //!
-//! The record of a victim and the template change that restarts its workload are one write with the
-//! Deployment's `resourceVersion` as precondition. So no crash, no second leader and no lost answer can separate
-//! them: where the record is, the restart was made, and where it is not, it was not. That is what makes "one
-//! restart per victim and drain" hold.
+//! The record and the pod template change that restarts the workload are a single write, with the Deployment's
+//! `resourceVersion` as a precondition. A crash, a second leader or a lost response cannot separate them, so the record
+//! exists if and only if the restart happened. This guarantees one restart per held pod and drain.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// Annotation on the Deployment that carries the records, a JSON list.
+/// Deployment annotation that contains the records as a JSON array.
 pub const RECORDS_ANNOTATION: &str = "belay.dev/handovers";
 
-/// Annotation on the pod template that a restart alternates.
+/// Pod template annotation whose value, the *slot*, alternates with each restart.
 pub const SLOT_ANNOTATION: &str = "belay.dev/restart";
 
-/// How many records are kept. Each is about 200 bytes and an annotation map may hold 256 KiB in all; a victim
-/// older than the last ten restarts of a single-replica workload has long been gone.
+/// Maximum number of records. Each is about 200 bytes, and an object's annotations are limited to 256 KiB. After ten
+/// more restarts of a single-replica workload, the held pod no longer exists.
 pub const MAX_RECORDS: usize = 10;
 
-/// One restart, made for one victim.
+/// The record of a restart for one held pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HandoverRecord {
-    /// UID of the victim.
+    /// UID of the held pod.
     pub victim: String,
-    /// When its eviction was first asked for.
+    /// When the eviction was first requested.
     pub requested_at: Timestamp,
-    /// When it is released at the latest.
+    /// The latest time at which the pod is released.
     pub deadline: Timestamp,
     /// When the restart was written.
     pub restarted_at: Timestamp,
-    /// The slot before, absent where the template had none.
+    /// The slot before the restart, if the pod template had one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// The slot after.
+    /// The slot after the restart.
     pub to: String,
-    /// The Deployment's revision before; absent in records of earlier releases, whose holds tell it.
+    /// The Deployment's revision before the restart. If it is missing, the hold's `fromRevision` is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
-    /// Somebody took the first restart of this drain back.
+    /// Another client reverted the first restart of this drain.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub second_try: bool,
-    /// The template was put back after the handover failed.
+    /// The pod template was reverted after the handover failed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rolled_back: bool,
 }
 
-/// Reads the annotation. One that somebody damaged reads as empty: the EvictionHold's status guards the
-/// restart as well, and the next write mends it.
+/// Parses the annotation. An invalid value is treated as empty: the EvictionHold's status also prevents a second
+/// restart, and the next write repairs the annotation.
 pub fn parse(annotation: Option<&str>) -> Vec<HandoverRecord> {
     annotation.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
-/// Writes the annotation.
+/// Serializes the annotation's value.
 pub fn render(records: &[HandoverRecord]) -> String {
-    // Serialising strings, timestamps and booleans cannot fail; an empty list would only lose the guard.
+    // Serializing strings, timestamps and booleans cannot fail. An empty list would only lose the restart guard.
     serde_json::to_string(records).unwrap_or_else(|_| "[]".to_owned())
 }
 
-/// The records with one more, the oldest dropped beyond [`MAX_RECORDS`].
+/// Appends a record, replacing any record for the same pod. Keeps the newest [`MAX_RECORDS`].
 pub fn with(records: &[HandoverRecord], new: HandoverRecord) -> Vec<HandoverRecord> {
     let mut all: Vec<_> = records.iter().filter(|record| record.victim != new.victim).cloned().collect();
     all.push(new);
@@ -66,8 +65,8 @@ pub fn with(records: &[HandoverRecord], new: HandoverRecord) -> Vec<HandoverReco
     all.split_off(surplus)
 }
 
-/// The slot to write next. With two values a release has three templates at most, however often it is handed over: its
-/// restarts cannot flush the revision history even where the ReplicaSets that they leave may not be deleted.
+/// Returns the slot to write next. With two values, an application version has at most three pod templates. Restarts
+/// therefore cannot flush the revision history, even if Belay cannot delete the ReplicaSets that they leave.
 pub fn next_slot(current: Option<&str>) -> &'static str {
     match current {
         Some("a") => "b",

@@ -1,74 +1,68 @@
-//! The EvictionHold object, as decisions see it, and the states it goes through.
+//! The view of an EvictionHold and its phases.
 //!
-//! The states follow `lifecycle.k8s.io` (KEP-4563): asked, active, released, completed. A released hold is
-//! never taken back: the victim's next drain has a hold of its own ([`crate::drain`]).
+//! The phases follow `lifecycle.k8s.io` (KEP-4563): Pending, Active, Released, Completed. A release is never reversed.
+//! The pod's next drain gets a new hold ([`crate::drain`]).
 
 use jiff::{SignedDuration, Timestamp};
 
 use super::ObjectRef;
 use crate::view::DeploymentView;
 
-/// In a hold's message, what stands between a write that is awaited and the words with which the API server refuses it.
+/// In a hold's message, the separator between a pending write and the API server's error for it.
 pub(crate) const REFUSED: &str = ", tried again and again: ";
 
 /// One held eviction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HoldView {
-    /// `metadata.namespace`, also the victim's.
+    /// The namespace of the hold and the held pod.
     pub namespace: String,
-    /// `metadata.name`.
     pub name: String,
-    /// `metadata.uid`.
     pub uid: String,
-    /// `metadata.resourceVersion`: the precondition of every write.
+    /// `metadata.resourceVersion`, the precondition of every write.
     pub resource_version: String,
-    /// `metadata.creationTimestamp`: after `requestedAt` where the hold was recorded once more in its drain.
+    /// `metadata.creationTimestamp`. Later than `requestedAt` if the hold was recreated during its drain.
     pub created_at: Timestamp,
-    /// What was recorded when the eviction was first held.
     pub spec: HoldSpec,
-    /// How far it is.
     pub status: HoldStatus,
 }
 
-/// What was recorded when an eviction was first held. Immutable.
+/// The immutable facts recorded when an eviction is first held.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HoldSpec {
-    /// Name of the victim.
+    /// Name of the held pod.
     pub victim_name: String,
-    /// UID of the victim: a pod of the same name with another UID is another pod.
+    /// UID of the held pod, which distinguishes it from a later pod with the same name.
     pub victim_uid: String,
-    /// Node of the victim.
+    /// Node of the held pod.
     pub victim_node: String,
-    /// Label `pod-template-hash` of the victim; empty where it has none.
+    /// The held pod's `pod-template-hash` label. Empty if it has none.
     pub victim_hash: String,
-    /// Why it is held.
     pub reason: HoldReason,
-    /// What the victim belongs to: its Deployment, or its owner; of an empty name where it has none.
+    /// The held pod's Deployment or other owner. The name is empty if it has no owner.
     pub workload: WorkloadRef,
-    /// User name of who asked first; empty where the request had none.
+    /// User name of the first eviction client. Empty if the request had none.
     pub evictor: String,
-    /// What it began with.
     pub trigger: HoldTrigger,
-    /// When it was first asked for.
+    /// When the eviction was first requested.
     pub requested_at: Timestamp,
-    /// When the victim is released at the latest.
+    /// The latest time at which the pod is released.
     pub deadline: Timestamp,
 }
 
-/// What a hold began with.
+/// The event that started a hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HoldTrigger {
-    /// The pod's eviction was asked for.
+    /// The pod's eviction was requested.
     #[default]
     Eviction,
-    /// Its node was seen to be about to go.
+    /// The pod's node is about to be removed.
     NodeRemoval,
-    /// An EvictionRequest of `lifecycle.k8s.io` named it.
+    /// A `lifecycle.k8s.io` EvictionRequest targets the pod.
     EvictionRequest,
 }
 
 impl HoldTrigger {
-    /// As written in `spec.trigger`.
+    /// Returns the value of `spec.trigger`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Eviction => "Eviction",
@@ -78,112 +72,106 @@ impl HoldTrigger {
     }
 }
 
-/// Why a victim is held.
+/// The reason that a pod is held.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum HoldReason {
-    /// Its replacement is to serve first.
+    /// The pod is waiting for its replacement.
     #[default]
     Handover,
-    /// It is busy.
+    /// The pod is busy.
     Busy,
-    /// It is idle, and its owner is to retire it.
+    /// The pod is idle, and is waiting for its owner to remove it.
     Retire,
 }
 
-/// What a victim belongs to, in its namespace.
+/// The owner of a held pod, in the pod's namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WorkloadRef {
-    /// API group; empty for the core.
+    /// API group. Empty for the core group.
     pub group: String,
-    /// Kind.
     pub kind: String,
-    /// Its name.
     pub name: String,
-    /// Its UID.
     pub uid: String,
 }
 
 impl WorkloadRef {
-    /// A workload that is handed over.
     pub fn of(workload: &DeploymentView) -> Self {
         let group = workload.kind.api_version().split('/').next().unwrap_or_default().to_owned();
         Self { group, kind: workload.kind.as_str().to_owned(), name: workload.name.clone(), uid: workload.uid.clone() }
     }
 
-    /// A Deployment.
     pub fn deployment(name: &str, uid: &str) -> Self {
         Self { group: "apps".to_owned(), kind: "Deployment".to_owned(), name: name.to_owned(), uid: uid.to_owned() }
     }
 }
 
-/// How far a hold is.
+/// The progress of a hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HoldStatus {
-    /// Its state.
     pub phase: Phase,
-    /// What it waits for or how it ended: a word for machines.
+    /// Machine-readable reason for what the hold is waiting for, or how it ended.
     pub reason: String,
-    /// The same in a sentence.
+    /// Human-readable form of `reason`.
     pub message: String,
-    /// How it ended; absent before the release.
+    /// `None` until the release.
     pub outcome: Option<Outcome>,
-    /// The Deployment's revision just before the restart, written before the restart itself. With the record on
-    /// the Deployment it makes sure of "one restart", even where somebody strips that record.
+    /// The Deployment's revision just before the restart, written before the restart itself. It prevents a second
+    /// restart even if another client removes the record from the Deployment.
     pub from_revision: Option<u64>,
-    /// When the restart was seen to be written, or when the surge began (Scale).
+    /// When the restart was observed, or when the surge started (Scale).
     pub restarted_at: Option<Timestamp>,
-    /// When somebody was seen to have taken the first try back. Here, since `rollout undo` takes records away with it.
+    /// When a revert of the first restart was observed. Stored here because `rollout undo` also removes the records.
     pub reverted_at: Option<Timestamp>,
-    /// When its eviction was last asked for; absent where only `requestedAt` is known. The webhook writes it, seldom.
+    /// When the eviction was last requested. `None` if only `requestedAt` is known. The webhook updates it infrequently.
     pub last_requested_at: Option<Timestamp>,
-    /// An earlier deadline than the one that it was recorded with, where its node goes at a time of its own. Since when the
-    /// node is seen to do so is known to one process alone; this outlives it.
+    /// A deadline earlier than the one in the spec, set if the node has a notice period. Stored because the start of the
+    /// notice period is otherwise only known in memory.
     pub deadline: Option<Timestamp>,
-    /// When the victim was released.
+    /// When the pod was released.
     pub released_at: Option<Timestamp>,
-    /// When the victim was gone and the workload whole again.
+    /// When the pod was gone and the workload was fully available again.
     pub completed_at: Option<Timestamp>,
 }
 
 /// The state of a hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// Recorded by the webhook; the controller has not taken it up.
+    /// The webhook recorded the hold, and the controller has not processed it yet.
     #[default]
     Pending,
-    /// The controller works on the replacement.
+    /// The controller is working on the replacement.
     Active,
-    /// The victim may go. Never taken back.
+    /// The pod can be evicted. This is never reversed.
     Released,
-    /// The victim is gone, or its drain is over.
+    /// The pod is gone, or its drain has ended.
     Completed,
 }
 
 /// How a hold ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The replacement serves, or the victim is being replaced by its own Deployment.
+    /// The replacement is available, or the pod's Deployment is already replacing it.
     HandedOver,
-    /// There was nothing to wait for any more: protection was switched off, or the workload cannot be handed over.
+    /// There was nothing left to wait for: protection was disabled, or the workload cannot be handed over.
     NotNeeded,
-    /// The victim was removed by somebody else.
+    /// Another client deleted the pod.
     VictimGone,
     /// The deadline passed.
     Expired,
-    /// The rollout failed before the deadline. Read, and not written any more.
+    /// The rollout failed before the deadline. Belay reads this value but does not write it.
     Failed,
-    /// Somebody put the template back; the replacement was taken away again.
+    /// Another client reverted the pod template, which removed the replacement.
     Reverted,
-    /// Nobody asked for the eviction any more before the stand-in was available.
+    /// Eviction requests stopped before the surge pod was available.
     Abandoned,
-    /// The victim's job was over.
+    /// The pod's job finished.
     JobEnded,
-    /// The victim was idle, and its owner retired it.
+    /// The pod was idle, and its owner removed it.
     Retired,
 }
 
 impl Phase {
-    /// As written in `status.phase`.
+    /// Returns the value of `status.phase`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Pending => "Pending",
@@ -193,14 +181,14 @@ impl Phase {
         }
     }
 
-    /// The victim may go.
+    /// Returns whether the pod can be evicted.
     pub fn is_released(self) -> bool {
         self >= Self::Released
     }
 }
 
 impl Outcome {
-    /// As written in `status.outcome`, in metrics and in Events.
+    /// Returns the value used in `status.outcome`, metrics and Events.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::HandedOver => "HandedOver",
@@ -215,29 +203,29 @@ impl Outcome {
         }
     }
 
-    /// The workload may have been without a serving pod: an operator should look.
+    /// Returns whether the workload might have had no available pod, which an operator should investigate.
     pub fn is_failure(self) -> bool {
         matches!(self, Self::Expired | Self::Failed | Self::Reverted)
     }
 }
 
 impl HoldView {
-    /// It is the hold of this victim for this reason. (It is named after a part of the UID only, so that of another
-    /// pod of the same name could have its name.)
+    /// Returns whether this hold is for the given pod and reason. The hold's name is not enough, because it contains
+    /// only part of the UID and could match another pod with the same name.
     pub fn is_of(&self, reason: HoldReason, victim_uid: &str) -> bool {
         self.spec.reason == reason && self.spec.victim_uid == victim_uid
     }
 
-    /// Why the eviction of its victim passes after a handover that failed.
+    /// Explains why the pod's eviction is allowed after a failed handover.
     pub fn allow_message(&self, abandon_after: SignedDuration) -> String {
         format!(
-            "{} was released in this drain ({}: {}) and passes unprotected, until nobody has asked for its eviction for \
-             {abandon_after:#}",
+            "eviction of {} is allowed because its handover failed ({}: {}); protection resumes after \
+             {abandon_after:#} without an eviction request",
             self.spec.victim_name, self.status.reason, self.status.message
         )
     }
 
-    /// The object, for a write.
+    /// Returns a reference to the hold for use in a write.
     pub fn object(&self) -> ObjectRef {
         ObjectRef {
             namespace: self.namespace.clone(),
@@ -249,17 +237,18 @@ impl HoldView {
 }
 
 impl HoldStatus {
-    /// It waits for a write that the API server refuses.
+    /// Returns whether the hold is waiting for a write that the API server rejects.
     pub fn is_refused(&self) -> bool {
         self.phase == Phase::Active && self.message.contains(REFUSED)
     }
 
-    /// It waits for what will not come unless somebody helps. (A node may be on its way.)
+    /// Returns whether the hold cannot progress without intervention. An unschedulable replacement is not treated as
+    /// blocked, because a new node could be starting.
     pub fn is_blocked(&self) -> bool {
         self.is_refused() || matches!(&*self.reason, "ReplacementAwaitsVolume" | "HandoverBlocked")
     }
 
-    /// Why it ends, with what it has waited for in vain.
+    /// Returns the message for ending the hold: `why`, followed by what the hold was waiting for.
     pub(crate) fn ending_message(&self, why: &str) -> String {
         match &*self.reason {
             "RollingBack" => self.message.clone(),
@@ -268,7 +257,7 @@ impl HoldStatus {
         }
     }
 
-    /// The status of the hold when its victim may go.
+    /// Returns this status in the `Released` phase.
     #[must_use]
     pub fn released(&self, outcome: Outcome, message: String, now: Timestamp) -> Self {
         Self {
@@ -283,10 +272,9 @@ impl HoldStatus {
 }
 
 impl HoldReason {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::Handover, Self::Busy, Self::Retire];
 
-    /// As written in `spec.reason`.
+    /// Returns the value of `spec.reason`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Handover => "Handover",
@@ -295,7 +283,7 @@ impl HoldReason {
         }
     }
 
-    /// A pod may be held for one reason after the other; each hold has a name of its own.
+    /// Returns the hold's name suffix. A pod can be held for several reasons in turn, and each hold needs a unique name.
     fn suffix(self) -> &'static str {
         match self {
             Self::Handover => "",
@@ -305,12 +293,12 @@ impl HoldReason {
     }
 }
 
-/// Longest prefix of a pod name that is kept in a hold's name: an object name may have 253 characters, the UID's part
-/// takes nine and the longest suffix seven.
+/// Maximum length of the pod name within a hold's name. An object name can have 253 characters, of which the UID part
+/// uses nine and the longest suffix seven.
 const MAX_NAME_PREFIX: usize = 253 - 9 - 7;
 
-/// The name of the hold of a victim. It derives from reason, name and UID alone, so any replica's create meets the
-/// others' and the API server keeps exactly one.
+/// Returns the name of a pod's hold. It depends only on the reason, pod name and UID, so concurrent replicas create
+/// exactly one object.
 pub fn hold_name(reason: HoldReason, victim_name: &str, victim_uid: &str) -> String {
     let mut prefix = victim_name;
     while prefix.len() > MAX_NAME_PREFIX || prefix.ends_with(['.', '-']) {
@@ -321,7 +309,7 @@ pub fn hold_name(reason: HoldReason, victim_name: &str, victim_uid: &str) -> Str
     format!("{prefix}-{}{}", uid.to_ascii_lowercase(), reason.suffix())
 }
 
-/// When a victim that was first asked for at `requested_at` is released at the latest.
+/// Returns the latest release time for an eviction that was first requested at `requested_at`.
 pub fn deadline(requested_at: Timestamp, seconds: u32) -> Timestamp {
     requested_at.saturating_add(SignedDuration::from_secs(i64::from(seconds))).unwrap_or(Timestamp::MAX)
 }

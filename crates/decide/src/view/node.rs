@@ -1,39 +1,38 @@
-//! A node, as far as decisions care.
+//! The view of a node.
 
 use std::sync::Arc;
 
 use jiff::Timestamp;
 
-/// A node, as far as decisions care.
+/// The fields of a node that decisions read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeView {
-    /// `metadata.name`.
     pub name: Arc<str>,
     /// `spec.unschedulable`: the node is cordoned.
     pub unschedulable: bool,
-    /// Keys of the node's taints, in the order of the object.
+    /// Keys of the node's taints, in their original order.
     pub taints: Vec<Box<str>>,
-    /// Types of the node's conditions that are true, in the order of the object, without `Ready`.
+    /// Types of the node's true conditions except `Ready`, in their original order.
     pub conditions: Vec<Box<str>>,
-    /// What the message of AKS' condition `PreemptionScheduled` says, where that is true.
+    /// The parsed message of the AKS condition `PreemptionScheduled`, if that condition is true.
     pub preemption: Option<Preemption>,
-    /// Its kubelet does not answer: `Ready` is unknown, or it is tainted so.
+    /// `Ready` is `Unknown`, or the node has the unreachable taint.
     pub unreachable: bool,
 }
 
-/// What AKS' condition `PreemptionScheduled` means. Only its message tells (Azure/karpenter-provider-azure
+/// The meaning of the AKS condition `PreemptionScheduled`, which only its message shows (Azure/karpenter-provider-azure
 /// `pkg/controllers/node/interruption`, `controller.go` and `preemption.go`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preemption {
-    /// `SpotRebalanceRecommendation`, or whatever else is no preemption: the VM may go on for days.
+    /// `SpotRebalanceRecommendation`, or anything else that is not a preemption. The VM can keep running for days.
     Advisory,
-    /// The VM goes; not before this time, where one is named.
+    /// The VM will be preempted, no earlier than the given time if there is one.
     Notice(Option<Timestamp>),
 }
 
 impl Preemption {
-    /// Reads a message such as `Preempt Scheduled: Sat, 01 Aug 2026 05:41:02 GMT. For more information…`. A condition
-    /// without one means what its name says.
+    /// Parses a message such as `Preempt Scheduled: Sat, 01 Aug 2026 05:41:02 GMT. For more information…`. An empty
+    /// message is treated as a preemption.
     pub fn read(message: &str) -> Self {
         let message = message.trim();
         if !message.is_empty() && !message.starts_with("Preempt") {

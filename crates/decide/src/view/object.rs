@@ -1,29 +1,25 @@
-//! What names an object, and its kind.
+//! Object references and kinds.
 
-/// An object as it was when the decision was made.
+/// A reference to the version of an object that a decision was based on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectRef {
-    /// Its namespace.
     pub namespace: String,
-    /// Its name.
     pub name: String,
-    /// Its UID: a successor of the same name is not touched.
+    /// Ensures that a later object with the same name is not modified.
     pub uid: String,
-    /// Its version: a write meets a conflict where somebody wrote in between.
+    /// Makes the write fail with a conflict if the object has changed.
     pub resource_version: String,
 }
 
-/// A kind of object; its version is discovered.
+/// An API group and kind. The version is found through discovery.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupKind {
-    /// API group; empty for the core.
+    /// API group. Empty for the core group.
     pub group: Box<str>,
-    /// Kind.
     pub kind: Box<str>,
 }
 
 impl GroupKind {
-    /// The kind of this name in this group.
     pub fn new(group: &str, kind: &str) -> Self {
         Self { group: group.into(), kind: kind.into() }
     }

@@ -1,32 +1,32 @@
-//! The durable record of a surge: replicas that a workload has for a while beyond those that it should have.
+//! The durable record of a surge: the replicas that a Scale handover temporarily adds to a workload.
 //!
-//! It stands on the object whose number was raised (the Deployment, its HorizontalPodAutoscaler or its ScaledObject)
-//! and comes and goes in the same writes as the raised number, with the object's `resourceVersion` as precondition. So
-//! where the record is, the number is raised, and where it is not, it was put back: exactly once, whoever leads.
+//! The record is stored on the object whose replica count or minimum was raised: the Deployment, its
+//! HorizontalPodAutoscaler or its ScaledObject. The record and the count change in the same write, with the object's
+//! `resourceVersion` as a precondition. The count is therefore raised and restored exactly once, even across leaders.
 //!
-//! The workload carries a copy of the numbers in a label. `kubectl rollout undo` replaces a Deployment's annotations by
-//! those of an old ReplicaSet and leaves its labels alone (`kubectl/pkg/polymorphichelpers/rollback.go`), and a deleted
-//! autoscaler takes its record with it and leaves the replicas as they are.
+//! The workload also has a copy of the numbers in a label, for two reasons. `kubectl rollout undo` replaces a
+//! Deployment's annotations with those of an old ReplicaSet, but keeps its labels
+//! (`kubectl/pkg/polymorphichelpers/rollback.go`). Deleting an autoscaler removes its record, but keeps the replicas.
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// Annotation that carries the record, a JSON object.
+/// Annotation that contains the record as a JSON object.
 pub const SURGE_ANNOTATION: &str = "belay.dev/surge";
 
-/// Label of the workload that carries the copy: `OF.BASE.FLOOR.SURGE.SINCE`.
+/// Workload label that contains the copy: `FIELD.BASE.FLOOR.SURGE.SINCE`.
 pub const SURGE_LABEL: &str = "belay.dev/surge";
 
-/// Twice the longest deadline. An older copy without its record was left by a rollback of Belay, or comes from a manifest
-/// that was saved in mid-surge.
+/// Twice the longest deadline. An older copy without a record was left by a downgrade of Belay, or comes from a manifest
+/// that was saved during a surge.
 const COPY_COUNTS_FOR: SignedDuration = SignedDuration::from_hours(48);
 
-/// Whose number a copy speaks of.
+/// The field that a surge raised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RaisedField {
-    /// The workload's own. Number, record and copy are one write.
+    /// The workload's `spec.replicas`. The count, record and copy are updated in one write.
     Replicas,
-    /// Its autoscaler's.
+    /// The minimum of the workload's autoscaler.
     Minimum,
 }
 
@@ -38,12 +38,13 @@ impl RaisedField {
         }
     }
 
-    /// The label's value.
+    /// Formats the value of [`SURGE_LABEL`].
     pub fn label(self, record: &SurgeRecord) -> String {
         format!("{}.{}.{}.{}.{}", self.word(), record.base, record.floor, record.surge, record.since.as_second())
     }
 
-    /// Reads the label of the workload of this UID and revision, as a surge of its own replicas whose victims are yet to be named.
+    /// Parses the label of the workload with this UID and revision. The result is a surge of the workload's own
+    /// replicas that lists no held pods yet.
     pub fn read(self, label: Option<&str>, workload: &str, revision: Option<u64>) -> Option<SurgeRecord> {
         let parts: Vec<&str> = label?.split('.').collect();
         let [of, base, floor, surge, since] = parts.as_slice() else { return None };
@@ -64,7 +65,7 @@ impl RaisedField {
     }
 }
 
-/// The surge of a workload's own replicas, by its record and its copy, at this revision.
+/// Determines the surge of a workload's `spec.replicas` from its record and its copy, at the given revision.
 pub fn of_workload(
     record: Option<SurgeRecord>,
     copy: Option<SurgeRecord>,
@@ -74,70 +75,69 @@ pub fn of_workload(
     let label = |record| RaisedField::Replicas.label(record);
     match (&record, &copy) {
         (Some(one), Some(other)) => {
-            // A release that keeps no copy has written since.
+            // The record is newer if it was written by a Belay version that does not maintain the copy.
             let is_newer = one.revision.is_none() && one.since >= other.since;
             if is_newer || label(one) == label(other) { record } else { copy }
         }
-        // An undo has brought it back: it is to be taken away, and has raised nothing.
+        // `rollout undo` restored this record. It has raised nothing and must be removed.
         (Some(old), None) if old.revision.is_some() && old.revision != revision => Some(old.void()),
         _ => record.or(copy.map(|copy| from_copy_only(copy, now))),
     }
 }
 
-/// What a copy says without its record: one that is too old is to be taken away, and has raised nothing.
+/// Interprets a copy that has no record. A copy that is too old has raised nothing and must be removed.
 pub fn from_copy_only(copy: SurgeRecord, now: Timestamp) -> SurgeRecord {
     if now.duration_since(copy.since) > COPY_COUNTS_FOR { copy.void() } else { copy }
 }
 
-/// One surge.
+/// The state of one surge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SurgeRecord {
     /// UID of the Deployment.
     pub workload: String,
-    /// The number before; absent where the object left it out.
+    /// The field's value before the surge. `None` if it was unset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub original: Option<i32>,
-    /// How many replicas the Deployment had, and has without the surge.
+    /// The Deployment's replica count without the surge.
     pub base: i32,
-    /// How many of them have to be available for a victim to go: what was available when the surge began, at most
-    /// `base`, at least one.
+    /// How many pods must be available before a held pod is released: the number available when the surge started,
+    /// between 1 and `base`.
     pub floor: i32,
-    /// How many are added; the number written is `base + surge`. Where it has come down to nothing the number is the
-    /// original one again, and the record stays until the victims that were let go are gone.
+    /// The number of added replicas. The value written is `base + surge`. At zero the original value is restored, and
+    /// the record remains until the released pods are gone.
     pub surge: i32,
-    /// UIDs of the victims that it was raised for and that were not let go yet. Who sees no hold of one of them sees old
-    /// holds, and does not take the surge for over.
+    /// UIDs of the held pods that the surge is for and that are not released yet. A controller that sees no hold for one
+    /// of them has a stale cache, and does not end the surge.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub awaited: Vec<String>,
-    /// UIDs of the victims that were let go, as far as they still stand. Since it is written with the object's version as
-    /// precondition, no two controllers can let two victims go for the same stand-in.
+    /// UIDs of the released pods that still exist. The write has a `resourceVersion` precondition, so two controllers
+    /// cannot release two pods for the same surge pod.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub released: Vec<String>,
-    /// When it began.
+    /// When the surge started.
     pub since: Timestamp,
-    /// The workload's revision then; absent in records of earlier releases.
+    /// The workload's revision when the surge started, if recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
-    /// Somebody changed the number in the meantime, and it was raised once more. Not again.
+    /// Another client changed the count during the surge, and Belay raised it again. Belay does this only once.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub renewed: bool,
 }
 
-/// How far a surge is. It begins as [`Stage::RaisedField`], and is over when its record is taken away.
+/// The stage of a surge. A surge starts as [`Stage::Raised`] and ends when its record is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// The number is raised. [`SurgeRecord::grown`] and [`SurgeRecord::lowered`] change by how much.
+    /// The count is raised. [`SurgeRecord::grown`] and [`SurgeRecord::lowered`] change the amount.
     RaisedField,
-    /// Somebody set the number, and it is [raised once more](SurgeRecord::renewed) from there. It is not a third time.
+    /// Another client set the count, and Belay [raised it again](SurgeRecord::renewed). There is no third attempt.
     Renewed,
-    /// The number is the original one again, by the last [`SurgeRecord::lowered`] or by [`SurgeRecord::void`]; the record stays
-    /// until the victims that were let go are gone.
+    /// The original count is restored, by the last [`SurgeRecord::lowered`] or by [`SurgeRecord::cleared`]. The record
+    /// remains until the released pods are gone.
     PutBack,
 }
 
 impl SurgeRecord {
-    /// How far it is.
     pub fn stage(&self) -> Stage {
         match (self.surge > 0, self.renewed) {
             (true, false) => Stage::RaisedField,
@@ -146,50 +146,50 @@ impl SurgeRecord {
         }
     }
 
-    /// It adds replicas.
+    /// Returns whether the surge currently adds replicas.
     pub fn is_raised(&self) -> bool {
         self.stage() != Stage::PutBack
     }
 
-    /// With so many replicas added, for these victims.
+    /// Returns the record with `surge` added replicas for the `awaited` pods.
     #[must_use]
     pub fn grown(&self, surge: i32, awaited: Vec<String>) -> Self {
         Self { surge, awaited, ..self.clone() }
     }
 
-    /// With so many replicas less, and these victims let go.
+    /// Returns the record with `less` fewer replicas and updated pod lists.
     #[must_use]
     pub fn lowered(&self, less: i32, awaited: Vec<String>, released: Vec<String>) -> Self {
         Self { surge: self.surge.saturating_sub(less), awaited, released, ..self.clone() }
     }
 
-    /// Counted from the number that somebody else has set.
+    /// Returns the record rebased on a count that another client set.
     #[must_use]
     pub fn renewed(&self, original: Option<i32>, base: i32, floor: i32) -> Self {
         Self { original, base, floor, renewed: true, ..self.clone() }
     }
 
-    /// As one that has raised nothing, and is to be taken away.
+    /// Returns a record that adds no replicas and is ready to be removed.
     #[must_use]
     pub fn void(&self) -> Self {
         Self { surge: 0, awaited: Vec::new(), released: Vec::new(), ..self.clone() }
     }
 
-    /// How many replicas the Deployment has with the surge.
+    /// Returns the Deployment's replica count including the surge.
     pub fn raised(&self) -> i32 {
         self.base.saturating_add(self.surge)
     }
 
-    /// The number that was written.
+    /// Returns the value written to the scaled field.
     pub fn number(&self) -> Option<i32> {
         if self.is_raised() { Some(self.raised()) } else { self.original }
     }
 }
 
-/// Reads the annotation. One that somebody damaged reads as none: the number then stays as it is, and is the user's.
+/// Parses the annotation. Returns `None` for an invalid value, so the count is left unchanged and treated as the user's.
 ///
-/// So does one with numbers that Belay never writes: obeyed, they would be refused by the API server for ever, or put
-/// "back" what never was.
+/// Numbers that Belay never writes are also invalid. Applying them would either be rejected by the API server forever,
+/// or "restore" a value that was never set.
 pub fn parse(annotation: Option<&str>) -> Option<SurgeRecord> {
     serde_json::from_str(annotation?).ok().filter(is_ours)
 }
@@ -201,9 +201,9 @@ fn is_ours(record: &SurgeRecord) -> bool {
         && record.original.is_none_or(|original| (0..=record.base).contains(&original))
 }
 
-/// Writes the annotation.
+/// Serializes the annotation's value.
 pub fn render(record: &SurgeRecord) -> String {
-    // Serialising strings, numbers, a timestamp and a boolean cannot fail.
+    // Serializing strings, numbers, a timestamp and a boolean cannot fail.
     serde_json::to_string(record).unwrap_or_default()
 }
 

@@ -4,7 +4,7 @@ use super::*;
 fn only_who_makes_no_pause_is_told_to() {
     let hasty = |then: &[u64]| [&[400; 10], then].concat();
     for (name, user, pauses, expected) in [
-        ("kured, at once", "system:serviceaccount:kube-system:kured", vec![], Some(5)),
+        ("kured, first request", "system:serviceaccount:kube-system:kured", vec![], Some(5)),
         ("kubectl", "admin", vec![5000; 20], None),
         ("a back-off", "karpenter", vec![100, 200, 400, 800, 1600], None),
         ("the drain library", "operator", hasty(&[]), Some(5)),

@@ -1,4 +1,4 @@
-//! Belay's own processes: webhook replicas that answer, leaders that act.
+//! Simulates Belay's webhook replicas and controller leaders.
 
 use std::time::Duration;
 
@@ -19,24 +19,24 @@ use crate::testing::after;
 use crate::view::ObjectRef;
 use crate::view::hold::Phase;
 
-/// How long completed holds are kept here.
+/// The TTL of completed holds in the model.
 pub(super) const HISTORY: SignedDuration = SignedDuration::from_hours(1);
 
 /// A webhook replica.
 #[derive(Debug, Default)]
 pub(super) struct Replica {
-    /// How often it was restarted.
+    /// Number of restarts.
     pub(super) life: u32,
-    /// When it was started, in true time.
+    /// Start time, in true time.
     pub(super) started: i64,
-    /// How far its wall clock is ahead.
+    /// Seconds that the replica's wall clock is ahead.
     pub(super) offset: i64,
     pub(super) memory: ByUid<Memory>,
     pub(super) queue: Queue,
     pub(super) cache: Cache,
 }
 
-/// A controller that may act; whether it truly leads is left open on purpose, so two may act at once.
+/// A controller that acts as the leader. Leader election is deliberately not modeled, so two can act concurrently.
 #[derive(Debug, Default)]
 pub(super) struct Leader {
     pub(super) offset: i64,
@@ -46,22 +46,22 @@ pub(super) struct Leader {
 /// One eviction request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ask {
-    /// Which replica is asked.
+    /// Index of the replica that receives the request.
     pub(super) replica: usize,
-    /// Which of the pods that exist.
+    /// Index into the existing pods.
     pub(super) pod: usize,
     pub(super) lag: Lag,
     pub(super) dry_run: bool,
-    /// A PodDisruptionBudget refuses after Belay allowed.
+    /// A PodDisruptionBudget denies the eviction after Belay allows it.
     pub(super) refused_later: bool,
 }
 
-/// A write that does not go as the writer thinks.
+/// A write that appears to the writer to have failed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fault {
-    /// The how-manieth write of the step it is.
+    /// Index of the affected write within the step.
     pub(super) write: usize,
-    /// It was performed, and only the answer is lost.
+    /// The write was applied, and only the response was lost.
     pub(super) performed: bool,
 }
 
@@ -75,7 +75,7 @@ impl World {
         Protection { source: Source::Policy("web".into()), settings }
     }
 
-    /// What replica `who` would answer, and its memory as it stands.
+    /// Computes the replica's decision without applying it.
     fn answer(&mut self, ask: &Ask, reversed: bool) -> Option<(Decision, Moment, Seen)> {
         let target = self.api.pods.get(ask.pod)?.view.clone();
         let protection = self.protection();
@@ -111,7 +111,7 @@ impl World {
         Some((decision, now, seen))
     }
 
-    /// A drainer asks to evict a pod. Says what it was answered; absent where there is no such pod.
+    /// Simulates an eviction request. Returns the response, or `None` if the pod does not exist.
     pub(super) fn ask(&mut self, ask: Ask) -> Option<Answer> {
         let (decision, now, seen) = self.answer(&ask, false)?;
         let again = self.answer(&ask, true).map(|(decision, ..)| decision);
@@ -130,7 +130,7 @@ impl World {
                 .iter()
                 .find(|hold| hold.spec.victim_uid == spec.victim_uid)
                 .map(crate::view::hold::HoldView::object);
-            // By an old view of an earlier drain's hold it is not replaced, and this record is lost.
+            // With a stale view of an earlier drain's hold, the hold is not replaced and this record is lost.
             let stays = self.api.hold_of(&spec.victim_uid).filter(|hold| Some(hold.object()) != earlier);
             self.laws.durable &= stays.is_none_or(|hold| after(self.time) < hold.spec.deadline);
             if self.config.prompt_records {
@@ -146,7 +146,7 @@ impl World {
         Some(answer)
     }
 
-    /// A replica writes the oldest record that waits, or loses it.
+    /// Writes or drops the oldest record in a replica's queue.
     pub(super) fn flush(&mut self, replica: usize, lost: bool) {
         let queue = &mut self.replicas[replica].queue;
         if queue.is_empty() {
@@ -161,14 +161,14 @@ impl World {
         self.see();
     }
 
-    /// A replica is killed; a new one takes its place and remembers nothing.
+    /// Replaces a replica with a new one that has no in-memory state.
     pub(super) fn restart(&mut self, replica: usize) {
         let old = &mut self.replicas[replica];
         self.laws.durable &= old.queue.is_empty();
         *old = Replica { life: old.life + 1, started: self.time, offset: old.offset, ..Replica::default() };
     }
 
-    /// What the controller would do, given what it sees.
+    /// Returns the controller's plan for a cached state.
     pub(super) fn plan(&self, seen: &Seen, now: Timestamp, reversed: bool) -> Plan {
         let workload = seen.workload(reversed);
         let protection = self.protection();
@@ -185,7 +185,7 @@ impl World {
         reconcile(&Input { workload, protection, holds, live: None, refused: None, rules: &rules, now })
     }
 
-    /// A controller takes one step, and applies it with what the API server grants. Says how many writes it tried.
+    /// Runs one reconcile and applies its actions. Returns the number of attempted writes.
     pub(super) fn lead(&mut self, who: usize, lag: Lag, fault: Option<Fault>) -> usize {
         let leader = &mut self.leaders[who];
         let now = after(self.time + leader.offset);
@@ -211,7 +211,7 @@ impl World {
         writes
     }
 
-    /// Performs a write as the API server would: not on another object, not on another version.
+    /// Applies a write like the API server, with UID and `resourceVersion` preconditions.
     fn apply(&mut self, action: Action) -> bool {
         let is = |object: &ObjectRef, uid: &str, version: &str| object.uid == uid && object.resource_version == version;
         match action {
@@ -230,7 +230,7 @@ impl World {
                     return false;
                 };
                 let gone = holds.remove(index);
-                assert_eq!(gone.status.phase, Phase::Completed, "a hold was deleted that is no history");
+                assert_eq!(gone.status.phase, Phase::Completed, "deleted a hold that was not completed");
             }
             Action::DeleteReplicaSet { set } => {
                 let sets = &mut self.api.sets;
@@ -249,7 +249,7 @@ impl World {
                 assert_ne!(target.slot, slot, "a template patch that changes nothing");
                 let victim = self.laws.watch_patch(&target.records, &records);
                 let phase = self.api.hold_of(&victim).map(|hold| hold.status.phase);
-                // What no node takes is taken back after the release, too; nothing is restarted then.
+                // An unschedulable restart is reverted even after the release, but no restart starts then.
                 let taken_back = records.iter().any(|record| record.victim == victim && record.rolled_back);
                 let last = if taken_back { Phase::Completed } else { Phase::Active };
                 assert!(phase.is_some_and(|phase| phase <= last), "the template was changed for {victim}: {phase:?}");
@@ -266,14 +266,14 @@ impl World {
             | Action::CopySurge { .. }
             | Action::Scale { .. }
             | Action::NoteRequest { .. }
-            | Action::Respond { .. }) => panic!("no part of a restart on eviction: {other:?}"),
+            | Action::Respond { .. }) => panic!("unexpected action for a Restart handover: {other:?}"),
             Action::Event(_) => {}
         }
         true
     }
 }
 
-/// The release speaks of the victim itself, and is for its whole drain.
+/// Returns whether the response releases the pod for the rest of its drain.
 pub(super) fn is_release(answer: &Answer) -> bool {
     matches!(
         answer,

@@ -1,4 +1,4 @@
-//! The API server: objects, versions, and what caches see of them.
+//! Simulates the API server: objects, resource versions, and cached views of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -12,14 +12,12 @@ use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldSpec, HoldStatus, HoldView, Phase, hold_name};
 use crate::view::{DeploymentView, IntOrPercent, ObjectRef, PodPhase, PodView, ReplicaSetView, Strategy};
 
-/// The nodes there are.
 pub(super) const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 
-/// A ReplicaSet.
 #[derive(Clone, Debug)]
 pub(super) struct Set {
     pub(super) view: ReplicaSetView,
-    /// Which of the user's releases its template is of.
+    /// The application version of the pod template.
     pub(super) release: u8,
     /// `spec.replicas`.
     pub(super) desired: i32,
@@ -34,21 +32,21 @@ pub(super) struct Set {
     pub(super) available: i32,
 }
 
-/// A pod, and what its node and the scheduler know of it.
+/// A pod with its scheduler and kubelet state.
 #[derive(Clone, Debug)]
 pub(super) struct Pod {
     pub(super) view: PodView,
-    /// What the pod-create webhook made it avoid.
+    /// The nodes that the pod creation webhook told the pod to avoid.
     pub(super) avoid: BTreeSet<String>,
     pub(super) bound_at: i64,
-    /// How long it takes to be ready once bound; absent for never.
+    /// Seconds from binding to readiness. `None` if the pod never becomes ready.
     pub(super) startup: Option<i64>,
-    /// When it is gone, once it terminates.
+    /// When a terminating pod is removed.
     pub(super) gone_at: Option<i64>,
 }
 
 impl Set {
-    /// As a watch shows it now.
+    /// Returns the ReplicaSet as a watch would currently show it.
     pub(super) fn seen(&self) -> ReplicaSetView {
         let resource_version = format!("{:?} {}", self.view.revision, self.desired).into();
         ReplicaSetView { replicas: self.desired, resource_version, ..self.view.clone() }
@@ -59,13 +57,13 @@ impl Set {
 #[derive(Debug)]
 pub(super) struct Api {
     pub(super) deployment: DeploymentView,
-    /// Which of the user's releases the Deployment's template is of.
+    /// The application version of the Deployment's pod template.
     pub(super) release: u8,
     pub(super) sets: Vec<Set>,
     pub(super) pods: Vec<Pod>,
     pub(super) cordoned: BTreeSet<&'static str>,
     pub(super) holds: Vec<HoldView>,
-    /// Counts versions and UIDs.
+    /// Source of resource versions and UIDs.
     counter: u64,
 }
 
@@ -93,18 +91,18 @@ impl Api {
         }
     }
 
-    /// A number that was never given before.
+    /// Returns a unique number.
     pub(super) fn next(&mut self) -> u64 {
         self.counter += 1;
         self.counter
     }
 
-    /// The Deployment was written.
+    /// Increments the Deployment's `resourceVersion`.
     pub(super) fn deployment_written(&mut self) {
         self.deployment.resource_version = self.next().to_string();
     }
 
-    /// The ReplicaSet whose template is the Deployment's.
+    /// Returns the index of the ReplicaSet whose pod template matches the Deployment's.
     pub(super) fn newest(&self) -> Option<usize> {
         let slot = self.deployment.slot.as_deref();
         self.sets.iter().position(|set| set.release == self.release && set.view.slot.as_deref() == slot)
@@ -118,7 +116,7 @@ impl Api {
         self.holds.iter().find(|hold| hold.spec.victim_uid == uid)
     }
 
-    /// A webhook replica records a hold: a create that meets its like changes nothing.
+    /// Records a hold like a webhook replica. Does nothing if a hold with the same name exists.
     pub(super) fn create_hold(&mut self, earlier: Option<&ObjectRef>, spec: HoldSpec, now: Timestamp) {
         self.holds.retain(|hold| Some(&hold.object()) != earlier);
         let name = hold_name(spec.reason, &spec.victim_name, &spec.victim_uid);
@@ -137,7 +135,7 @@ impl Api {
         });
     }
 
-    /// Another available pod than this one, on a node that stays.
+    /// Returns whether another pod is available on a different node that is not cordoned.
     pub(super) fn serves_beside(&self, victim: &PodView, now: Timestamp) -> bool {
         self.pods.iter().map(|pod| &pod.view).any(|pod| {
             pod.uid != victim.uid
@@ -152,7 +150,7 @@ impl Api {
         self.pods.iter().filter(|pod| pod.view.phase == PodPhase::Running).count()
     }
 
-    /// What caches may show from now on; what did not change is shared with what they showed before.
+    /// Returns the current objects, sharing unchanged ones with `before`.
     pub(super) fn seen(&self, before: Option<&Seen>) -> Seen {
         fn shared<T: PartialEq>(before: Option<&Rc<T>>, now: T) -> Rc<T> {
             before.filter(|before| ***before == now).map_or_else(|| Rc::new(now), Rc::clone)
@@ -178,7 +176,7 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    /// The workload as a cache presents it; `reversed` lists everything the other way round.
+    /// Returns the workload as a cache presents it. `reversed` reverses the order of all lists.
     pub(super) fn workload(&self, reversed: bool) -> Workload<'_> {
         let open = self.holds.iter().filter(|hold| hold.status.phase != Phase::Completed);
         let mut workload = Workload {
@@ -199,11 +197,11 @@ impl Seen {
     }
 }
 
-/// How many steps each kind of an actor's cache lags behind: Deployments, ReplicaSets, pods, nodes, holds. Each
-/// kind is a watch of its own, so each lags for itself.
+/// The number of steps that a cache lags behind for Deployments, ReplicaSets, pods, nodes and holds. Each kind has a
+/// separate watch, so each lags independently.
 pub(super) type Lag = [u8; 5];
 
-/// An actor's cache: for each kind the step it has got to. A watch never goes back.
+/// An actor's cache: the step that each kind has reached. A watch never moves backward.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cache {
     at: [usize; 5],

@@ -1,4 +1,4 @@
-//! Drains in which nothing fails: what a user is promised.
+//! Tests the guarantees for drains in which nothing fails.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -15,7 +15,7 @@ use crate::view::PodView;
 use crate::view::handover::MAX_RECORDS;
 use crate::view::hold::{Outcome, Phase};
 
-/// What goes on within one second where nothing fails: controllers in any order, more than once, on caches that lag.
+/// Generates one second of activity without failures: controllers run in any order, repeatedly, with stale caches.
 fn bustle() -> impl Strategy<Value = Vec<Step>> {
     let lead = (0..2_usize, lags()).prop_map(|(who, lag)| Step::Lead { who, lag, fault: None });
     let ask = (0..2_usize, lags(), prop::bool::weighted(0.3)).prop_map(|(replica, lag, refused_later)| {
@@ -27,33 +27,33 @@ fn bustle() -> impl Strategy<Value = Vec<Step>> {
     vec(step, 0..6)
 }
 
-/// A drain of `node-1` in which nothing fails and the replacement gets ready in time.
+/// A drain of `node-1` in which nothing fails and the replacement becomes ready in time.
 ///
-/// Where a user releases at the same time, the Deployment controller may take the replacement for one pod too many just
-/// when the victim was let go for its sake: it counts from the ReplicaSets' statuses, which do not show the eviction
-/// yet. And a release of the victim is for ever, while its reason may be gone a moment later. So what is promised then is
-/// what a replica could know: that by a fresh cache another pod was available when it released the victim.
+/// During a concurrent rollout, the Deployment controller can delete the replacement as surplus just after the held pod
+/// is released, because it counts from ReplicaSet statuses that do not show the eviction yet. A release is final even if
+/// its reason disappears. The guarantee in that case is limited to what a replica can know: an up-to-date cache showed
+/// another available pod at the time of the release.
 #[derive(Clone, Debug)]
 struct Drain {
     config: Config,
     startup: u8,
-    /// Somebody releases a new image in this second.
+    /// The second in which a user rolls out a new image, and whether that removes the restart annotation.
     release: Option<(usize, bool)>,
-    /// Each second's bustle; begun again where the drain takes longer.
+    /// The steps for each second. Repeats if the drain takes longer.
     seconds: Vec<Vec<Step>>,
 }
 
 fn drains() -> impl Strategy<Value = Drain> {
     let release = prop::option::weighted(0.4, (0..12_usize, any::<bool>()));
     (configs(), 0..15_u8, release, vec(bustle(), 1..25)).prop_map(|(config, startup, release, seconds)| {
-        // Twice the longest way to a replacement: a release may take the place of the restart when that is all but over.
+        // Allows for two slow replacements, because a rollout can supersede the restart just before it finishes.
         let config = Config { limit: 90, prompt_records: true, ..config };
         Drain { config, startup, release, seconds }
     })
 }
 
 impl Drain {
-    /// Runs it, watching the service at every step.
+    /// Runs the drain and checks availability after every step.
     fn run(self) {
         let alone = self.release.is_none();
         let mut world = World::new(self.config, Some(i64::from(self.startup)));
@@ -91,7 +91,7 @@ impl Drain {
             world.check_service(alone);
         }
         let status = &world.api.hold_of(&victim).expect("history is kept").status;
-        // With Recreate a release takes the victim away before its ReplicaSet exists: nothing tells yet who did it.
+        // With Recreate, a rollout deletes the held pod before the new ReplicaSet exists, so the cause is unknown.
         let unknown = world.config.recreate && self.release.is_some() && status.outcome == Some(Outcome::VictimGone);
         assert!(status.outcome == Some(Outcome::HandedOver) || unknown, "{status:?}");
         assert_eq!(status.phase, Phase::Completed, "{status:?}");
@@ -101,27 +101,28 @@ impl Drain {
 }
 
 impl World {
-    /// Asks for a victim; `alone` as below.
+    /// Requests an eviction, and checks that it is only allowed if a replacement is available. `alone` means that
+    /// there is no concurrent rollout.
     fn ask_served(&mut self, ask: Ask, alone: bool) {
         let victim = self.api.pods[ask.pod].view.clone();
         let served = self.api.serves_beside(&victim, after(self.time));
         let answer = self.ask(ask);
         let allowed = matches!(answer, Some(Answer::Allow(_)));
         if allowed && !victim.terminating {
-            assert!(!self.config.recreate, "Recreate takes its pod away itself, before anybody may: {answer:?}");
+            assert!(!self.config.recreate, "with Recreate, only the Deployment may delete the pod: {answer:?}");
             let known = alone || answer != Some(Answer::Allow(Allowed::Released));
-            assert!(served || !known, "let go before its replacement serves: {answer:?}");
+            assert!(served || !known, "released before the replacement was available: {answer:?}");
         }
     }
 
-    /// RollingUpdate: somebody serves at any time, where Belay is `alone` at work. Recreate: never two run at once.
+    /// Checks that a pod is available (RollingUpdate, if `alone`), or that at most one pod is running (Recreate).
     fn check_service(&self, alone: bool) {
         let now = after(self.time);
         if self.config.recreate {
             assert!(self.api.running() <= 1, "{} pods run", self.api.running());
         } else if alone {
             let serves = |pod: &PodView| !pod.terminating && pod.is_available(self.config.min_ready, now);
-            assert!(self.api.pods.iter().any(|pod| serves(&pod.view)), "nobody serves");
+            assert!(self.api.pods.iter().any(|pod| serves(&pod.view)), "no pod is available");
         }
     }
 }
@@ -129,17 +130,16 @@ impl World {
 proptest! {
     #![proptest_config(runner(400))]
 
-    /// No failure, and the replacement gets ready in time: with RollingUpdate the victim is let go only once another
-    /// pod is available on a node that stays, and (no release meeting it) somebody serves at every step; with Recreate it
-    /// is never let go before its own Deployment takes it away, and never do two pods run. With two leaders and caches
-    /// that lag.
+    /// With RollingUpdate, the held pod is released only after another pod is available on a node that is not being
+    /// removed. Without a concurrent rollout, a pod is available at every step. With Recreate, the pod is never released
+    /// before its Deployment deletes it, and two pods never run concurrently. Uses two leaders and stale caches.
     #[test]
     fn a_drain_without_failures_is_a_handover(drain in drains()) {
         drain.run();
     }
 }
 
-/// Evicts the only pod until it is gone, all going well.
+/// Requests eviction of the only pod until it is deleted, with no failures.
 fn hand_over(world: &mut World, second_asked: &mut usize) {
     let victim = world.api.pods[0].view.clone();
     let node = NODES.iter().position(|node| victim.node.as_deref() == Some(*node)).expect("it is bound");

@@ -1,4 +1,4 @@
-//! Histories that once broke a law, as the random ones found them and shrinking left them.
+//! Regression tests: shrunk versions of random histories that expose invariant violations.
 
 use super::belay::Ask;
 use super::cluster::Lag;
@@ -9,7 +9,7 @@ use crate::view::hold::{Outcome, Phase};
 
 const FRESH: Lag = [0; 5];
 
-/// A victim whose eviction is held and recorded, and a replacement that takes `startup` seconds.
+/// Returns a cluster with a recorded hold, and the held pod's UID. The replacement takes `startup` seconds to start.
 fn held(on_failure: OnFailure, startup: Option<i64>) -> (World, String) {
     held_with(false, on_failure, startup)
 }
@@ -22,7 +22,7 @@ fn held_with(recreate: bool, on_failure: OnFailure, startup: Option<i64>) -> (Wo
     (world, victim)
 }
 
-/// This many steps behind in holds alone.
+/// Returns a lag of `steps` for holds only.
 fn holds_behind(steps: usize) -> Lag {
     [0, 0, 0, 0, u8::try_from(steps).expect("few steps")]
 }
@@ -32,11 +32,11 @@ fn a_leader_that_sees_an_old_hold_and_a_reverted_template_does_not_restart_again
     let (mut world, victim) = held(OnFailure::Release, None);
     world.lead(0, FRESH, None);
     let restarted = world.history.len();
-    // The restart is noted in the hold; then somebody replaces the Deployment, before its controller saw the restart.
+    // The hold records the restart. A user then replaces the Deployment before its controller observes the restart.
     world.lead(0, FRESH, None);
     world.person(Deed::StripBoth);
     world.round();
-    // The other leader sees all of this, but the hold as it was before the note.
+    // The other leader sees all of this, except that its copy of the hold does not record the restart.
     let behind = holds_behind(world.history.len() - restarted);
     world.lead(1, behind, None);
     assert_eq!(world.laws.restarts.get(&victim), Some(&1));
@@ -54,11 +54,11 @@ fn a_leader_that_sees_an_old_hold_does_not_take_back_what_was_handed_over() {
     let outcome = world.api.hold_of(&victim).and_then(|hold| hold.status.outcome);
     assert_eq!(outcome, Some(Outcome::HandedOver));
     let slot = world.api.deployment.slot.clone();
-    // The deadline comes while the other leader still sees pods, nodes and holds as they were before.
+    // The deadline passes while the other leader has stale pods, nodes and holds.
     world.advance(20);
     let behind = u8::try_from(world.history.len() - before).expect("few steps");
     world.lead(1, [0, 0, behind, behind, behind], None);
-    assert_eq!(world.api.deployment.slot, slot, "the template was put back");
+    assert_eq!(world.api.deployment.slot, slot, "the template was reverted");
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn an_undo_to_the_failed_revision_is_not_rolled_back_again() {
     world.lead(0, FRESH, None);
     world.round();
     assert_eq!(world.api.deployment.slot, None, "it is rolled back once");
-    // The records that `undo` brings back with the template are the failed revision's own: without the rollback.
+    // `undo` restores the failed revision's records with its template, and those do not include the rollback.
     world.person(Deed::StripBoth);
     world.person(Deed::Undo);
     let before = (world.api.deployment.slot.clone(), world.api.deployment.record_of(&victim).cloned());
@@ -114,7 +114,7 @@ fn a_release_over_a_recreate_restart_is_not_called_reverted() {
     let before = world.history.len() - 1;
     world.lead(0, FRESH, None);
     world.round();
-    // The release takes the slot away: the template's slot is the old ReplicaSet's again, and no newer one is made.
+    // The rollout removes the slot, so the template's slot matches the old ReplicaSet again. No newer one is created.
     world.person(Deed::Release { strips: true });
     world.roll_out();
     let behind = u8::try_from(world.history.len() - 1 - before).expect("few steps");

@@ -1,4 +1,4 @@
-//! Histories in which anything may happen, and what is proved of all of them.
+//! Property tests over random histories in which anything can fail.
 
 use std::collections::BTreeSet;
 
@@ -23,9 +23,9 @@ pub(super) enum Step {
     Replicate,
     RunPods,
     Advance(u8),
-    /// Longer than history is kept.
+    /// Advances time past the history TTL.
     Night,
-    /// A drainer asks for the oldest pod, the hold is recorded, and a leader takes it up: what everything here is about.
+    /// Starts a handover: a client requests eviction of the oldest pod, the hold is recorded, and a leader reconciles it.
     Begin,
     Ask(Ask),
     Flush {
@@ -33,7 +33,7 @@ pub(super) enum Step {
         lost: bool,
     },
     Restart(usize),
-    /// Sets an actor's wall clock: two replicas, then two leaders.
+    /// Sets an actor's wall clock. Indexes 0 and 1 are the replicas, 2 and 3 the leaders.
     Clock {
         whose: usize,
         ahead: i16,
@@ -78,8 +78,8 @@ impl World {
         }
     }
 
-    /// From here on all is well, and drainers ask every second for every victim that was ever held: all of them must
-    /// be let go within the limit. `led`: somebody leads.
+    /// Requests eviction of every held pod once per second, with no further failures, and checks that all are released
+    /// within the limit. `led` is whether a leader is running.
     fn drain_to_the_end(&mut self, led: bool) {
         let until = self.time + i64::from(self.config.limit) + 1;
         loop {
@@ -92,7 +92,7 @@ impl World {
             if victims.is_empty() {
                 return;
             }
-            assert!(self.time <= until, "still held after everybody asked for {} s", self.config.limit);
+            assert!(self.time <= until, "still held after {} s of eviction requests", self.config.limit);
             for pod in victims {
                 let replica = usize::from(self.time % 2 == 0);
                 self.ask(Ask { replica, pod, lag: [0; 5], dry_run: false, refused_later: false });
@@ -105,12 +105,12 @@ impl World {
         }
     }
 
-    /// Runs until neither Kubernetes nor Belay has anything left to do, with no clock wrong any more.
+    /// Corrects the leaders' clocks, and runs until neither Kubernetes nor Belay has work left.
     fn come_to_rest(&mut self) {
         for leader in &mut self.leaders {
             leader.offset = 0;
         }
-        // Long enough for a release from a clock that ran an hour ahead to be given up on, and for history to go.
+        // Long enough for a release stamped by a clock that was an hour ahead to time out, and for history to expire.
         for pause in [0, 3_600, 3_600, HISTORY.as_secs(), 3_600] {
             self.advance(pause);
             for _ in 0..12 {
@@ -175,7 +175,7 @@ fn deeds() -> impl Strategy<Value = Deed> {
     ]
 }
 
-/// Anything at all, in proportions that let handovers get somewhere.
+/// Generates any step, weighted so that handovers make progress.
 fn steps() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => Just(Step::Round),
@@ -197,23 +197,23 @@ fn steps() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(runner(1000))]
 
-    /// Proved of every history, with both strategies, stale caches, two leaders at once, lost writes and answers,
-    /// clocks an hour off, restarts, and people doing what they like (after each step, see [`super::laws`]):
-    /// - in one drain a victim is restarted for once, and once more where somebody took that back, and a restart is undone
-    ///   at most once; excused are clocks so wrong that a drain looks over, and victims
-    ///   whose every trace people removed, hold and record both, or the record with the template before the Deployment
-    ///   controller had seen it;
-    /// - the template is changed only while the victim's hold is open;
-    /// - one replica process never holds a victim for longer than the limit, whatever the clocks do; nor past a recorded
-    ///   deadline, by its own clock; nor for longer than the grace while it sees no record; nor after it released it, or
-    ///   while it sees it released. Across processes: with right clocks, records kept and fresh caches, the first hold
-    ///   sets the end for all. A clock that is behind by D adds at most D to a recorded deadline;
-    /// - no ReplicaSet is deleted that has replicas, or is the last of its release;
-    /// - a dry run leaves nothing behind;
-    /// - the order in which caches list objects changes no answer and no plan.
+    /// Covers both strategies, stale caches, two concurrent leaders, lost writes and responses, clocks that are off by
+    /// an hour, restarts, and arbitrary user changes. Checks after each step (see [`super::invariants`]):
+    /// - A drain causes one restart per held pod, plus one if a user reverts it. A restart is rolled back at most once.
+    ///   This does not apply if a clock is so wrong that the drain appears to have ended, or if users removed every trace
+    ///   of the restart: both the hold and the record, or the record and the template change before the Deployment
+    ///   controller observed it.
+    /// - The pod template only changes while the hold is open.
+    /// - One replica process never holds a pod for longer than the limit, regardless of clocks. It never holds a pod
+    ///   past a recorded deadline by its own clock, beyond the grace period without a record, after releasing it, or
+    ///   while it sees the hold released. With correct clocks, no lost records and up-to-date caches, the first hold
+    ///   sets the deadline for all processes. A clock that is behind by D adds at most D to a recorded deadline.
+    /// - A ReplicaSet is not deleted if it has replicas or is the last one of its application version.
+    /// - A dry run stores no state.
+    /// - The order of objects in caches does not affect any response or plan.
     ///
-    /// And then, with drainers that go on asking and a leader or none: every victim is let go within the limit. And
-    /// then, at rest: nothing is written, and no history is kept of victims that are gone.
+    /// Afterward, with clients that keep retrying, every pod is released within the limit, with or without a leader.
+    /// Once the cluster has settled, nothing is written and no holds remain for deleted pods.
     #[test]
     fn whatever_happens_every_hold_ends_and_a_drain_costs_one_restart(
         config in configs(),
@@ -228,16 +228,16 @@ proptest! {
         world.drain_to_the_end(led);
         world.come_to_rest();
         for who in 0..2 {
-            prop_assert_eq!(world.lead(who, [0; 5], None), 0, "a world at rest costs no write");
+            prop_assert_eq!(world.lead(who, [0; 5], None), 0, "a settled cluster needs no writes");
         }
         for hold in &world.api.holds {
-            prop_assert!(world.api.pod(&hold.spec.victim_uid).is_some(), "history is kept for ever: {hold:?}");
+            prop_assert!(world.api.pod(&hold.spec.victim_uid).is_some(), "hold was never deleted: {hold:?}");
         }
         prop_assert!(world.api.deployment.records.len() <= MAX_RECORDS);
     }
 }
 
-/// A law that no history ever puts to the test proves nothing.
+/// An invariant is only tested if the random histories reach the states that it applies to.
 #[test]
 fn histories_get_to_every_outcome_and_every_answer() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();

@@ -1,9 +1,8 @@
-//! Kubernetes' own controllers, as far as a handover meets them.
+//! Simulates the Kubernetes controllers that affect a handover.
 //!
-//! Modelled after `pkg/controller/deployment` (`sync.go`, `rolling.go`, `recreate.go`) and
-//! `pkg/controller/replicaset` of Kubernetes 1.37. What matters here is the order of writes: a ReplicaSet's
-//! annotations are written before the Deployment's revision, and that before the status; each of these writes makes
-//! the rest of the same pass meet a conflict, so it ends there and another pass goes on.
+//! Modeled on `pkg/controller/deployment` (`sync.go`, `rolling.go`, `recreate.go`) and `pkg/controller/replicaset` of
+//! Kubernetes 1.37. The order of writes matters: first a ReplicaSet's annotations, then the Deployment's revision, then
+//! its status. Each of these writes causes a conflict for the rest of the sync, so the next sync continues the work.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +16,7 @@ use crate::view::{PodPhase, PodView, ReplicaSetView, ScaleDownMark, Strategy};
 const SURGE: i32 = 1;
 
 impl World {
-    /// One pass of the Deployment controller.
+    /// Runs one sync of the Deployment controller.
     pub(super) fn roll_out(&mut self) {
         let before = self.api.deployment.clone();
         pass(&mut self.api);
@@ -27,7 +26,7 @@ impl World {
         self.see();
     }
 
-    /// One pass of the ReplicaSet controller over every ReplicaSet.
+    /// Runs one sync of the ReplicaSet controller for every ReplicaSet.
     pub(super) fn replicate(&mut self) {
         let now = after(self.time);
         for index in 0..self.api.sets.len() {
@@ -45,7 +44,7 @@ impl World {
             for _ in active.len() as i32..set.desired {
                 self.create_pod(&set);
             }
-            // Who goes first: not bound, not ready, ready for less time.
+            // Deletion order: unbound, then not ready, then most recently ready.
             active.sort_by_key(|pod| {
                 let view = &self.api.pods[*pod].view;
                 (view.node.is_some(), view.ready_since.is_some(), view.ready_since.map(std::cmp::Reverse))
@@ -81,7 +80,7 @@ impl World {
         self.api.pods.push(Pod { view, avoid, bound_at: 0, startup: self.startup, gone_at: None });
     }
 
-    /// A deletion is accepted: by the ReplicaSet controller, or by an eviction.
+    /// Starts deleting a pod, for the ReplicaSet controller or an eviction.
     pub(super) fn terminate(&mut self, pod: usize) {
         let (time, grace) = (self.time, self.config.grace);
         let pod = &mut self.api.pods[pod];
@@ -90,7 +89,7 @@ impl World {
         pod.gone_at.get_or_insert(time + grace);
     }
 
-    /// Scheduler and kubelets: pods are bound, start, get ready, and go.
+    /// Runs the scheduler and kubelets, which bind, start and remove pods.
     pub(super) fn run_pods(&mut self) {
         let time = self.time;
         self.api.pods.retain(|pod| pod.gone_at.is_none_or(|at| at > time));
@@ -116,7 +115,7 @@ impl World {
         self.see();
     }
 
-    /// The emptiest node that is not cordoned; one that the pod would rather avoid comes last.
+    /// Returns the emptiest node that is not cordoned. Nodes that the pod prefers to avoid come last.
     fn fitting_node(&self, pod: &Pod) -> Option<&'static str> {
         NODES
             .into_iter()
@@ -163,7 +162,7 @@ fn pass(api: &mut Api) {
     status(api, newest);
 }
 
-/// `getNewReplicaSet` for one that exists: says whether something was written.
+/// Models `getNewReplicaSet` for an existing ReplicaSet. Returns its index and whether anything was written.
 fn adopt(api: &mut Api) -> (Option<usize>, bool) {
     let Some(newest) = api.newest() else { return (None, false) };
     let revision = next_revision(api, Some(newest));
@@ -190,7 +189,7 @@ fn next_revision(api: &Api, newest: Option<usize>) -> u64 {
     old.filter_map(|(_, set)| set.view.revision).max().unwrap_or(0) + 1
 }
 
-/// `getNewReplicaSet` for one that does not exist.
+/// Models `getNewReplicaSet` for a ReplicaSet that does not exist yet.
 fn create_set(api: &mut Api) {
     let revision = next_revision(api, None);
     let total: i32 = api.sets.iter().map(|set| set.desired).sum();
@@ -250,7 +249,7 @@ fn scale(api: &mut Api, newest: Option<usize>) {
         }
         return;
     }
-    // In proportion; of so few pods the newest takes what there is to give, and the oldest gives first.
+    // Proportional scaling. With this few pods, the newest ReplicaSet grows and the oldest shrinks first.
     let allowed = if replicas > 0 { replicas + SURGE } else { 0 };
     let mut surplus = active.iter().map(|index| api.sets[*index].desired).sum::<i32>() - allowed;
     for index in active.iter().copied() {
@@ -274,7 +273,7 @@ fn status(api: &mut Api, newest: Option<usize>) {
     status.available = api.sets.iter().map(|set| set.available).sum();
 }
 
-/// `reconcileNewReplicaSet`: says whether it scaled.
+/// Models `reconcileNewReplicaSet`. Returns whether it scaled.
 fn scale_up(api: &mut Api, newest: usize) -> bool {
     let replicas = api.deployment.replicas;
     let total: i32 = api.sets.iter().map(|set| set.desired).sum();
@@ -291,7 +290,7 @@ fn scale_up(api: &mut Api, newest: usize) -> bool {
     scaled
 }
 
-/// `reconcileOldReplicaSets`: first what is unhealthy, then as many as are available beyond what must be.
+/// Models `reconcileOldReplicaSets`: removes unhealthy replicas first, then available replicas above the minimum.
 fn scale_down(api: &mut Api, newest: usize) {
     let replicas = api.deployment.replicas;
     let total: i32 = api.sets.iter().map(|set| set.desired).sum();
@@ -317,10 +316,10 @@ fn scale_down(api: &mut Api, newest: usize) {
     }
 }
 
-/// A new ReplicaSet was created: the pass ends here.
+/// A new ReplicaSet was created, which ends the sync.
 struct Created;
 
-/// `rolloutRecreate`: nothing new before all that is old is gone.
+/// Models `rolloutRecreate`: creates no new pods until all old pods have terminated.
 fn recreate(api: &mut Api, newest: Option<usize>) -> Result<Option<usize>, Created> {
     let replicas = api.deployment.replicas;
     let old: BTreeSet<usize> = (0..api.sets.len()).filter(|index| Some(*index) != newest).collect();

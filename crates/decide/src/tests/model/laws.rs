@@ -1,4 +1,4 @@
-//! What must hold after every step, whatever the step was.
+//! Invariants that are checked after every step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,29 +15,29 @@ use crate::view::PodView;
 use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, Outcome};
 
-/// A replica's life, and a victim.
+/// A replica's index, its restart count, and a held pod's UID.
 type Held = (usize, u32, String);
 
-/// What was seen so far.
+/// The observations that the invariant checks need.
 #[derive(Debug)]
 pub(super) struct Laws {
-    /// No clock was wrong so far.
+    /// All clocks have been correct so far.
     pub(super) clocks: bool,
-    /// No record was lost or taken away so far.
+    /// No record has been lost or removed so far.
     pub(super) durable: bool,
-    /// Restarts made for each victim, by UID.
+    /// Number of restarts for each held pod, by UID.
     pub(super) restarts: BTreeMap<String, u32>,
-    /// The changes of the template in the drains that go on: victim, whether a second try, whether taken back.
+    /// Pod template changes in ongoing drains: the held pod's UID, `second_try` and `rolled_back`.
     changes: BTreeSet<(String, bool, bool)>,
-    /// Victims whose restart left no trace that anybody could read.
+    /// Held pods whose restart left no trace in the cluster.
     untraceable: BTreeSet<String>,
-    /// When each replica first held each victim, in true time.
+    /// When each replica first held each pod, in true time.
     first: BTreeMap<Held, i64>,
-    /// What each replica released.
+    /// The pods that each replica released.
     released: BTreeSet<Held>,
-    /// When each victim was first held by anybody.
+    /// When any replica first held each pod.
     pub(super) held: BTreeMap<String, i64>,
-    /// Every answer that was given, by its reason.
+    /// The reasons of all responses so far.
     pub(super) answers: BTreeSet<&'static str>,
 }
 
@@ -57,18 +57,18 @@ impl Default for Laws {
     }
 }
 
-/// A hold's status was written.
+/// Checks a write to a hold's status.
 pub(super) fn watch_hold(before: &HoldStatus, now: &HoldStatus) {
     let guards = matches!(&*now.reason, "Restarting" | "RollingBack") || now.message.contains("is withdrawn");
     assert!(before != now || guards, "a write that changes nothing, and guards nothing");
     assert!(before.phase <= now.phase, "a hold went back from {:?} to {:?}", before.phase, now.phase);
     if before.phase.is_released() {
-        assert_eq!((before.outcome, before.released_at), (now.outcome, now.released_at), "the end was rewritten");
+        assert_eq!((before.outcome, before.released_at), (now.outcome, now.released_at), "the outcome was rewritten");
     }
 }
 
 impl Laws {
-    /// Nobody has asked for longer than `abandonAfter`.
+    /// Resets per-drain state after `abandonAfter` has passed without a request.
     pub(super) fn drains_are_over(&mut self) {
         self.changes.clear();
         self.first.clear();
@@ -76,7 +76,7 @@ impl Laws {
         self.held.clear();
     }
 
-    /// The template was patched. Says for which victim.
+    /// Checks a pod template patch. Returns the UID of the held pod that it is for.
     pub(super) fn watch_patch(&mut self, before: &[HandoverRecord], now: &[HandoverRecord]) -> String {
         let undone = |records: &[HandoverRecord], victim: &str| {
             records.iter().any(|record| record.victim == victim && record.rolled_back)
@@ -85,7 +85,7 @@ impl Laws {
         let record = rolled_back.or(now.last()).expect("a restart is recorded in its own write");
         *self.restarts.entry(record.victim.clone()).or_default() += u32::from(!record.rolled_back);
         let is_new = self.changes.insert((record.victim.clone(), record.second_try, record.rolled_back));
-        // A hold that ended for lack of need and is taken up again has a restart of its own.
+        // A hold that ended as not needed and then resumes gets a new restart.
         self.changes.remove(&(record.victim.clone(), record.second_try, !record.rolled_back));
         let excused = self.untraceable.contains(&record.victim) || !self.clocks;
         assert!(is_new || excused, "the template was changed twice for {}: {now:?}", record.victim);
@@ -93,7 +93,7 @@ impl Laws {
     }
 }
 
-/// A plan that does nothing now must say when to look again, where time alone will change it.
+/// Checks that an empty plan requeues if the passage of time alone would change it.
 pub(super) fn watch_plan(plan: &Plan, seen: &Seen) {
     if !plan.sequences.is_empty() {
         return;
@@ -101,20 +101,20 @@ pub(super) fn watch_plan(plan: &Plan, seen: &Seen) {
     for hold in seen.holds.iter() {
         let open = !hold.status.phase.is_released();
         let gone = !seen.pods.iter().any(|pod| *pod.uid == *hold.spec.victim_uid);
-        assert!(!(open || gone) || plan.wake_at.is_some(), "nobody will look again at {hold:?}");
+        assert!(!(open || gone) || plan.wake_at.is_some(), "no requeue for {hold:?}");
         assert!(!open || plan.wake_at <= Some(hold.spec.deadline), "the deadline of {hold:?} will be missed");
     }
 }
 
 impl World {
-    /// After every step.
+    /// Runs after every step.
     pub(super) fn check(&mut self) {
         self.note_lost_traces();
     }
 
-    /// A restart is known by the record on the Deployment, by the hold's `restartedAt`, or by the hold's
-    /// `fromRevision` once there is a later revision. Where people take all of these away and put the
-    /// template back as well, nothing in the cluster tells that there was a restart.
+    /// Finds restarts that can no longer be detected. A restart is detected from the Deployment's record, the hold's
+    /// `restartedAt`, or the hold's `fromRevision` once a later revision exists. If users remove all of these and also
+    /// revert the pod template, nothing in the cluster shows the restart.
     fn note_lost_traces(&mut self) {
         let api = &self.api;
         for victim in self.laws.restarts.keys() {
@@ -131,7 +131,7 @@ impl World {
         }
     }
 
-    /// A replica has decided, and nothing came of it yet.
+    /// Checks a replica's decision before it takes effect.
     pub(super) fn watch_answer(&mut self, ask: &Ask, victim: &PodView, decision: &Decision, now: Moment, seen: &Seen) {
         self.laws.answers.insert(decision.answer.reason());
         if ask.dry_run {
@@ -144,7 +144,7 @@ impl World {
         if matches!(decision.answer, Answer::Allow(Allowed::ReplacementAvailable { .. })) && ask.lag == [0; 5] {
             assert!(
                 self.api.serves_beside(victim, after(self.time + self.replicas[ask.replica].offset)),
-                "nobody serves"
+                "no replacement is available"
             );
         }
         if is_release(&decision.answer) {
@@ -154,12 +154,12 @@ impl World {
         let Answer::Hold(_) = &decision.answer else { return };
         assert!(!self.laws.released.contains(&key), "held again after this replica had released it");
 
-        // By one process: never longer than the limit, whatever clocks, caches and records say.
+        // One process never holds a pod for longer than the limit, regardless of clocks, caches and records.
         let first = *self.laws.first.entry(key).or_insert(self.time);
         let limit = i64::from(self.config.limit);
         assert!(self.time - first < limit, "one replica held for {} s, the limit being {limit} s", self.time - first);
 
-        // By what it sees: never at or after a recorded deadline, by its own clock; never unrecorded beyond the grace.
+        // It never holds at or after a recorded deadline by its own clock, or beyond the grace period without a record.
         let hold = seen.holds.iter().find(|hold| hold.spec.victim_uid == uid);
         let memory = self.replicas[ask.replica].memory.get(&uid);
         let Drain { hold, record, .. } = Drain::of(&uid, memory, hold, &seen.deployment, DEFAULT_ABANDON_AFTER, now);
@@ -171,11 +171,11 @@ impl World {
         let grace = Duration::as_secs(&UNRECORDED_GRACE) as i64;
         assert!(hold.is_some() || record.is_some() || self.time - first < grace, "held without a record");
 
-        // By the API: a release of this drain is final, unless nobody needed the hold then.
+        // A recorded release is final for this drain, unless the hold was not needed or was abandoned.
         let outcome = hold.and_then(|hold| hold.status.outcome);
         assert!(matches!(outcome, None | Some(Outcome::NotNeeded | Outcome::Abandoned)), "held although {outcome:?}");
 
-        // By anybody: where clocks are right, records are kept and caches are fresh, the first hold sets the end.
+        // With correct clocks, no lost records and up-to-date caches, the first hold sets the deadline for all replicas.
         let begun = *self.laws.held.entry(uid.clone()).or_insert(self.time);
         if self.laws.clocks && self.laws.durable && self.config.prompt_records && ask.lag == [0; 5] {
             assert!(
@@ -187,7 +187,7 @@ impl World {
         let known = seen.pods.iter().find(|pod| *pod.uid == *uid);
         assert!(
             known.is_some_and(|pod| (pod.ready_since.is_some() || self.config.recreate) && !pod.terminating),
-            "held, though it serves nobody"
+            "held a pod that is not serving"
         );
     }
 }

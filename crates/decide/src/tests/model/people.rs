@@ -1,31 +1,31 @@
-//! What people and their tools do to a workload while Belay works on it.
+//! Simulates changes that users and their tools make to a workload during a handover.
 
 use super::World;
 
-/// Something that a person, a GitOps tool or an autoscaler does.
+/// A change by a user, a GitOps tool or an autoscaler.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Deed {
-    /// Releases a new image; a tool that owns the whole template strips what it does not know.
+    /// Rolls out a new image. With `strips`, the tool owns the whole pod template and removes unknown annotations.
     Release {
         strips: bool,
     },
-    /// `kubectl rollout undo`: the template of the revision before, and that ReplicaSet's annotations, in one write.
+    /// `kubectl rollout undo`: restores the previous revision's template and ReplicaSet annotations in one write.
     Undo,
-    /// Puts the template back as it was written by the user.
+    /// Removes the restart annotation from the pod template.
     StripSlot,
-    /// Takes the record off the Deployment.
+    /// Removes the handover records from the Deployment.
     StripRecord,
-    /// `kubectl replace` with what the user once wrote: both at once, and the Deployment controller's revision with them.
+    /// `kubectl replace` with the original manifest: removes both, and the revision annotation.
     StripBoth,
     Pause(bool),
     Scale(i32),
-    /// Deletes the hold of this number.
+    /// Deletes the hold at this index.
     DeleteHold(usize),
     Cordon(usize),
     Uncordon(usize),
-    /// Deletes the pod of this number.
+    /// Deletes the pod at this index.
     DeletePod(usize),
-    /// Pods created from now on take this long to be ready; absent for ever.
+    /// Sets how long new pods take to become ready. With `None` they never do.
     Startup(Option<u8>),
 }
 
@@ -80,7 +80,7 @@ impl World {
         self.see();
     }
 
-    /// Writes the Deployment; `change` says whether its spec is another now.
+    /// Updates the Deployment. `change` returns whether the spec changed.
     fn edit(&mut self, change: impl FnOnce(&mut crate::view::DeploymentView) -> bool) {
         let target = &mut self.api.deployment;
         if change(target) {
