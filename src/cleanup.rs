@@ -1,8 +1,8 @@
-//! `belay cleanup`: takes away what Belay wrote on pods, the replicas that it added for a while, and what is left of a
-//! consolidation, exactly that, and nothing of anybody else's.
+//! `belay cleanup`: removes the annotations and labels that Belay set on pods, reverts surges, and undoes unfinished
+//! consolidations. It does not modify values that other clients set.
 //!
-//! Run by the chart's hooks: before an uninstall, and after an upgrade that leaves nobody to look after what stands
-//! there. What writes must be silent first ([`stop`]), or it would put back what is taken away.
+//! The chart's hooks run it before an uninstall, and after an upgrade that disables a capability. The controller and
+//! webhook must stop writing first ([`stop`]), or they would restore what the cleanup removes.
 
 mod commands;
 mod holds;
@@ -31,17 +31,17 @@ use belay_cluster::apply::{ApplyError, patch_pod, with_timeout};
 use belay_cluster::project::object_ref;
 use belay_cluster::rate::TokenBucket;
 
-/// Passes over all pods. The second finds what a webhook call in flight stamped meanwhile; a pod that changed under our
-/// hands is met again.
+/// Maximum number of passes over all pods. A later pass finds pods that an in-flight webhook request annotated, and
+/// retries pods whose update conflicted.
 const PASSES: usize = 10;
 
-/// Pods in one page.
+/// Page size of list requests.
 const PAGE: u32 = 500;
 
-/// Writes a second: more than the controller makes, since somebody waits for the uninstall.
+/// Write rate limit. It is higher than the controller's, because a user is waiting for the uninstall.
 const WRITES_PER_SECOND: u32 = 50;
 
-/// How to clean up. The flags of `belay cleanup` describe the fields.
+/// Cleanup options. The flags of `belay cleanup` describe the fields.
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Options<'a> {
     pub(crate) stop_controller: bool,
@@ -63,7 +63,7 @@ pub(crate) struct Keep {
 }
 
 impl Keep {
-    /// This key stays, which was written with this value.
+    /// Returns whether to keep a key that Belay set to `value`.
     fn keeps(self, key: &Key, value: Option<&str>) -> bool {
         if key.name() != COST_ANNOTATION {
             return self.busy_hints;
@@ -75,37 +75,41 @@ impl Keep {
     }
 }
 
-/// What to do where Belay was stopped and something could not be taken off.
-const UNFINISHED: &str = "its uninstallation is not complete. To end it, run it again, or leave the rest where it is \
-                          (helm uninstall --no-hooks); to have Belay back, helm rollback";
+/// The remedy if Belay was stopped but the cleanup failed.
+const UNFINISHED: &str = "the uninstall is incomplete. Retry the uninstall, skip the cleanup with helm uninstall \
+                          --no-hooks, or restore Belay with helm rollback";
 
 /// Removes what Belay wrote, or only reports it in a dry run.
 pub(crate) async fn run(release: &Release<'_>, options: &Options<'_>) -> anyhow::Result<()> {
     let client = release.client;
     if options.stop_controller {
-        let is_still_asked = match if options.as_hook { release.runs_hooks().await? } else { Some(true) } {
+        let is_webhook_active = match if options.as_hook { release.runs_hooks().await? } else { Some(true) } {
             Some(true) => release.stop().await?,
             Some(false) => {
                 tracing::info!(
-                    "neither Helm nor Argo CD has installed Belay, so this is no uninstallation: nothing is done"
+                    "skipping cleanup: Belay was not installed by Helm or Argo CD, so this Job is not an uninstall hook"
                 );
                 return Ok(());
             }
-            // It may be about to be installed, and must not be stopped then.
+            // Belay may be in the middle of being installed, so do not stop it.
             None => false,
         };
-        let holds = if is_still_asked {
-            format!("holds busy pods until you delete the ValidatingWebhookConfiguration {}", release.validating)
+        let holds = if is_webhook_active {
+            format!(
+                "still denies evictions of busy pods until you delete ValidatingWebhookConfiguration {}",
+                release.validating
+            )
         } else {
-            "holds nothing".to_owned()
+            "no longer denies evictions".to_owned()
         };
         return clean(client, options).await.with_context(|| format!("Belay is stopped and {holds}, but {UNFINISHED}"));
     }
-    // Most clusters have nothing to be cleaned after an upgrade, and should not wait for anything.
+    // Most clusters need no cleanup after an upgrade. Check first, so that they do not wait for the rollout.
     let found = Passes::run(client, None, options.keep).await?;
     let holds = holds(client, None, options).await?;
     let command = if options.keep_consolidation { Ok(None) } else { commands::left(client).await };
-    // A hook may look only where the leader before may have been carrying commands out, and that one may still begin one.
+    // The hook can list NodeClaims only if the previous leader may be in Execute mode. That leader can still start a
+    // command.
     let may_have_command = matches!(&command, Ok(Some(left)) if options.as_hook || !left.is_empty());
     if options.dry_run || (found.found() + holds.found == 0 && !may_have_command) {
         let left = command.as_ref().ok().cloned().flatten().unwrap_or_default();
@@ -115,7 +119,7 @@ pub(crate) async fn run(release: &Release<'_>, options: &Options<'_>) -> anyhow:
     release.await_rollout().await?;
     let cleaned = clean(client, options).await;
     if options.as_hook {
-        cleaned.context("the upgrade is done but for this; with cleanup.onUpgrade=false it leaves the rest where it is")
+        cleaned.context("the upgrade was applied, but its cleanup failed (set cleanup.onUpgrade=false to skip it)")
     } else {
         cleaned
     }
@@ -125,10 +129,11 @@ async fn holds(client: &Client, rate: Option<&TokenBucket>, options: &Options<'_
     if options.keep_holds || options.keep.handovers { Ok(Pass::default()) } else { holds::pass(client, rate).await }
 }
 
-/// Takes everything away, and says what that was.
+/// Removes everything that Belay wrote, and reports the changed objects.
 async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
     let rate = TokenBucket::new(WRITES_PER_SECOND);
-    // First, since a taint costs a node; and a failure here keeps no pod from being cleaned.
+    // Undo the consolidation first, because its taint makes a node unusable. A failure here does not stop the pod
+    // cleanup.
     let mut undone = Vec::new();
     let command = if options.keep_consolidation { Ok(()) } else { commands::undo(client, &rate, &mut undone).await };
     let mut done = Report::of(false, undone);
@@ -137,31 +142,34 @@ async fn clean(client: &Client, options: &Options<'_>) -> anyhow::Result<()> {
         let is_over = passes.found() == 0 && passes.pods.is_whole && passes.surges.is_whole;
         done.add(passes.surges.objects.into_iter().chain(passes.pods.objects));
         if is_over {
-            // Once, and last: a webhook that still runs records them again for as long as somebody drains.
+            // Delete holds once, at the end: a running webhook recreates them as long as a drain continues.
             done.add(holds(client, Some(&rate), options).await?.objects);
             return (options.report)(&done).and(command);
         }
-        // What is refused now is so in the next pass.
+        // A rejected write would be rejected again in the next pass.
         let refused: Vec<_> = passes.surges.refused.iter().chain(&passes.pods.refused).collect();
         if let Some(refusal) = refused.first() {
             (options.report)(&done)?;
             bail!(
-                "{} objects cannot be cleaned, the first because: {refusal}; mend that and run it again",
+                "failed to clean up {} objects; first error: {refusal}; fix the cause and retry",
                 refused.len()
             );
         }
     }
-    bail!("after {PASSES} passes there is still something of Belay's: something goes on writing it; see the log")
+    bail!(
+        "cleanup did not finish after {PASSES} passes; check that no Belay webhook or controller is still writing, \
+         and use --log debug to see failed writes"
+    )
 }
 
-/// One look at everything.
+/// The results of one pass over all surges and pods.
 struct Passes {
     surges: Pass,
     pods: Pass,
 }
 
 impl Passes {
-    /// Surges first: what their pods carry says which of them go.
+    /// Processes surges before pods, because the pods' deletion costs decide which pods the scale-down removes.
     async fn run(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow::Result<Self> {
         let surges = if keep.handovers {
             Pass { is_whole: true, ..Pass::default() }
@@ -179,10 +187,10 @@ impl Passes {
 #[derive(Default)]
 struct Pass {
     found: usize,
-    /// What was cleaned; without a rate, what would be.
+    /// Objects that were cleaned up, or would be in a dry run.
     objects: Vec<Cleaned>,
     refused: Vec<String>,
-    /// All were looked at.
+    /// Whether the pass reached the end of the list.
     is_whole: bool,
 }
 
@@ -195,12 +203,13 @@ impl Pass {
     }
 }
 
-/// Why something could not be read, and what to do: the applier's errors speak of writes.
+/// Converts the error of a read into a message with a remedy. The messages of [`ApplyError`] describe writes.
 fn unreadable(error: ApplyError) -> anyhow::Error {
     match error {
         ApplyError::Forbidden { object, message } => {
             anyhow!(
-                "cannot read {object}: {message}; ask for that right, or act as somebody who has it (--context, --as)"
+                "cannot read {object}: {message}; request this permission, or use --context or --as to select a user \
+                 who has it"
             )
         }
         ApplyError::Refused { object, message } | ApplyError::Unreachable { object, message } => {
@@ -210,7 +219,7 @@ fn unreadable(error: ApplyError) -> anyhow::Error {
     }
 }
 
-/// Looks at every pod once; without a rate it only notes what it finds.
+/// Cleans up every pod once. If `rate` is `None`, only lists the pods that need it.
 async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow::Result<Pass> {
     let all: Api<Pod> = Api::all(client.clone());
     let mut page = ListParams::default().limit(PAGE);
@@ -218,7 +227,7 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow
     loop {
         let pods = match with_timeout("the list of pods".to_owned(), all.list_metadata(&page)).await {
             Ok(pods) => pods,
-            // The list grew too old while its pods were written: the next pass begins a new one.
+            // The continue token expired while pods were being patched. The next pass starts a new list.
             Err(error) if error.is_benign() => return Ok(pass),
             Err(error) => return Err(unreadable(error)),
         };
@@ -234,11 +243,11 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow
             rate.take().await;
             match with_timeout(cleaned.to_string(), patch_pod(client, &object, &changes)).await {
                 Ok(_) => pass.objects.push(cleaned),
-                // Met again in the next pass.
+                // The next pass retries this pod.
                 Err(error) if error.is_benign() || matches!(error, ApplyError::Unreachable { .. }) => {
-                    tracing::debug!(%error, "looking again");
+                    tracing::debug!(%error, "failed to clean up pod; retrying in the next pass");
                 }
-                // One pod that cannot be written keeps no other from being cleaned.
+                // Continue with the other pods.
                 Err(error) => pass.refused.push(error.to_string()),
             }
         }
@@ -249,16 +258,16 @@ async fn pass(client: &Client, rate: Option<&TokenBucket>, keep: Keep) -> anyhow
     }
 }
 
-/// What takes ours off a pod, the record included; absent where there is nothing of ours on it.
+/// Returns the changes that remove Belay's keys and its ownership record from a pod, or `None` if there are none.
 ///
-/// Only keys that Belay ever writes: the record stands on the pod, where somebody may have written into it, and who runs
-/// this may remove more than they.
+/// Removes only keys that Belay can write. Anyone who can edit the pod can edit the record, and the caller may have
+/// more permissions than that user.
 fn undo(meta: &ObjectMeta, keep: Keep) -> Option<BTreeMap<Key, Option<String>>> {
     let annotations = meta.annotations.as_ref()?;
     let text = annotations.get(MANAGED_ANNOTATION)?;
     let mut record = Record::parse(Some(text));
     let rest = record.split_off(|key, value| keep.keeps(key, value)).render();
-    // There is nothing but what is kept.
+    // The record lists only keys that are kept.
     if rest.as_ref() == Some(text) {
         return None;
     }

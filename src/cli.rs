@@ -29,69 +29,131 @@ use thiserror::Error;
 use called::InvokedAs;
 use logging::LogArgs;
 
-/// It could not be done, or what was asked about is wrong.
+/// Exit code for a failed command.
 const FAILED: u8 = 1;
 
-/// The command line is not understood; clap's own code.
+/// Exit code for invalid arguments. clap uses the same code.
 const USAGE: u8 = 2;
 
-/// The command line is not understood, for a reason that its definition cannot tell.
+/// An error in the arguments that clap cannot detect.
 #[derive(Debug, Error)]
 #[error("{0}; see --help")]
 struct UsageError(String);
 
-/// Holds a pod in place until it is safe to leave, and tells everything that removes pods which ones may go.
+/// Delays pod evictions until they are safe, and marks which pods autoscalers can remove.
 #[derive(Debug, Parser)]
 #[command(name = "belay", version, about, max_term_width = 100)]
-#[command(after_help = "Exit codes: 0 done, 1 it could not be done, 2 the command line is not understood.")]
+#[command(after_help = HELP)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
 }
 
+const HELP: &str = "Examples:
+  belay explain pod runner-abc12 -n ci
+  belay plan
+  belay probe
+
+Commands print results to standard output, and errors and logs to standard error.
+
+Exit codes:
+  0  Success.
+  1  The command failed.
+  2  Invalid arguments.
+  3  The API server cannot reach the webhook (probe only).";
+
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Serve the admission webhooks.
+    /// Run the admission webhook server.
+    ///
+    /// The Helm chart runs this command and sets its flags through environment variables.
+    #[command(after_help = server::WEBHOOK_HELP)]
     Webhook(server::WebhookArgs),
-    /// Run the controller: hand workloads over, keep statuses and certificates. One of its replicas leads.
+    /// Run the controller.
+    ///
+    /// The controller runs handovers, maintains pod annotations, policy statuses and certificates, and plans node
+    /// consolidation. Its replicas elect one leader. The Helm chart runs this command and sets its flags through
+    /// environment variables.
+    #[command(after_help = server::CONTROLLER_HELP)]
     Controller(server::ControllerArgs),
-    /// Print the CustomResourceDefinitions, for `kubectl apply -f -`.
+    /// Print Belay's CustomResourceDefinitions as YAML.
     #[command(after_help = crds::HELP)]
     Crds,
-    /// Read a configuration file and say what is wrong with it.
+    /// Validate a configuration file.
+    ///
+    /// Parses the file as the webhook and the controller do, and compiles the expressions of its busy rules. It also
+    /// rejects rule errors that would not stop Belay from starting. It needs no cluster unless --read-schemas is set.
     #[command(after_help = check_config::HELP)]
     CheckConfig(check_config::CheckConfigArgs),
-    /// Say what Belay sees of an object, what it makes of it, and what that means for everybody else.
+    /// Show the state of a pod, node or workload, and how evictions and scale-downs would affect it.
+    ///
+    /// Reads the cluster with your permissions and uses the same decision logic as the webhook and the controller. It
+    /// changes nothing. The output lists any related objects that could not be read. It does not check that evictions
+    /// reach the webhook; use the probe command for that.
     #[command(after_help = explain::HELP)]
     Explain(explain::ExplainArgs),
-    /// Say which nodes could go now, pool by pool, and why not the others.
+    /// Show which nodes could be removed now, and what blocks the others.
+    ///
+    /// Simulates node consolidation and shows where the evicted pods would run. It changes nothing.
+    ///
+    /// Requires permission to list nodes and the pods of all namespaces, unless --from is set. If another kind cannot
+    /// be listed, the plan is computed without it and the output lists that kind.
     #[command(after_help = plan::HELP)]
     Plan(plan::PlanArgs),
-    /// Say whether pods would fit: on which nodes that exist, on how many fresh ones, and why not on the others.
+    /// Show whether pods would fit on existing or new nodes, and why not.
+    ///
+    /// Simulates scheduling, including device allocation but not preemption. It changes nothing. By default it checks
+    /// all pending pods. Pods that you specify by name or in manifests are checked as if no other pods were pending.
+    ///
+    /// Requires the same permissions as the plan command.
     #[command(after_help = fit::HELP)]
     Fit(fit::FitArgs),
-    /// Say what a fresh node of a pool will carry, with its devices, and what it leaves for others.
+    /// Show the DaemonSet pods, devices and free capacity that a new node of a pool would have.
+    ///
+    /// A pool is a Karpenter NodePool or a node group. This command changes nothing, and requires the same permissions
+    /// as the plan command.
     #[command(after_help = template::HELP)]
     Template(template::TemplateArgs),
-    /// Say whether evictions come to Belay: whether the API server reaches the webhook now.
+    /// Check that eviction requests reach Belay's webhook.
+    ///
+    /// Sends a dry-run eviction for belay-canary, a nonexistent pod in Belay's namespace, and checks that a webhook
+    /// replica responded. It changes nothing.
+    ///
+    /// Requires permission to create pods/eviction for belay-canary in that namespace, and to list
+    /// validatingwebhookconfigurations. With --configuration, permission to get that object replaces the latter.
     #[command(after_help = probe::HELP)]
     Probe(probe::ProbeArgs),
-    /// Write what the planner reads of a cluster into one file, which can be handed on.
+    /// Save the cluster state to a file for plan, fit and template.
+    ///
+    /// Writes one Kubernetes object per line, sorted by kind, namespace and name, so you can compare snapshots with
+    /// diff. A snapshot contains only the fields that the simulation reads. It contains no Secrets, and no ConfigMaps
+    /// except Belay's.
+    ///
+    /// Requires permission to list nodes and the pods of all namespaces, unless --from is set. If another kind cannot
+    /// be listed, it is omitted and reported on standard error and in the snapshot.
     #[command(after_help = snapshot::HELP)]
     Snapshot(snapshot::SnapshotArgs),
-    /// Take away what Belay wrote on pods, and nothing else.
+    /// Remove Belay's pod annotations and labels, and undo unfinished handovers and consolidations.
+    ///
+    /// In all namespaces, removes the annotations and labels that Belay set on pods, reverts surge replicas, and
+    /// deletes the EvictionHolds of unfinished handovers. If you can list NodeClaims, it also undoes an unfinished
+    /// consolidation. Values that other clients set are not modified.
+    ///
+    /// The Helm chart runs this command before an uninstall, and after an upgrade if needed.
     #[command(after_help = cleanup::HELP)]
     Cleanup(cleanup::CleanupArgs),
-    /// Print what a shell needs to complete the arguments.
+    /// Print a shell completion script.
+    ///
+    /// To enable completion for the kubectl plugin instead, create a link named kubectl_complete-belay to this binary
+    /// on your PATH.
     #[command(after_help = completions::HELP)]
     Completions {
-        /// The shell.
+        /// Shell to generate the script for.
         shell: Shell,
     },
 }
 
-/// Does what was asked for, by arguments of which the first is the program's name. Errors are told on standard error,
-/// one line a cause.
+/// Runs the command that `args` specifies, and prints any error to standard error. `args[0]` is the binary's name.
 pub fn run(args: Vec<OsString>) -> ExitCode {
     let called = InvokedAs::by(args.first().map(OsString::as_os_str));
     if called == InvokedAs::Completer {
@@ -100,7 +162,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     let cli = called.command().try_get_matches_from(args).and_then(|matches| Cli::from_arg_matches(&matches));
     match cli {
         Ok(cli) => ended(called, cli.run(called)),
-        // Or what --help and --version print.
+        // clap also returns the output of --help and --version as an error.
         Err(error) => match error.print() {
             Ok(()) if !error.use_stderr() => ExitCode::SUCCESS,
             _ => ExitCode::from(USAGE),
@@ -137,7 +199,7 @@ impl Cli {
     }
 }
 
-/// Runs a command to its end.
+/// Runs a future to completion on a new runtime.
 fn block_on<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -146,18 +208,17 @@ fn block_on<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Resu
         .block_on(command)
 }
 
-/// What most commands say where they have not failed.
 fn done((): ()) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// The whole command line, for what is written about it.
+/// Returns the command line definition, for the documentation tests.
 #[cfg(test)]
 pub(crate) fn command() -> clap::Command {
     InvokedAs::Program.command()
 }
 
-/// What is printed as JSON, for what is written about it.
+/// The JSON output types, for the documentation tests.
 #[cfg(test)]
 pub(crate) mod reports {
     pub(crate) use super::check_config::Report as Checked;

@@ -40,7 +40,7 @@ impl<'a> Explainer<'a> {
     pub(crate) async fn node(&self, name: &str) -> anyhow::Result<node::Report> {
         let now = Clock::wall();
         let fetched = fetch::cluster(self.client, &self.config, self.belay_namespace, now).await?;
-        node::explain(&fetched, name, now).with_context(|| format!("there is no node {name}"))
+        node::explain(&fetched, name, now).with_context(|| format!("node {name} not found"))
     }
 
     pub(crate) async fn workload(
@@ -53,7 +53,7 @@ impl<'a> Explainer<'a> {
         let report = workload::explain(&fetched, namespace, &kind.qualified(name), Clock::wall());
         report.with_context(|| match &fetched.hidden_by {
             Some(problem) => format!("cannot read the {} {namespace}/{name}: {problem}", kind.as_str()),
-            None => format!("there is no {} {namespace}/{name}", kind.as_str()),
+            None => format!("{} {namespace}/{name} not found", kind.as_str()),
         })
     }
 }

@@ -22,7 +22,7 @@ pub(crate) struct Input {
 }
 
 impl Input {
-    /// A cluster at its own time and by its own release's rules. `see` is shown each object.
+    /// Prepares a cluster for simulation, using its snapshot time and Kubernetes version. Calls `see` for each object.
     pub(crate) fn of(cluster: Cluster, see: &mut dyn FnMut(&Object)) -> anyhow::Result<Self> {
         let about = cluster.about.clone();
         let mut builder = Builder::default();
@@ -36,21 +36,21 @@ impl Input {
     }
 }
 
-/// What cannot be told of fresh nodes without Karpenter's metrics.
+/// The message to show if Karpenter's metrics could not be read.
 pub(crate) const WITHOUT_TYPES: (&str, &str) =
-    (karpenter_metrics::KIND, "Karpenter's instance types and prices are not known, unless --instance-types has them");
+    (karpenter_metrics::KIND, "Karpenter's instance types and prices are unknown; provide them with --instance-types");
 
-/// The cluster itself, of which at least the nodes and the pods can be read.
+/// Reads the live cluster. Fails if nodes or pods cannot be listed.
 pub(crate) async fn live(client: &Client, belay_namespace: &str) -> anyhow::Result<Cluster> {
     let read = snapshot::read(client, belay_namespace, Clock::wall()).await;
     let cluster = read.map_err(|error| with_advice(&error)).context("cannot read the cluster")?;
     if let Some(why) = ["Node", "Pod"].iter().find_map(|kind| cluster.about.why_unread(kind)) {
-        anyhow::bail!("nothing can be told without the nodes and the pods of all namespaces: {why}");
+        anyhow::bail!("cannot list the nodes and the pods of all namespaces, which the simulation requires: {why}");
     }
     Ok(cluster)
 }
 
-/// What `belay fit` says of this pod of the cluster.
+/// Runs `belay fit` for one pod of the live cluster.
 pub(crate) async fn fit_pod(
     client: &Client,
     belay_namespace: &str,
@@ -73,7 +73,7 @@ pub(crate) fn answer_fit(
     Ok(report)
 }
 
-/// It waits for a node.
+/// Returns whether the pod is waiting to be scheduled.
 pub(crate) fn is_pending(pod: &Pod) -> bool {
     let is_over = pod.metadata.deletion_timestamp.is_some() || PodPhase::parse(Some(&pod.status.phase)).is_finished();
     pod.spec.node_name.is_empty() && !is_over

@@ -1,8 +1,8 @@
-//! The `belay` program. See the library for everything.
+//! The entry point of the `belay` binary.
 
 use std::process::ExitCode;
 
-/// glibc's allocator keeps what a full list of the cluster needed for a moment; mimalloc gives it back.
+/// mimalloc returns the memory of a full list to the operating system. glibc's allocator keeps it.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -8,8 +8,8 @@ fn an_error_says_what_to_do_about_it() {
         kube::Error::Api(Box::new(Status { code, message: message.to_owned(), ..Status::default() }))
     };
     let table = [
-        (api(403, "User \"dev\" cannot get resource \"pods\""), "cannot get resource \"pods\"; ask for that right"),
-        (api(401, "Unauthorized"), "does not know who asks (Unauthorized); log in again"),
+        (api(403, "User \"dev\" cannot get resource \"pods\""), "get resource \"pods\"; request this permission"),
+        (api(401, "Unauthorized"), "authentication to the API server failed (Unauthorized); log in again"),
         (api(404, "pods \"w\" not found"), "pods \"w\" not found"),
         (kube::Error::LinesCodecMaxLineLengthExceeded, "cannot reach the API server: "),
     ];

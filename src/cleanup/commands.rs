@@ -1,4 +1,4 @@
-//! Undoes what is left of a consolidation's command, as a controller would whose mode is not `Execute` any more.
+//! Undoes an unfinished consolidation command, as the controller does after it leaves `Execute` mode.
 
 use anyhow::bail;
 use belay_core::labels::REPLACEMENT;
@@ -20,16 +20,18 @@ use belay_cluster::clock::Clock;
 use belay_cluster::live::commands::{check_replacement_pods, claim_view, node_view, read, recorded};
 use belay_cluster::rate::TokenBucket;
 
-/// What would be taken away. Absent where there is no Karpenter, or no right to look.
+/// Returns what [`undo`] would remove. Returns `None` if Karpenter is not installed or a read is forbidden.
 pub(super) async fn left(client: &Client) -> anyhow::Result<Option<Vec<Cleaned>>> {
     let Some(mut seen) = read_state(client).await? else { return Ok(None) };
-    // What is written after the record of the withdrawal.
+    // Skip to the writes that follow the recording of the withdrawal.
     seen.execution.iter_mut().filter(|it| it.step != Step::Deleting).for_each(|it| it.step = Step::Withdrawing);
     Ok(Some(actions(&seen).iter().filter_map(cleaned).collect()))
 }
 
-/// Takes it away, and adds to `done` what that was. As in the controller, the withdrawal is recorded first: a leader that is
-/// still at work finds the record changed, and deletes no node whose replacement is taken away here.
+/// Undoes the command and adds the changed objects to `done`.
+///
+/// Like the controller, it records the withdrawal first. A leader that is still running then sees the changed record,
+/// and does not delete a node whose replacement this function removes.
 pub(super) async fn undo(client: &Client, rate: &TokenBucket, done: &mut Vec<Cleaned>) -> anyhow::Result<()> {
     let done = &Mutex::new(done);
     for _ in 0..PASSES {
@@ -47,12 +49,12 @@ pub(super) async fn undo(client: &Client, rate: &TokenBucket, done: &mut Vec<Cle
         });
         match written.await {
             Err(error) if !error.is_benign() && !matches!(error, ApplyError::Unreachable { .. }) => {
-                bail!("a consolidation cannot be undone: {error}; mend that and run it again");
+                bail!("failed to undo the consolidation: {error}; fix the cause and retry");
             }
             _ => {}
         }
     }
-    bail!("after {PASSES} passes a consolidation is still under way: is consolidation.mode still Execute?")
+    bail!("a consolidation is still in progress after {PASSES} passes; check that consolidation.mode is not Execute")
 }
 
 fn actions(seen: &ObservedState) -> Vec<Action> {
@@ -74,12 +76,12 @@ async fn read_state(client: &Client) -> anyhow::Result<Option<ObservedState>> {
         Ok(seen) => Ok(Some(seen)),
         // Without Karpenter there is no command.
         Err(ApplyError::Gone { .. }) => Ok(None),
-        // The chart grants this only where commands may have been carried out.
+        // The chart grants this permission only if Execute mode may have been enabled.
         Err(ApplyError::Forbidden { message, .. }) => {
-            tracing::info!(why = message, "what a consolidation may have left is passed over");
+            tracing::info!(why = message, "skipping consolidation cleanup: missing permission");
             Ok(None)
         }
-        Err(error) => Err(unreadable(error).context("with --keep-consolidation this is passed over")),
+        Err(error) => Err(unreadable(error).context("consolidation cleanup failed (skip it with --keep-consolidation)")),
     }
 }
 
@@ -103,13 +105,13 @@ async fn all<V>(
     }
 }
 
-/// Absent for what takes nothing away.
+/// Returns the report entry for an action, or `None` if the action removes nothing.
 fn cleaned(action: &Action) -> Option<Cleaned> {
     let key = match action {
         Action::Record { execution: None, .. } => "status.execution",
         Action::Untaint { .. } => CONSOLIDATING,
         Action::UnlabelNode(_) | Action::UnlabelNodeClaim(_) => REPLACEMENT,
-        Action::DeleteReplacement(_) => "the whole NodeClaim, a replacement that no pod uses",
+        Action::DeleteReplacement(_) => "unused replacement NodeClaim",
         Action::Record { .. }
         | Action::Taint { .. }
         | Action::CreateNodeClaim(_)

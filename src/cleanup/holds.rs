@@ -1,4 +1,4 @@
-//! Deletes the holds of handovers that nobody is left to carry on, so that they count for nothing when Belay is back.
+//! Deletes the EvictionHolds of unfinished handovers, so that they have no effect if Belay is enabled again.
 
 use belay_decide::view::hold::{HoldReason, Phase};
 use kube::api::ListParams;
@@ -10,17 +10,17 @@ use belay_cluster::apply::{ApplyError, holds, with_timeout};
 use belay_cluster::fill;
 use belay_cluster::rate::TokenBucket;
 
-/// Looks at every hold once; without a rate it only notes what it finds.
+/// Deletes the holds of unfinished handovers. If `rate` is `None`, only lists them.
 pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow::Result<Pass> {
     let all = Api::all(client.clone());
     let mut pass = Pass { is_whole: true, ..Pass::default() };
     let listed = match with_timeout("the list of EvictionHolds".to_owned(), all.list(&ListParams::default())).await {
         Ok(listed) => listed.items,
-        // Without the CRD there are none.
+        // The CRD is not installed.
         Err(ApplyError::Gone { .. }) => Vec::new(),
-        // What is left of them binds nobody beyond `abandonAfter`: no reason for an uninstallation to fail.
+        // Leftover holds have no effect after `abandonAfter`, so they must not fail an uninstall.
         Err(ApplyError::Forbidden { message, .. }) => {
-            tracing::warn!(%message, "EvictionHolds are passed over");
+            tracing::warn!(%message, "skipping EvictionHold cleanup: missing permission to list them");
             Vec::new()
         }
         Err(error) => return Err(unreadable(error)),
@@ -32,7 +32,7 @@ pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow:
         if let Some(rate) = rate {
             rate.take().await;
             if let Err(error) = with_timeout(cleaned.to_string(), holds::delete(client, &hold)).await {
-                tracing::warn!(%error, "an EvictionHold stays");
+                tracing::warn!(%error, "failed to delete EvictionHold; continuing the cleanup");
                 continue;
             }
         }

@@ -1,4 +1,4 @@
-//! What a cleanup tells: what was cleaned, or what would be.
+//! The output of `belay cleanup`.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use belay_report::page::{HumanReadable, Page};
 
-/// An object from which something was taken, or would be.
+/// An object that was cleaned up, or would be in a dry run.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -15,7 +15,7 @@ pub(super) struct Cleaned {
     kind: &'static str,
     namespace: String,
     name: String,
-    /// Of the annotations and labels in question.
+    /// Keys of the affected annotations and labels.
     keys: Vec<String>,
 }
 
@@ -33,16 +33,16 @@ impl fmt::Display for Cleaned {
     }
 }
 
-/// All of them.
+/// The result of a cleanup.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
-    /// Nothing was changed.
+    /// Whether this was a dry run, which changes nothing.
     dry_run: bool,
-    /// How many pods; one that was met in two passes counts twice.
+    /// Number of pods. A pod that was cleaned up in two passes is counted twice.
     pods: usize,
-    /// How many objects with replicas for a while.
+    /// Number of workloads and autoscalers with a surge.
     surges: usize,
     objects: Vec<Cleaned>,
 }
@@ -65,22 +65,23 @@ impl Report {
         }
     }
 
-    /// In one line.
+    /// Returns a one-line summary.
     pub(super) fn summary(&self) -> String {
         let Self { pods, surges, .. } = self;
         let has_command = self.objects.iter().any(|object| object.namespace.is_empty());
         let command = if has_command { ", and a consolidation undone" } else { "" };
         if self.dry_run {
-            format!("{pods} pods would be cleaned and {surges} surges put back{command}; nothing was changed")
+            format!("{pods} pods would be cleaned and {surges} surges reverted{command}; nothing was changed")
         } else {
-            format!("{pods} pods cleaned, {surges} surges put back{command}")
+            format!("{pods} pods cleaned, {surges} surges reverted{command}")
         }
     }
 }
 
 impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
-        // What is done already, nobody has to look through; but nodes and NodeClaims are few, and in no count.
+        // A dry run lists every object. A real run lists only cluster-scoped objects, which are few and are not
+        // counted.
         for object in self.objects.iter().filter(|object| self.dry_run || object.namespace.is_empty()) {
             page.line(0, &format!("{object}: {}", object.keys.join(", ")));
         }

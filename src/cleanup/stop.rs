@@ -1,4 +1,4 @@
-//! What writes must be silent before anything is taken away: stopped at an uninstallation, replaced after an upgrade.
+//! Ensures that Belay no longer writes before a cleanup: stops it for an uninstall, or waits for an upgrade's rollout.
 
 use std::time::{Duration, Instant};
 
@@ -15,24 +15,23 @@ use serde_json::json;
 use super::unreadable;
 use belay_cluster::apply::{ApplyError, belay_patch_params, with_timeout};
 
-/// How long the controller may take to stop, or to roll out: its own termination takes 30 s at most, a rollout pulls an
-/// image.
+/// Timeout for the controller to stop or roll out. Termination takes at most 30 seconds, but a rollout pulls an image.
 const QUIET_WITHIN: Duration = Duration::from_mins(3);
 
-/// Pause between two looks at the controller.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The controller's pods by the chart's labels, where its Deployment is gone.
+/// Label selector for the controller's pods, used if its Deployment does not exist.
 const CONTROLLER_PODS: &str = "app.kubernetes.io/part-of=belay,app.kubernetes.io/component=controller";
 
-/// What Helm (and so Flux) and Argo CD put on the objects that they install. Only they run a hook when it is due; to
-/// `kubectl apply` it is an object like any other. Helm's release does not tell: it says `uninstalling` only afterwards.
+/// Annotations that Helm (and therefore Flux) and Argo CD set on the objects they install. Only these tools run a hook
+/// at the right time; `kubectl apply` creates the hook's Job like any other object. The Helm release's status cannot be
+/// used instead, because it changes to `uninstalling` only after the hook has run.
 const RUNS_HOOKS: [&str; 2] = ["meta.helm.sh/release-name", "argocd.argoproj.io/tracking-id"];
 
-/// Its field manager, which tells where Argo CD tracks by a label that every chart has.
+/// Argo CD's field manager. It identifies Argo CD when it tracks objects by a label that every chart sets.
 const ARGO_CD: &str = "argocd-controller";
 
-/// The objects of a release that act.
+/// The controller Deployment and the webhook configurations of a Belay installation.
 pub(crate) struct Release<'a> {
     pub(crate) client: &'a Client,
     pub(crate) namespace: &'a str,
@@ -54,7 +53,8 @@ impl Release<'_> {
         with_timeout(self.object(), self.deployments().get_opt(self.controller)).await.map_err(unreadable)
     }
 
-    /// Whoever installed it runs the hook of an uninstallation at no other time; absent where nothing of it is there.
+    /// Returns whether Belay was installed by a tool that runs the uninstall hook only during an uninstall. Returns
+    /// `None` if neither the controller nor the MutatingWebhookConfiguration exists.
     pub(super) async fn runs_hooks(&self) -> anyhow::Result<Option<bool>> {
         let meta = match self.deployment().await? {
             Some(deployment) => Some(deployment.metadata),
@@ -71,41 +71,50 @@ impl Release<'_> {
         with_timeout(object, api.get_opt(self.mutating)).await.map_err(unreadable)
     }
 
-    /// Stops holds, then hints on new pods, then the controller: a webhook without it would hold drains for nothing. All
-    /// is rehearsed first, so that a refusal leaves Belay as it was. Answers whether evictions still come to the webhook.
+    /// Deletes the validating and then the mutating webhook configuration, and then scales the controller to zero. The
+    /// controller is last, because without it the webhook would block drains needlessly.
+    ///
+    /// All writes run as a dry run first, so that a rejected write leaves Belay unchanged. Returns whether evictions
+    /// still reach the webhook.
     pub(super) async fn stop(&self) -> anyhow::Result<bool> {
         let deployment = self.deployment().await?;
         if deployment.is_none() {
             self.ensure_release_matches().await?;
         }
-        self.write(true).await.context("nothing was changed, and Belay goes on working")?;
-        let is_still_asked = self.write(false).await?;
+        self.write(true).await.context("cannot stop Belay; nothing was changed, and Belay is still running")?;
+        let is_webhook_active = self.write(false).await?;
         if let Some(deployment) = deployment {
-            let (of_controller, what) = (pods_of(deployment)?, format!("the pods of {} to end", self.object()));
+            let (of_controller, what) = (pods_of(deployment)?, format!("the pods of {} to terminate", self.object()));
             eventually(&what, async || self.no_pods(&of_controller, |_| true).await).await?;
         }
-        Ok(is_still_asked)
+        Ok(is_webhook_active)
     }
 
-    /// A name that is mistyped must not have the webhooks deleted and the controller left running.
+    /// Fails if the names point to the wrong objects. A typo must not delete the webhooks and leave the controller
+    /// running.
     async fn ensure_release_matches(&self) -> anyhow::Result<()> {
         let entries = self.configuration().await?.and_then(|found| found.webhooks).unwrap_or_default();
         let mut namespaces = entries.into_iter().filter_map(|entry| Some(entry.client_config.service?.namespace));
         if let Some(other) = namespaces.find(|namespace| namespace != self.namespace) {
-            bail!("Belay runs in the namespace {other}, not in {}: name it by --belay-namespace", self.namespace);
+            bail!("Belay runs in the namespace {other}, not in {}; set --belay-namespace", self.namespace);
         }
         let (controllers, object) = (ListParams::default().labels(CONTROLLER_PODS), self.object());
         self.no_pods(&controllers, |pod| pod.deletion_timestamp.is_none()).await.with_context(|| {
-            format!("there is no {object}, but a controller runs: name Belay's objects by --controller and --mutating-configuration")
+            format!(
+                "{object} not found, but controller pods are running; check --controller and --mutating-configuration"
+            )
         })
     }
 
     async fn write(&self, dry_run: bool) -> Result<bool, ApplyError> {
-        let is_still_asked = match self.delete::<ValidatingWebhookConfiguration>(self.validating, dry_run).await {
-            // Roles that were written by hand may have no right to it. Its webhook begins no handover without a controller.
+        let is_webhook_active = match self.delete::<ValidatingWebhookConfiguration>(self.validating, dry_run).await {
+            // Custom roles may lack this permission. Without a controller, the webhook starts no handovers.
             Err(ApplyError::Forbidden { message, .. }) if message.contains("cannot delete resource") => {
                 if !dry_run {
-                    tracing::warn!(%message, "evictions go on coming to the webhook");
+                    tracing::warn!(
+                        %message,
+                        "cannot delete the ValidatingWebhookConfiguration; evictions reach Belay until you delete it"
+                    );
                 }
                 true
             }
@@ -117,7 +126,7 @@ impl Release<'_> {
         unless_gone(
             with_timeout(self.object(), self.deployments().patch_scale(self.controller, &params, &zero)).await,
         )?;
-        Ok(is_still_asked)
+        Ok(is_webhook_active)
     }
 
     async fn delete<K>(&self, name: &str, dry_run: bool) -> Result<(), ApplyError>
@@ -128,11 +137,11 @@ impl Release<'_> {
         unless_gone(with_timeout(format!("{} {name}", K::kind(&())), api.delete(name, &params)).await)
     }
 
-    /// The old configuration's controller may put back what is taken away; it must be gone.
+    /// Waits until the controller pods with the old configuration are gone, because they would undo the cleanup.
     pub(super) async fn await_rollout(&self) -> anyhow::Result<()> {
         eventually(&format!("the rollout of {}", self.object()), async || {
             let Some(deployment) = self.deployment().await? else {
-                // Nothing is enabled any more; its pods may take a moment to end.
+                // All capabilities are disabled, so there is no Deployment. Its pods may still be terminating.
                 return self.no_pods(&ListParams::default().labels(CONTROLLER_PODS), |_| true).await;
             };
             let status = deployment.status.clone().unwrap_or_default();
@@ -141,10 +150,10 @@ impl Release<'_> {
             let (all, updated) = (status.replicas.unwrap_or(0), status.updated_replicas.unwrap_or(0));
             ensure!(
                 observed && updated >= wanted && all <= updated,
-                "{updated} of {wanted} replicas are new, {} old ones are left",
+                "{updated} of {wanted} replicas are updated, {} old replicas remain",
                 (all - updated).max(0)
             );
-            // `status.terminatingReplicas` is there by default only from Kubernetes 1.35 on.
+            // `status.terminatingReplicas` is enabled by default only in Kubernetes 1.35 and later.
             self.no_pods(&pods_of(deployment)?, |pod| pod.deletion_timestamp.is_some()).await
         })
         .await
@@ -155,13 +164,14 @@ impl Release<'_> {
         let left =
             with_timeout("the controller's pods".to_owned(), pods.list_metadata(which)).await.map_err(unreadable)?;
         let names: Vec<_> = left.items.iter().filter(|pod| counts(&pod.metadata)).map(ResourceExt::name_any).collect();
-        ensure!(names.is_empty(), "{} are still there", names.join(", "));
+        ensure!(names.is_empty(), "controller pods still exist: {}", names.join(", "));
         Ok(())
     }
 }
 
 fn pods_of(deployment: Deployment) -> anyhow::Result<ListParams> {
-    let selector = Selector::try_from(deployment.spec.selector).context("the controller's selector cannot be read")?;
+    let selector =
+        Selector::try_from(deployment.spec.selector).context("the controller Deployment has an invalid selector")?;
     Ok(ListParams::default().labels_from(&selector))
 }
 
@@ -172,15 +182,15 @@ fn unless_gone<T>(written: Result<T, ApplyError>) -> Result<(), ApplyError> {
     }
 }
 
-/// Asks again until it is so. What it waits for comes by other programs' doing, which no watch of one object tells
-/// better than a look twice a second for a minute.
-async fn eventually(what: &str, is_so: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+/// Polls until `check` succeeds or [`WAIT_TIMEOUT`] expires. The conditions involve several objects and the wait is
+/// short, so a watch would be no better.
+async fn eventually(what: &str, check: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<()> {
     let started = Instant::now();
     loop {
-        match is_so().await {
+        match check().await {
             Ok(()) => return Ok(()),
             Err(error) if started.elapsed() >= QUIET_WITHIN => {
-                return Err(error.context(format!("waited {} s for {what}", QUIET_WITHIN.as_secs())));
+                return Err(error.context(format!("timed out after {}s waiting for {what}", QUIET_WITHIN.as_secs())));
             }
             Err(error) => tracing::debug!(%error, "waiting for {what}"),
         }

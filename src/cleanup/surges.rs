@@ -1,7 +1,7 @@
-//! Puts replicas back that a surge added, where nobody is left who would.
+//! Reverts surges that no controller will revert.
 //!
-//! What is found by the annotation is read once more, whole, since a list of metadata is all that most clusters need and
-//! the number must be the one of the version that is written to.
+//! Objects are listed as metadata only, which is all that most clusters need. An object with a surge is then read in
+//! full, because the replica count must come from the version that is patched.
 
 use anyhow::Context as _;
 use belay_decide::view::ScalerKind;
@@ -20,11 +20,11 @@ use belay_cluster::project::object_ref;
 use belay_cluster::rate::TokenBucket;
 use belay_cluster::watch::discovery::{Resources, Served, look_up};
 
-/// What a surge may stand on. Autoscalers first: replicas that came down before their minimum would be raised again.
+/// Kinds that can have a surge. Autoscalers come first, because they would scale a workload back up to their minimum.
 const GOVERNORS: [ScalerKind; 4] =
     [ScalerKind::HorizontalPodAutoscaler, ScalerKind::ScaledObject, ScalerKind::Deployment, ScalerKind::Rollout];
 
-/// Looks at everything once that a surge may stand on; without a rate it only notes what it finds.
+/// Reverts every surge once. If `rate` is `None`, only lists the objects that have one.
 pub(super) async fn pass(client: &Client, rate: Option<&TokenBucket>) -> anyhow::Result<Pass> {
     let resources = Resources::default();
     for kind in [scaled_object(), project::rollout::kind()] {
@@ -53,11 +53,11 @@ async fn of_kind(
         let listed = match with_timeout(format!("the list of {}s", scaler_kind.kind()), all.list_metadata(&page)).await
         {
             Ok(listed) => listed,
-            // The list grew too old: the next pass begins a new one.
+            // The continue token expired. The next pass starts a new list.
             Err(error) if error.is_benign() => return Ok(pass),
-            // Roles that were written by hand may have no right to them, and then none was handed over.
+            // Custom roles may lack this permission. In that case Belay cannot have surged a Rollout.
             Err(ApplyError::Forbidden { message, .. }) if scaler_kind == ScalerKind::Rollout => {
-                tracing::warn!(%message, "Rollouts are passed over");
+                tracing::warn!(%message, "skipping Rollout cleanup: missing permission to list them");
                 return Ok(Pass { is_whole: true, ..pass });
             }
             Err(error) => return Err(unreadable(error)),
@@ -74,11 +74,11 @@ async fn of_kind(
             let api = kind.api(client, &namespace);
             match undo_surge(&api, scaler_kind, &object.name_any(), cleaned.to_string()).await {
                 Ok(()) => pass.objects.push(cleaned),
-                // Met again in the next pass.
+                // The next pass retries this object.
                 Err(error) if error.is_benign() || matches!(error, ApplyError::Unreachable { .. }) => {
-                    tracing::debug!(%error, "looking again");
+                    tracing::debug!(%error, "failed to revert surge; retrying in the next pass");
                 }
-                // One that cannot be written keeps no other from being put back.
+                // Continue with the other objects.
                 Err(error) => pass.refused.push(error.to_string()),
             }
         }
@@ -107,7 +107,7 @@ async fn undo_surge(
     }
     let number = object.data["spec"][scaler_kind.field()].as_i64().and_then(|number| i32::try_from(number).ok());
     let record = if scaler_kind.is_autoscaler() {
-        // The record of an autoscaler that KEDA makes is a copy of the ScaledObject's, and the number KEDA's.
+        // KEDA copies the ScaledObject's record to the autoscaler that it creates, and sets that autoscaler's minimum.
         surge::parse(object.annotations().get(SURGE_ANNOTATION).map(String::as_str))
             .filter(|_| !is_of_scaled_object(&object.metadata))
     } else {
@@ -118,8 +118,7 @@ async fn undo_surge(
     with_timeout(what, write_surge(api, scaler_kind, &object_ref(&object.metadata), number, None)).await.map(drop)
 }
 
-/// The number that is to stand there, where this one stands now: that from before the surge, where nobody has changed it
-/// since; else what somebody made of it is theirs.
+/// Returns the replica count from before the surge. If another client has changed the count since, returns `number`.
 fn restored_replicas(number: Option<i32>, record: Option<&SurgeRecord>) -> Option<i32> {
     match record {
         Some(record) if number == record.number() => record.original,

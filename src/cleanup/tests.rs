@@ -9,7 +9,7 @@ use belay_cluster::testing::{ApiServer, Asked, Reply};
 
 const RECORD: &str = r#"{"karpenter.sh/do-not-disrupt":"true","label:belay.dev/busy":"true"}"#;
 
-/// A pod that Belay wrote on, or did not.
+/// Returns a pod with or without Belay's annotations.
 fn pod(name: &str, is_marked: bool) -> Value {
     let mut meta = json!({"namespace": "ci", "name": name, "uid": format!("uid of {name}"), "resourceVersion": "7",
         "labels": {"app": "x"}, "annotations": {"note": "x"}});
@@ -26,7 +26,7 @@ fn list(items: &[Value], next: &str) -> Reply {
         "metadata": {"resourceVersion": "9", "continue": next}, "items": items}))
 }
 
-/// A cluster of two pages of pods: one marked on each, one not marked on the first. `bent` answers before it does.
+/// Serves two pages of pods: one annotated pod on each, and a plain pod on the first. `bent` can override any response.
 async fn cluster(bent: impl Fn(&Asked) -> Option<Reply> + Send + Sync + 'static) -> ApiServer {
     ApiServer::start(move |asked| {
         if let Some(reply) = bent(asked) {
@@ -81,11 +81,11 @@ async fn without_a_rate_a_pass_only_notes_what_it_finds() {
 #[tokio::test]
 async fn one_pod_that_cannot_be_written_keeps_no_other_from_being_cleaned() {
     let table = [
-        ("it changed", 409, 0),
-        ("it is gone", 404, 0),
-        ("the API server is busy", 429, 0),
-        ("a right is missing", 403, 1),
-        ("somebody refuses it", 400, 1),
+        ("conflict", 409, 0),
+        ("not found", 404, 0),
+        ("throttled", 429, 0),
+        ("forbidden", 403, 1),
+        ("rejected by admission", 400, 1),
     ];
     for (name, code, refused) in table {
         let api = cluster(move |asked| asked.what.ends_with("/pods/a").then_some(Reply::Status(code, "words"))).await;
@@ -97,7 +97,7 @@ async fn one_pod_that_cannot_be_written_keeps_no_other_from_being_cleaned() {
 
 #[tokio::test]
 async fn a_list_that_grew_too_old_ends_a_pass_and_not_the_whole() {
-    // A page is asked for minutes after the first where there are many pods to be written.
+    // With many pods to patch, the second page is requested minutes after the first.
     let is_second = |asked: &Asked| asked.query.contains_key("continue");
     let api = cluster(move |asked| {
         is_second(asked).then_some(Reply::Status(410, "The provided continue parameter is too old"))
@@ -109,11 +109,11 @@ async fn a_list_that_grew_too_old_ends_a_pass_and_not_the_whole() {
     let api =
         cluster(|asked| (asked.what == "GET /api/v1/pods").then_some(Reply::Status(403, "pods is forbidden"))).await;
     let error = pass(&api.client, Some(&rate()), Keep::default()).await.map(|pass| pass.found).unwrap_err();
-    let words = "cannot read the list of pods: pods is forbidden; ask for that right";
+    let words = "cannot read the list of pods: pods is forbidden; request this permission";
     assert!(error.to_string().starts_with(words), "{error}");
 }
 
-/// Answers that change: of each, the next one every time, and then the last.
+/// Serves each request's replies in order, and then repeats the last one.
 async fn scripted(script: Vec<(&'static str, Vec<Reply>)>) -> ApiServer {
     let script: Arc<Mutex<BTreeMap<_, _>>> = Arc::new(Mutex::new(script.into_iter().collect()));
     ApiServer::start(move |asked| match script.lock().get_mut(asked.what.as_str()) {
@@ -179,7 +179,7 @@ async fn a_refusal_ends_it_in_the_rehearsal_but_for_a_right_that_roles_of_before
 
     let forbidden = Reply::Status(403, "User x cannot delete resource validatingwebhookconfigurations");
     let api = scripted(vec![(PODS, vec![list(&[], "")]), (VALIDATING, vec![forbidden.clone(), forbidden])]).await;
-    assert!(release(&api).stop().await.unwrap(), "evictions go on coming to it");
+    assert!(release(&api).stop().await.unwrap(), "evictions still reach the webhook");
 }
 
 #[tokio::test]
@@ -230,7 +230,7 @@ async fn a_rollout_is_awaited_to_the_end_of_the_last_old_pod_also_where_its_stat
     release(&api).await_rollout().await.unwrap();
     assert_eq!(whats(&api), [CONTROLLER, CONTROLLER, CONTROLLER, CONTROLLER, PODS, CONTROLLER, PODS]);
 
-    // Where nothing is enabled any more, there is no Deployment, and its pods may still be ending.
+    // With all capabilities disabled there is no Deployment, but its pods may still be terminating.
     let api = scripted(vec![(PODS, vec![list(&[pod("belay-controller-1", false)], ""), list(&[], "")])]).await;
     release(&api).await_rollout().await.unwrap();
     assert_eq!(whats(&api), [CONTROLLER, PODS, CONTROLLER, PODS]);
@@ -254,7 +254,7 @@ fn exactly_what_belay_wrote_is_taken_away() {
                 "theirs":"1","given-up":null,"gone":"1"}"#,
         },
     }));
-    let changes = undo(&pod, Keep::default()).expect("there is something of ours");
+    let changes = undo(&pod, Keep::default()).expect("the pod has keys set by Belay");
     let names: Vec<_> = changes.keys().map(ToString::to_string).collect();
     let expected = ["belay.dev/managed", "cluster-autoscaler.kubernetes.io/safe-to-evict", "label:belay.dev/busy"];
     assert_eq!(names, expected);
@@ -285,10 +285,10 @@ fn what_a_capability_that_is_on_looks_after_is_left_where_it_is() {
         Keep { handovers: true, ..Keep::default() },
     );
     let all = Keep { busy_hints: true, deletion_costs: true, handovers: true };
-    // Of a pod with a rank, and of a victim of a handover: what is taken off.
+    // The keys removed from a pod with a rank, and from a pod that is being handed over.
     let table: [(Keep, &[&str], &[&str]); 5] = [
         (Keep::default(), &[COST, HINT], &[COST, HINT]),
-        // Busy rules may have written the cost, and look after it.
+        // Busy rules can also set the deletion cost.
         (hints, &[], &[COST]),
         (costs, &[HINT], &[COST, HINT]),
         (handovers, &[COST, HINT], &[HINT]),
@@ -309,7 +309,7 @@ fn what_a_capability_that_is_on_looks_after_is_left_where_it_is() {
             } else {
                 [COST, HINT].into_iter().filter(|key| !expected.contains(key)).collect()
             };
-            assert_eq!(left, kept, "{keep:?} {cost}: the record tells of what stays");
+            assert_eq!(left, kept, "{keep:?} {cost}: the record lists the kept keys");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! By which name the program was called: alone, or by kubectl, to which it then looks like one of its own commands.
+//! Detects whether the binary runs as `belay` or as a kubectl plugin.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -7,27 +7,27 @@ use clap::{Command, CommandFactory as _};
 
 use super::Cli;
 
-/// A program of this name on the PATH is what kubectl runs for `kubectl belay`
+/// The executable that kubectl runs for `kubectl belay`
 /// (kubernetes/kubernetes, `staging/src/k8s.io/kubectl/pkg/cmd/cmd.go`, `HandlePluginCommand`).
 const PLUGIN: &str = "kubectl-belay";
 
-/// A program of this name is what kubectl runs to complete the plugin's arguments
+/// The executable that kubectl runs to complete the plugin's arguments
 /// (same repository, `staging/src/k8s.io/kubectl/pkg/cmd/plugin_completion.go`).
 const COMPLETER: &str = "kubectl_complete-belay";
 
-/// By which name the program was called.
+/// The name under which the binary was invoked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum InvokedAs {
-    /// `belay`, or what else somebody called the file.
+    /// `belay`, or any other file name.
     Program,
     /// `kubectl belay`.
     Plugin,
-    /// kubectl asks how the arguments of `kubectl belay` may go on.
+    /// `kubectl_complete-belay`, which completes the arguments of `kubectl belay`.
     Completer,
 }
 
 impl InvokedAs {
-    /// By the first argument, as the system gives it.
+    /// Detects the invocation from the process's first argument.
     pub(super) fn by(program: Option<&OsStr>) -> Self {
         let file = program.and_then(|program| Path::new(program).file_name()?.to_str());
         match file.map(|file| file.strip_suffix(".exe").unwrap_or(file)) {
@@ -37,7 +37,7 @@ impl InvokedAs {
         }
     }
 
-    /// What people type.
+    /// Returns the command name that users type.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Program => "belay",
@@ -45,7 +45,7 @@ impl InvokedAs {
         }
     }
 
-    /// The file that a shell runs, for which it is told how to complete.
+    /// Returns the executable name that the completion script is registered for.
     pub(super) fn file(self) -> &'static str {
         match self {
             Self::Program => "belay",
@@ -53,7 +53,7 @@ impl InvokedAs {
         }
     }
 
-    /// The command line, whose usage and examples say that name.
+    /// Returns the command line definition, with this name in the usage and examples.
     pub(super) fn command(self) -> Command {
         renamed(Cli::command().bin_name(self.name()), self.name())
     }

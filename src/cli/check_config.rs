@@ -1,4 +1,4 @@
-//! `belay check-config`: says what is wrong with a configuration file, before a cluster does.
+//! `belay check-config`: validates a configuration file before it is deployed.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -18,17 +18,21 @@ pub(super) const HELP: &str = "Examples:
   belay check-config config.yaml --read-schemas
   belay check-config - -o json < config.yaml
 
-Exit codes: 0 good, 1 wrong or not readable, 2 the command line is not understood.";
+Exit codes:
+  0  The file is valid. With --installed, it can have warnings.
+  1  The file is invalid or cannot be read.
+  2  Invalid arguments.";
 
 #[derive(Debug, Args)]
 pub(super) struct CheckConfigArgs {
-    /// The file; - is standard input.
+    /// Configuration file to validate, or - for standard input.
     #[arg(value_hint = ValueHint::FilePath)]
     file: PathBuf,
-    /// Check the fields of custom owners too, by the schemas that a cluster has of them.
+    /// Also check the owner fields that busy rules read against the CRD schemas in the cluster.
     #[arg(long, env = "BELAY_READ_SCHEMAS")]
     read_schemas: bool,
-    /// Where this file exists, it is an upgrade: mistakes that the servers can run with are named, and pass.
+    /// If this file exists, treat the check as part of an upgrade: errors that would not stop Belay from starting are
+    /// reported as warnings.
     #[arg(long, env = "BELAY_INSTALLED", value_name = "FILE", value_hint = ValueHint::FilePath)]
     installed: Option<PathBuf>,
     #[command(flatten)]
@@ -37,30 +41,30 @@ pub(super) struct CheckConfigArgs {
     output: OutputArgs,
 }
 
-/// What there is to say about a file.
+/// The result of validating a configuration file.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
     file: String,
     good: bool,
-    /// Absent where it is good.
+    /// The first error. Omitted if the file is valid.
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<Problem>,
-    /// All that the servers would run with.
+    /// Errors that would not stop Belay from starting.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     mistakes: Vec<Problem>,
-    /// Schemas that fields were not checked against, and why.
+    /// Schemas that fields could not be checked against, with the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unread: Vec<String>,
 }
 
-/// Something that is wrong.
+/// An error in the configuration.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 struct Problem {
-    /// The key with the value that makes no sense; absent where the file is no configuration at all.
+    /// The key with the invalid value. Omitted if the file cannot be read or parsed.
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<&'static str>,
     message: String,
@@ -81,7 +85,7 @@ pub(super) fn run(args: &CheckConfigArgs) -> anyhow::Result<()> {
     let error = config.err().or(refused);
     let problems = mistakes.iter().map(|mistake| Problem { key: Some(mistake.key), message: mistake.problem.clone() });
     let report = Report { mistakes: problems.collect(), unread, ..Report::of(&args.file, error.as_ref()) };
-    // People are told what is wrong as an error is.
+    // In text mode, an invalid file is reported only on standard error.
     if report.good || args.output.is_json() {
         args.output.print(&report)?;
     }
@@ -107,7 +111,7 @@ fn load(file: &Path) -> Result<Config, ConfigError> {
     Config::parse(file, &text.map_err(|source| ConfigError::Read { path: file.into(), source })?)
 }
 
-/// The schemas that there are for the owners of its rules, and why there are none for the others.
+/// Returns the available schemas of the rules' owner kinds, and the reason for each missing schema.
 fn schemas_for(config: &Config, args: &CheckConfigArgs) -> (Schemas, Vec<String>) {
     let built_in = Schemas::built_in();
     let kinds: BTreeSet<_> = config.owner_kinds().filter(|kind| !built_in.has(kind)).collect();
@@ -117,7 +121,7 @@ fn schemas_for(config: &Config, args: &CheckConfigArgs) -> (Schemas, Vec<String>
             Err(error) => format!("{error:#}"),
         }
     } else {
-        "--read-schemas asks a cluster for it".to_owned()
+        "use --read-schemas to read it from the cluster".to_owned()
     };
     (built_in, kinds.iter().map(|kind| format!("the schema of {kind}: {why}")).collect())
 }
@@ -142,9 +146,9 @@ impl Report {
 impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
         let (word, tone) = if self.mistakes.is_empty() {
-            ("good", Tone::Good)
+            ("valid", Tone::Good)
         } else {
-            ("WARNING: Belay runs with it, but not as was meant", Tone::Waiting)
+            ("WARNING: Belay will start, but these settings will not work as intended", Tone::Waiting)
         };
         page.verdict(&format!("{}:", self.file), word, tone, "");
         for Problem { key, message } in &self.mistakes {

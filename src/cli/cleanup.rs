@@ -12,40 +12,42 @@ pub(super) const HELP: &str = "Examples:
   belay cleanup --dry-run -o json --context production
   belay cleanup --stop-controller
 
-It cleans all namespaces. The chart runs it where that is needed.
-
-Exit codes: 0 nothing of Belay's is left, or the dry run is told;
-1 something could not be read or cleaned; 2 the command line is not understood.";
+Exit codes:
+  0  The cleanup or dry run finished, or there was nothing to clean up.
+  1  An object could not be read or cleaned up.
+  2  Invalid arguments.";
 
 #[derive(Debug, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct CleanupArgs {
-    /// Before that, delete the webhook configurations and scale the controller to zero, so that nothing is held or
-    /// written again: for an uninstall.
+    /// Before the cleanup, delete both webhook configurations and scale the controller to zero. Use this to uninstall
+    /// Belay.
     #[arg(long)]
     stop_controller: bool,
-    /// With --stop-controller, do nothing unless Helm or Argo CD has installed Belay: other tools run the chart's Job at
-    /// the installation.
+    /// Run as a chart hook. With --stop-controller, do nothing unless Helm or Argo CD installed Belay, because other
+    /// tools run the chart's uninstall Job during installation.
     #[arg(long, env = "BELAY_AS_HOOK")]
     as_hook: bool,
-    /// The controller's Deployment.
+    /// Name of the controller's Deployment.
     #[arg(long, env = "BELAY_CONTROLLER", default_value = "belay-controller")]
     controller: String,
-    /// The MutatingWebhookConfiguration.
+    /// Name of Belay's MutatingWebhookConfiguration.
     #[arg(long, env = "BELAY_MUTATING_CONFIGURATION", default_value = "belay")]
     mutating_configuration: String,
-    /// The ValidatingWebhookConfiguration, where its name is another than the mutating one's.
+    /// Name of Belay's ValidatingWebhookConfiguration. Defaults to the value of --mutating-configuration.
     #[arg(long)]
     validating_configuration: Option<String>,
     #[command(flatten)]
     keep: KeepArgs,
-    /// Leave EvictionHolds alone, as --keep-handovers does: the eviction hold is on, and only Scale is off.
+    /// Keep EvictionHolds, but still revert surges. Use this if the eviction hold is enabled and only Scale handovers
+    /// are disabled.
     #[arg(long, conflicts_with = "stop_controller")]
     keep_holds: bool,
-    /// Leave the taints and the NodeClaim of a consolidation alone: consolidation.mode is Execute.
+    /// Keep the taints and the replacement NodeClaim of a running consolidation. Use this if consolidation.mode is
+    /// Execute.
     #[arg(long, conflicts_with = "stop_controller")]
     keep_consolidation: bool,
-    /// Say what would be taken away, and change nothing.
+    /// List what would be cleaned up, without changing anything.
     #[arg(long, conflicts_with = "stop_controller")]
     dry_run: bool,
     #[command(flatten)]
@@ -58,16 +60,18 @@ pub(super) struct CleanupArgs {
     pub(super) log: LogArgs,
 }
 
-/// What is left alone, since a capability that is on looks after it.
+/// Flags that keep the changes of capabilities that are still enabled.
 #[derive(Args, Debug)]
 struct KeepArgs {
-    /// Leave busy hints alone, deletion costs among them: busy rules are on.
+    /// Keep the annotations and labels that busy rules set, including deletion costs. Use this if busy rules are
+    /// enabled.
     #[arg(long = "keep-busy-hints", conflicts_with = "stop_controller")]
     busy_hints: bool,
-    /// Leave deletion costs alone: nodes are ranked.
+    /// Keep the deletion costs that node ranking sets. Use this if deletionCost.enabled is true.
     #[arg(long = "keep-deletion-costs", conflicts_with = "stop_controller")]
     deletion_costs: bool,
-    /// Leave added replicas alone, and the deletion costs of the pods that are handed over: the eviction hold is on.
+    /// Keep surge replicas, EvictionHolds, and the deletion costs of pods that are being handed over. Use this if the
+    /// eviction hold is enabled.
     #[arg(long = "keep-handovers", conflicts_with = "stop_controller")]
     handovers: bool,
 }

@@ -1,5 +1,4 @@
-//! `belay completions`: what a shell needs to complete the arguments, and what kubectl asks when it completes those of
-//! the plugin.
+//! `belay completions`, and argument completion for the kubectl plugin.
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -11,7 +10,7 @@ use clap_complete::{Shell, generate};
 use super::called::InvokedAs;
 use super::output::write_out;
 
-/// What kubectl is to do with the candidates: nothing besides, least of all to offer file names of its own
+/// The completion directive that stops kubectl from offering file names
 /// (spf13/cobra, `completions.go`, `ShellCompDirectiveNoFileComp`).
 const NO_FILES: &str = ":4";
 
@@ -20,10 +19,10 @@ pub(super) const HELP: &str = "Examples:
   belay completions zsh > \"${fpath[1]}/_belay\"
   belay completions fish > ~/.config/fish/completions/belay.fish
 
-As a plugin of kubectl it is completed by kubectl's own completion, where a
-link kubectl_complete-belay to this program is on the PATH.
-
-Exit codes: 0 printed, 1 standard output cannot be written, 2 the command line is not understood.";
+Exit codes:
+  0  The script was printed.
+  1  Writing to standard output failed.
+  2  Invalid arguments.";
 
 pub(super) fn run(shell: Shell, called: InvokedAs) -> anyhow::Result<()> {
     let mut script = Vec::new();
@@ -31,8 +30,8 @@ pub(super) fn run(shell: Shell, called: InvokedAs) -> anyhow::Result<()> {
     write_out(&script)
 }
 
-/// Answers kubectl: one candidate a line, with its description behind a tab, then what to do with them. The last
-/// argument is the word that is being written.
+/// Prints completions for kubectl: one candidate per line with its description after a tab, and then the directive.
+/// The last argument is the word to complete.
 pub(super) fn for_kubectl(args: Vec<OsString>) -> anyhow::Result<()> {
     write_out(&candidates(args)?)
 }

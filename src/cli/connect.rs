@@ -1,4 +1,4 @@
-//! How commands for people reach a cluster: by kubectl's own flags, and with errors that say what to do.
+//! Connects CLI commands to a cluster, using the same flags as kubectl.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,34 +11,34 @@ use kube::{Client, Config};
 use belay_api::config::parse_duration;
 use belay_cluster::client::{self, ClientError};
 
-/// Under which head `--help` lists these flags.
+/// The `--help` heading for these flags.
 const HEADING: &str = "Cluster";
 
-/// kubectl's flags, by their names there, as far as they say which cluster is meant and who asks. The namespace is not
-/// among them: it says which objects are meant, which each command knows for itself.
+/// kubectl's flags that select the cluster and the user. Each command defines `--namespace` itself, because its meaning
+/// differs between commands.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ConnectArgs {
-    /// The kubeconfig file; by default those of $KUBECONFIG, or ~/.kube/config.
+    /// Path to the kubeconfig file. Defaults to $KUBECONFIG, then ~/.kube/config, then the in-cluster configuration.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = HEADING)]
     kubeconfig: Option<PathBuf>,
-    /// The context of the kubeconfig file; by default its current one.
+    /// Kubeconfig context to use. Defaults to the current context.
     #[arg(long, help_heading = HEADING)]
     context: Option<String>,
-    /// Act as this user (as system:serviceaccount:NAMESPACE:NAME, as a ServiceAccount).
+    /// User to impersonate. For a ServiceAccount, use system:serviceaccount:NAMESPACE:NAME.
     #[arg(long = "as", value_name = "USER", help_heading = HEADING)]
     user: Option<String>,
-    /// Act as a member of this group; may be given several times.
+    /// Group to impersonate. Requires --as. Can be repeated.
     #[arg(long = "as-group", value_name = "GROUP", requires = "user", help_heading = HEADING)]
     groups: Vec<String>,
-    /// How long one request may go without an answer, as in 10s or 2m; 0 for as long as it takes.
+    /// How long to wait for a response to each request, such as 10s or 2m. 0 disables the timeout.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = timeout, help_heading = HEADING)]
     request_timeout: Duration,
 }
 
-/// Where Belay itself is.
+/// The `--belay-namespace` flag.
 #[derive(Args, Clone, Debug)]
 pub(super) struct BelayNamespace {
-    /// The namespace that Belay runs in.
+    /// Namespace that Belay is installed in.
     #[arg(long, value_name = "NAMESPACE", env = "POD_NAMESPACE", default_value = USUAL_NAMESPACE)]
     #[arg(help_heading = HEADING)]
     pub(super) belay_namespace: String,
@@ -47,7 +47,8 @@ pub(super) struct BelayNamespace {
 const USUAL_NAMESPACE: &str = "belay-system";
 
 impl BelayNamespace {
-    /// The same; but instead of the usual one that of the cluster's only Belay, for who may see its webhook configuration.
+    /// Returns Belay's namespace. If the flag has its default value and the caller can list webhook configurations,
+    /// returns the namespace of the cluster's only Belay installation.
     pub(super) async fn found(&self, client: &Client) -> String {
         if self.belay_namespace == USUAL_NAMESPACE
             && let Ok([(namespace, _)]) = belay_cluster::live::probe::find(client).await.as_deref()
@@ -59,12 +60,12 @@ impl BelayNamespace {
 }
 
 impl ConnectArgs {
-    /// A client; its default namespace is the context's, as kubectl's is.
+    /// Creates a client. As in kubectl, its default namespace is the context's.
     pub(super) async fn connect(&self) -> anyhow::Result<Client> {
         Ok(client::of(self.config().await?)?)
     }
 
-    /// The context's namespace; `default` where there is no context, as files can be read without one.
+    /// Returns the context's namespace, or `default` if there is no context. Reading files does not need a context.
     pub(super) async fn namespace(&self) -> String {
         self.config().await.map_or_else(|_| "default".to_owned(), |config| config.default_namespace)
     }
@@ -73,8 +74,8 @@ impl ConnectArgs {
         let mut config = match (&self.kubeconfig, &self.context) {
             (None, None) => client::infer().await.map_err(|error| match error {
                 ClientError::NoCluster { kubeconfig, reason } => anyhow!(
-                    "no way to reach a cluster: the kubeconfig {kubeconfig} cannot be used: {reason}; name another with \
-                     --kubeconfig or $KUBECONFIG, or a context of it with --context"
+                    "cannot connect to a cluster: the kubeconfig {kubeconfig} cannot be used: {reason}; specify \
+                     another file with --kubeconfig or $KUBECONFIG, or a context with --context"
                 ),
                 error @ ClientError::Build(_) => error.into(),
             })?,
@@ -88,36 +89,37 @@ impl ConnectArgs {
         (config.read_timeout, config.write_timeout) = (limit, limit);
         config.connect_timeout =
             Some(limit.map_or(client::CONNECT_TIMEOUT, |limit| limit.min(client::CONNECT_TIMEOUT)));
-        // Else the time in which a kept connection had nothing to do would count.
+        // Otherwise the idle time of a pooled connection would count toward the read timeout.
         config.reset_reader_on_write = true;
         Ok(config)
     }
 }
 
-/// What the flags name.
+/// Loads the kubeconfig file and context that the flags specify.
 async fn named(file: Option<&Path>, context: Option<&str>) -> anyhow::Result<Config> {
     let (kubeconfig, of) = match file {
         Some(file) => (Kubeconfig::read_from(file), format!("the kubeconfig {}", file.display())),
         None => (Kubeconfig::read(), "the kubeconfig ($KUBECONFIG, or ~/.kube/config)".to_owned()),
     };
-    let kubeconfig = kubeconfig.with_context(|| format!("cannot use {of}; name another with --kubeconfig"))?;
+    let kubeconfig = kubeconfig.with_context(|| format!("cannot use {of}; specify another file with --kubeconfig"))?;
     let mut contexts: Vec<_> = kubeconfig.contexts.iter().map(|context| context.name.clone()).collect();
     contexts.sort_unstable();
-    let known = if contexts.is_empty() { "it has none".to_owned() } else { format!("it has {}", contexts.join(", ")) };
+    let names = if contexts.is_empty() { "none".to_owned() } else { contexts.join(", ") };
+    let known = format!("available contexts: {names}");
     if let Some(context) = context.filter(|name| !contexts.iter().any(|context| context == name)) {
         bail!("{of} has no context {context:?}; {known}");
     }
     let options = KubeConfigOptions { context: context.map(str::to_owned), ..KubeConfigOptions::default() };
     Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(|error| match error {
-        // An empty name is none.
+        // An empty `current-context` is treated as unset.
         KubeconfigError::CurrentContextNotSet | KubeconfigError::LoadContext(_) => {
-            anyhow!("the current context of {of} is not there; choose one with --context: {known}")
+            anyhow!("the current context of {of} is unset or does not exist; select one with --context ({known})")
         }
         error => anyhow::Error::new(error).context(format!("cannot use {of}")),
     })
 }
 
-/// kubectl's spelling: a duration with its unit, or a plain 0.
+/// Parses a timeout as kubectl does: a duration with a unit, or `0`.
 fn timeout(text: &str) -> Result<Duration, String> {
     if text == "0" { Ok(Duration::ZERO) } else { parse_duration(text) }
 }

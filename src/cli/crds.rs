@@ -8,7 +8,10 @@ use belay_api as api;
 pub(super) const HELP: &str = "Examples:
   belay crds | kubectl apply --server-side -f -
 
-Exit codes: 0 printed, 1 standard output cannot be written, 2 the command line is not understood.";
+Exit codes:
+  0  The CRDs were printed.
+  1  Writing to standard output failed.
+  2  Invalid arguments.";
 
 pub(super) fn run() -> anyhow::Result<()> {
     let mut text = String::new();

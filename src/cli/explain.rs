@@ -15,17 +15,17 @@ use crate::explain::Explainer;
 
 pub(super) const HELP: &str = "Types:
   pod (pods, po)
-      what it is doing and why, whose each hint is, whether its eviction would
-      be held, and what each remover would do with it now; of one that is
-      pending also where it would fit, as `belay fit` says it
+      The pod's busy state, who set each eviction annotation, whether Belay would
+      deny its eviction, and what each eviction client would do with it. For a
+      pending pod, also where it would fit.
   node (nodes, no)
-      how soon it ought to empty and why, its neighbours in that order, and
-      what the next scale-down of each workload there would take
+      The node's rank in the order in which nodes should be emptied, and the pods
+      that the next scale-down of each workload on it would remove.
   workload (deployment, deployments, deploy)
-      what protects the Deployment, what the next eviction of each of its pods
-      would bring about, and what goes on
+      The policy that protects a Deployment, the result of evicting each of its
+      pods now, and its holds and surge.
   rollout (rollouts, ro)
-      the same of a Rollout of Argo Rollouts
+      The same as workload, for a Rollout of Argo Rollouts.
 
 Examples:
   belay explain pod runner-abc12 -n ci
@@ -34,20 +34,24 @@ Examples:
   belay explain node worker-3
   belay explain deployment/web -n shop
 
-Exit codes: 0 explained, 1 not found or not readable, 2 the command line is not understood.";
+Exit codes:
+  0  The object was explained.
+  1  The object or Belay's configuration was not found or cannot be read.
+  2  Invalid arguments.";
 
 #[derive(Debug, Args)]
 pub(super) struct ExplainArgs {
-    /// What kind of object, as TYPE NAME or TYPE/NAME: pod, node, workload or rollout, by kubectl's names too.
+    /// Type of the object, or TYPE/NAME. kubectl's plural and short names are also accepted.
     #[arg(value_name = "TYPE", value_parser = subject::parser())]
     subject: Subject,
-    /// The object's name, or NAMESPACE/NAME.
+    /// Name of the object, or NAMESPACE/NAME.
     #[arg(value_name = "NAME")]
     name: Option<String>,
-    /// The object's namespace; by default the context's.
+    /// Namespace of the object. Defaults to the context's namespace.
     #[arg(short, long)]
     namespace: Option<String>,
-    /// Belay's configuration file; by default the one in the cluster is read.
+    /// Belay's configuration file. Defaults to the ConfigMap in Belay's namespace, which is detected automatically if
+    /// you can list webhook configurations.
     #[arg(long, value_name = "FILE", env = "BELAY_CONFIG", value_hint = ValueHint::FilePath)]
     config: Option<PathBuf>,
     #[command(flatten)]

@@ -1,6 +1,6 @@
-//! `belay fit`: would these pods fit, on which nodes that exist, on how many fresh ones, and what keeps them off the others?
+//! `belay fit`: shows whether pods would fit on existing or new nodes, and why not.
 //!
-//! It reads the cluster, or what others wrote of it, and changes nothing.
+//! It reads the cluster or a dump of it, and changes nothing.
 
 #[cfg(test)]
 mod tests;
@@ -25,20 +25,27 @@ pub(super) const HELP: &str = "Examples:
   helm template shop ./chart | belay fit -f - -o json
   belay fit --from cluster.json.gz --instance-types instance_types.json
 
-Exit codes: 0 answered (also where a pod does not fit), 1 a pod is not there or something cannot be read, 2 the command
-line is not understood.";
+Exit codes:
+  0  The check finished, even if a pod does not fit.
+  1  A specified pod was not found, or the input cannot be read.
+  2  Invalid arguments.";
 
 #[derive(Debug, Args)]
 pub(super) struct FitArgs {
-    /// Pods of the cluster, as NAMESPACE/POD or POD; without these and without manifests, all that are pending.
+    /// Existing pods to check, as NAMESPACE/POD or POD. If no pods or manifests are specified, all pending pods are
+    /// checked.
     #[arg(value_name = "NAMESPACE/POD")]
     pods: Vec<String>,
-    /// Manifests of anything that makes pods, and of what these need: a file, a folder, or - for standard input. May be
-    /// given several times.
+    /// Manifests to check: a file, a directory, or - for standard input. Can be repeated.
+    ///
+    /// Pods, Deployments, ReplicaSets, ReplicationControllers, Rollouts, StatefulSets, Jobs and CronJobs add pods to
+    /// those that already run. A DaemonSet replaces the cluster's DaemonSet of the same name. Other objects that the
+    /// simulation reads, such as PersistentVolumeClaims and LimitRanges, are treated as applied. All other kinds are
+    /// ignored. The manifests can create at most 20,000 pods.
     #[arg(short = 'f', long = "filename", value_name = "MANIFEST", value_hint = ValueHint::AnyPath)]
     manifests: Vec<PathBuf>,
-    /// The namespace of pods and manifests that name none, by default the context's; without either, only its pending pods
-    /// are asked about.
+    /// Namespace for pods and manifests that specify none. Defaults to the context's namespace. If no pods or manifests
+    /// are specified, only the pending pods in this namespace are checked.
     #[arg(short, long)]
     namespace: Option<String>,
     #[command(flatten)]
@@ -59,13 +66,13 @@ pub(super) async fn run(args: FitArgs) -> anyhow::Result<()> {
 
 impl FitArgs {
     async fn answer(&self) -> anyhow::Result<FitReport> {
-        // The shell makes `-f a.yaml b.yaml` of `-f *.yaml`.
+        // The shell expands `-f *.yaml` to `-f a.yaml b.yaml`.
         let is_manifest = |word: &&String| !self.manifests.is_empty() && Source::is_file_of_objects(Path::new(word));
         let (files, pods): (Vec<&String>, Vec<&String>) = self.pods.iter().partition(is_manifest);
         let files = self.manifests.iter().cloned().chain(files.into_iter().map(PathBuf::from));
         let sources: Vec<Source> = files.map(Source::from).collect();
         if sources.contains(&Source::Stdin) && self.input.source.reads_stdin() {
-            return Err(UsageError("standard input can be read only once: give - to -f or to --from".into()).into());
+            return Err(UsageError("standard input can be read only once: pass - to either -f or --from".into()).into());
         }
         let is_about_pending = pods.is_empty() && sources.is_empty();
         let namespace = match &self.namespace {
@@ -87,21 +94,19 @@ impl FitArgs {
         let mut input = self.input.read(&self.connect, &self.belay, &mut see).await?;
         objects.into_each().for_each(|object| input.builder.take_new(object));
         if is_about_namespace && named.is_empty() {
-            write_err(format!(
-                "no pod of the namespace {namespace:?} is pending; without -n all namespaces are asked about"
-            ));
+            write_err(format!("no pending pods in namespace {namespace:?}; omit -n to check all namespaces"));
         }
-        // A namespace without pending pods is no question about those of all others.
+        // If the namespace has no pending pods, do not fall back to the pending pods of all namespaces.
         let has_manifests = !sources.is_empty() || is_about_namespace && named.is_empty();
         answer_fit(input, FitQuery { named, pods, daemon_sets, has_manifests })
     }
 }
 
-/// The namespace and the name of a pod.
+/// Parses `NAMESPACE/POD` or `POD` into a namespace and a name.
 fn pod_name(word: &str, namespace: &str) -> Result<(String, String), UsageError> {
     let (namespace, name) = word.split_once('/').unwrap_or((namespace, word));
     if namespace.is_empty() || name.is_empty() || name.contains('/') {
-        return Err(UsageError(format!("{word:?} names no pod: write NAMESPACE/POD, or -f before a manifest")));
+        return Err(UsageError(format!("{word:?} is not a valid pod name: use NAMESPACE/POD, or -f for a manifest")));
     }
     Ok((namespace.to_owned(), name.to_owned()))
 }

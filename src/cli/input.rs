@@ -1,5 +1,4 @@
-//! What `plan`, `fit` and `template` simulate: the cluster or what was written of it, what could be launched, and by whose
-//! rules.
+//! The input flags of `plan`, `fit` and `template`: the cluster or a dump, instance types, and scheduling options.
 
 use std::path::PathBuf;
 
@@ -16,43 +15,49 @@ use crate::input::Input;
 use belay_api::config::PreferencesConfig;
 use belay_snapshot::instance_types;
 
-/// Karpenter's feature gate by which it replaces spot nodes by others.
+/// Karpenter's feature gate for replacing spot nodes with other spot nodes.
 const SPOT_TO_SPOT: &str = "SpotToSpotConsolidation";
 
-/// What is simulated.
+/// The input of a simulation.
 #[derive(Debug, Args)]
 pub(super) struct InputArgs {
     #[command(flatten)]
     pub(super) source: SourceArgs,
-    /// Answer for this moment, as in 2026-12-24T12:00:00Z; by default a snapshot's own, else now.
+    /// Time to simulate, such as 2026-12-24T12:00:00Z. It affects disruption budget schedules, consolidateAfter and
+    /// time-limited annotations. Defaults to the snapshot's time, or to the current time.
     #[arg(long, value_name = "TIME", help_heading = "Input")]
     at: Option<Timestamp>,
-    /// What could be launched, and for how much, in the format of Karpenter's kwok provider (instance_types.json).
+    /// File with the available instance types and their prices, in the format of Karpenter's kwok provider
+    /// (instance_types.json).
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Input")]
     instance_types: Option<PathBuf>,
-    /// The label that names a node's group, where Karpenter did not make the node.
+    /// Node label that identifies the node group of nodes that Karpenter does not manage.
     #[arg(long, value_name = "KEY", help_heading = "Input")]
     group_label: Option<String>,
-    /// What wishes of pods count for, as Karpenter's PREFERENCE_POLICY; by default Respect, for a plan as configured.
+    /// How to treat the scheduling preferences of pods, like Karpenter's PREFERENCE_POLICY. Defaults to Respect, or to
+    /// consolidation.preferences for the plan command.
     #[arg(long, value_name = "POLICY", help_heading = "Input")]
     preferences: Option<PreferencesConfig>,
-    /// Feature gates that are not as the release has them: Kubernetes' for devices, as in DRADeviceTaints=true, and
-    /// Karpenter's SpotToSpotConsolidation.
+    /// Comma-separated feature gates that differ from the defaults, such as DRADeviceTaints=true.
+    ///
+    /// Supports the Kubernetes gates for devices and Karpenter's SpotToSpotConsolidation. Other gates are ignored with
+    /// a warning. For the plan command, SpotToSpotConsolidation defaults to consolidation.spotToSpot.
     #[arg(long, value_name = "NAME=BOOL", value_delimiter = ',', value_parser = gate, help_heading = "Input")]
     feature_gates: Vec<(String, bool)>,
-    /// The release that the cluster runs, as in 1.36; by default the API server's, else that of the newest kubelet.
+    /// Kubernetes version to simulate, such as 1.36. It determines the default feature gates for devices. Defaults to
+    /// the API server's version, or to the newest kubelet's.
     #[arg(long, value_name = "VERSION", help_heading = "Input")]
     kubernetes_version: Option<KubernetesVersion>,
 }
 
 fn gate(text: &str) -> Result<(String, bool), String> {
-    let (name, value) = text.split_once('=').ok_or_else(|| format!("write it like {SPOT_TO_SPOT}=true"))?;
-    let is_on = value.trim().to_lowercase().parse().map_err(|_| format!("{value:?} is neither true nor false"))?;
+    let (name, value) = text.split_once('=').ok_or_else(|| format!("expected NAME=BOOL, such as {SPOT_TO_SPOT}=true"))?;
+    let is_on = value.trim().to_lowercase().parse().map_err(|_| format!("expected true or false, got {value:?}"))?;
     Ok((name.trim().to_owned(), is_on))
 }
 
 impl InputArgs {
-    /// Reads all that the flags name. `see` is shown each object of the cluster.
+    /// Reads the input that the flags specify. Calls `see` for each object in the cluster.
     pub(super) async fn read(
         &self,
         connect: &ConnectArgs,
@@ -76,7 +81,7 @@ impl InputArgs {
         Ok(input)
     }
 
-    /// These rules, but for what the flags say of Karpenter.
+    /// Overrides the Karpenter settings in `options` with the flags.
     pub(super) fn over(&self, options: Options) -> Options {
         let gate = self.feature_gates.iter().rfind(|(name, _)| name == SPOT_TO_SPOT);
         Options {
@@ -86,13 +91,14 @@ impl InputArgs {
         }
     }
 
-    /// Names the gates that change nothing: a whole list may be pasted, and a slip of the pen is still seen.
+    /// Returns a warning for gates that have no effect. It is not an error, so that users can paste a full list of
+    /// gates.
     fn idle_gates(&self) -> Option<String> {
         let names = self.feature_gates.iter().map(|(name, _)| &**name);
         let idle: Vec<&str> = names.filter(|name| *name != SPOT_TO_SPOT && !Features::GATES.contains(name)).collect();
         (!idle.is_empty()).then(|| {
             let (idle, heeded) = (idle.join(", "), Features::GATES.join(", "));
-            format!("--feature-gates: no answer hangs on {idle}, only on {SPOT_TO_SPOT}, {heeded}")
+            format!("--feature-gates: ignoring {idle}; the simulation uses only {SPOT_TO_SPOT}, {heeded}")
         })
     }
 }

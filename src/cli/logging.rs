@@ -7,25 +7,24 @@ use tracing_subscriber::filter::LevelFilter;
 
 #[derive(Debug, Args)]
 pub(super) struct LogArgs {
-    /// What is logged, as in "info,belay=debug": a filter as in RUST_LOG, which is read where this is not set; else info.
+    /// Log filter in RUST_LOG syntax, such as "info,belay::webhook=debug". Defaults to $RUST_LOG, or to info.
     #[arg(long, env = "BELAY_LOG", value_name = "FILTER", help_heading = "Log")]
     log: Option<String>,
-    /// How it is logged.
+    /// Log format. Logs are written to standard error.
     #[arg(long, env = "BELAY_LOG_FORMAT", value_name = "FORMAT", default_value = "text", help_heading = "Log")]
     log_format: LogFormat,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum LogFormat {
-    /// Lines for people.
+    /// Human-readable lines.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// What is not logged unless asked for by name: kube tells of every failed request and every broken watch before the
-/// caller does, which is ten lines a second while the API server is away. Each caller says it once, with what it was
-/// about.
+/// Targets that are off unless the filter enables them by name. kube logs every failed request and watch, about ten
+/// lines per second while the API server is unavailable. Belay logs each failure once, with context.
 const QUIET: &str = "kube_client::client=off,kube_runtime::watcher=off";
 
 /// Starts logging to standard error.
@@ -41,23 +40,23 @@ pub(super) fn start(args: &LogArgs) -> anyhow::Result<()> {
 
 fn filter(ours: Option<&str>, of_all: Option<&str>) -> anyhow::Result<EnvFilter> {
     let (name, text) = chosen(ours, of_all);
-    let wrong = || format!("{name}: {text:?} is not a log filter; write one like info or info,belay=debug");
+    let wrong = || format!("{name}: {text:?} is not a log filter; use a value such as info or info,belay=debug");
     let spelled = |word: &str| match word.rsplit('=').next() {
         Some(level) if level.eq_ignore_ascii_case("warning") => word[..word.len() - "ing".len()].to_owned(),
         _ => word.to_owned(),
     };
     let words: Vec<String> = text.split(',').map(str::trim).map(spelled).collect();
-    // That of every program may name modules of any.
+    // RUST_LOG is shared with other programs, so it can include their modules.
     ensure!(name == "RUST_LOG" || words.iter().all(|word| is_valid_directive(word)), wrong());
     let mut translated: Vec<(usize, String)> = words.iter().flat_map(|word| aliases(word)).collect();
-    // Of two for one target the last counts.
+    // The last directive for a target wins, so put the most specific alias last.
     translated.sort_by_key(|(length, _)| *length);
     let translated: Vec<String> = translated.into_iter().map(|(_, word)| word).collect();
     EnvFilter::try_new(format!("{QUIET},{}", [translated, words].concat().join(","))).with_context(wrong)
 }
 
 /// Targets that users write in filters, and the modules that log for them. A target can have several rows.
-const ALIASES: [(&str, &str); 16] = [
+const ALIASES: [(&str, &str); 18] = [
     ("belay", "webhook_server"),
     ("belay::webhook", "webhook_server"),
     ("belay::webhook::server", "webhook_server"),
@@ -65,6 +64,8 @@ const ALIASES: [(&str, &str); 16] = [
     ("belay::webhook::admin", "belay::server::admin"),
     ("belay::cluster", "belay_cluster"),
     ("belay::controllers", "belay_controllers"),
+    ("belay::controllers::mistakes", "belay_controllers::config_check"),
+    ("belay_controllers::mistakes", "belay_controllers::config_check"),
     ("belay::settings", "belay_cluster::settings"),
     ("belay::tasks", "belay_cluster::tasks"),
     ("belay::cli", "belay::server"),
@@ -76,7 +77,7 @@ const ALIASES: [(&str, &str); 16] = [
     ("belay::cli::fill", "belay_cluster::fill"),
 ];
 
-/// Translates a directive by [`ALIASES`]. Each result comes with the length of the alias, which says how specific it is.
+/// Translates a directive using [`ALIASES`]. Returns each result with the alias's length; longer is more specific.
 fn aliases(word: &str) -> impl Iterator<Item = (usize, String)> {
     let (target, selector) = word.split_at(word.find(['[', '=']).unwrap_or(word.len()));
     let selector = if selector.is_empty() { "=trace" } else { selector };
@@ -86,18 +87,18 @@ fn aliases(word: &str) -> impl Iterator<Item = (usize, String)> {
     })
 }
 
-/// The packages that log, by the first word of their names. The chart knows the same.
+/// The first word of the name of each crate that logs. The chart validates `logLevel` against the same list.
 const LOGGING: [&str; 9] = ["belay", "webhook", "kube", "hyper", "h2", "rustls", "tokio", "tower", "axum"];
 
-/// A word alone that is no level is taken for a module, which switches all others off: `verbose` would silence errors too.
+/// Rejects a bare word that is neither a level nor a known crate. `EnvFilter` would treat it as a module and disable
+/// all other modules, so `verbose` would hide errors.
 fn is_valid_directive(word: &str) -> bool {
     word.contains(['=', '[', ']', ':'])
         || word.parse::<LevelFilter>().is_ok()
         || word.split('_').next().is_some_and(|first| LOGGING.contains(&first))
 }
 
-/// The filter that was asked for, and where: ours, else that of every program in Rust, else one line a decision that
-/// changed something.
+/// Returns the variable name and the value of the filter to use: `BELAY_LOG`, then `RUST_LOG`, then `info`.
 fn chosen<'a>(ours: Option<&'a str>, of_all: Option<&'a str>) -> (&'static str, &'a str) {
     let filled = |text: &&str| !text.is_empty();
     match (ours.filter(filled), of_all.filter(filled)) {

@@ -1,4 +1,4 @@
-//! What commands print: text for people or JSON for programs, and whether in colour and how wide.
+//! Prints command output as text or JSON, and selects the color and width.
 
 use std::ffi::OsStr;
 use std::io::{ErrorKind, IsTerminal as _, Write as _};
@@ -10,37 +10,37 @@ use terminal_size::{Width, terminal_size_of};
 
 use belay_report::page::{HumanReadable, Page, plain};
 
-/// Narrower terminals are written on as if they were so wide: below, a table is a column of broken words.
+/// Minimum output width. In fewer columns, tables would be unreadable.
 const NARROWEST: usize = 40;
 
-/// Under which head `--help` lists these flags.
+/// The `--help` heading for these flags.
 const HEADING: &str = "Output";
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(super) struct OutputArgs {
-    /// How to print it.
+    /// Output format.
     #[arg(short, long, default_value = "text", help_heading = HEADING)]
     output: Output,
-    /// Whether to use colour; auto is on a terminal, unless NO_COLOR is set.
+    /// When to use color. auto uses color on a terminal, unless NO_COLOR is set or TERM is dumb.
     #[arg(long, value_name = "WHEN", default_value = "auto", help_heading = HEADING)]
     color: ColorChoice,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Output {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For programs; fields are only ever added.
+    /// One JSON document. Later versions only add fields.
     Json,
 }
 
 impl OutputArgs {
-    /// For a command that has a form of its own besides.
+    /// Creates the arguments for a command that defines its own `--output` flag.
     pub(super) const fn new(is_json: bool, color: ColorChoice) -> Self {
         Self { output: if is_json { Output::Json } else { Output::Text }, color }
     }
 
-    /// Prints it on standard output.
+    /// Prints a report to standard output.
     pub(super) fn print(self, report: &(impl HumanReadable + Serialize)) -> anyhow::Result<()> {
         match self.output {
             Output::Text => {
@@ -55,7 +55,6 @@ impl OutputArgs {
         }
     }
 
-    /// What is printed is read by programs.
     pub(super) fn is_json(self) -> bool {
         self.output == Output::Json
     }
@@ -73,7 +72,7 @@ impl OutputArgs {
     }
 }
 
-/// Colour is for eyes: not in a file or a pipe, and not where somebody said so (no-color.org: present and not empty).
+/// Returns whether to use color. `NO_COLOR` applies only if it is set and not empty (no-color.org).
 fn is_coloured(choice: ColorChoice, is_terminal: bool, no_color: Option<&OsStr>, term: Option<&OsStr>) -> bool {
     match choice {
         ColorChoice::Always => true,
@@ -84,7 +83,7 @@ fn is_coloured(choice: ColorChoice, is_terminal: bool, no_color: Option<&OsStr>,
     }
 }
 
-/// How wide a terminal is taken to be that says so, or that does not know.
+/// Returns the output width for a terminal with `columns` columns, or 80 if its size is unknown.
 fn width(columns: Option<u16>) -> usize {
     match columns {
         None | Some(0) => 80,
@@ -92,7 +91,7 @@ fn width(columns: Option<u16>) -> usize {
     }
 }
 
-/// Writes on standard output, until whoever reads has seen enough, as `head` does.
+/// Writes to standard output. Ignores a closed pipe, which is normal with `head`.
 pub(super) fn write_out(text: &[u8]) -> anyhow::Result<()> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text).and_then(|()| out.flush()) {
@@ -101,11 +100,11 @@ pub(super) fn write_out(text: &[u8]) -> anyhow::Result<()> {
     }
 }
 
-/// Writes a line on standard error. `eprintln!` panics where that is closed, as behind `2>&1 | head`.
+/// Writes a line to standard error. Unlike `eprintln!`, it does not panic on a closed pipe, as with `2>&1 | head`.
 pub(super) fn write_err(line: impl std::fmt::Display) {
-    // Names out of files and arguments stand in it.
+    // The line can include names from files and arguments, which may contain control characters.
     let lines: Vec<String> = line.to_string().split('\n').map(plain).collect();
-    // There is nowhere left to say that it failed.
+    // There is nowhere to report this error.
     let _ = writeln!(std::io::stderr(), "{}", lines.join("\n"));
 }
 

@@ -1,6 +1,6 @@
-//! `belay plan`: which nodes could go now, and why not the others.
+//! `belay plan`: shows which nodes could be removed now, and what blocks the others.
 //!
-//! It reads the cluster, or what others wrote of it, and changes nothing.
+//! It reads the cluster or a dump of it, and changes nothing.
 
 mod args;
 mod configuration;
@@ -22,15 +22,15 @@ use belay_api::ConsolidationPlanStatus;
 use belay_api::execution::{Execution, Refused};
 use belay_snapshot::karpenter_metrics;
 
-/// What is read for a plan besides objects, and what cannot be told without it.
+/// Additional inputs of a plan, and the message to show if each could not be read.
 const BESIDES: [(&str, &str); 2] = [
     (
         karpenter_metrics::KIND,
-        "Karpenter's prices and its own failures are not known, unless --karpenter-metrics has them",
+        "Karpenter's prices and failure counts are unknown; provide them with --karpenter-metrics",
     ),
     (
         "ConfigMap",
-        "Belay's configuration in the cluster is not known, its zoneBudgets included, unless --config has it",
+        "Belay's configuration, including its zoneBudgets, is unknown; provide it with --config",
     ),
 ];
 
@@ -40,9 +40,12 @@ pub(super) const HELP: &str = "Examples:
   belay plan --output html > plan.html
   kubectl get nodes,pods,nodepools,nodeclaims,pdb,ds -A -o yaml | belay plan --from -
 
-Exit codes: 0 planned (also where nothing can go), 1 it could not be, 2 the command line is not understood.";
+Exit codes:
+  0  The plan was computed, even if no node can be removed.
+  1  The input cannot be read, or a --node-pool was not found.
+  2  Invalid arguments.";
 
-/// What is printed: the same object as in the cluster.
+/// The output, which has the same format as the ConsolidationPlan in the cluster.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -52,7 +55,7 @@ pub(crate) struct Report<'a> {
     status: Status<'a>,
 }
 
-/// The plan of now, and what the controller does about its own.
+/// The computed plan, and the execution status of the controller's plan.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 struct Status<'a> {
@@ -83,7 +86,7 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
     let options = args.search.options(&consolidation);
     let pools = cluster.pool_names();
     if let Some(unknown) = options.node_pools.iter().find(|name| !pools.contains(&name.as_str())) {
-        anyhow::bail!("--node-pool: there is no pool {unknown}; the pools are {pools:?}");
+        anyhow::bail!("--node-pool: pool {unknown} not found; available pools: {pools:?}");
     }
     let deadline = args.search.deadline(&consolidation);
     let begun = Instant::now();
@@ -105,10 +108,12 @@ pub(super) async fn run(args: PlanArgs) -> anyhow::Result<()> {
     }
 }
 
-/// What one simulation takes, where there was no time for all.
+/// Returns a hint with the average simulation time if the search reached its deadline.
 fn time_was_up(plan: &Plan, deadline: Duration) -> Option<String> {
     let sets: usize = plan.lanes.iter().map(|lane| lane.sets).sum();
     let each = deadline.checked_div(u32::try_from(sets).ok()?)?;
     let is_cut = plan.lanes.iter().any(|lane| !lane.searched_to_end);
-    is_cut.then(|| format!("One simulation took {each:.1?}; --deadline gives the search more time than {deadline:?}."))
+    is_cut.then(|| {
+        format!("One simulation took {each:.1?} on average. To search longer than {deadline:?}, increase --deadline.")
+    })
 }

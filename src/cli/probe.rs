@@ -1,6 +1,6 @@
-//! `belay probe`: does the API server reach the webhook now? For people, and for `helm test`.
+//! `belay probe`: checks that the API server reaches the webhook. `helm test` also runs it.
 //!
-//! It asks as the leading controller does, with the rights of who runs it, and changes nothing.
+//! It sends the same request as the leader's self-probe, with the caller's permissions, and changes nothing.
 
 #[cfg(test)]
 mod tests;
@@ -21,8 +21,8 @@ use crate::advice::with_advice;
 use belay_cluster::live::probe::{Found, Prober, find};
 use belay_report::page::{HumanReadable, Page, Tone};
 
-/// The exit code where the API server does not reach the webhook. That it could not be asked is a failure like any
-/// other; and a command line that is not understood must not be taken for an outage by a hook, so it is not clap's 2.
+/// Exit code if the API server does not reach the webhook. It differs from 1 (the probe could not run) and from 2, so
+/// that a hook does not mistake invalid arguments for an outage.
 const NOT_REACHED: u8 = 3;
 
 pub(super) const HELP: &str = "Examples:
@@ -30,24 +30,21 @@ pub(super) const HELP: &str = "Examples:
   belay probe --attempts 10
   belay probe -n belay-system -o json --context production
 
-It asks the API server for the eviction of a pod that does not exist, as a dry
-run, in the namespace that Belay runs in, and looks whether a webhook replica
-was asked about it. That takes the rights to create pods/eviction of the name
-belay-canary there, and to list validatingwebhookconfigurations (with
---configuration: to get that one).
-
-Exit codes: 0 reached, 1 it could not be asked, 2 the command line is not
-understood, 3 not reached.";
+Exit codes:
+  0  Every attempt reached the webhook.
+  1  The probe could not run, for example because a permission is missing.
+  2  Invalid arguments.
+  3  At least one attempt did not reach the webhook.";
 
 #[derive(Debug, Args)]
 pub(super) struct ProbeArgs {
-    /// The namespace that Belay runs in; needed where there are several.
+    /// Namespace that Belay is installed in. Detected automatically, unless the cluster has several installations.
     #[arg(short, long, visible_alias = "belay-namespace", env = "POD_NAMESPACE")]
     namespace: Option<String>,
-    /// The ValidatingWebhookConfiguration; by default it is looked for.
+    /// Name of Belay's ValidatingWebhookConfiguration. Requires --namespace. Detected automatically by default.
     #[arg(long, value_name = "NAME", env = "BELAY_VALIDATING_CONFIGURATION", requires = "namespace")]
     configuration: Option<String>,
-    /// How often to ask, one time after the other. The API server chooses a replica each time.
+    /// Number of requests to send in sequence, from 1 to 1000. The API server selects a webhook replica for each.
     #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = clap::value_parser!(u16).range(1..=1000))]
     attempts: u16,
     #[command(flatten)]
@@ -58,23 +55,23 @@ pub(super) struct ProbeArgs {
     pub(super) log: LogArgs,
 }
 
-/// What was found.
+/// The result of all probe attempts.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
-    /// The result of the attempts together: the worst one.
+    /// The worst result of all attempts.
     result: &'static str,
-    /// Why it is `NotReached`, in one word.
+    /// The reason code of a `NotReached` result.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'static str>,
-    /// The same in a sentence.
+    /// A description of the result.
     message: String,
-    /// How many attempts ended in each result.
+    /// Number of attempts per result.
     attempts: BTreeMap<&'static str, usize>,
-    /// How often each replica answered.
+    /// Number of responses per webhook replica.
     replicas: BTreeMap<String, usize>,
-    /// Why it is not known whether evictions are sent where the probe is.
+    /// Errors that prevented checking that evictions use the same endpoint as the probe.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unread: Vec<String>,
 }
@@ -88,7 +85,7 @@ impl Report {
                 *replicas.entry(replica.clone()).or_default() += 1;
             }
         }
-        // The first of the worst.
+        // Report the first attempt with the worst result.
         let Found { verdict, unread } = found.into_iter().min_by_key(|found| severity_order(&found.verdict))?;
         let reason = if let Verdict::NotReached(miss) = &verdict { Some(miss.reason()) } else { None };
         Some(Self {
@@ -110,7 +107,7 @@ impl Report {
     }
 }
 
-/// What counts most first.
+/// Returns a sort key that puts the worst result first.
 fn severity_order(verdict: &Verdict) -> u8 {
     match verdict.is_reached() {
         Some(false) => 0,
@@ -124,7 +121,7 @@ impl HumanReadable for Report {
         match self.result {
             "Reached" => page.verdict("Webhook:", "reached", Tone::Good, ""),
             "NotReached" => page.verdict("Webhook:", "not reached", Tone::Bad, ""),
-            _ => page.verdict("Webhook:", "not known", Tone::Waiting, ""),
+            _ => page.verdict("Webhook:", "unknown", Tone::Waiting, ""),
         }
         if self.result != "Reached" {
             page.line(2, &self.message);
@@ -142,7 +139,7 @@ impl HumanReadable for Report {
             page.line(2, &format!("{replica}, {times}"));
         }
         for unread in &self.unread {
-            page.problem(&format!("Not compared with the entry {EVICTION_ENTRY}: {unread}"));
+            page.problem(&format!("Could not check webhook entry {EVICTION_ENTRY}: {unread}"));
         }
     }
 }
@@ -160,22 +157,23 @@ pub(super) async fn run(args: ProbeArgs) -> anyhow::Result<ExitCode> {
         }
         None => vec![Verdict::NotReached(NotReachedReason::NoConfiguration).into()],
     };
-    let report = Report::of(found).context("nothing was asked")?;
+    let report = Report::of(found).context("no probe was sent")?;
     args.output.print(&report)?;
     Ok(report.exit_code().into())
 }
 
-/// Namespace and configuration of the Belay that is meant; absent where there is none.
+/// Returns the namespace and the ValidatingWebhookConfiguration of the installation to probe, or `None` if none exists.
 async fn place(client: &Client, args: &ProbeArgs) -> anyhow::Result<Option<(String, String)>> {
     if let (Some(namespace), Some(configuration)) = (&args.namespace, &args.configuration) {
         return Ok(Some((namespace.clone(), configuration.clone())));
     }
-    let mut found = find(client).await.map_err(|error| with_advice(&error)).context("cannot look for Belay")?;
+    let mut found =
+        find(client).await.map_err(|error| with_advice(&error)).context("cannot find Belay's webhook configuration")?;
     found.retain(|(namespace, _)| args.namespace.as_ref().is_none_or(|wanted| wanted == namespace));
     if found.len() > 1 {
         let namespaces: Vec<_> = found.iter().map(|(namespace, name)| format!("{namespace} ({name})")).collect();
         bail!(
-            "Belay runs in {}: name one by --namespace, and --configuration where that is not enough",
+            "found several Belay installations: {}; select one with --namespace and, if needed, --configuration",
             namespaces.join(", ")
         );
     }

@@ -9,9 +9,25 @@ use super::block_on;
 use super::logging::{self, LogArgs};
 use crate::server::{self, Options};
 
+pub(super) const WEBHOOK_HELP: &str = "Examples:
+  belay webhook --config config.yaml --listen 0.0.0.0:8443
+
+Exit codes:
+  0  The server shut down after SIGTERM or SIGINT.
+  1  The server could not start, or one of its tasks failed.
+  2  Invalid arguments.";
+
+pub(super) const CONTROLLER_HELP: &str = "Examples:
+  belay controller --config config.yaml --namespace belay-system
+
+Exit codes:
+  0  The controller shut down after SIGTERM or SIGINT.
+  1  The controller could not start, or one of its tasks failed.
+  2  Invalid arguments.";
+
 #[derive(Debug, Args)]
 pub(super) struct WebhookArgs {
-    /// Where the API server calls, over HTTPS.
+    /// Address that serves admission requests from the API server, over HTTPS.
     #[arg(long, env = "BELAY_LISTEN", default_value = "0.0.0.0:8443")]
     listen: SocketAddr,
     #[command(flatten)]
@@ -20,22 +36,22 @@ pub(super) struct WebhookArgs {
 
 #[derive(Debug, Args)]
 struct ServerArgs {
-    /// The configuration file.
+    /// Path to the configuration file.
     #[arg(long, env = "BELAY_CONFIG", default_value = "/etc/belay/config.yaml")]
     config: PathBuf,
-    /// The folder of tls.crt, tls.key and ca.crt, where certs.mode is certManager or existingSecret.
+    /// Directory that contains tls.crt, tls.key and ca.crt. Used if certs.mode is certManager or existingSecret.
     #[arg(long, env = "BELAY_CERTS", default_value = "/etc/belay-certs")]
     certs: PathBuf,
-    /// Where /livez, /readyz and /metrics are served, over plain HTTP.
+    /// Address that serves /livez, /readyz and /metrics, over plain HTTP.
     #[arg(long, env = "BELAY_ADMIN_LISTEN", default_value = "0.0.0.0:8080")]
     admin_listen: SocketAddr,
-    /// The namespace that Belay runs in.
+    /// Namespace that Belay is installed in.
     #[arg(long, env = "POD_NAMESPACE", default_value = "belay-system")]
     namespace: String,
-    /// The name of the pod that Belay runs in: its identity in leader election and Events.
+    /// Name of this pod. Identifies the replica in leader election and in Events.
     #[arg(long, env = "POD_NAME")]
     pod_name: Option<String>,
-    /// The UID of that pod, so that `kubectl describe` shows its Events.
+    /// UID of this pod. Needed for `kubectl describe pod` to show Belay's Events.
     #[arg(long, env = "POD_UID")]
     pod_uid: Option<String>,
     #[command(flatten)]
@@ -44,10 +60,11 @@ struct ServerArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct ControllerArgs {
-    /// Label selector of the webhook's pods, where these are to be parted among the standby entries.
+    /// Label selector for the webhook pods. If set, the controller distributes these pods among the standby webhook
+    /// entries.
     #[arg(long, env = "BELAY_STANDBY_PODS", value_name = "SELECTOR")]
     standby_pods: Option<String>,
-    /// A ClusterRole that is made the owner of the ConsolidationPlan, so that the plan goes with it.
+    /// ClusterRole to set as the owner of the ConsolidationPlan, so that the plan is deleted with it.
     #[arg(long, env = "BELAY_PLAN_OWNER", value_name = "NAME")]
     plan_owner: Option<String>,
     #[command(flatten)]

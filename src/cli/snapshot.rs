@@ -1,4 +1,4 @@
-//! `belay snapshot`: writes what the planner reads into one file.
+//! `belay snapshot`: saves the input of the simulation to one file.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -21,15 +21,26 @@ pub(super) const HELP: &str = "Examples:
   belay snapshot --from must-gather --file cluster.json
   kubectl get nodes,pods -A -o yaml | belay snapshot --from -
 
-Exit codes: 0 written, 1 the cluster or a file cannot be read, or nothing can be written, 2 the command line is not
-understood.";
+Exit codes:
+  0  The snapshot was written.
+  1  The input cannot be read, or the output cannot be written.
+  2  Invalid arguments.";
 
 #[derive(Debug, Args)]
 pub(super) struct SnapshotArgs {
-    /// The file to write, compressed where its name ends in .gz; by default standard output.
+    /// File to write. It is compressed with gzip if its name ends in .gz. Defaults to standard output.
     #[arg(short, long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     file: Option<PathBuf>,
-    /// Replace names by others that sort as the old ones did.
+    /// Replace object names, UIDs and label values with generated values that sort in the same order.
+    ///
+    /// The plan, fit and template commands give the same results, except for the names. Review the file before you
+    /// share it, because some values are not replaced.
+    ///
+    /// Zones, instance types, architectures, capacity types, numbers, times, volume driver names, owner kinds and the
+    /// values of karpenter.sh/do-not-disrupt are kept. The keys of labels, taints and scheduling gates are kept unless
+    /// they start with your own domain; in that case, pass the new key to --group-label. CEL device selectors are kept,
+    /// along with everything they can read: drivers, attributes (including serial numbers and addresses), capacities
+    /// and counters.
     #[arg(long)]
     anonymise: bool,
     #[command(flatten)]
@@ -45,7 +56,7 @@ pub(super) struct SnapshotArgs {
 pub(super) async fn run(args: SnapshotArgs) -> anyhow::Result<()> {
     let mut cluster = args.source.read(&args.connect, &args.belay).await?;
     for unread in cluster.about.header.iter().flat_map(|header| &header.unread) {
-        super::output::write_err(format_args!("without {}: {}", unread.kind, unread.message));
+        super::output::write_err(format_args!("snapshot omits {}: {}", unread.kind, unread.message));
     }
     if args.anonymise {
         cluster = cluster.anonymised()?;
@@ -53,14 +64,14 @@ pub(super) async fn run(args: SnapshotArgs) -> anyhow::Result<()> {
     match args.file.as_deref().filter(|file| *file != Path::new("-")) {
         Some(file) => save(&cluster, file).with_context(|| format!("cannot write {}", file.display())),
         None => match write(&cluster, io::stdout().lock()) {
-            // Whoever reads has seen enough, as `head` does.
+            // The reader closed the pipe, as `head` does.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
             result => result.context("cannot write to standard output"),
         },
     }
 }
 
-/// Writes a file. An older one stays until the new one is whole.
+/// Writes the snapshot to a file. An existing file is replaced only after the new file is complete.
 fn save(cluster: &Cluster, file: &Path) -> io::Result<()> {
     let is_packed = file.extension() == Some(OsStr::new("gz"));
     let write_into = |out: File| {
@@ -73,11 +84,11 @@ fn save(cluster: &Cluster, file: &Path) -> io::Result<()> {
             out.sync_all()
         }
     };
-    // What is there and no file, like a pipe, is written into as it is.
+    // Write directly to special files, such as pipes.
     if file.exists() && !file.is_file() {
         return write(cluster, File::options().write(true).open(file)?);
     }
-    // Behind a link is the file that is meant, and who may read it stays as it is.
+    // Follow symbolic links, and keep the permissions of the existing file.
     let file = &file.canonicalize().unwrap_or_else(|_| file.to_owned());
     let mode = std::fs::metadata(file).map(|there| there.permissions());
     let mut unfinished = file.as_os_str().to_owned();

@@ -1,4 +1,4 @@
-//! Where the commands that simulate, and `belay snapshot`, take a cluster from.
+//! The flags that select the cluster state for `plan`, `fit`, `template` and `snapshot`.
 
 use std::path::PathBuf;
 
@@ -11,17 +11,20 @@ use belay_snapshot::{Cluster, Source, karpenter_metrics};
 
 #[derive(Debug, Args)]
 pub(super) struct SourceArgs {
-    /// Read this instead of the cluster: what kubectl wrote as YAML or JSON, a folder of it, or a snapshot; - is standard
-    /// input. May be given several times.
+    /// Read objects from a file or directory instead of the cluster, or from standard input with -. Can be repeated.
+    ///
+    /// Accepts snapshots, the YAML or JSON output of kubectl get, the output of kubectl cluster-info dump, and
+    /// must-gather directories. Files can be compressed with gzip.
     #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath, help_heading = "Input")]
     from: Vec<PathBuf>,
-    /// What Karpenter answered at /metrics, for prices and its own failures; by default its pods in the cluster are asked.
+    /// File with the output of Karpenter's /metrics endpoint, which provides prices and failure counts. By default,
+    /// Belay reads the metrics from Karpenter's pods, unless --from is set.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Input")]
     karpenter_metrics: Option<PathBuf>,
 }
 
 impl SourceArgs {
-    /// Reads the files, or the cluster where none are named.
+    /// Reads the `--from` files, or the live cluster if there are none.
     pub(super) async fn read(&self, connect: &ConnectArgs, belay: &BelayNamespace) -> anyhow::Result<Cluster> {
         let metrics = self.karpenter_metrics.as_deref().map(karpenter_metrics::load).transpose()?;
         let mut cluster = if self.is_live() {
@@ -41,12 +44,11 @@ impl SourceArgs {
         Ok(cluster)
     }
 
-    /// The cluster itself is read.
+    /// Returns whether the input is the live cluster.
     pub(super) fn is_live(&self) -> bool {
         self.from.is_empty()
     }
 
-    /// One of the files is standard input.
     pub(super) fn reads_stdin(&self) -> bool {
         self.from.iter().any(|path| Source::from(path.clone()) == Source::Stdin)
     }

@@ -1,6 +1,6 @@
-//! `belay template`: what a fresh node of a pool will carry, and what it leaves for others.
+//! `belay template`: shows the pods, devices and free capacity that a new node of a pool would have.
 //!
-//! It reads the cluster, or what others wrote of it, and changes nothing.
+//! It reads the cluster or a dump of it, and changes nothing.
 
 use belay_simulate::template::templates;
 use clap::Args;
@@ -17,11 +17,14 @@ pub(super) const HELP: &str = "Examples:
   belay template worker-3 -o json
   belay template gpu --from cluster.json.gz --instance-types instance_types.json
 
-Exit codes: 0 answered, 1 a pool or node is not there or something cannot be read, 2 the command line is not understood.";
+Exit codes:
+  0  The node templates were printed.
+  1  A specified pool or node was not found, or the input cannot be read.
+  2  Invalid arguments.";
 
 #[derive(Debug, Args)]
 pub(super) struct TemplateArgs {
-    /// NodePools or node groups, or nodes whose likeness is meant; without any, all pools.
+    /// NodePools or node groups to show. A node name shows a new node like that node. Defaults to all pools.
     #[arg(value_name = "POOL|NODE")]
     names: Vec<String>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! Everything that an explanation is made from, read from the cluster once.
+//! Reads the objects that an explanation needs from the cluster.
 
 use std::path::Path;
 
@@ -36,16 +36,16 @@ use belay_cluster::watch::subset::{
     AutoscalerSubset, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, ReplicationControllerSubset,
 };
 
-/// By which the chart's objects are found, whatever the release is called.
+/// Label selector for the chart's objects. It does not depend on the name of the Helm release.
 const PART_OF_LABEL: &str = "app.kubernetes.io/part-of=belay";
 
 /// The file's key in the ConfigMap.
 const CONFIG_KEY: &str = "config.yaml";
 
-/// Objects in one page: as many as `kubectl` asks for, so that a list of a large cluster is no one burden.
+/// Page size of list requests, the same as kubectl's. Paging limits the load on the API server in a large cluster.
 const PAGE: u32 = 500;
 
-/// Belay's configuration: from a file, or as it is in the cluster.
+/// Loads Belay's configuration from `file`, or from the ConfigMap in `namespace`.
 pub(super) async fn config(client: &Client, file: Option<&Path>, namespace: &str) -> anyhow::Result<Config> {
     if let Some(file) = file {
         return Ok(Config::load(file)?);
@@ -53,42 +53,39 @@ pub(super) async fn config(client: &Client, file: Option<&Path>, namespace: &str
     let maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
     let found = maps.list(&ListParams::default().labels(PART_OF_LABEL)).await.map_err(|error| with_advice(&error));
     let found = found.with_context(|| {
-        format!("cannot read Belay's configuration in the namespace {namespace}; name a copy with --config")
+        format!("cannot read Belay's configuration in namespace {namespace} (use --config to read it from a file)")
     })?;
     let texts = found.items.into_iter().filter_map(|map| map.data?.remove(CONFIG_KEY)).collect::<Vec<_>>();
     match texts.as_slice() {
         [text] => Ok(Config::parse(Path::new("in the cluster"), text)?),
         [] => {
-            bail!("there is no Belay in the namespace {namespace}; see --belay-namespace, or name a file with --config")
+            bail!("Belay's ConfigMap was not found in namespace {namespace}; set --belay-namespace or --config")
         }
-        _ => bail!("there are several Belays in the namespace {namespace}; name a file with --config"),
+        _ => bail!("found several Belay ConfigMaps in namespace {namespace}; specify a file with --config"),
     }
 }
 
-/// A pod and everything around it.
+/// A pod and its related objects.
 pub(super) struct FetchedPod {
-    /// The object.
     pub(super) object: DynamicObject,
-    /// The same, as the servers read it.
+    /// The pod fields that the webhook and the controller cache.
     pub(super) subset: PodSubset,
     /// The PodDisruptionBudgets that select it.
     pub(super) budgets: Vec<Budget>,
-    /// Cluster Autoscaler would look for its controller in vain.
+    /// Whether Cluster Autoscaler would look up the pod's controller and not find it.
     pub(super) controller_is_missing: bool,
-    /// The configuration's settings.
     pub(super) settings: Settings,
-    /// The handover's side of the cluster.
+    /// The objects that handover decisions read.
     pub(super) index: Index,
-    /// The number of the rule that governs it, with what the rule reads.
+    /// The index of the busy rule that selects the pod, and the rule's inputs.
     pub(super) governed: Option<(usize, BusyPod, Result<LiveFacts, String>)>,
-    /// Its holds.
     pub(super) holds: Vec<HoldView>,
-    /// What could not be read, and why.
+    /// Objects that could not be read, with the reason.
     pub(super) unread: Vec<String>,
 }
 
 impl FetchedPod {
-    /// The rule that governs the pod, and what its state is read from; without its owner where that could not be read.
+    /// Returns the pod's busy rule and its inputs. The owner is treated as missing if it could not be read.
     pub(super) fn seen(&self) -> Option<(&Rule, StateInputs<'_>)> {
         let (number, pod, live) = self.governed.as_ref()?;
         let rule = self.index.rules().get(*number)?;
@@ -100,15 +97,14 @@ impl FetchedPod {
     }
 }
 
-/// A namespace's workloads and everything around them.
+/// The workloads of a namespace and their related objects.
 pub(super) struct FetchedWorkloads {
-    /// The configuration's settings.
     pub(super) settings: Settings,
-    /// The handover's side of the cluster.
+    /// The objects that handover decisions read.
     pub(super) index: Index,
-    /// Why a workload that is not seen may be there all the same.
+    /// The first read error. If set, a workload that is not in the index may still exist.
     pub(super) hidden_by: Option<String>,
-    /// What could not be read, and why.
+    /// Objects that could not be read, with the reason.
     pub(super) unread: Vec<String>,
 }
 
@@ -128,7 +124,7 @@ pub(super) async fn workload(
     FetchedWorkloads { settings, index, hidden_by, unread: reading.unread }
 }
 
-/// Reads a pod and everything around it.
+/// Reads a pod and its related objects.
 pub(super) async fn pod(
     client: &Client,
     config: &Config,
@@ -159,7 +155,7 @@ pub(super) async fn pod(
             let pod = project::busy::pod(&object, rule, Clock::wall());
             let live = reading.live(rule, &pod).await;
             if let Err(problem) = &live {
-                reading.unread.push(format!("what rule {} asks: {problem}", rule.spec.name));
+                reading.unread.push(format!("inputs of busy rule {}: {problem}", rule.spec.name));
             }
             Some((number, pod, live))
         }
@@ -169,7 +165,7 @@ pub(super) async fn pod(
     holds.retain(|hold| hold.spec.victim_uid == uid);
     let subset: PodSubset = serde_json::to_value(&object)
         .and_then(serde_json::from_value)
-        .with_context(|| format!("cannot understand the pod {namespace}/{name}"))?;
+        .with_context(|| format!("cannot parse the pod {namespace}/{name}"))?;
     let budgets = reading.list::<PodDisruptionBudget>("PodDisruptionBudgets").await;
     let budgets = budgets.iter().map(|budget| project::cost::budget(budget, Clock::wall()));
     let budgets = budgets.filter(|budget| (budget.selects)(labels)).collect();
@@ -187,7 +183,7 @@ pub(super) async fn pod(
     })
 }
 
-/// Reads what ranks are made from, and has them made.
+/// Reads the inputs of node ranking, and ranks the nodes.
 pub(super) async fn cluster(
     client: &Client,
     config: &Config,
@@ -198,7 +194,7 @@ pub(super) async fn cluster(
     let left_out = LeftOut::of(config.rules(belay_namespace), &selects, &rules);
     let costs = &config.deletion_cost;
     let mut cluster = Cluster::new(costs.options(), costs.stand_down());
-    // Without these there is nothing to say.
+    // Nodes, ReplicaSets and pods are required. The other kinds are optional.
     for node in all::<NodeSubset>(client, "nodes").await? {
         cluster.put_node(project::cost::node(&node, now));
     }
@@ -252,7 +248,7 @@ where
     found.with_context(|| format!("cannot read {what}"))
 }
 
-/// Lists everything, page by page. A list that grows too old on the way is begun anew, once.
+/// Lists all objects page by page. Restarts once if the continue token expires.
 async fn pages<K>(api: &Api<K>) -> kube::Result<Vec<K>>
 where
     K: Clone + DeserializeOwned + std::fmt::Debug,
@@ -276,12 +272,12 @@ where
     }
 }
 
-/// Objects of a kind of Karpenter's; none where it is not installed.
+/// Lists the objects of a Karpenter kind. Returns an empty list if Karpenter is not installed.
 async fn of_karpenter(client: &Client, kind: &str) -> Result<Vec<DynamicObject>, String> {
     of_kind(client, &GroupKind::new("karpenter.sh", kind), "").await
 }
 
-/// Objects of a kind of another project's, in a namespace where it has one; none where it is not served.
+/// Lists custom resources, in `namespace` if the kind is namespaced. Returns an empty list if the kind is not served.
 async fn of_kind(client: &Client, kind: &GroupKind, namespace: &str) -> Result<Vec<DynamicObject>, String> {
     let served = look_up(client, kind).await.map_err(|error| describe(&error))?;
     let Some(served) = served else { return Ok(Vec::new()) };
@@ -295,13 +291,13 @@ struct Fetcher<'a> {
 }
 
 impl Fetcher<'_> {
-    /// The configuration's settings, with this namespace excluded where it says so itself.
+    /// Returns the configured settings, with this namespace excluded if its label opts it out.
     async fn settings(&mut self, config: &Config, belay_namespace: &str) -> Settings {
         let mut settings = Settings::of(config, belay_namespace);
         match Api::<Namespace>::all(self.client.clone()).get_opt(self.namespace).await {
             Ok(Some(found)) if is_ignored(found.labels()) => settings.rules.excluded_namespaces.push(found.name_any()),
             Ok(_) => {}
-            Err(error) => self.unread.push(format!("the namespace: {}", describe(&error))),
+            Err(error) => self.unread.push(format!("namespace {}: {}", self.namespace, describe(&error))),
         }
         settings
     }
@@ -314,7 +310,7 @@ impl Fetcher<'_> {
         }
     }
 
-    /// Fills the cache with what decisions about handovers read in this namespace. Gives the holds there back.
+    /// Loads the objects that handover decisions read in this namespace into `index`. Returns the namespace's holds.
     async fn fill(&mut self, index: &Index, handovers: bool) -> Vec<HoldView> {
         let mut sink = IndexSink(index.clone());
         let pods: Vec<PodSubset> = self.list("pods").await;
@@ -365,7 +361,7 @@ impl Fetcher<'_> {
     {
         match Api::<K>::namespaced(self.client.clone(), self.namespace).list(&ListParams::default()).await {
             Ok(list) => list.items,
-            // Without the CRDs there are none.
+            // The CRD is not installed.
             Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
             Err(error) => {
                 self.unread.push(format!("{what}: {}", describe(&error)));

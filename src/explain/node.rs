@@ -1,4 +1,4 @@
-//! The explanation of a node: how soon it ought to empty and why, and what scale-downs would take from it.
+//! Explains a node: its rank, and the pods that the next scale-downs would remove.
 
 use std::collections::BTreeMap;
 
@@ -13,38 +13,37 @@ use serde::Serialize;
 use super::pod::write_unread;
 use belay_report::page::{HumanReadable, Page, Row};
 
-/// How many of the next removals of a workload are told.
+/// Maximum number of upcoming pod removals to show per workload.
 const NEXT: usize = 5;
 
-/// A cluster as it was read.
+/// The cluster state that a node's explanation needs.
 pub(super) struct FetchedCluster {
-    /// Everything that ranks are made from, looked at once.
+    /// The ranking inputs, reconciled once.
     pub(super) cluster: Cluster,
-    /// The settings.
     pub(super) options: Options,
     /// `deletionCost.enabled`.
     pub(super) enabled: bool,
-    /// What could not be read, and why.
+    /// Objects that could not be read, with the reason.
     pub(super) unread: Vec<String>,
 }
 
-/// What there is to say about a node.
+/// The explanation of a node.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
     name: String,
-    /// Deletion costs are written; else this is what they would be.
+    /// Whether deletion costs are enabled. If not, the report shows the values that Belay would set.
     enabled: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pool: Option<String>,
-    /// `Draining`, `Drifted`, `Normal` or `Protected`.
+    /// `Draining`, `Planned`, `Drifted`, `Normal` or `Protected`.
     group: &'static str,
     because: String,
-    /// Its place in the order in which nodes ought to empty; absent where it has none.
+    /// The node's position in the order in which nodes should be emptied. Omitted if the node has no rank.
     #[serde(skip_serializing_if = "Option::is_none")]
     rank: Option<RankReport>,
-    /// How many of its pods would have to run elsewhere; absent where it is protected.
+    /// Number of pods that would have to move to other nodes. Omitted if the node is protected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pods: Option<u32>,
     workloads: Vec<WorkloadReport>,
@@ -57,7 +56,7 @@ pub(crate) struct Report {
 #[serde(rename_all = "camelCase")]
 struct RankReport {
     rank: i32,
-    /// From 1.
+    /// Position in the order, starting at 1.
     place: usize,
     of: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -85,13 +84,13 @@ struct WorkloadReport {
     replica_set: String,
     replicas: i32,
     pods_here: usize,
-    /// What removals keep level: of its topology spread constraints those that can be kept, or what
-    /// `deletionCost.spreadZones` stands for.
+    /// Topology keys that scale-downs keep balanced: the workload's supported topology spread constraints, or the
+    /// constraint that `deletionCost.spreadZones` adds.
     spread_over: Vec<String>,
-    /// Why its pods get no values; absent where they do.
+    /// Why Belay sets no deletion costs on the pods. Omitted if it sets them.
     #[serde(skip_serializing_if = "Option::is_none")]
     withheld: Option<String>,
-    /// The pods that the next scale-down takes, in that order, by the values that they carry now.
+    /// The pods that the next scale-down removes, in order, based on their current deletion costs.
     next: Vec<Removal>,
 }
 
@@ -102,18 +101,18 @@ struct Removal {
     pod: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<String>,
-    /// What Kubernetes reads; 0 where there is none.
+    /// The deletion cost that Kubernetes uses, which is 0 if unset.
     cost: i32,
     /// `Belay`, `Other` or `Nobody`.
     owner: &'static str,
-    /// What the controller is about to write; absent where nothing.
+    /// The value that the controller will set next. Omitted if no change is pending.
     #[serde(skip_serializing_if = "Option::is_none")]
     about_to_be: Option<String>,
-    /// Kubernetes may take the one below first: it leaves their order open.
+    /// Whether this pod ties with the next pod, so that Kubernetes can remove either first.
     interchangeable: bool,
 }
 
-/// Explains; absent where there is no such node.
+/// Explains a node. Returns `None` if the node does not exist.
 pub(super) fn explain(seen: &FetchedCluster, name: &str, now: Timestamp) -> Option<Report> {
     let cluster = &seen.cluster;
     let facts = cluster.node(name)?;
@@ -122,7 +121,7 @@ pub(super) fn explain(seen: &FetchedCluster, name: &str, now: Timestamp) -> Opti
         Verdict::Ranked(ranked) => (ranked.group.as_str(), why(seen, name, ranked.group), Some(ranked.pods)),
         Verdict::Waiting { group: waiting, pods } => {
             let because = format!(
-                "{}; it has no rank, since others are to empty sooner ({} nodes are ranked, deletionCost.maxNodes)",
+                "{}; it has no rank because only the first {} nodes are ranked (deletionCost.maxNodes)",
                 why(seen, name, *waiting),
                 seen.options.max_nodes
             );
@@ -150,45 +149,49 @@ fn why(seen: &FetchedCluster, name: &str, group: Group) -> String {
     let facts = seen.cluster.node(name);
     match group {
         Group::Draining => match facts.and_then(|facts| node_removal::reason(&facts.node)) {
-            Some(reason) => format!("it is being removed: {reason}"),
-            None => "it is being removed: the Node or its NodeClaim is being deleted".to_owned(),
+            Some(reason) => format!("the node is being removed: {reason}"),
+            None => "the node is being removed: the Node or its NodeClaim is being deleted".to_owned(),
         },
-        Group::Planned => "the consolidation plan would remove it".to_owned(),
-        Group::Drifted => "its NodeClaim has the condition Drifted".to_owned(),
-        Group::Normal => "it is not being removed, has not drifted, and nothing keeps it".to_owned(),
+        Group::Planned => "the consolidation plan would remove the node".to_owned(),
+        Group::Drifted => "the node's NodeClaim has the Drifted condition".to_owned(),
+        Group::Normal => "the node is not being removed, has not drifted, and nothing blocks its removal".to_owned(),
     }
 }
 
 fn protected(protection: &Protection) -> String {
     match protection {
         Protection::Node(keep) => match keep {
-            Keep::DoNotDisrupt => "the node's annotation karpenter.sh/do-not-disrupt keeps it".to_owned(),
+            Keep::DoNotDisrupt => "the node has the annotation karpenter.sh/do-not-disrupt".to_owned(),
             Keep::ScaleDownDisabled => {
-                "the node's annotation cluster-autoscaler.kubernetes.io/scale-down-disabled keeps it".to_owned()
+                "the node has the annotation cluster-autoscaler.kubernetes.io/scale-down-disabled".to_owned()
             }
             Keep::FixedGroup => {
-                "Karpenter runs here, and it is none of its nodes nor named in deletionCost.nodePools".to_owned()
+                "the cluster runs Karpenter, but Karpenter does not manage this node and its pool is not listed in \
+                 deletionCost.nodePools"
+                    .to_owned()
             }
-            Keep::ControlPlane => "it carries the control plane".to_owned(),
+            Keep::ControlPlane => "the node is a control plane node".to_owned(),
             Keep::ConsolidationOff => {
-                "its NodePool is never consolidated (consolidateAfter: Never, or a static pool)".to_owned()
+                "the node's NodePool is never consolidated (consolidateAfter: Never, or a static pool)".to_owned()
             }
         },
-        Protection::OtherPool => "its pool is none of deletionCost.nodePools".to_owned(),
-        Protection::StoodDown => "another controller writes deletion costs there".to_owned(),
-        Protection::Pod { pod, hold } => format!("pod {pod} must stay: {}", why_it_stays(*hold)),
-        Protection::JustFreed => "a pod that had to stay has just left, and the next may come".to_owned(),
-        Protection::Budget { pod } => format!("the PodDisruptionBudgets of pod {pod} let it not be evicted"),
+        Protection::OtherPool => "the node's pool is not listed in deletionCost.nodePools".to_owned(),
+        Protection::StoodDown => "paused because another controller sets deletion costs on these pods".to_owned(),
+        Protection::Pod { pod, hold } => format!("pod {pod} blocks node removal: {}", why_it_stays(*hold)),
+        Protection::JustFreed => {
+            "a pod that blocked node removal left recently, and a similar pod may be scheduled soon".to_owned()
+        }
+        Protection::Budget { pod } => format!("PodDisruptionBudgets block the eviction of pod {pod}"),
     }
 }
 
-/// Why a pod must stay.
+/// Returns why a pod blocks the removal of its node.
 pub(super) fn why_it_stays(hold: PodHold) -> &'static str {
     match hold {
         PodHold::DoNotDisrupt => "annotation karpenter.sh/do-not-disrupt",
         PodHold::NotSafeToEvict => "annotation cluster-autoscaler.kubernetes.io/safe-to-evict: \"false\"",
         PodHold::OnCompletion => "annotation cluster-autoscaler.kubernetes.io/safe-to-evict: \"on-completion\"",
-        PodHold::Unmanaged => "no controller would make it anew",
+        PodHold::Unmanaged => "no controller would recreate the pod",
     }
 }
 
@@ -224,13 +227,16 @@ fn workload(cluster: &Cluster, uid: &str, node: &str, now: Timestamp) -> Option<
         pods_here: pods.iter().filter(|pod| pod.is_active() && pod.node.as_deref() == Some(node)).count(),
         spread_over: cluster.spread_over(uid, now).into_iter().map(|level| spread_over(set, level)).collect(),
         withheld: withheld(set, &pods).map(|why| match why {
-            Withheld::SinglePod => "it has one pod, or none: there is nothing to choose".to_owned(),
-            Withheld::OptedOut => "its annotation belay.dev/deletion-cost says so".to_owned(),
-            Withheld::WasSteered => "a pod of its workload carried somebody else's value below 0".to_owned(),
-            Withheld::StoodDown => "another controller writes deletion costs there".to_owned(),
-            Withheld::Steered { pod } => {
-                format!("pod {pod} carries somebody else's value below 0, which values of Belay's would turn round")
+            Withheld::SinglePod => "the workload has at most one pod".to_owned(),
+            Withheld::OptedOut => "the workload opts out with the annotation belay.dev/deletion-cost".to_owned(),
+            Withheld::WasSteered => {
+                "another client previously set a negative deletion cost on a pod of this workload".to_owned()
             }
+            Withheld::StoodDown => "paused because another controller sets deletion costs on these pods".to_owned(),
+            Withheld::Steered { pod } => format!(
+                "another client set a negative deletion cost on pod {pod} to remove it first, and Belay's values \
+                 would change that order"
+            ),
         }),
         next: next(&cluster.removal(uid, now), &desired),
     })
@@ -238,7 +244,7 @@ fn workload(cluster: &Cluster, uid: &str, node: &str, now: Timestamp) -> Option<
 
 fn spread_over(set: &SetView, (key, max_skew): (&str, i32)) -> String {
     let is_own = set.constraints.iter().any(|constraint| *constraint.key == *key);
-    format!("{key} (maxSkew {max_skew}{})", if is_own { "" } else { ", by deletionCost.spreadZones" })
+    format!("{key} (maxSkew {max_skew}{})", if is_own { "" } else { ", from deletionCost.spreadZones" })
 }
 
 fn next(batches: &[Vec<&CostPod>], desired: &BTreeMap<&str, Option<i32>>) -> Vec<Removal> {
@@ -269,17 +275,17 @@ fn removal(pod: &CostPod, desired: &BTreeMap<&str, Option<i32>>, interchangeable
 
 impl HumanReadable for Report {
     fn write(&self, page: &mut Page) {
-        let pool = self.pool.as_ref().map(|pool| format!(" of pool {pool}")).unwrap_or_default();
+        let pool = self.pool.as_ref().map(|pool| format!(" in pool {pool}")).unwrap_or_default();
         page.heading(&format!("Node {}", self.name), &pool);
         page.gap();
         if !self.enabled {
-            page.line(0, "Deletion costs are off (deletionCost.enabled); this is what they would be.");
+            page.line(0, "Deletion costs are disabled (deletionCost.enabled). This shows what Belay would set.");
             page.gap();
         }
         page.heading("Group:", &format!(" {}", self.group));
         page.line(2, &self.because);
         if let Some(pods) = self.pods {
-            page.line(2, &format!("{pods} of its pods would have to run elsewhere"));
+            page.line(2, &format!("{pods} of its pods would have to move to other nodes"));
         }
         page.gap();
         match &self.rank {
@@ -287,7 +293,7 @@ impl HumanReadable for Report {
             Some(rank) => rank.write(page),
         }
         page.gap();
-        page.heading("Workloads here:", if self.workloads.is_empty() { " none of a ReplicaSet" } else { "" });
+        page.heading("Workloads on this node:", if self.workloads.is_empty() { " no ranked ReplicaSets" } else { "" });
         for workload in &self.workloads {
             workload.write(page, &self.name);
         }
@@ -297,8 +303,8 @@ impl HumanReadable for Report {
 
 impl RankReport {
     fn write(&self, page: &mut Page) {
-        page.heading("Rank:", &format!(" {}, number {} of {} to empty", self.rank, self.place, self.of));
-        for (word, neighbour) in [("before it", &self.before), ("after it", &self.after)] {
+        page.heading("Rank:", &format!(" {}, position {} of {} to be emptied", self.rank, self.place, self.of));
+        for (word, neighbour) in [("previous node", &self.before), ("next node", &self.after)] {
             if let Some(Neighbour { name, rank, pods }) = neighbour {
                 page.line(2, &format!("{word}: {name} (rank {rank}, {pods} pods)"));
             }
@@ -310,19 +316,19 @@ impl WorkloadReport {
     fn write(&self, page: &mut Page, here: &str) {
         let Self { namespace, kind, replica_set, replicas, pods_here, .. } = self;
         page.gap();
-        page.line(2, &format!("{kind} {namespace}/{replica_set}: {pods_here} of {replicas} pods here"));
+        page.line(2, &format!("{kind} {namespace}/{replica_set}: {pods_here} of {replicas} pods on this node"));
         if !self.spread_over.is_empty() {
-            page.line(2, &format!("kept level over {}", self.spread_over.join(", ")));
+            page.line(2, &format!("kept balanced across {}", self.spread_over.join(", ")));
         }
         if let Some(why) = &self.withheld {
-            page.line(2, &format!("no values: {why}"));
+            page.line(2, &format!("Belay sets no deletion costs: {why}"));
         }
-        page.line(2, "the next scale-down takes, in this order:");
+        page.line(2, "the next scale-down removes pods in this order:");
         let rows = self.next.iter().map(|removal| {
             let node = removal.node.as_deref().unwrap_or("(none)");
             let mark = if node == here { ", here" } else { "" };
-            let coming = removal.about_to_be.as_ref().map(|value| format!("about to be {value}"));
-            let open = removal.interchangeable.then(|| "or the one below".to_owned());
+            let coming = removal.about_to_be.as_ref().map(|value| format!("pending change: {value}"));
+            let open = removal.interchangeable.then(|| "tied with the next pod".to_owned());
             let notes: Vec<_> = coming.into_iter().chain(open).collect();
             let cost = format!("{} ({})", removal.cost, removal.owner);
             Row::of([removal.pod.clone(), format!("{node}{mark}"), cost]).note(notes.join("; "))

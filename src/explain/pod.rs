@@ -1,4 +1,4 @@
-//! The explanation of a pod.
+//! Explains a pod: its busy state, its hints, and the result of evicting it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,7 +28,7 @@ use belay_cluster::live::busy_rule::facts;
 use belay_cluster::project;
 use belay_report::page::{HumanReadable, Page, Row, Tone};
 
-/// What there is to say about a pod.
+/// The explanation of a pod.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -38,17 +38,17 @@ pub(crate) struct Report {
     uid: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<String>,
-    /// What `belay fit` says of it; absent unless it is pending.
+    /// The result of `belay fit`. Omitted unless the pod is pending.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "Option<()>"))]
     fit: Option<FitReport>,
-    /// By a busy rule; absent where none governs it.
+    /// The pod's busy state. Omitted if no busy rule selects the pod.
     #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<StateReport>,
     hints: Vec<Hint>,
     eviction: EvictionReport,
     holds: Vec<HoldReport>,
-    /// Why it keeps its node from being emptied; absent where it does not.
+    /// Why the pod blocks the removal of its node. Omitted if it does not.
     #[serde(skip_serializing_if = "Option::is_none")]
     must_stay: Option<&'static str>,
     #[cfg_attr(test, schemars(with = "Vec<()>"))]
@@ -81,12 +81,12 @@ struct Hint {
     value: Option<String>,
     /// `Belay`, `Other` or `Nobody`.
     owner: &'static str,
-    /// What the controller is about to write; absent where nothing.
+    /// The value that the controller will set next. Omitted if no change is pending.
     #[serde(skip_serializing_if = "Option::is_none")]
     about_to_be: Option<String>,
 }
 
-/// How an eviction would be answered.
+/// The webhook's response to an eviction.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -97,7 +97,7 @@ pub(super) struct EvictionReport {
     pub(super) message: Option<String>,
 }
 
-/// A hold.
+/// An EvictionHold.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -111,7 +111,6 @@ pub(super) struct HoldReport {
     message: String,
 }
 
-/// Explains.
 pub(super) fn explain(pod: &FetchedPod, now: Timestamp) -> Report {
     let object = &pod.object;
     let eviction = eviction(pod, now);
@@ -132,7 +131,7 @@ pub(super) fn explain(pod: &FetchedPod, now: Timestamp) -> Report {
 }
 
 impl Report {
-    /// Adds what `belay fit` says of a pod that is pending, or why that cannot be told.
+    /// Adds the result of `belay fit` if the pod is pending, or the error if the simulation cannot run.
     pub(super) async fn add_fit(&mut self, pod: &FetchedPod, client: &Client, belay_namespace: &str) {
         let is_pending =
             serde_json::to_value(&pod.object).and_then(serde_json::from_value).is_ok_and(|pod| input::is_pending(&pod));
@@ -150,18 +149,18 @@ fn state(pod: &FetchedPod, now: Timestamp) -> Option<StateReport> {
     let verdict = evaluate_state(rule, &seen, now);
     let text = |index: usize| rule.states.get(index).map(|(_, expression)| expression.text().to_owned());
     let (because, expression) = match &verdict.because {
-        StateReason::PodFinished => ("the pod has ended".to_owned(), None),
+        StateReason::PodFinished => ("the pod has terminated".to_owned(), None),
         StateReason::Expression(index) => (format!("states[{index}] is true"), text(*index)),
         StateReason::Failed(index, error) => {
-            (format!("states[{index}] gave no answer ({error}), so onUnknown decides"), text(*index))
+            (format!("states[{index}] could not be evaluated ({error}), so onUnknown applies"), text(*index))
         }
-        StateReason::NoneTrue => ("no state is true".to_owned(), None),
+        StateReason::NoneTrue => ("no state expression is true".to_owned(), None),
         StateReason::StartupGrace => {
-            let until = verdict.changes_at.map(|at| format!(", until {at}")).unwrap_or_default();
-            (format!("no state is true, and startupGrace is not over{until}"), None)
+            let until = verdict.changes_at.map(|at| format!(" until {at:.0}")).unwrap_or_default();
+            (format!("no state expression is true, but startupGrace applies{until}"), None)
         }
-        StateReason::OwnerNotSeenYet => ("its owner is not seen yet, and the pod is new".to_owned(), None),
-        StateReason::OwnerMissing => ("its owner is missing, so onUnknown decides".to_owned(), None),
+        StateReason::OwnerNotSeenYet => ("the pod is new, and its owner has not been observed yet".to_owned(), None),
+        StateReason::OwnerMissing => ("the pod's owner is missing, so onUnknown applies".to_owned(), None),
     };
     let owner = match (&seen.owner, &rule.spec.owner) {
         (OwnerLookup::Owner(owner), Some(asked)) => {
@@ -204,7 +203,7 @@ fn hints_of(pod: &FetchedPod, now: Timestamp) -> Vec<Hint> {
     hints::keys().iter().map(report).filter(told).collect()
 }
 
-/// What the controller is about to write, as far as its rule says it now.
+/// Returns the changes that the controller would make to the pod, based on the current result of its busy rule.
 fn coming(pod: &FetchedPod, now: Timestamp) -> BTreeMap<Key, Option<String>> {
     let input = Input {
         governed: pod.seen(),
@@ -223,7 +222,7 @@ fn coming(pod: &FetchedPod, now: Timestamp) -> BTreeMap<Key, Option<String>> {
     patch.unwrap_or_default()
 }
 
-/// What the webhook would answer somebody who asks for the eviction now.
+/// Returns the webhook's response to an eviction of the pod at `now`.
 fn eviction(pod: &FetchedPod, now: Timestamp) -> EvictionReport {
     let (namespace, name) = (pod.object.namespace().unwrap_or_default(), pod.object.name_any());
     let request = hold::Request { namespace: &namespace, name: &name, uid: None, dry_run: false, evictor: "" };
@@ -306,19 +305,19 @@ impl HoldReport {
 
 impl fmt::Display for HoldReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let by = if self.evictor.is_empty() { "nobody yet" } else { &self.evictor };
+        let by = if self.evictor.is_empty() { "no client yet" } else { &self.evictor };
         write!(
             f,
-            "EvictionHold {}: {} {}, asked for by {by}, until {}: {}",
+            "EvictionHold {}: {} {}, eviction requested by {by}, deadline {}: {}",
             self.name, self.reason, self.phase, self.deadline, self.message
         )
     }
 }
 
 impl EvictionReport {
-    /// In two words, and whether that is good news.
+    /// Returns the one-word result and its color.
     pub(super) fn verdict(&self) -> (&'static str, Tone) {
-        if self.held { ("held", Tone::Waiting) } else { ("passes", Tone::Good) }
+        if self.held { ("held", Tone::Waiting) } else { ("allowed", Tone::Good) }
     }
 }
 
@@ -332,7 +331,7 @@ impl HumanReadable for Report {
             page.gap();
         }
         match &self.state {
-            None => page.heading("State:", " no busy rule selects it"),
+            None => page.heading("State:", " no busy rule selects this pod"),
             Some(state) => state.write(page),
         }
         page.gap();
@@ -345,17 +344,17 @@ impl HumanReadable for Report {
         page.gap();
         page.heading("Hints:", if self.hints.is_empty() { " none" } else { "" });
         let rows = self.hints.iter().map(|hint| {
-            let value = hint.value.as_deref().unwrap_or("(absent)");
-            let coming = hint.about_to_be.as_ref().map(|value| format!("about to be {value}")).unwrap_or_default();
+            let value = hint.value.as_deref().unwrap_or("(unset)");
+            let coming = hint.about_to_be.as_ref().map(|value| format!("pending change: {value}")).unwrap_or_default();
             Row::of([format!("{} {}", hint.kind, hint.key), value.to_owned(), hint.owner.to_owned()]).note(coming)
         });
-        page.table(&["KEY", "VALUE", "WHOSE"], "", &rows.collect::<Vec<_>>());
+        page.table(&["KEY", "VALUE", "SET BY"], "", &rows.collect::<Vec<_>>());
         page.gap();
         if let Some(why) = self.must_stay {
-            page.heading("Must stay:", &format!(" {why}"));
+            page.heading("Blocks node removal:", &format!(" {why}"));
             page.gap();
         }
-        page.heading("Removers:", "");
+        page.heading("Eviction clients:", "");
         let rows = self.removers.iter().map(|prediction| {
             let row = Row::of([prediction.remover.to_owned(), format!("{:?}", prediction.verdict)])
                 .note(prediction.because.clone());
@@ -365,7 +364,7 @@ impl HumanReadable for Report {
                 Verdict::Stays | Verdict::Ignored => row,
             }
         });
-        page.table(&["WHO", "POD"], "BECAUSE", &rows.collect::<Vec<_>>());
+        page.table(&["CLIENT", "POD"], "REASON", &rows.collect::<Vec<_>>());
         write_unread(page, &self.unread);
     }
 }
@@ -386,7 +385,7 @@ impl StateReport {
     }
 }
 
-/// Tells what could not be read, so that nobody takes silence for absence.
+/// Lists the objects that could not be read, so that the user does not assume that they do not exist.
 pub(super) fn write_unread(page: &mut Page, unread: &[String]) {
     for unread in unread {
         page.gap();

@@ -1,4 +1,4 @@
-//! Explanations of pods in a cluster that a server on the loopback plays.
+//! Tests `belay explain pod` against a mock API server.
 
 mod autoscaler;
 mod nodes;
@@ -76,7 +76,7 @@ fn hold(phase: &str) -> Value {
         "status": {"phase": phase, "message": "the message"}})
 }
 
-/// A cluster that answers so; Belay's CRDs are not installed, and there is nothing else.
+/// Starts an API server with these responses. It has no other objects, and Belay's CRDs are not installed.
 async fn cluster(answers: &[(&'static str, Reply)]) -> ApiServer {
     let empty = [PODS, SETS, DEPLOYMENTS, NODES].map(|what| (what, list(&[])));
     let pods = answers.iter().filter_map(|answer| match answer {
@@ -90,7 +90,7 @@ async fn cluster(answers: &[(&'static str, Reply)]) -> ApiServer {
     .await
 }
 
-/// For programs, and for people without a terminal.
+/// Renders a report as JSON and as plain text.
 fn told(report: &(impl HumanReadable + Serialize)) -> (Value, String) {
     let mut page = Page::new(None, false);
     report.write(&mut page);
@@ -140,9 +140,9 @@ async fn a_busy_pod_is_explained_by_its_rule_its_hints_and_what_each_remover_wou
         "State: Busy (rule runner)",
         "owner: Runner.ci.example r",
         "Eviction now: held (PodBusy)",
-        "about to be false",
-        "EvictionHold w-p-busy: Busy Active, asked for by drainer",
-        "Removers:",
+        "pending change: false",
+        "EvictionHold w-p-busy: Busy Active, eviction requested by drainer",
+        "Eviction clients:",
     ] {
         assert!(text.contains(words), "{words:?} is not in\n{text}");
     }
@@ -215,7 +215,7 @@ async fn what_could_not_be_read_is_said() {
     let api = cluster(&[of_runner(), (OWNER, denied.clone()), (NODES, denied)]).await;
     let (json, text) = explained(&api, &ruled()).await;
     let unread: Vec<_> = json["unread"].as_array().unwrap().iter().map(|one| one.as_str().unwrap()).collect();
-    assert_eq!(unread, ["nodes: User \"dev\" cannot", "what rule runner asks: User \"dev\" cannot"]);
+    assert_eq!(unread, ["nodes: User \"dev\" cannot", "inputs of busy rule runner: User \"dev\" cannot"]);
     assert!(text.contains("Not read: nodes"), "{text}");
 }
 
@@ -229,7 +229,8 @@ async fn a_pod_that_no_rule_selects_is_explained_all_the_same() {
     for config in [testing::config(""), excluded] {
         let (json, text) = explained(&api, &config).await;
         assert_eq!(json.get("state"), None);
-        assert!(text.contains("State: no busy rule selects it") && text.contains("Eviction now: passes"), "{text}");
+        assert!(text.contains("State: no busy rule selects this pod"), "{text}");
+        assert!(text.contains("Eviction now: allowed"), "{text}");
     }
 }
 
@@ -247,11 +248,11 @@ async fn the_configuration_is_the_clusters_own_where_none_is_named() {
     let good = "certs: {secretName: ca, dnsNames: [belay.svc]}\nwebhookConfigurations: {validating: b, mutating: b}";
     let other = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "x"}});
     let table = [
-        ("the one", list(&[map(good), other]), Ok(())),
-        ("none", list(&[]), Err("there is no Belay in the namespace belay-system")),
-        ("two", list(&[map(good), map(good)]), Err("several Belays in the namespace belay-system")),
-        ("one that is wrong", list(&[map("busy: {}")]), Err("busy")),
-        ("one that may not be read", Reply::Status(403, "configmaps is forbidden"), Err("name a copy with --config")),
+        ("one", list(&[map(good), other]), Ok(())),
+        ("none", list(&[]), Err("Belay's ConfigMap was not found in namespace belay-system")),
+        ("two", list(&[map(good), map(good)]), Err("several Belay ConfigMaps in namespace belay-system")),
+        ("invalid", list(&[map("busy: {}")]), Err("busy")),
+        ("forbidden", Reply::Status(403, "configmaps is forbidden"), Err("use --config to read it from a file")),
     ];
     for (name, answer, expected) in table {
         let api = cluster(&[(maps, answer)]).await;

@@ -1,4 +1,4 @@
-//! The explanation of a Deployment: what protects it, and what the next eviction of each of its pods would bring about.
+//! Explains a Deployment or Rollout: the policy that protects it, and the result of evicting each of its pods.
 
 use belay_decide::drain::Moment;
 use belay_decide::handover::Workload;
@@ -15,7 +15,7 @@ use super::pod::{EvictionReport, HoldReport, write_unread};
 use belay_cluster::cache::index::{Selected, WorkloadKey};
 use belay_report::page::{HumanReadable, Page, Row};
 
-/// What there is to say about a Deployment.
+/// The explanation of a Deployment or Rollout.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -25,18 +25,18 @@ pub(crate) struct Report {
     name: String,
     replicas: i32,
     strategy: &'static str,
-    /// Absent where nothing protects it.
+    /// Omitted if the workload is not protected.
     #[serde(skip_serializing_if = "Option::is_none")]
     protection: Option<ProtectionReport>,
-    /// What is wrong with its annotation.
+    /// The error in the workload's handover annotation.
     #[serde(skip_serializing_if = "Option::is_none")]
     mistake: Option<String>,
-    /// What a HandoverPolicy's status would say of this Deployment alone.
+    /// The conditions that a HandoverPolicy would report for this workload alone.
     conditions: Vec<ConditionReport>,
-    /// What sets its replicas, where that is not itself.
+    /// The autoscaler that controls the replica count, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     autoscaler: Option<String>,
-    /// The replicas that it has for a while beyond its own.
+    /// The temporary replicas that a handover added.
     #[serde(skip_serializing_if = "Option::is_none")]
     surge: Option<String>,
     pods: Vec<PodReport>,
@@ -72,13 +72,13 @@ struct PodReport {
     name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<String>,
-    /// Why its node is about to go; absent where it stays.
+    /// Why the pod's node is being removed. Omitted if it is not.
     #[serde(skip_serializing_if = "Option::is_none")]
     doomed: Option<String>,
     eviction: EvictionReport,
 }
 
-/// Explains; absent where there is no such Deployment.
+/// Explains a workload. Returns `None` if the workload does not exist.
 pub(super) fn explain(seen: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> Option<Report> {
     let key = WorkloadKey::new(namespace, name);
     let default = &seen.settings.default_policy;
@@ -135,7 +135,7 @@ fn report(seen: &FetchedWorkloads, selected: &Selected<'_>, holds: &[&HoldView],
             })
             .collect(),
         autoscaler: selected.autoscaler.map(|autoscaler| {
-            let minimum = autoscaler.minimum.map_or_else(|| "its default".to_owned(), |minimum| minimum.to_string());
+            let minimum = autoscaler.minimum.map_or_else(|| "unset".to_owned(), |minimum| minimum.to_string());
             format!(
                 "{} {} (minimum {minimum}, maximum {})",
                 autoscaler.scaler_kind.kind(),
@@ -144,14 +144,14 @@ fn report(seen: &FetchedWorkloads, selected: &Selected<'_>, holds: &[&HoldView],
             )
         }),
         surge: record
-            .map(|record| format!("{} for a while beyond its {}, since {}", record.surge, record.base, record.since)),
+            .map(|record| format!("{} added to the original {}, since {:.0}", record.surge, record.base, record.since)),
         pods: Vec::new(),
         holds: holds.iter().map(|hold| HoldReport::of(hold)).collect(),
         unread: seen.unread.clone(),
     }
 }
 
-/// The policy that would say of the Deployment what its protection does.
+/// Returns a policy that is equivalent to the workload's protection.
 fn as_policy(namespace: &str, protection: &Protection) -> PolicyView {
     let name = match &protection.source {
         Source::Policy(name) => name.clone(),
@@ -166,7 +166,7 @@ fn as_policy(namespace: &str, protection: &Protection) -> PolicyView {
     }
 }
 
-/// A pod, and where it is.
+/// A pod and its node.
 struct Place {
     name: String,
     node: Option<String>,
@@ -188,8 +188,7 @@ fn places(workload: &Workload<'_>) -> Vec<Place> {
     places
 }
 
-/// What the webhook would answer somebody who asks for the eviction now; a busy rule may hold the pod besides, which
-/// `belay explain pod` tells.
+/// Returns the webhook's response to an eviction at `now`. Ignores busy rules, which `belay explain pod` covers.
 fn eviction(seen: &FetchedWorkloads, namespace: &str, name: &str, now: Timestamp) -> EvictionReport {
     let request = hold::Request { namespace, name, uid: None, dry_run: false, evictor: "" };
     let moment = Moment { wall: now, uptime: std::time::Duration::ZERO };
@@ -209,11 +208,11 @@ impl HumanReadable for Report {
                 let why = self
                     .mistake
                     .as_deref()
-                    .unwrap_or("nothing opts it in, or its annotation belay.dev/handover opts it out");
+                    .unwrap_or("no HandoverPolicy or annotation enables handovers, or belay.dev/handover opts out");
                 page.line(0, &format!("Not protected: {why}"));
             }
             Some(ProtectionReport { by, handover, readiness_deadline_seconds: seconds }) => {
-                page.line(0, &format!("Protected by {by}: handover {handover}, {seconds} s at most"));
+                page.line(0, &format!("Protected by {by}: handover {handover}, readiness deadline {seconds}s"));
             }
         }
         for ConditionReport { r#type: kind, status, reason, message } in &self.conditions {
@@ -222,15 +221,15 @@ impl HumanReadable for Report {
         }
         if let Some(autoscaler) = &self.autoscaler {
             page.gap();
-            page.line(0, &format!("Its replicas are governed by {autoscaler}"));
+            page.line(0, &format!("Scaled by {autoscaler}"));
         }
         if let Some(surge) = &self.surge {
             page.gap();
-            page.line(0, &format!("Replicas: {surge}"));
+            page.line(0, &format!("Surge replicas: {surge}"));
         }
         page.gap();
         let rest = if self.pods.is_empty() { " none" } else { "" };
-        page.heading("Pods, if their eviction were asked for now:", rest);
+        page.heading("Pods, if evicted now:", rest);
         let rows = self.pods.iter().map(|pod| {
             let node = pod.node.as_deref().unwrap_or("no node yet");
             let node = pod.doomed.as_ref().map_or_else(|| node.to_owned(), |by| format!("{node} ({by})"));

@@ -1,8 +1,8 @@
-//! The plain listener for kubelets and Prometheus: `/livez`, `/readyz`, `/metrics`.
+//! The plain HTTP listener for the kubelet and Prometheus: `/livez`, `/readyz`, `/metrics`.
 //!
-//! It is apart from the webhooks' listener so that a probe needs no certificate, and so that it goes on answering
-//! when that one is full. Readiness is a list of named conditions, each cheap and looked at anew for each probe:
-//! nothing has to remember to say that it is well again.
+//! It is separate from the webhook listener, so that probes need no certificate and still succeed when that listener is
+//! saturated. Readiness is a list of named conditions that each probe evaluates again, so no component has to report
+//! that it has recovered.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,30 +18,30 @@ use tokio_util::sync::CancellationToken;
 use belay_cluster::metrics::Metrics;
 use webhook_server::{Options, Server};
 
-/// What `prometheus_client` writes.
+/// The content type of `prometheus_client`'s output.
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// A condition of readiness: its name, and what tells why it is not met. Called for each probe; cheap.
+/// A readiness condition: its name, and a check that returns why it is not met. Every probe runs it, so it must be
+/// cheap.
 pub(super) type Condition = (&'static str, Arc<dyn Fn() -> Result<(), String> + Send + Sync>);
 
-/// What is served.
+/// The state of the admin server.
 #[derive(Clone)]
 pub(super) struct Admin {
-    /// All that has to hold for `/readyz` to be 200. Names may repeat.
+    /// The conditions that must all be met for `/readyz` to return 200. Names can repeat.
     pub(super) conditions: Arc<Vec<Condition>>,
-    /// What `/metrics` shows.
     pub(super) metrics: Arc<Metrics>,
 }
 
-/// A few clients with small requests, and nobody whose request must not be lost.
+/// Returns limits for a few clients with small requests that are safe to drop.
 fn options() -> Options {
     Options {
-        // Kubelets and Prometheus servers, with room for a person's browser.
+        // Enough for the kubelet, Prometheus servers and a browser.
         max_connections: 64,
         body_limit: 1024,
         body_budget: 64 << 10,
         max_in_flight: 64,
-        // A kubelet's probe gives up after five (chart).
+        // The chart sets the probe timeout to 5 seconds.
         request_timeout: Duration::from_secs(4),
         linger: Duration::ZERO,
         drain: Duration::from_secs(1),
@@ -49,11 +49,11 @@ fn options() -> Options {
     }
 }
 
-/// Serves until `stop`. `/livez` says that the runtime answers, no more: what a restart would not mend belongs to
-/// readiness.
+/// Serves until `stop` is canceled. `/livez` checks only that the runtime responds, because problems that a restart
+/// would not fix belong in readiness.
 ///
 /// # Errors
-/// None: sockets that fail are tried again.
+/// Never fails. Socket errors are retried.
 pub(super) async fn serve(listener: TcpListener, admin: Admin, stop: CancellationToken) -> std::io::Result<()> {
     Server::http(router(admin)).options(options()).serve(listener, stop).await;
     Ok(())
@@ -67,7 +67,7 @@ fn router(admin: Admin) -> Router {
         .with_state(admin)
 }
 
-/// 200, or 503 with a line for each condition that is not met.
+/// Returns 200, or 503 with one line for each condition that is not met.
 fn readiness(admin: &Admin) -> Response {
     let unmet: String = admin
         .conditions
@@ -80,7 +80,7 @@ fn readiness(admin: &Admin) -> Response {
     (StatusCode::SERVICE_UNAVAILABLE, unmet).into_response()
 }
 
-/// One line, whatever the reason holds.
+/// Formats a condition as one line, even if the reason contains line breaks.
 fn line(name: &str, reason: &str) -> String {
     let words: Vec<&str> = reason.split_whitespace().collect();
     format!("{name}: {}\n", words.join(" "))
@@ -90,7 +90,7 @@ fn metrics(admin: &Admin) -> Response {
     match admin.metrics.encode() {
         Ok(text) => ([(header::CONTENT_TYPE, OPENMETRICS)], text).into_response(),
         Err(error) => {
-            (StatusCode::INTERNAL_SERVER_ERROR, format!("belay: cannot write metrics: {error}\n")).into_response()
+            (StatusCode::INTERNAL_SERVER_ERROR, format!("belay: failed to encode metrics: {error}\n")).into_response()
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `belay controller`: hands workloads over and keeps statuses and certificates, as long as it leads.
+//! `belay controller`: starts leader election and the control loops.
 
 mod plans;
 
@@ -63,7 +63,7 @@ pub(crate) async fn run(
     } = process;
     let leadership = Arc::new(Leadership::default());
 
-    // The lead is given up when the loops have ended, so that two never write at once.
+    // Release the lease only after all loops have stopped, so that two replicas never write concurrently.
     let resign = CancellationToken::new();
     let election = tasks.spawn("leader election", {
         let (client, namespace) = (client.clone(), options.namespace.clone());
@@ -128,12 +128,12 @@ pub(crate) async fn run(
     stop.cancel();
     serving.await.context("the admin server failed")?.context("the admin server failed")?;
     match failed {
-        Some(task) => bail!("the task {task:?} ended by itself, which is a defect; see the log above"),
+        Some(task) => bail!("task {task:?} exited unexpectedly; this is a bug in Belay, see the earlier log lines"),
         None => Ok(()),
     }
 }
 
-/// Starts the one writer.
+/// Starts the applier, which executes the writes of all controllers.
 fn applier(
     options: &Options,
     config: &Config,
@@ -153,7 +153,7 @@ fn applier(
     )
 }
 
-/// The loop that keeps the hints of busy pods.
+/// Creates the controller that maintains the hints on busy pods.
 fn busy_controller(
     options: &Options,
     shared: &Shared,
@@ -170,7 +170,8 @@ fn busy_controller(
     }
 }
 
-/// The loop that keeps what is trusted; none where cert-manager's cainjector does, and nothing of it may be read.
+/// Creates the certificate controller. Returns `None` if cert-manager's cainjector manages the CA bundle, in which case
+/// Belay lacks permission to read the objects involved.
 fn certificates(
     options: &Options,
     config: &Config,
@@ -195,7 +196,7 @@ fn certificates(
     })
 }
 
-/// Begins to watch what EvictionRequests ask, for the loop that responds to them.
+/// Starts the watch for EvictionRequests, and creates the controller that responds to them.
 fn eviction_requests_controller(
     watches: &Watches,
     shared: &Shared,
@@ -211,7 +212,7 @@ fn eviction_requests_controller(
     }
 }
 
-/// What asks whether evictions come to the webhook.
+/// Creates the self-probe, which checks that evictions reach the webhook.
 fn probe_controller(options: &Options, config: &Config, shared: &Shared) -> probe::Controller {
     let (client, configuration) = (shared.client.clone(), config.webhook_configurations.validating.clone());
     probe::Controller {
@@ -226,8 +227,8 @@ fn probe_controller(options: &Options, config: &Config, shared: &Shared) -> prob
     }
 }
 
-/// Takes part in the election, as soon as there is something to be seen: a replica that sees nothing must not keep one
-/// that does from leading. What only deletion costs read is waited for until it is known whether it can be seen.
+/// Joins leader election once the caches have synced, so that a replica with empty caches cannot take the lease from a
+/// working replica. A cache that only deletion costs use must either sync or fail permanently.
 async fn elect(
     client: Client,
     namespace: String,
@@ -251,7 +252,7 @@ fn own_pod(options: &Options) -> OwnPod {
     }
 }
 
-/// Waits until this process is to end, or has to: the task that ended by itself.
+/// Waits for a shutdown signal or a task failure. Returns the name of the failed task, if any.
 async fn ended(tasks: &Tasks, terminate: &CancellationToken) -> Option<&'static str> {
     let failed = tokio::select! {
         () = terminate.cancelled() => None,

@@ -1,4 +1,4 @@
-//! What both servers need: the configuration, signals, and the watches that fill the cache.
+//! Setup that both servers share: the configuration, signal handling, and the watches that fill the cache.
 
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::sync::Arc;
@@ -26,31 +26,31 @@ use belay_cluster::tasks::Tasks;
 use belay_cluster::watch::discovery::Resources;
 use belay_cluster::watch::{Health, RuleHealth, Watches};
 
-/// What every server starts with.
+/// The state that both servers start with.
 pub(super) struct Process {
     pub(super) client: Client,
     pub(super) config: Config,
-    /// What each busy rule selects.
+    /// The selector of each busy rule.
     pub(super) selects: Arc<Vec<Selects>>,
-    /// The kinds of other projects, as they are served.
+    /// The third-party kinds that the API server serves.
     pub(super) resources: Resources,
     pub(super) settings: Arc<ArcSwap<Settings>>,
     pub(super) index: Index,
     pub(super) health: Vec<Health>,
     /// The watches that only busy rules need.
     pub(super) rule_health: RuleHealth,
-    /// What deletion costs are made of; absent while they are off.
+    /// `None` if deletion costs are disabled.
     pub(super) costs: Option<CostCache>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) tasks: Tasks,
     pub(super) watches: Watches,
-    /// Cancelled at SIGTERM or SIGINT: readiness goes off.
+    /// Canceled on SIGTERM or SIGINT, which makes the server unready.
     pub(super) terminate: CancellationToken,
-    /// Cancelled when serving is over: everything in the background ends.
+    /// Canceled after the server has stopped serving, which stops all background tasks.
     pub(super) stop: CancellationToken,
 }
 
-/// A cache of deletion costs, and what fills it.
+/// The deletion cost cache and the health of its watches.
 #[derive(Clone)]
 pub(super) struct CostCache {
     pub(super) costs: Costs,
@@ -69,12 +69,12 @@ pub(super) struct Prepared {
 impl Prepared {
     /// Reads the configuration file.
     pub(super) fn load(options: &Options) -> anyhow::Result<Self> {
-        let config = Config::load(&options.config).context("--config (BELAY_CONFIG; the chart renders the file)")?;
+        let config = Config::load(&options.config).context("failed to load --config (BELAY_CONFIG)")?;
         let (rules, selects) = config.busy_hints.compile().map_err(|(key, problem)| anyhow!("{key}: {problem}"))?;
         Ok(Self { config, selects: Arc::new(selects), rules })
     }
 
-    /// An empty cluster for deletion costs; absent while they are off.
+    /// Returns an empty cluster model for deletion costs, or `None` if they are disabled.
     pub(super) fn cluster(&self) -> Option<Cluster> {
         let costs = &self.config.deletion_cost;
         costs.enabled.then(|| Cluster::new(costs.options(), costs.stand_down()))
@@ -82,7 +82,8 @@ impl Prepared {
 }
 
 impl Process {
-    /// Begins to fill `index`, and everything around it; all its tasks run in the `background`, and what watches list anew on `lists`.
+    /// Starts the watches that fill `index` and the other caches. Tasks run on `background`, and re-lists run on
+    /// `lists`.
     pub(super) async fn start(
         options: &Options,
         prepared: Prepared,
@@ -96,7 +97,7 @@ impl Process {
         let client = client::connect().await?;
         let settings = Arc::new(ArcSwap::from_pointee(Settings::of(&config, &options.namespace)));
         let stop = CancellationToken::new();
-        let terminate = on_signal().context("cannot listen for signals")?;
+        let terminate = on_signal().context("failed to install signal handlers")?;
         let metrics = Arc::new(Metrics::default());
         let tasks = Tasks::new(terminate.clone()).on(background, lists);
         let watches =
@@ -152,9 +153,10 @@ impl Process {
     }
 }
 
-/// What must be so for a server to be ready: it is not ending, and its caches are filled. Those of what busy rules and
-/// EvictionRequests ask and deletion costs read are waited for only until it is known that they cannot be filled, such
-/// as for want of a right: one wrong rule must not take down the rest.
+/// Returns the readiness conditions: the server is not shutting down, and its caches have synced.
+///
+/// The caches for busy rule inputs, EvictionRequests and deletion costs stop blocking readiness once they fail
+/// permanently, for example on a missing permission. One broken rule must not disable everything else.
 pub(super) fn conditions(
     terminate: &CancellationToken,
     health: Vec<Health>,
@@ -173,7 +175,8 @@ pub(super) fn conditions(
     std::iter::once::<Condition>(("serving", Arc::new(serving))).chain(caches).chain(governing).chain(asked).collect()
 }
 
-/// Who this replica is, in the election and to those who probe. Outside a cluster two processes must still differ.
+/// Returns this replica's identity for leader election and probes. Without a pod name it is random, so that it is
+/// unique.
 pub(super) fn identity(pod_name: Option<&str>) -> String {
     pod_name.map_or_else(|| format!("belay-{:016x}", RandomState::new().build_hasher().finish()), str::to_owned)
 }

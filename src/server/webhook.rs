@@ -29,24 +29,24 @@ use belay_webhook::recorder::Recorder;
 use belay_webhook::{Handlers, router, runtime, server_options, unserved};
 use webhook_server::{Server, Telemetry};
 
-/// Many times as long as the lists of a large cluster take, and short beside the outage of an API server, after which
-/// everybody connects at once.
+/// How long to wait for the caches before serving. It is several times the list duration of a large cluster, but short
+/// compared with an API server outage, after which all clients reconnect concurrently.
 const FILLING: Duration = Duration::from_secs(10);
 
-/// Threads for watches and all else that no request waits for, and as many for lists: one may take in a long list while the
-/// other takes in the rest.
+/// Number of threads in each of the background and list runtimes. With two, a long list does not block the other tasks.
 const BACKGROUND_THREADS: usize = 2;
 
-/// A third of the weight of the thread that answers: that goes first, and under any load the caches stay current.
+/// A third of the request thread's scheduling weight. Requests run first, but the caches stay current under any load.
 const BACKGROUND_NICENESS: i32 = 5;
 
-/// A tenth, for what is listed anew. Where no core is free, a request need not wait until a list has used up its time slice, as it
-/// still does at 5. Threads of other containers gain nothing by it, since cores are shared out by cgroup first.
+/// A tenth of the request thread's weight, for re-lists. At niceness 5, a request on a busy core still waits for a
+/// list's time slice to end. Other containers gain nothing from this, because CPU time is divided by cgroup first.
 const LIST_NICENESS: i32 = 10;
 
-/// Reviews and probes are answered on other threads than those of the watches. A watch keeps its thread for milliseconds with
-/// each page of a list, and for much longer with the whole; a request that came meanwhile would wait for it, even beside an
-/// idle thread of the same runtime.
+/// Runs the webhook server, with separate runtimes for requests and watches.
+///
+/// A watch occupies its thread for milliseconds per page of a list, and much longer for the complete list. In a shared
+/// runtime, a request would wait for it even if another thread were idle.
 pub(crate) fn run(options: &Options, listen: SocketAddr) -> anyhow::Result<()> {
     let behind = |name: &str, niceness: i32| {
         let mut builder = Builder::new_multi_thread();
@@ -67,7 +67,7 @@ async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists:
     let index = Index::new(std::mem::take(&mut prepared.rules));
     let cluster = prepared.cluster().map(Cluster::only_ranks);
     let process = Process::start(options, prepared, index, cluster, background, Some(lists)).await?;
-    // A connection is driven by the threads that made it, so live reads share none with the watches.
+    // A connection is driven by the runtime that opened it, so live reads need a separate client from the watches.
     let live = LiveReader::new(client::connect().await?, process.resources.clone());
     let listener =
         TcpListener::bind(listen).await.with_context(|| format!("cannot listen on BELAY_LISTEN {listen}"))?;
@@ -124,7 +124,8 @@ async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists:
     let serving = tokio::spawn(admin::serve(admin_listener, admin, stop.clone()));
 
     tracing::info!(%listen, admin = %options.admin_listen, "serving");
-    // A defect of ours ends the process as SIGTERM does: the API server is served until it has turned to the others.
+    // A failed task triggers the same graceful shutdown as SIGTERM, so that the API server can switch to other
+    // replicas.
     let failing = tokio::spawn({
         let (tasks, terminate) = (tasks.clone(), terminate.clone());
         async move {
@@ -140,24 +141,24 @@ async fn serve(options: &Options, listen: SocketAddr, background: Handle, lists:
     stop.cancel();
     serving.await.context("the admin server failed")?.context("the admin server failed")?;
     match failing.now_or_never() {
-        Some(Ok(task)) => bail!("the task {task:?} ended by itself, which is a defect; see the log above"),
+        Some(Ok(task)) => bail!("task {task:?} exited unexpectedly; this is a bug in Belay, see the earlier log lines"),
         _ => Ok(()),
     }
 }
 
-/// Waits for the caches; at most for so long that who connects meanwhile gets its answer.
+/// Waits for the caches to sync, for at most [`CACHE_SYNC_TIMEOUT`].
 ///
-/// A container that was started anew is an endpoint of its Service until the control plane has seen that it is not ready.
-/// Connections that come by then wait in the listener's backlog for as long as the API server is willing to, which is
-/// longer than lists take. A replica that cannot fill its caches begins without them: it lets evictions through and says
-/// so, where an API server that gets no answer would make each of them wait.
+/// A restarted container remains an endpoint of its Service until the control plane sees that it is not ready. Until
+/// then, connections wait in the listener's backlog, and the API server's timeout is longer than a list takes. A
+/// replica that cannot sync starts anyway and allows evictions with a warning. Otherwise every eviction would wait for
+/// that timeout.
 async fn filled(settling: &[Health], terminate: &CancellationToken) {
     if tokio::time::timeout(FILLING, watch::settled(settling.iter(), terminate)).await.is_err() {
-        tracing::warn!(after = ?FILLING, "serving without filled caches: evictions are let through until they are filled");
+        tracing::warn!(after = ?FILLING, "serving before caches have synced; evictions are allowed until they sync");
     }
 }
 
-/// Where the serving certificate comes from.
+/// Returns the source of the serving certificate.
 fn source(certs: &Certs, options: &Options) -> Source {
     match certs.mode {
         CertsMode::Auto => Source::Own(LeafRequest {

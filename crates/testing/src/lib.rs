@@ -22,7 +22,7 @@ impl Folder {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let folder = std::env::temp_dir().join(format!("belay-test-{}-{number}", std::process::id()));
-        std::fs::create_dir_all(&folder).expect("a folder can be made");
+        std::fs::create_dir_all(&folder).expect("failed to create the temporary directory");
         Self(folder)
     }
 
@@ -34,7 +34,7 @@ impl Folder {
     /// Writes a file into the directory and returns its path.
     pub fn write(&self, name: &str, text: &str) -> PathBuf {
         let file = self.0.join(name);
-        std::fs::write(&file, text).expect("a file can be written");
+        std::fs::write(&file, text).expect("failed to write the file");
         file
     }
 }

@@ -13,9 +13,9 @@ fn people_read_what_would_be_cleaned_and_how_much_was() {
     };
     assert_eq!(
         told(&Report::of(true, objects())),
-        "Pod ci/w: a, b\nDeployment ci/w: c\n1 pods would be cleaned and 1 surges put back; nothing was changed\n"
+        "Pod ci/w: a, b\nDeployment ci/w: c\n1 pods would be cleaned and 1 surges reverted; nothing was changed\n"
     );
     let mut done = Report::of(false, objects());
     done.add(objects());
-    assert_eq!(told(&done), "2 pods cleaned, 2 surges put back\n");
+    assert_eq!(told(&done), "2 pods cleaned, 2 surges reverted\n");
 }

@@ -13,8 +13,8 @@ fn object(kind: &str, name: &str, annotation: Option<&str>, spec: &Value) -> Val
 
 const KEDA: &[Kind] = &[Kind::in_namespaces(["keda.sh", "v1alpha1", "ScaledObject", "scaledobjects"])];
 
-/// A Deployment, an autoscaler and a ScaledObject with a surge each, and KEDA's copy of the last; a Deployment that has
-/// none, and one whose record somebody damaged.
+/// Serves a Deployment, an autoscaler and a ScaledObject with a surge each, and KEDA's copy of the last. Also serves a
+/// Deployment without a surge, and one with a corrupt record.
 fn answer(asked: &Asked) -> Reply {
     let surged = surge::render(&testing::surge(Some(3)));
     let deployments = [
@@ -27,7 +27,7 @@ fn answer(asked: &Asked) -> Reply {
     copy["metadata"]["ownerReferences"] = json!([{"apiVersion": "keda.sh/v1alpha1", "kind": "ScaledObject",
         "name": "web", "uid": "s", "controller": true}]);
     let horizontal = [object("HorizontalPodAutoscaler", "web", Some(&bare), &json!({"minReplicas": 4})), copy];
-    // Somebody has set it since.
+    // Another client has changed the count since the surge.
     let scaled = [object("ScaledObject", "web", Some(&surged), &json!({"minReplicaCount": 6}))];
     let paths: [(&str, &str, &[Value]); 3] = [
         ("/apis/apps/v1", "deployments", &deployments),
@@ -107,7 +107,7 @@ fn a_number_is_put_back_only_where_it_is_still_the_raised_one() {
         (Some(4), Some(&none), None),
         (Some(5), Some(&to), Some(5)),
         (None, Some(&to), None),
-        // All stand-ins are taken back already.
+        // All surge replicas were already removed.
         (Some(2), Some(&SurgeRecord { surge: 0, ..to.clone() }), Some(2)),
         (None, Some(&SurgeRecord { surge: 0, ..none.clone() }), None),
         (Some(3), Some(&SurgeRecord { surge: 0, ..to.clone() }), Some(3)),

@@ -22,7 +22,7 @@ fn busy_rules_are_checked_as_the_servers_check_them() {
     let folder = Folder::new();
     assert_eq!(checked(&folder, &RULE.replace("WHEN", "has(pod.spec)")).0, Ok(()));
     let problem = checked(&folder, &RULE.replace("WHEN", "has(owner.spec)")).0.unwrap_err();
-    assert!(problem.contains("config.yaml is wrong: busyHints.rules: rule one: states[0] (Busy)"), "{problem}");
+    assert!(problem.contains("config.yaml: busyHints.rules: rule one: states[0] (Busy)"), "{problem}");
 }
 
 #[test]

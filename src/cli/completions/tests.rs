@@ -17,7 +17,7 @@ fn kubectl_is_told_commands_types_flags_and_their_values() {
     assert_eq!(values(&["explain", ""])[..3], ["pod", "node", "workload"]);
     assert_eq!(values(&["explain", "pod", "w", "--kubec"]), ["--kubeconfig", ":4"]);
     assert_eq!(values(&["explain", "pod", "w", "-o", ""]), ["text", "json", ":4"]);
-    assert!(told(&["exp"]).starts_with("explain\tSay what Belay sees"), "{}", told(&["exp"]));
+    assert!(told(&["exp"]).starts_with("explain\tShow the state of a pod"), "{}", told(&["exp"]));
     assert_eq!(values(&["nothing-like-that", ""]).last().map(String::as_str), Some(":4"));
 }
 
@@ -33,13 +33,13 @@ fn there_is_a_script_for_each_shell_that_names_every_command() {
     }
 }
 
-/// What bash offers when somebody has typed these words and asks for the last one to be completed.
+/// Returns the completions that bash offers for the last word.
 fn offered(words: &[&str]) -> Vec<String> {
     let folder = Folder::new();
     let mut script = Vec::new();
     generate(Shell::Bash, &mut InvokedAs::Program.command(), "belay", &mut script);
     let file = folder.write("belay.bash", &String::from_utf8(script).unwrap());
-    // As bash's own completion calls it: the command, the word, and the one before it.
+    // Pass the arguments that bash passes: the command, the current word and the previous word.
     let ask = r#"source "$1"; shift; COMP_WORDS=(belay "$@"); COMP_CWORD=$#
             _belay belay "${COMP_WORDS[COMP_CWORD]}" "${COMP_WORDS[COMP_CWORD - 1]}"; printf '%s\n' "${COMPREPLY[@]}""#;
     let output = std::process::Command::new("bash")

@@ -14,7 +14,7 @@ fn parsed(args: &[&str]) -> Result<ConnectArgs, String> {
     Program::try_parse_from(args).map(|program| program.connect).map_err(|error| error.to_string())
 }
 
-/// Two contexts of one cluster; `first` is the current one, unless there is none.
+/// Returns a kubeconfig with the contexts `first` and `second` for one cluster.
 fn kubeconfig(current: &str) -> String {
     format!(
         "apiVersion: v1
@@ -61,12 +61,12 @@ async fn the_flags_choose_cluster_namespace_and_who_asks_as_kubectls_do() {
 async fn a_kubeconfig_that_does_not_do_is_told_with_what_to_do() {
     let folder = Folder::new();
     let no_context = config(&folder, "first", &["--context", "third"]).await.unwrap_err();
-    assert!(no_context.ends_with("has no context \"third\"; it has first, second"), "{no_context}");
+    assert!(no_context.ends_with("has no context \"third\"; available contexts: first, second"), "{no_context}");
     let none_current = config(&folder, "\"\"", &[]).await.unwrap_err();
-    assert!(none_current.contains("choose one with --context: it has first, second"), "{none_current}");
+    assert!(none_current.contains("select one with --context (available contexts: first, second)"), "{none_current}");
     let missing = parsed(&["--kubeconfig", "/nowhere/config"]).unwrap();
     let missing = format!("{:#}", missing.config().await.unwrap_err());
-    assert!(missing.starts_with("cannot use the kubeconfig /nowhere/config; name another"), "{missing}");
+    assert!(missing.starts_with("cannot use the kubeconfig /nowhere/config; specify another"), "{missing}");
 }
 
 #[test]

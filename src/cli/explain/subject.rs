@@ -1,4 +1,4 @@
-//! Which object is meant: by kubectl's spellings, and by those of the EvictionHold and the log.
+//! Parses the object argument. Accepts kubectl's forms, and the NAMESPACE/NAME form that holds and logs use.
 
 use clap::builder::{PossibleValue, TypedValueParser, ValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -6,7 +6,7 @@ use clap::{Arg, Command, Error};
 
 use crate::cli::UsageError;
 
-/// What can be explained.
+/// A type of object that can be explained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Pod,
@@ -18,7 +18,7 @@ pub(super) enum Kind {
 impl Kind {
     const ALL: [Self; 4] = [Self::Pod, Self::Node, Self::Workload, Self::Rollout];
 
-    /// Our word first, then what kubectl knows it by.
+    /// Returns the primary name, followed by its aliases.
     fn names(self) -> &'static [&'static str] {
         match self {
             Self::Pod => &["pod", "pods", "po"],
@@ -28,7 +28,8 @@ impl Kind {
         }
     }
 
-    /// kubectl takes any case, and the group behind a resource of one (`deployments.apps`, `deployments.v1.apps`).
+    /// Parses a type as kubectl does: case-insensitively, with an optional group (`deployments.apps`,
+    /// `deployments.v1.apps`).
     fn by(name: &str) -> Option<Self> {
         let name = name.to_ascii_lowercase();
         let name = name.strip_suffix(".apps").map_or(&*name, |name| name.strip_suffix(".v1").unwrap_or(name));
@@ -43,10 +44,10 @@ pub(super) struct Subject {
     name: Option<String>,
 }
 
-/// An object by its name.
+/// The name and namespace of an object.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Object<'a> {
-    /// Where somebody said so.
+    /// `None` if the user specified no namespace.
     pub(super) namespace: Option<&'a str>,
     pub(super) name: &'a str,
 }
@@ -60,7 +61,7 @@ impl Subject {
         Some(Self { kind: Kind::by(kind)?, name })
     }
 
-    /// The object, whose name stands behind the type or in an argument of its own, with its namespace or without.
+    /// Resolves the object from `TYPE/NAME` or the separate `name` argument. Either can include a namespace.
     pub(super) fn named<'a>(
         &'a self,
         name: Option<&'a str>,
@@ -68,8 +69,8 @@ impl Subject {
     ) -> Result<Object<'a>, UsageError> {
         let word = self.kind.names().first().copied().unwrap_or_default();
         let object = match (self.name.as_deref(), name) {
-            (Some(_), Some(_)) => Err(format!("{word} has two names: write TYPE NAME or TYPE/NAME")),
-            (None, None) => Err(format!("which {word}? write {word} NAME or {word}/NAME")),
+            (Some(_), Some(_)) => Err(format!("{word} name specified twice: use TYPE NAME or TYPE/NAME")),
+            (None, None) => Err(format!("missing {word} name: use {word} NAME or {word}/NAME")),
             (Some(name), None) | (None, Some(name)) => Ok(name),
         };
         let object = object.map_err(UsageError)?;
@@ -79,19 +80,19 @@ impl Subject {
         };
         if name.is_empty() || name.contains('/') || of_name.is_some_and(str::is_empty) {
             return Err(UsageError(format!(
-                "{object:?} names no {word}: write NAME or, of what has a namespace, NAMESPACE/NAME"
+                "{object:?} is not a valid {word} name: use NAME, or NAMESPACE/NAME for a namespaced object"
             )));
         }
         match (of_name, namespace) {
             (Some(one), Some(other)) if one != other => {
-                Err(UsageError(format!("{object:?} is not in the namespace {other:?} that --namespace names")))
+                Err(UsageError(format!("the namespace in {object:?} does not match --namespace {other:?}")))
             }
             _ => Ok(Object { namespace: of_name.or(namespace), name }),
         }
     }
 }
 
-/// Reads [`Subject`]s; completions are told the types.
+/// Returns a parser for [`Subject`] that also lists the types for shell completion.
 pub(super) fn parser() -> ValueParser {
     ValueParser::new(SubjectParser)
 }

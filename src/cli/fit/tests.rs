@@ -9,7 +9,7 @@ struct Program {
     args: FitArgs,
 }
 
-/// A node with room for two of these pods, of which three are pending.
+/// Three pending pods, and a node with capacity for two of them.
 const CLUSTER: &str = "
 - {apiVersion: v1, kind: Node, metadata: {name: a}, status: {allocatable: {cpu: 2, pods: 9}, conditions: [{type: Ready, status: 'True'}]}}
 - {apiVersion: v1, kind: Pod, metadata: {name: one, namespace: ci}, spec: {containers: [{name: c, resources: {requests: {cpu: 1}}}]}}
@@ -23,7 +23,8 @@ users: [{name: me, user: {}}]
 contexts: [{name: here, context: {cluster: one, user: me, namespace: shop}}]
 ";
 
-/// Each pod of the answer to these arguments, with `+` where it fits. `{}` stands for a folder with two manifests.
+/// Runs `belay fit` and lists the pods, with `+` after each that fits. `{}` in `args` is a directory with two
+/// manifests.
 async fn asked(args: &str) -> Result<String, String> {
     let folder = Folder::new();
     let (cluster, kubeconfig) = (folder.write("cluster", CLUSTER), folder.write("kubeconfig", KUBECONFIG));
@@ -65,8 +66,8 @@ async fn a_question_that_cannot_be_answered_ends_with_its_code() {
     let table = [
         ("ci/nobody", "1: ", "ci/nobody"),
         ("-f {}/z.yaml", "1: ", "z.yaml: No such file"),
-        ("a/b/c", "2: ", "names no pod"),
-        ("{}/x.yaml", "2: ", "-f before a manifest"),
+        ("a/b/c", "2: ", "not a valid pod name"),
+        ("{}/x.yaml", "2: ", "-f for a manifest"),
         ("-f - --from -", "2: ", "standard input can be read only once"),
     ];
     for (args, code, words) in table {

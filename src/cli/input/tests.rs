@@ -12,7 +12,7 @@ struct Program {
 fn only_gates_that_change_nothing_are_warned_of() {
     let table = [
         ("SpotToSpotConsolidation=true,DRAAdminAccess=false", None),
-        ("DRAAdminAccess=true,DRAAdminAcess=true,NodeRepair=false", Some("on DRAAdminAcess, NodeRepair, only on")),
+        ("DRAAdminAccess=true,DRAAdminAcess=true,NodeRepair=false", Some("ignoring DRAAdminAcess, NodeRepair; the")),
     ];
     for (gates, words) in table {
         let warning = Program::parse_from(["belay", "--feature-gates", gates]).input.idle_gates();

@@ -53,6 +53,7 @@ fn filters_for_modules_that_moved_to_other_crates_still_apply() {
         ("belay::webhook::server::accept", "webhook_server::accept=trace"),
         ("belay::cluster::watch=error", "belay_cluster::watch=error"),
         ("belay::controllers[{object}]=debug", "belay_controllers[{object}]=debug"),
+        ("belay::controllers::mistakes=warn", "belay_controllers::config_check=warn"),
         ("belay::settings=off", "belay_cluster::settings=off"),
         ("belay::cli::cleanup=debug", "belay::cleanup=debug"),
     ] {

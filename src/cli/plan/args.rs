@@ -15,15 +15,16 @@ use belay_api::config::{Consolidation, CoverageConfig, DestinationsConfig, Isola
 pub(in crate::cli) struct PlanArgs {
     #[command(flatten)]
     pub(super) input: InputArgs,
-    /// Belay's configuration file; by default the one in the cluster or in the input is read.
+    /// Belay's configuration file or Helm values. Its consolidation section provides the defaults for the search.
+    /// Defaults to Belay's ConfigMap in the cluster or in the --from input.
     #[arg(long, value_name = "FILE", env = "BELAY_CONFIG", value_hint = ValueHint::FilePath, help_heading = "Input")]
     pub(super) config: Option<PathBuf>,
     #[command(flatten)]
     pub(super) search: SearchArgs,
-    /// How to print it.
+    /// Output format.
     #[arg(short, long, default_value = "text", help_heading = "Output")]
     pub(super) output: Form,
-    /// Whether to use colour; auto is on a terminal, unless NO_COLOR is set.
+    /// When to use color. auto uses color on a terminal, unless NO_COLOR is set or TERM is dumb.
     #[arg(long, value_name = "WHEN", default_value = "auto", help_heading = "Output")]
     pub(super) color: ColorChoice,
     #[command(flatten)]
@@ -34,43 +35,43 @@ pub(in crate::cli) struct PlanArgs {
     pub(in crate::cli) log: LogArgs,
 }
 
-/// How a plan is printed.
+/// The output format of a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Form {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For programs; fields are only ever added.
+    /// One JSON document. Later versions only add fields.
     Json,
-    /// For people, as a page that needs no network.
+    /// A self-contained HTML page.
     Html,
 }
 
-/// How it is searched.
+/// The search flags.
 #[derive(Debug, Args)]
 pub(super) struct SearchArgs {
-    /// Which nodes are searched together; by default as the configuration says, else Cluster.
+    /// Which nodes are searched together. Defaults to consolidation.coverage, or to Cluster.
     #[arg(long, help_heading = "Search")]
     coverage: Option<CoverageConfig>,
-    /// Where a node that replaces others may come from; by default as the configuration says, else None.
+    /// Which pools and zones can provide a replacement node. Defaults to consolidation.isolation, or to None.
     #[arg(long, help_heading = "Search")]
     isolation: Option<IsolationConfig>,
-    /// Where pods may move to; by default as the configuration says, else Cluster.
+    /// Which nodes the evicted pods can move to. Defaults to consolidation.destinations, or to Cluster.
     #[arg(long, help_heading = "Search")]
     destinations: Option<DestinationsConfig>,
-    /// How long the search may take; by default as the configuration says, else 1m.
+    /// Time limit for the search, such as 30s. Defaults to consolidation.deadline, or to 1m.
     #[arg(long, value_name = "DURATION", value_parser = deadline, help_heading = "Search")]
     deadline: Option<Duration>,
-    /// Only nodes of this pool may go; may be given several times.
+    /// Consider only the nodes of this pool for removal. Can be repeated.
     #[arg(long = "node-pool", value_name = "NAME", help_heading = "Search")]
     node_pools: Vec<String>,
-    /// Whether to go on where Karpenter would stop.
+    /// Which sets of nodes to try.
     #[arg(long, default_value = "Full", help_heading = "Search")]
     search: SearchArg,
 }
 
 fn deadline(text: &str) -> Result<Duration, String> {
     match parse_duration(text)? {
-        Duration::ZERO => Err("in no time nothing is searched; write more than 0s".to_owned()),
+        Duration::ZERO => Err("must be greater than 0s".to_owned()),
         some => Ok(some),
     }
 }
@@ -78,14 +79,14 @@ fn deadline(text: &str) -> Result<Duration, String> {
 #[derive(Clone, Copy, Debug, ValueEnum)]
 #[value(rename_all = "PascalCase")]
 enum SearchArg {
-    /// Go on.
+    /// Try the sets that Karpenter tries, and then continue with other sets.
     Full,
-    /// Try what Karpenter tries, and nothing else.
+    /// Try only the sets that Karpenter tries.
     Prefixes,
 }
 
 impl SearchArgs {
-    /// What the flags say, and the configuration where they say nothing.
+    /// Returns the configured options, overridden by the flags.
     pub(super) fn options(&self, configured: &Consolidation) -> PlanOptions {
         let configured = configured.options();
         PlanOptions {

@@ -1,4 +1,4 @@
-//! What Belay's configuration says of plans.
+//! Reads the `consolidation` section of Belay's configuration.
 
 use std::path::Path;
 
@@ -7,17 +7,18 @@ use anyhow::Context as _;
 use belay_api::config::Consolidation;
 use belay_snapshot::{Configuration, read_to_string};
 
-/// The configuration in a file.
+/// Loads the section from a file.
 pub(super) fn load(path: &Path) -> anyhow::Result<Consolidation> {
     Ok(Consolidation::parse(path, &read_to_string(path)?)?)
 }
 
-/// Belay's configuration in the input: that of its namespace, where there are several.
+/// Parses the section from the ConfigMaps in the input. If there are several, prefers the one in `namespace`.
 pub(super) fn found(configurations: &[Configuration], namespace: &str) -> anyhow::Result<Option<Consolidation>> {
     let ours = configurations.iter().find(|one| one.namespace == namespace).or(configurations.first());
     let parse = |one: &Configuration| {
         let name = format!("ConfigMap {}/{}", one.namespace, one.name);
-        Consolidation::parse(Path::new(&name), &one.text).context("name another configuration with --config")
+        Consolidation::parse(Path::new(&name), &one.text)
+            .context("invalid Belay configuration (use --config to specify another)")
     };
     ours.map(parse).transpose()
 }

@@ -1,4 +1,4 @@
-//! What is said of probes, and by which exit code.
+//! Tests the output and exit codes of `belay probe`.
 
 use clap::Parser as _;
 
@@ -18,7 +18,7 @@ fn refused() -> Found {
 }
 
 fn report(found: Vec<Found>) -> Report {
-    Report::of(found).expect("something was asked")
+    Report::of(found).expect("at least one attempt")
 }
 
 #[test]
@@ -46,16 +46,16 @@ fn the_worst_of_all_attempts_is_told_with_who_answered() {
             "one of several is refused",
             vec![reached("a"), refused()],
             FAILED,
-            "Webhook: not known\n  the API server refuses the probe: HTTP 403: no such right\n\
+            "Webhook: unknown\n  the API server refuses the probe: HTTP 403: no such right\n\
              2 attempts: 1 Reached, 1 Refused\nAnswered by:\n  a, once\n"
                 .to_owned(),
         ),
         (
-            "the configuration may not be read",
+            "the configuration cannot be read",
             vec![unread()],
             0,
             "Webhook: reached\nAnswered by:\n  a, once\n\
-             Not compared with the entry eviction.hold.belay.dev: you may not read it\n"
+             Could not check webhook entry eviction.hold.belay.dev: you may not read it\n"
                 .to_owned(),
         ),
     ];
@@ -85,7 +85,7 @@ struct Line {
     args: ProbeArgs,
 }
 
-/// The place that is meant by these arguments where these are the namespaces and names of Belays.
+/// Returns the installation that `args` selects among `belays`, given as namespaces and configuration names.
 async fn place_among(belays: &'static [(&'static str, &'static str)], args: &[&str]) -> Result<Option<String>, String> {
     let api = ApiServer::start(move |_| {
         let of = |(namespace, name): &(&str, &str)| {
@@ -118,7 +118,7 @@ async fn belay_is_found_unless_there_are_several() {
     assert_eq!(
         place_among(&[], &["-n", "a", "--configuration", "b"]).await,
         found("a/b"),
-        "what is named is not sought"
+        "explicit names skip discovery"
     );
     let problem = place_among(two, &[]).await.unwrap_err();
     for word in ["belay-system (belay)", "platform (rope)", "--namespace"] {

@@ -1,8 +1,9 @@
-//! `explain pod` beside what Cluster Autoscaler's own code answered for 590 pods.
+//! Compares `explain pod` with the recorded results of Cluster Autoscaler's code for 590 pods.
 //!
-//! In `cluster-autoscaler.json` each pod was given to the default drainability rules of the commit that the file names:
-//! each value of nine properties alone and in pairs, odd owners and spellings, and each time's limit to the second.
-//! `unseen` marks pods that a running autoscaler never shows to its rules, `ownerGone` those whose controller is deleted.
+//! `cluster-autoscaler.json` has the result of the default drainability rules for each pod, at the commit that the file
+//! specifies. The pods cover each value of nine properties, alone and in pairs, unusual owners and spellings, and each
+//! time limit to the second. `unseen` marks pods that a running autoscaler never passes to its rules. `ownerGone` marks
+//! pods whose controller was deleted.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::*;
 
-/// A cluster with the pod of a record, its budgets and its controller.
+/// Serves the pod of a recorded case, its PodDisruptionBudgets and its controller.
 fn answer(case: &Value, asked: &str) -> Reply {
     let meta = &case["pod"]["metadata"];
     let is_asked_for = |owner: &Value| {
@@ -29,7 +30,7 @@ fn answer(case: &Value, asked: &str) -> Reply {
     }
 }
 
-/// The verdicts that agree with a record, and words of the reason.
+/// Returns the verdicts that match a recorded case, and text that the reason must contain.
 fn expected(case: &Value) -> (&'static [&'static str], &'static str) {
     match (case["outcome"].as_str().unwrap(), case["rule"].as_str().unwrap_or_default()) {
         _ if case["unseen"].is_string() => (&["Goes", "Ignored"], ""),
@@ -46,7 +47,7 @@ fn expected(case: &Value) -> (&'static [&'static str], &'static str) {
     }
 }
 
-/// Whether ranks have to take the pod for one that must stay; absent where a flag or a budget decides.
+/// Returns whether ranking must treat the pod as blocking its node, or `None` if that depends on a flag or a budget.
 fn must_stay(case: &Value) -> Option<bool> {
     let meta = &case["pod"]["metadata"];
     match case["rule"].as_str() {

@@ -1,4 +1,4 @@
-//! Explanations of nodes.
+//! Tests `belay explain node`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -18,13 +18,13 @@ const BUDGETS: &str = "GET /apis/policy/v1/poddisruptionbudgets";
 const CLAIMS: &str = "GET /apis/karpenter.sh/v1/nodeclaims";
 const POOLS: &str = "GET /apis/karpenter.sh/v1/nodepools";
 
-/// What Karpenter adds to a cluster.
+/// The kinds that Karpenter installs.
 const KARPENTER: &[Kind] = &[
     Kind::of_cluster(["karpenter.sh", "v1", "NodeClaim", "nodeclaims"]),
     Kind::of_cluster(["karpenter.sh", "v1", "NodePool", "nodepools"]),
 ];
 
-/// A cluster as its API server has it.
+/// The objects and responses of a mock API server.
 #[derive(Clone, Default)]
 struct Scene {
     objects: BTreeMap<&'static str, Vec<Value>>,
@@ -46,8 +46,8 @@ fn annotated(key: &str, value: &str) -> Value {
 }
 
 impl Scene {
-    /// Nodes of the pool `default`: `n1` with one pod of `web`, `n2` with two of `web` and one of `api`, `n3` with one
-    /// of `web` and two of `api`, that has another besides.
+    /// Creates three nodes in the pool `default`: `n1` with one `web` pod, `n2` with two `web` pods and one `api` pod,
+    /// and `n3` with one `web` pod and two `api` pods.
     fn new() -> Self {
         let mut scene = Self::default();
         for name in ["n1", "n2", "n3"] {
@@ -83,7 +83,7 @@ impl Scene {
         self.objects.entry(what).or_default().push(object);
     }
 
-    /// A pod that serves, of the ReplicaSet that its name begins with.
+    /// Adds a ready pod. The prefix of its name is the name of its ReplicaSet.
     fn pod(&mut self, name: &str, node: &str) {
         let set = name.split('-').next().unwrap();
         let owner = controller("apps/v1", "ReplicaSet", set, &format!("uid-of-{set}"));
@@ -96,10 +96,10 @@ impl Scene {
         }));
     }
 
-    /// The same with this object changed.
+    /// Applies a merge patch to an object.
     fn with(mut self, what: &'static str, name: &str, merge: &Value) -> Self {
         let mut all = self.objects.get_mut(what).unwrap().iter_mut();
-        let object = all.find(|object| object["metadata"]["name"] == name).expect("the test names what is there");
+        let object = all.find(|object| object["metadata"]["name"] == name).expect("the object exists");
         json_patch::merge(object, merge);
         self
     }
@@ -149,12 +149,12 @@ impl Scene {
     }
 }
 
-/// Two objects at a time for who asks for pages.
+/// Returns two objects per page if the request has a limit.
 fn page(objects: &[Value], asked: &Asked) -> Reply {
     if !asked.query.contains_key("limit") {
         return list(objects);
     }
-    let from = asked.query.get("continue").map_or(0, |token| token.parse().expect("a token of ours"));
+    let from = asked.query.get("continue").map_or(0, |token| token.parse().expect("a numeric token"));
     let to = objects.len().min(from + 2);
     let next = if to < objects.len() { to.to_string() } else { String::new() };
     Reply::Json(json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1", "continue": next},
@@ -195,12 +195,12 @@ async fn a_ranked_node_is_explained_by_its_place_its_neighbours_and_what_goes_ne
     let ranks = [&rank["before"]["rank"], &rank["rank"], &rank["after"]["rank"]];
     let [before, own, after] = ranks.map(|rank| rank.as_i64().unwrap());
     assert!(before < own && own < after && after < 0, "{rank}");
-    assert_eq!((before, after), (-900, -5), "as they stand");
+    assert_eq!((before, after), (-900, -5), "existing ranks are kept");
     let removal = |pod: &str, node: &str, cost: i64, owner: &str, interchangeable: bool| json!({"pod": pod, "node": node, "cost": cost, "owner": owner, "interchangeable": interchangeable});
     let about_to_be = |removal: Value, value: i64| merged(removal, &json!({"aboutToBe": value.to_string()}));
     let expected = json!({
         "name": "n2", "enabled": true, "pool": "default", "group": "Normal",
-        "because": "it is not being removed, has not drifted, and nothing keeps it",
+        "because": "the node is not being removed, has not drifted, and nothing blocks its removal",
         "rank": {"rank": own, "place": 2, "of": 3, "before": {"name": "n1", "rank": -900, "pods": 1},
             "after": {"name": "n3", "rank": -5, "pods": 3}},
         "pods": 2,
@@ -219,31 +219,31 @@ async fn a_ranked_node_is_explained_by_its_place_its_neighbours_and_what_goes_ne
     });
     assert_eq!(json, expected);
     let lines = [
-        "Node n2 of pool default".to_owned(),
+        "Node n2 in pool default".to_owned(),
         String::new(),
         "Group: Normal".to_owned(),
-        "  it is not being removed, has not drifted, and nothing keeps it".to_owned(),
-        "  2 of its pods would have to run elsewhere".to_owned(),
+        "  the node is not being removed, has not drifted, and nothing blocks its removal".to_owned(),
+        "  2 of its pods would have to move to other nodes".to_owned(),
         String::new(),
-        format!("Rank: {own}, number 2 of 3 to empty"),
-        "  before it: n1 (rank -900, 1 pods)".to_owned(),
-        "  after it: n3 (rank -5, 3 pods)".to_owned(),
+        format!("Rank: {own}, position 2 of 3 to be emptied"),
+        "  previous node: n1 (rank -900, 1 pods)".to_owned(),
+        "  next node: n3 (rank -5, 3 pods)".to_owned(),
         String::new(),
-        "Workloads here:".to_owned(),
+        "Workloads on this node:".to_owned(),
         String::new(),
-        "  ReplicaSet ci/api: 1 of 3 pods here".to_owned(),
-        "  the next scale-down takes, in this order:".to_owned(),
+        "  ReplicaSet ci/api: 1 of 3 pods on this node".to_owned(),
+        "  the next scale-down removes pods in this order:".to_owned(),
         "  POD    NODE      COST".to_owned(),
-        "  api-3  n3        0 (Nobody)   about to be -5".to_owned(),
-        format!("  api-1  n2, here  0 (Nobody)   about to be {own}"),
+        "  api-3  n3        0 (Nobody)   pending change: -5".to_owned(),
+        format!("  api-1  n2, here  0 (Nobody)   pending change: {own}"),
         "  api-2  n3        100 (Other)".to_owned(),
         String::new(),
-        "  ReplicaSet ci/web: 1 of 4 pods here".to_owned(),
-        "  the next scale-down takes, in this order:".to_owned(),
+        "  ReplicaSet ci/web: 1 of 4 pods on this node".to_owned(),
+        "  the next scale-down removes pods in this order:".to_owned(),
         "  POD    NODE      COST".to_owned(),
         "  web-1  n1        -900 (Belay)".to_owned(),
         "  web-4  n3        -5 (Belay)".to_owned(),
-        format!("  web-2  n2, here  0 (Nobody)    about to be {own}"),
+        format!("  web-2  n2, here  0 (Nobody)    pending change: {own}"),
         String::new(),
     ];
     assert_eq!(text, lines.join("\n"));
@@ -257,7 +257,7 @@ async fn the_first_and_the_last_node_to_empty_have_one_neighbour() {
         (&first["rank"]["place"], first["rank"].get("before"), &first["rank"]["after"]["name"]),
         (&json!(1), None, &json!("n2"))
     );
-    assert!(!text.contains("before it:") && text.contains("after it: n2"), "{text}");
+    assert!(!text.contains("previous node:") && text.contains("next node: n2"), "{text}");
     let (last, _) = scene.explain("n3").await;
     assert_eq!(
         (&last["rank"]["place"], &last["rank"]["before"]["name"], last["rank"].get("after")),
@@ -280,29 +280,29 @@ async fn why_a_node_is_not_to_be_emptied_is_told() {
         (
             node(&annotated("karpenter.sh/do-not-disrupt", "true")),
             on,
-            "annotation karpenter.sh/do-not-disrupt keeps it",
+            "the node has the annotation karpenter.sh/do-not-disrupt",
         ),
         (
             node(&annotated("cluster-autoscaler.kubernetes.io/scale-down-disabled", "true")),
             on,
-            "annotation cluster-autoscaler.kubernetes.io/scale-down-disabled keeps it",
+            "the node has the annotation cluster-autoscaler.kubernetes.io/scale-down-disabled",
         ),
         (node(&json!({"metadata": {"labels": {"node-role.kubernetes.io/control-plane": ""}}})), on, "control plane"),
         (Scene::new().on_karpenter().and(POOLS, never), on, "consolidateAfter: Never"),
-        (Scene::new(), "deletionCost: {enabled: true, nodePools: [other]}", "none of deletionCost.nodePools"),
+        (Scene::new(), "deletionCost: {enabled: true, nodePools: [other]}", "pool is not listed in deletionCost.nodePools"),
         (
             pod(&annotated("karpenter.sh/do-not-disrupt", "true")),
             on,
-            "pod ci/api-1 must stay: annotation karpenter.sh/do-not-disrupt",
+            "pod ci/api-1 blocks node removal: annotation karpenter.sh/do-not-disrupt",
         ),
         (
             pod(&annotated("karpenter.sh/do-not-disrupt", "2h")),
             on,
-            "pod ci/api-1 must stay: annotation karpenter.sh/do-not-disrupt",
+            "pod ci/api-1 blocks node removal: annotation karpenter.sh/do-not-disrupt",
         ),
         (pod(&annotated("cluster-autoscaler.kubernetes.io/safe-to-evict", "false")), on, "safe-to-evict: \"false\""),
-        (pod(&json!({"metadata": {"ownerReferences": null}})), on, "no controller would make it anew"),
-        (Scene::new().and(BUDGETS, budget(0)), on, "the PodDisruptionBudgets of pod ci/api-1 let it not be evicted"),
+        (pod(&json!({"metadata": {"ownerReferences": null}})), on, "no controller would recreate the pod"),
+        (Scene::new().and(BUDGETS, budget(0)), on, "PodDisruptionBudgets block the eviction of pod ci/api-1"),
     ];
     for (scene, settings, words) in table {
         let (json, text) = scene.explain_by(settings, "n2").await;
@@ -310,10 +310,10 @@ async fn why_a_node_is_not_to_be_emptied_is_told() {
         let because = json["because"].as_str().unwrap();
         assert!(because.contains(words), "{words:?} is not in {because:?}");
         assert!(text.contains("Group: Protected") && text.contains(because) && text.contains("Rank: none"), "{text}");
-        assert!(!text.contains("would have to run elsewhere"), "{text}");
+        assert!(!text.contains("would have to move to other nodes"), "{text}");
     }
     let (json, _) = Scene::new().and(BUDGETS, budget(1)).explain("n2").await;
-    assert_eq!(json["group"], "Normal", "a budget that lets it go");
+    assert_eq!(json["group"], "Normal", "the budget allows the eviction");
 }
 
 #[tokio::test]
@@ -327,16 +327,16 @@ async fn why_a_node_is_to_empty_sooner_is_told() {
     let deleted = json!({"metadata": {"deletionTimestamp": ago(1)}});
     let drifted = json!({"status": {"conditions": [{"type": "Drifted", "status": "True"}]}});
     let table = [
-        (node(&json!({"spec": {"unschedulable": true}})), "Draining", "it is being removed: cordoned"),
+        (node(&json!({"spec": {"unschedulable": true}})), "Draining", "the node is being removed: cordoned"),
         (
             node(&json!({"spec": {"taints": [{"key": "karpenter.sh/disrupted"}]}})),
             "Draining",
-            "it is being removed: Karpenter",
+            "the node is being removed: Karpenter",
         ),
         (node(&deleted), "Draining", "the Node or its NodeClaim is being deleted"),
         (claim(&deleted), "Draining", "the Node or its NodeClaim is being deleted"),
-        (claim(&drifted), "Drifted", "its NodeClaim has the condition Drifted"),
-        (claim(&json!({})), "Normal", "nothing keeps it"),
+        (claim(&drifted), "Drifted", "the node's NodeClaim has the Drifted condition"),
+        (claim(&json!({})), "Normal", "nothing blocks its removal"),
     ];
     for (scene, group, words) in table {
         let (json, _) = scene.explain("n3").await;
@@ -351,7 +351,7 @@ async fn why_a_node_is_to_empty_sooner_is_told() {
 async fn a_node_that_waits_for_a_rank_says_for_what() {
     let (json, text) = Scene::new().explain_by("deletionCost: {enabled: true, maxNodes: 1}", "n2").await;
     assert_eq!((&json["group"], &json["pods"], json.get("rank")), (&json!("Normal"), &json!(3), None));
-    let words = "it has no rank, since others are to empty sooner (1 nodes are ranked, deletionCost.maxNodes)";
+    let words = "it has no rank because only the first 1 nodes are ranked (deletionCost.maxNodes)";
     assert!(json["because"].as_str().unwrap().ends_with(words), "{json}");
     assert!(text.contains("Rank: none"), "{text}");
 }
@@ -362,11 +362,11 @@ async fn why_the_pods_of_a_workload_get_no_values_is_told() {
     let one = Scene::new().with(ALL_PODS, "api-2", &ended).with(ALL_PODS, "api-3", &ended);
     let api = |replicas: i32| one.clone().with(ALL_SETS, "api", &json!({"spec": {"replicas": replicas}}));
     let table = [
-        (api(1), Some("it has one pod, or none")),
-        (api(0), Some("it has one pod, or none")),
+        (api(1), Some("the workload has at most one pod")),
+        (api(0), Some("the workload has at most one pod")),
         (
             Scene::new().with(ALL_PODS, "api-3", &annotated(COST, "-1")),
-            Some("pod api-3 carries somebody else's value below 0"),
+            Some("another client set a negative deletion cost on pod api-3"),
         ),
         (Scene::new().with(ALL_PODS, "api-3", &annotated(COST, "1")), None),
     ];
@@ -379,7 +379,8 @@ async fn why_the_pods_of_a_workload_get_no_values_is_told() {
             None => assert_eq!(api.get("withheld"), None),
             Some(words) => {
                 assert!(api["withheld"].as_str().unwrap().contains(words), "{words:?} is not in {api}");
-                assert!(text.contains(&format!("no values: {}", api["withheld"].as_str().unwrap())), "{text}");
+                let line = format!("Belay sets no deletion costs: {}", api["withheld"].as_str().unwrap());
+                assert!(text.contains(&line), "{text}");
                 assert!(api["next"].as_array().unwrap().iter().all(|next| next["aboutToBe"].is_null()), "{api}");
             }
         }
@@ -388,7 +389,7 @@ async fn why_the_pods_of_a_workload_get_no_values_is_told() {
 
 #[tokio::test]
 async fn that_another_controller_is_at_work_there_is_told() {
-    let words = "another controller writes deletion costs there";
+    let words = "paused because another controller sets deletion costs on these pods";
     let theirs = json!({"metadata": {"annotations": {COST: "7", MANAGED: json!({COST: "-9"}).to_string()}}});
     for (names, is_of_node) in [(["web-2", "web-3", "api-1"], true), (["api-1", "api-2", "api-3"], false)] {
         let scene = Scene::new();
@@ -421,7 +422,7 @@ async fn values_that_are_to_go_constraints_and_open_orders_are_told() {
     for at in 5..=9 {
         scene.pod(&format!("web-{at}"), "n1");
     }
-    // Kubernetes takes them for equals.
+    // The `web` pods on `n1` tie in the scale-down order.
     let ended = json!({"status": {"phase": "Succeeded"}});
     scene = scene.with(ALL_SETS, "api", &json!({"spec": {"replicas": 1}})).with(ALL_PODS, "api-1", &ours("-7"));
     scene = scene.with(ALL_PODS, "api-2", &ended).with(ALL_PODS, "api-3", &ended);
@@ -429,11 +430,11 @@ async fn values_that_are_to_go_constraints_and_open_orders_are_told() {
     let (api, web) = (&json["workloads"][0], &json["workloads"][1]);
     assert_eq!((&api["next"][0]["pod"], &api["next"][0]["aboutToBe"]), (&json!("api-1"), &json!("(removed)")));
     assert_eq!(web["spreadOver"], json!(["topology.kubernetes.io/zone (maxSkew 2)"]));
-    assert!(text.contains("kept level over topology.kubernetes.io/zone (maxSkew 2)"), "{text}");
+    assert!(text.contains("kept balanced across topology.kubernetes.io/zone (maxSkew 2)"), "{text}");
     let next = web["next"].as_array().unwrap();
     assert_eq!(next.len(), 5, "not all nine");
     assert!(next.iter().all(|next| next["node"] == "n1" && next["interchangeable"] == true), "{web}");
-    assert!(text.contains("or the one below"), "{text}");
+    assert!(text.contains("tied with the next pod"), "{text}");
 }
 
 #[tokio::test]
@@ -450,14 +451,14 @@ async fn what_is_said_to_be_kept_level_is_what_removals_keep() {
         (on, vec![constraint("example.com/rack", "DoNotSchedule")], None),
         (on, vec![constraint(zone, "ScheduleAnyway")], Some("topology.kubernetes.io/zone (maxSkew 1)")),
         (on, vec![], None),
-        (zones, vec![], Some("topology.kubernetes.io/zone (maxSkew 1, by deletionCost.spreadZones)")),
+        (zones, vec![], Some("topology.kubernetes.io/zone (maxSkew 1, from deletionCost.spreadZones)")),
     ];
     for (settings, constraints, expected) in table {
         let spec = json!({"spec": {"template": {"spec": {"topologySpreadConstraints": constraints}}}});
         let (json, text) = Scene::new().with(ALL_SETS, "web", &spec).explain_by(settings, "n1").await;
         let told = json["workloads"][0]["spreadOver"].as_array().unwrap();
         assert_eq!(told.iter().map(|one| one.as_str().unwrap()).collect::<Vec<_>>(), Vec::from_iter(expected));
-        assert_eq!(text.contains("kept level over"), expected.is_some(), "{text}");
+        assert_eq!(text.contains("kept balanced across"), expected.is_some(), "{text}");
     }
 }
 
@@ -465,8 +466,8 @@ async fn what_is_said_to_be_kept_level_is_what_removals_keep() {
 async fn pods_that_ranks_give_no_value_have_no_workload_or_are_somebody_elses() {
     let (json, text) =
         Scene::new().explain_by("deletionCost: {enabled: true}\nevictionHold: {excludedNamespaces: [ci]}", "n2").await;
-    assert_eq!((&json["workloads"], &json["pods"]), (&json!([]), &json!(3)), "they lie there all the same");
-    assert!(text.contains("Workloads here: none of a ReplicaSet"), "{text}");
+    assert_eq!((&json["workloads"], &json["pods"]), (&json!([]), &json!(3)), "excluded pods are still counted");
+    assert!(text.contains("Workloads on this node: no ranked ReplicaSets"), "{text}");
     let rules = "
 deletionCost: {enabled: true}
 busyHints:
@@ -486,7 +487,8 @@ busyHints:
 async fn while_costs_are_off_it_is_told_what_they_would_be() {
     let (json, text) = Scene::new().explain_by("", "n2").await;
     assert_eq!((&json["enabled"], &json["rank"]["place"]), (&json!(false), &json!(2)));
-    assert!(text.contains("Deletion costs are off (deletionCost.enabled); this is what they would be."), "{text}");
+    let words = "Deletion costs are disabled (deletionCost.enabled). This shows what Belay would set.";
+    assert!(text.contains(words), "{text}");
 }
 
 #[tokio::test]
@@ -501,12 +503,12 @@ async fn what_of_a_cluster_could_not_be_read_is_said() {
     for unread in expected {
         assert!(text.contains(&format!("Not read: {unread}")), "{text}");
     }
-    // Without these there is nothing to explain.
+    // These kinds are required.
     for (what, named) in [(NODES, "nodes"), (ALL_SETS, "ReplicaSets"), (ALL_PODS, "pods")] {
         let api = Scene::new().refusing(what, denied()).api().await;
         let config = testing::config("");
         let error = fetch::cluster(&api.client, &config, "belay-system", Clock::wall()).await.map(|_| ()).unwrap_err();
-        let words = format!("cannot read {named}: User \"dev\" cannot; ask for that right");
+        let words = format!("cannot read {named}: User \"dev\" cannot; request this permission");
         assert!(format!("{error:#}").starts_with(&words), "{error:#}");
     }
 }
@@ -516,6 +518,6 @@ async fn of_a_node_that_is_not_there_nothing_is_said() {
     let api = Scene::new().api().await;
     let now = Clock::wall();
     let seen = fetch::cluster(&api.client, &testing::config(""), "belay-system", now).await.unwrap();
-    assert!(seen.unread.is_empty(), "where Karpenter is not installed nothing is missing: {:?}", seen.unread);
+    assert!(seen.unread.is_empty(), "a cluster without Karpenter has no read errors: {:?}", seen.unread);
     assert!(node::explain(&seen, "n4", now).is_none());
 }

@@ -1,4 +1,4 @@
-//! Explanations of Deployments.
+//! Tests `belay explain workload`.
 
 use super::*;
 
@@ -64,7 +64,7 @@ async fn a_scaled_workload_is_explained_by_its_policy_its_autoscaler_and_each_po
     assert_eq!(conditions, ["Supported", "SurgingStrategy", "Protected"]);
     let held: Vec<_> = json["pods"].as_array().unwrap().iter().map(|pod| pod["eviction"]["held"].clone()).collect();
     assert_eq!(held, [true, true, true], "{text}");
-    for words in ["web (1 more meanwhile, by the minimum of HorizontalPodAutoscaler web-hpa, 9 at most)", "held ("] {
+    for words in ["web (adds 1 by raising the minimum of HorizontalPodAutoscaler web-hpa, up to 9 replicas)", "held ("] {
         assert!(text.contains(words), "{words}: {text}");
     }
 }
@@ -73,10 +73,10 @@ async fn a_scaled_workload_is_explained_by_its_policy_its_autoscaler_and_each_po
 async fn what_keeps_a_workload_from_being_protected_is_said_with_what_to_do() {
     let mut answers = three_pods();
     let (_, text) = explained(&answers).await.unwrap();
-    assert!(text.contains("Not protected") && text.contains("passes (NotProtected)"), "{text}");
+    assert!(text.contains("Not protected") && text.contains("allowed (NotProtected)"), "{text}");
     answers.push(policy("Restart"));
     let (json, text) = explained(&answers).await.unwrap();
     assert_eq!(json["conditions"][2]["reason"], "MoreThanOneReplica");
-    assert!(text.contains("handover: Scale") && text.contains("passes (MoreThanOneReplica)"), "{text}");
+    assert!(text.contains("handover: Scale") && text.contains("allowed (MoreThanOneReplica)"), "{text}");
     assert!(explained(&[]).await.is_none(), "there is no such Deployment");
 }

@@ -15,7 +15,7 @@ async fn start(conditions: Vec<Condition>) -> (SocketAddr, CancellationToken, to
     (address, stop, tokio::spawn(async { serving.await.unwrap() }))
 }
 
-/// Head and body of an answer.
+/// Returns the head and body of the response.
 async fn get(address: SocketAddr, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: belay\r\nconnection: close\r\n\r\n");
@@ -42,7 +42,7 @@ async fn readiness_follows_its_conditions_and_names_each_that_is_not_met() {
     let (head, body) = get(address, "/readyz").await;
     assert!(head.starts_with("HTTP/1.1 503 "), "{head}");
     assert_eq!(body, "cache: pods were not listed yet: connection refused\n".repeat(2));
-    assert_eq!(get(address, "/livez").await.1, "ok\n", "alive all the same");
+    assert_eq!(get(address, "/livez").await.1, "ok\n", "liveness is not affected");
 
     synced.store(true, Ordering::Relaxed);
     let (head, body) = get(address, "/readyz").await;

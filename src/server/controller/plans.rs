@@ -1,4 +1,4 @@
-//! Starts everything about plans. Nothing of it is waited for to be ready or to lead.
+//! Starts the consolidation tasks. Readiness and leader election do not wait for them.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use belay_controllers::busy_pods::BusyPods;
 use belay_controllers::plan::{Controller, Planner, Publisher};
 use belay_controllers::{Shared, execute};
 
-/// The tasks, which end at `terminate`.
+/// Starts the tasks, which run until `terminate` is canceled.
 pub(super) fn start(
     config: &Consolidation,
     (namespace, owner): (&str, Option<String>),

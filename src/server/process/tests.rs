@@ -15,11 +15,11 @@ fn a_server_is_ready_without_what_cannot_be_seen_but_not_without_what_is_only_la
     for health in [&cache, &governing, &late, &denied] {
         health.note("connection refused", false);
     }
-    assert_eq!(missing(), 4, "trouble that may pass by itself");
+    assert_eq!(missing(), 4, "transient errors block readiness");
     for health in [&cache, &governing, &denied] {
         health.note("missing right", true);
     }
-    assert_eq!(missing(), 3, "one rule's is known to last, the others' would blind every rule");
+    assert_eq!(missing(), 3, "only the permanent failure of one rule's input is ignored");
     for health in [&cache, &governing, &late] {
         health.absent();
     }

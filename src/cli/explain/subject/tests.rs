@@ -39,13 +39,13 @@ fn a_name_may_stand_behind_the_type_or_after_it_with_its_namespace_or_without() 
         ("pod", Some("ci/w"), None, Ok((Some("ci"), "w"))),
         ("pod/ci/w", None, Some("ci"), Ok((Some("ci"), "w"))),
         ("node", Some("n"), Some("ci"), Ok((Some("ci"), "n"))),
-        ("pod", Some("ci/w"), Some("other"), Err("not in the namespace \"other\"")),
-        ("pod", None, None, Err("which pod?")),
-        ("pod/w", Some("w"), None, Err("two names")),
-        ("pod/", None, None, Err("names no pod")),
-        ("pod", Some("/w"), None, Err("names no pod")),
-        ("deploy", Some("a/b/c"), None, Err("names no workload")),
-        ("node", Some("ci/n"), None, Err("names no node")),
+        ("pod", Some("ci/w"), Some("other"), Err("does not match --namespace \"other\"")),
+        ("pod", None, None, Err("missing pod name")),
+        ("pod/w", Some("w"), None, Err("name specified twice")),
+        ("pod/", None, None, Err("not a valid pod name")),
+        ("pod", Some("/w"), None, Err("not a valid pod name")),
+        ("deploy", Some("a/b/c"), None, Err("not a valid workload name")),
+        ("node", Some("ci/n"), None, Err("not a valid node name")),
     ];
     for (subject, name, namespace, expected) in table {
         let parsed = Subject::parse(subject).unwrap();
