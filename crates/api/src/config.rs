@@ -1,8 +1,8 @@
-//! The configuration: one YAML file, rendered from Helm values.
+//! The configuration file, which the chart renders from Helm values.
 //!
-//! Reading it is strict (an unknown key is an error, so a typo cannot switch protection off silently) and every
-//! error names the key and the fix. The file is read again when it changes; a bad new file is reported and the
-//! old one stays in force.
+//! Parsing is strict: an unknown key is an error, so a typo cannot silently disable protection. Every error includes
+//! the key and the fix. The file is reloaded when it changes. If the new file is invalid, the error is reported and
+//! the previous configuration remains in effect.
 
 mod busy;
 mod certs;
@@ -36,93 +36,79 @@ pub use node_removal::NodeRemovalConfig;
 pub use probe::Probe;
 pub use schemas::Schemas;
 
-/// A namespace that runs what everything else depends on: holding its pods could block the repair of a cluster.
+/// A namespace whose pods are never held, because holding them could block the repair of a cluster.
 const ALWAYS_EXCLUDED: &str = "kube-system";
 
-/// Why a configuration is not used.
+/// An error from loading the configuration.
 #[derive(Debug, Error)]
 pub enum ConfigError {
-    /// The file cannot be read.
     #[error("cannot read the configuration file {path}")]
     Read {
-        /// Which file.
         path: PathBuf,
-        /// Why.
         source: std::io::Error,
     },
-    /// It is not what a configuration looks like.
-    #[error("the configuration {path} is wrong: {message}")]
+    /// The file is not valid YAML or does not match the configuration's structure.
+    #[error("invalid configuration {path}: {message}")]
     Parse {
-        /// Which file.
         path: PathBuf,
-        /// Where and what, with the keys that exist.
+        /// The parser's error, with its location and the valid keys.
         message: String,
     },
-    /// A value makes no sense.
-    #[error("the configuration {path} is wrong: {key}: {problem}")]
+    /// A value failed validation.
+    #[error("invalid configuration {path}: {key}: {problem}")]
     Value {
-        /// Which file.
         path: PathBuf,
-        /// Which key.
         key: &'static str,
-        /// What is wrong and how to mend it.
+        /// The problem and how to fix it.
         problem: String,
     },
 }
 
-/// The whole file.
+/// The contents of the configuration file.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Config {
-    /// The eviction hold.
     #[serde(default)]
     pub eviction_hold: EvictionHold,
-    /// Busy hints.
     #[serde(default)]
     pub busy_hints: BusyHints,
-    /// Deletion costs.
     #[serde(default)]
     pub deletion_cost: DeletionCost,
-    /// Plans of which nodes could go.
     #[serde(default)]
     pub consolidation: Consolidation,
-    /// Certificates.
     pub certs: Certs,
-    /// Our own webhook configurations.
     pub webhook_configurations: WebhookConfigurations,
-    /// The self-probe.
     #[serde(default)]
     pub probe: Probe,
-    /// Leader election.
     #[serde(default)]
     pub leader_election: LeaderElection,
-    /// How many writes a second each process makes in the long run: a controller for handovers and policy statuses
-    /// together, a webhook replica for its records of holds. Twenty is what client-go's own controllers default to, and
-    /// a node full of single-replica workloads still hands over within seconds.
+    /// Sustained write rate limit of each process. In a controller it covers handovers and policy statuses together; in
+    /// a webhook replica it covers recording holds. The default of 20 matches client-go controllers, and is enough to
+    /// hand over a node full of single-replica workloads within seconds.
     #[serde(default = "default_writes_per_second")]
     pub writes_per_second: u32,
 }
 
-/// The eviction hold.
+/// The `evictionHold` section.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct EvictionHold {
-    /// Off: every eviction passes.
+    /// If false, no eviction is held for a handover.
     pub enabled: bool,
-    /// How long a completed hold is kept.
+    /// How long a completed EvictionHold is retained.
     #[serde(rename = "historyTTL", deserialize_with = "duration")]
     pub history_ttl: Duration,
-    /// Namespaces whose pods are never held, besides `kube-system` and Belay's own.
+    /// Namespaces whose pods are never held, in addition to `kube-system` and Belay's namespace.
     pub excluded_namespaces: Vec<String>,
-    /// User names whose evictions always pass; a trailing `*` matches a prefix.
+    /// User names whose evictions are always allowed. A trailing `*` matches a prefix.
     pub ignore_evictors: Vec<String>,
-    /// Evictions for a handover pass where a program that restarts or resizes pods asks for them.
+    /// Allows evictions without a handover if they come from a tool that restarts or resizes pods.
     pub ignore_restarters: bool,
-    /// By what a node is known to be about to go.
+    /// Node removal signals.
     pub doom: NodeRemovalConfig,
-    /// Surges.
+    /// Settings for Scale handovers.
     pub scale: ScaleConfig,
-    /// Covers Deployments without a HandoverPolicy.
+    /// The policy for Deployments without a HandoverPolicy.
     pub default_policy: DefaultPolicyConfig,
 }
 
@@ -141,7 +127,7 @@ impl Default for EvictionHold {
     }
 }
 
-/// Our own webhook configurations, whose `caBundle` the controller keeps right.
+/// Belay's webhook configurations, whose `caBundle` the controller maintains.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct WebhookConfigurations {
@@ -151,25 +137,25 @@ pub struct WebhookConfigurations {
     pub mutating: String,
 }
 
-/// Leader election.
+/// The `leaderElection` section.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct LeaderElection {
-    /// Name of the Lease in Belay's own namespace.
+    /// Name of the Lease in Belay's namespace.
     pub lease_name: String,
-    /// A Lease that nobody renewed for this long is free.
+    /// Time without a renewal after which another replica can acquire the Lease.
     #[serde(deserialize_with = "duration")]
     pub lease_duration: Duration,
-    /// A leader that could not renew for this long stops acting.
+    /// Time without a successful renewal after which the leader stops writing.
     #[serde(deserialize_with = "duration")]
     pub renew_deadline: Duration,
-    /// How often the Lease is looked at.
+    /// Interval between attempts to acquire or renew the Lease.
     #[serde(deserialize_with = "duration")]
     pub retry_period: Duration,
 }
 
 impl Default for LeaderElection {
-    /// client-go's recommended values (`component-base/config/v1alpha1`).
+    /// Returns client-go's recommended values (`component-base/config/v1alpha1`).
     fn default() -> Self {
         Self {
             lease_name: "belay-controller".to_owned(),
@@ -188,11 +174,11 @@ fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::E
     parse_duration(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)
 }
 
-/// Reads `90s`, `10m`, `1h30m`. The error says how to write one.
+/// Parses a duration such as `90s`, `10m` or `1h30m`. The error shows the expected format.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let fail = || format!("{text:?} is not a duration; write one like 30s, 10m or 1h30m");
+    let fail = || format!("invalid duration {text:?}: use a value such as 30s, 10m or 1h30m");
     let span: jiff::SignedDuration = text.parse().map_err(|_| fail())?;
-    // jiff also reads words ("2 days ago"); a configuration has one way to write a duration.
+    // jiff also accepts words ("2 days ago"), but the configuration allows only one format.
     let plain = text.bytes().all(|byte| byte.is_ascii_digit() || b"hms".contains(&byte));
     if !plain || span.is_negative() {
         return Err(fail());
@@ -201,17 +187,17 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 }
 
 impl Config {
-    /// Reads the file.
+    /// Reads, parses and validates the file.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         Self::parse(path, &Self::read(path)?)
     }
 
-    /// Reads the file's text.
+    /// Reads the file without parsing it.
     pub fn read(path: &Path) -> Result<String, ConfigError> {
         std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.into(), source })
     }
 
-    /// Reads the text of the file at `path`.
+    /// Parses and validates `text`. `path` is only used in errors.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
         let mut config: Self = serde_saphyr::from_str(text)
             .map_err(|error| ConfigError::Parse { path: path.into(), message: yaml::describe(&error) })?;
@@ -225,16 +211,18 @@ impl Config {
     fn check(&self) -> Result<(), (&'static str, String)> {
         let election = &self.leader_election;
         if election.renew_deadline >= election.lease_duration {
-            let problem = "must be shorter than leaderElection.leaseDuration, or two replicas could lead at once";
+            let problem = "must be shorter than leaderElection.leaseDuration, otherwise two replicas could be the \
+                           leader at the same time";
             return Err(("leaderElection.renewDeadline", problem.to_owned()));
         }
         if election.retry_period >= election.renew_deadline {
-            let problem = "must be shorter than leaderElection.renewDeadline, or the lead is lost between renewals";
+            let problem = "must be shorter than leaderElection.renewDeadline, otherwise leadership is lost between \
+                           renewals";
             return Err(("leaderElection.retryPeriod", problem.to_owned()));
         }
         if election.lease_duration < Duration::from_secs(1) || election.retry_period.is_zero() {
-            let problem =
-                "leaseDuration must be 1s or more (a Lease counts whole seconds) and retryPeriod more than 0s";
+            let problem = "leaseDuration must be at least 1s (a Lease stores whole seconds) and retryPeriod must be \
+                           greater than 0s";
             return Err(("leaderElection", problem.to_owned()));
         }
         if self.writes_per_second == 0 {
@@ -249,7 +237,8 @@ impl Config {
         let costs = &self.deletion_cost;
         if costs.enabled && costs.writes_per_second >= self.writes_per_second {
             let problem = format!(
-                "must be below writesPerSecond ({}), which bounds all writes together: a drain would wait behind costs",
+                "must be below writesPerSecond ({}), the limit for all writes; otherwise deletion cost updates could \
+                 delay a drain",
                 self.writes_per_second
             );
             return Err(("deletionCost.writesPerSecond", problem));
@@ -258,17 +247,17 @@ impl Config {
         self.eviction_hold.default_policy.check()
     }
 
-    /// Some evictions are held: for handovers, or for busy pods.
+    /// Returns whether any evictions can be held, either for handovers or for busy pods.
     pub fn holds(&self) -> bool {
         self.eviction_hold.enabled || self.busy_hints.enabled
     }
 
-    /// The leading controller asks whether evictions come to the webhook.
+    /// Returns whether the leader runs the self-probe.
     pub fn probes(&self) -> bool {
         self.probe.enabled && self.holds()
     }
 
-    /// What the eviction decision needs.
+    /// Returns the settings for the eviction decision.
     pub fn rules(&self, own_namespace: &str) -> Rules {
         let hold = &self.eviction_hold;
         let always = [ALWAYS_EXCLUDED.to_owned(), own_namespace.to_owned()];
@@ -280,7 +269,7 @@ impl Config {
         }
     }
 
-    /// The platform's default.
+    /// Returns the policy for Deployments without a HandoverPolicy.
     pub fn default_policy(&self) -> DefaultPolicy {
         self.eviction_hold.default_policy.policy(&self.eviction_hold.scale)
     }

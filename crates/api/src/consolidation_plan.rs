@@ -1,6 +1,6 @@
-//! `ConsolidationPlan`: which nodes could go. There is one, `cluster`, and it has a status only.
+//! The `ConsolidationPlan` resource: a singleton named `cluster` whose status lists the nodes that can be removed.
 //!
-//! kube's derive knows no kind without a spec, so type and definition are written out.
+//! kube's derive macro does not support a kind without a spec, so the type and its CRD are written manually.
 
 use belay_simulate::plan::{KeptBy, Plan};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
@@ -18,15 +18,17 @@ use serde_json::{Map, Value, json};
 
 use super::execution::{Execution, Refused};
 
-/// The name of the one object.
+/// The name of the singleton.
 pub const NAME: &str = "cluster";
 
-/// What errors call it.
+/// How error messages refer to the singleton.
 pub const OBJECT: &str = "ConsolidationPlan cluster";
 
-const DESCRIPTION: &str = "Which nodes could go now, what that would save, and why not the others.";
+const DESCRIPTION: &str = "ConsolidationPlan reports which nodes can be removed, how much that would save, and what \
+                           blocks the other nodes. Belay maintains a single ConsolidationPlan named cluster when \
+                           consolidation.mode is Advise or Execute. It has a status but no spec.";
 
-/// Name, type, path, and whether only `-o wide` shows it: the others fit 80 columns.
+/// Printer columns: name, type, JSON path, and whether only `-o wide` shows it. The default columns fit 80 characters.
 const COLUMNS: [(&str, &str, &str, bool); 9] = [
     ("Decision", "string", ".status.command.decision", false),
     ("Nodes", "integer", ".status.total.nodes", false),
@@ -39,80 +41,81 @@ const COLUMNS: [(&str, &str, &str, bool); 9] = [
     ("Message", "string", ".status.execution.message", true),
 ];
 
-/// Which nodes could go now, what that would save, and why not the others.
+/// The nodes that can be removed, the savings, and what blocks the other nodes.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ConsolidationPlan {
     api_version: String,
     kind: String,
-    /// `metadata`.
     pub metadata: ObjectMeta,
-    /// `status`.
     pub status: ConsolidationPlanStatus,
 }
 
-/// The plan, and what is done about it.
+/// The most recent consolidation plan and, in Execute mode, the progress of the command being executed.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ConsolidationPlanStatus {
-    /// The fields of a [`Published`]; none until there is a plan.
+    /// The fields of a [`Published`]. Empty until the first plan is published.
     #[serde(flatten)]
     #[schemars(with = "Published")]
     pub plan: Map<String, Value>,
-    /// What is being carried out, and how to stop it.
+    /// The command that Belay is executing. Unset if no command is in progress. To cancel the command before the
+    /// Deleting step, annotate one of its nodes with karpenter.sh/do-not-disrupt=true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub execution: Option<Execution>,
-    /// Pools that are named for Execute and do not allow it.
+    /// NodePools that are listed in consolidation.executeNodePools but whose configuration does not allow Belay to
+    /// remove nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refused: Vec<Refused>,
 }
 
-/// A plan as the object has it.
+/// The most recent consolidation plan.
 #[derive(Serialize, Clone, Debug, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Published {
-    /// The plan.
     #[serde(flatten)]
     pub plan: Plan,
-    /// The winner and the further commands together.
+    /// Totals across `command` and all commands in `further`.
     pub total: Total,
-    /// Pools of which nothing can go, for one pod or one budget.
+    /// Pools in which no node can be removed because of a single pod or budget.
     pub kept_by: Vec<KeptBy>,
-    /// How many entries are left out so that the object stays small; `belay plan -o json` has all.
+    /// Number of entries omitted from each list to limit the size of this object. Unset if nothing was omitted. Run
+    /// `belay plan -o json` for the full plan.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub left_out: Option<LeftOut>,
 }
 
-/// What could go.
+/// Totals across all commands in the plan.
 #[derive(Serialize, Clone, Debug, PartialEq, Eq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Total {
-    /// So many nodes.
+    /// Number of nodes that the plan's commands would remove.
     pub nodes: usize,
-    /// Left out where a price is not known.
+    /// Estimated savings per hour if all of the plan's commands were executed. Unset if a required price is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub savings_per_hour: Option<String>,
 }
 
-/// How many entries of each list are left out.
+/// Number of entries omitted from each list to limit the size of this object. Run `belay plan -o json` for the full
+/// plan.
 #[derive(Serialize, Clone, Debug, Default, PartialEq, Eq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LeftOut {
-    /// Of `further`.
+    /// Number of commands omitted from `status.further`.
     pub further: usize,
-    /// Of `lanes`.
+    /// Number of entries omitted from `status.lanes`.
     pub lanes: usize,
-    /// Of `excluded`.
+    /// Number of entries omitted from `status.excluded`.
     pub excluded: usize,
-    /// Of `diagnosis`.
+    /// Number of entries omitted from `status.diagnosis`.
     pub diagnosis: usize,
-    /// Of `keptBy`.
+    /// Number of entries omitted from `status.keptBy`.
     pub kept_by: usize,
-    /// Of the `moves` of the commands that are there.
+    /// Number of entries omitted from `moves`, summed over the listed commands.
     pub moves: usize,
-    /// Of the `nodes` of the commands that are there.
+    /// Number of entries omitted from `nodes`, summed over the listed commands.
     pub nodes: usize,
-    /// Of the `instanceTypes` of their replacements.
+    /// Number of entries omitted from `instanceTypes`, summed over the replacement nodes of the listed commands.
     pub instance_types: usize,
 }
 
@@ -148,7 +151,7 @@ impl ConsolidationPlan {
         }
     }
 
-    /// Its definition.
+    /// Returns the CRD.
     pub fn crd() -> CustomResourceDefinition {
         let columns = COLUMNS.iter().map(|&(name, type_, path, is_wide)| CustomResourceColumnDefinition {
             name: name.to_owned(),
@@ -186,13 +189,13 @@ impl ConsolidationPlan {
     }
 }
 
-/// Absent only by a defect, which the chart's copy would show.
+/// Generates the OpenAPI schema. Returns `None` only on a bug, which the comparison with the chart's CRD would catch.
 fn schema() -> Option<JSONSchemaProps> {
     let settings = SchemaSettings::openapi3().with(|settings| {
         settings.inline_subschemas = true;
         settings.meta_schema = None;
     });
-    // The API server warns of a format that it does not know.
+    // The API server warns about unknown formats such as `uint`.
     let counts = RecursiveTransform(|schema: &mut Schema| {
         if schema.get("format").and_then(|format| format.as_str()).is_some_and(|format| format.starts_with("uint")) {
             schema.insert("format".to_owned(), "int64".into());
@@ -201,7 +204,7 @@ fn schema() -> Option<JSONSchemaProps> {
     let generator =
         settings.with_transform(counts).with_transform(kube::core::schema::StructuralSchemaRewriter).into_generator();
     let mut status = generator.into_root_schema_for::<ConsolidationPlanStatus>();
-    // The plan and its execution are written apart, and either may come first.
+    // The plan and the execution are written separately, in either order.
     status.remove("required");
     status.remove("title");
     serde_json::from_value(json!({"description": DESCRIPTION, "type": "object", "properties": {"status": status}})).ok()

@@ -1,10 +1,9 @@
-//! `EvictionHold`: one held eviction.
+//! The `EvictionHold` resource, which records one held eviction.
 //!
-//! By default `kubectl get` shows what fits 80 columns beside the namespace and the name, which begins with the victim's:
-//! the reason, which from the release on is the outcome, so that it says the phase as well.
+//! The default `kubectl get` columns fit 80 characters. The name starts with the held pod's name. After the release,
+//! the reason is the outcome, so it also implies the phase.
 //!
-//! Written by Belay alone. Its spec is what was known when the eviction was first held and never changes; that
-//! makes the deadline durable.
+//! Only Belay writes this resource. The spec is immutable, so the deadline survives restarts.
 
 use belay_decide::view::hold as decided;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -12,7 +11,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// One held eviction: what is awaited, and until when at the latest.
+/// The held pod, the reason for the hold, and its deadline. Belay sets the spec when the hold starts. It is immutable.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "belay.dev",
@@ -24,7 +23,9 @@ use serde::{Deserialize, Serialize};
     namespaced,
     status = "EvictionHoldStatus",
     derive = "PartialEq",
-    doc = "One held eviction: what is awaited, and until when at the latest.",
+    doc = "EvictionHold records that Belay is delaying the eviction of a pod, what it is waiting for, and the deadline. \
+           While a pod is held, Belay denies its eviction with HTTP 429, which eviction clients retry. Belay creates, \
+           updates and deletes EvictionHolds automatically.",
     printcolumn(name = "Victim", type_ = "string", json_path = ".spec.victim.name", priority = 1),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase", priority = 1),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.reason"),
@@ -35,163 +36,180 @@ use serde::{Deserialize, Serialize};
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
-#[x_kube(validation = Rule::new("self == oldSelf").message("the spec of an EvictionHold never changes"))]
+#[x_kube(validation = Rule::new("self == oldSelf").message("the spec of an EvictionHold is immutable"))]
 #[serde(rename_all = "camelCase")]
 pub struct EvictionHoldSpec {
-    /// The pod whose eviction was asked for.
+    /// The pod whose eviction is held. It is in the same namespace as the EvictionHold.
     pub victim: Victim,
-    /// What it belongs to: its Deployment, or the owner that tells whether it is busy.
+    /// The object that the held pod belongs to: its Deployment or Rollout for a handover, or the owner that its busy
+    /// rule reads. Unset if the pod has no such object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workload: Option<Workload>,
-    /// Why it is held.
+    /// Why the pod is held. Handover: Belay is waiting for a replacement pod to become available. Busy: Belay is
+    /// waiting for the pod's job to finish. Retire: the pod is idle, and Belay is deleting its owner so that the pod
+    /// shuts down without accepting another job.
     pub reason: HoldReason,
-    /// User name of who asked first.
+    /// User name of the client that first requested the eviction. Unset if it is unknown or no client requested one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evictor: Option<String>,
-    /// What it began with.
+    /// What started the hold. Eviction: a client called the Eviction API. Doom: Belay detected that the pod's node is
+    /// about to be removed. EvictionRequest: a lifecycle.k8s.io EvictionRequest targeted the pod.
     #[serde(default)]
     pub trigger: HoldTrigger,
-    /// When the eviction was first asked for.
+    /// Time when the hold started, usually when the eviction was first requested.
     pub requested_at: Time,
-    /// When the victim is released at the latest.
+    /// Time when the hold expires and the eviction is allowed, even if Belay is still waiting. If status.deadline is
+    /// set, that earlier time applies.
     pub deadline: Time,
 }
 
-/// The pod whose eviction was asked for.
+/// The pod whose eviction is held.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Victim {
-    /// Its name.
+    /// Name of the held pod.
     pub name: String,
-    /// Its UID.
+    /// UID of the held pod.
     pub uid: String,
-    /// Its node.
+    /// Name of the node that the held pod runs on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// Its label pod-template-hash: the revision that it belongs to.
+    /// Value of the held pod's pod-template-hash label, which identifies its revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub template_hash: Option<String>,
 }
 
-/// The workload that a victim belongs to, in the same namespace.
+/// The object that the held pod belongs to, in the same namespace.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Workload {
-    /// Its API group; absent for the core.
+    /// API group of the workload. Unset for the core group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// Its kind.
+    /// Kind of the workload, such as Deployment.
     pub kind: String,
-    /// Its name.
+    /// Name of the workload.
     pub name: String,
-    /// Its UID.
+    /// UID of the workload.
     pub uid: String,
 }
 
-/// What a hold began with.
+/// What started a hold.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema)]
 pub enum HoldTrigger {
-    /// The pod's eviction was asked for.
+    /// A client called the Eviction API.
     #[default]
     Eviction,
-    /// Its node was seen to be about to go.
+    /// The pod's node is about to be removed.
     Doom,
-    /// An EvictionRequest of lifecycle.k8s.io named it.
+    /// A lifecycle.k8s.io EvictionRequest targeted the pod.
     EvictionRequest,
 }
 
-/// Why a victim is held.
+/// Why a pod is held.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema)]
 pub enum HoldReason {
-    /// Its replacement is to serve first.
+    /// Belay is waiting for a replacement pod to become available.
     #[default]
     Handover,
-    /// It is busy.
+    /// Belay is waiting for the pod's job to finish.
     Busy,
-    /// It is idle, and its owner is to retire it.
+    /// The pod is idle, and Belay is deleting its owner.
     Retire,
 }
 
-/// How far a hold is.
+/// The progress of the hold and, after its release, the outcome.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EvictionHoldStatus {
-    /// Its state; absent until the controller took the hold up.
+    // The CRD shows the doc comment of `HoldPhase` for this field.
+    /// Current phase of the hold. Unset until the controller first processes the hold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<HoldPhase>,
-    /// What it waits for or how it ended, in a word.
+    /// CamelCase identifier for what the hold is waiting for. After the hold is released, it equals status.outcome.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The same in a sentence.
+    /// Human-readable explanation of what the hold is waiting for or how it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
-    /// How it ended.
+    // The CRD shows the doc comment of `HoldOutcome` for this field.
+    /// How the hold ended. Unset until the hold is released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outcome: Option<HoldOutcome>,
-    /// Revision of the Deployment just before its restart.
+    /// Revision of the Deployment immediately before Belay restarted it. Only set for Restart handovers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_revision: Option<i64>,
-    /// When the Deployment was restarted for this victim.
+    /// Time when Belay started to replace the held pod: when it restarted the Deployment (Restart), or when it added
+    /// surge replicas (Scale).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarted_at: Option<Time>,
-    /// When somebody was seen to have taken the first try back; the second time ends the hold.
+    /// Time when Belay detected that another client, such as a GitOps tool, had reverted its change to the workload.
+    /// Belay retries once. A second revert releases the hold with the outcome Reverted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverted_at: Option<Time>,
-    /// When its eviction was last asked for, as far as that is after requestedAt; noted once a minute at most.
+    /// Time of the most recent eviction request after spec.requestedAt. Updated at most once per minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_requested_at: Option<Time>,
-    /// An earlier deadline than spec.deadline, where the node was seen to go at a time of its own.
+    /// A deadline that is earlier than spec.deadline and overrides it. Set if the node will terminate at a fixed time
+    /// without waiting for its pods, such as after a spot interruption notice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Time>,
-    /// When the victim was released.
+    /// Time when the hold was released and Belay started to allow the pod's eviction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub released_at: Option<Time>,
-    /// When the victim was gone and the workload whole again.
+    /// Time when the hold reached the Completed phase, usually because the pod no longer exists and its workload is
+    /// fully available again. Belay deletes the EvictionHold after evictionHold.historyTTL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed_at: Option<Time>,
-    /// Released: the victim may go.
+    /// Conditions of the hold. The only type is Released, which is added with status True when the pod can be evicted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }
 
-/// The state of a hold.
+/// Current phase of the hold. Unset or Pending: the hold is recorded, but the controller has not processed it yet.
+/// Active: the controller is waiting for the replacement pod, the job or the owner. Released: the pod can be evicted.
+/// Completed: the pod no longer exists, or its drain is over.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, JsonSchema)]
 pub enum HoldPhase {
-    /// Recorded by the webhook.
+    /// The hold is recorded, but the controller has not processed it yet.
     Pending,
-    /// The controller works on the replacement.
+    /// The controller is working on the hold.
     Active,
-    /// The victim may go.
+    /// The pod can be evicted.
     Released,
-    /// The victim is gone.
+    /// The pod no longer exists, or its drain is over.
     Completed,
 }
 
-/// How a hold ended.
+/// How the hold ended. Unset until the hold is released. HandedOver: a replacement pod is available, or a rollout is
+/// replacing the pod. NotNeeded: there was nothing left to wait for, for example because protection was disabled.
+/// VictimGone: another client removed the pod or its workload. Expired: the deadline passed. Failed: the rollout
+/// failed. Reverted: another client reverted Belay's change twice. Abandoned: eviction requests stopped before the
+/// surge pod was available. JobEnded: the pod's job finished. Retired: the idle pod was removed through its owner.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq, JsonSchema)]
 pub enum HoldOutcome {
-    /// The replacement serves, or the victim is being replaced by its own Deployment.
+    /// A replacement pod is available, or a rollout is replacing the pod.
     HandedOver,
-    /// There was nothing to wait for any more.
+    /// There was nothing left to wait for.
     NotNeeded,
-    /// The victim was removed by somebody else.
+    /// Another client removed the pod or its workload.
     VictimGone,
     /// The deadline passed.
     Expired,
     /// The rollout failed.
     Failed,
-    /// Somebody put the template back.
+    /// Another client reverted Belay's change twice.
     Reverted,
-    /// Nobody asked for the eviction any more before the stand-in was available.
+    /// Eviction requests stopped before the surge pod was available.
     Abandoned,
-    /// The victim's job was over.
+    /// The pod's job finished.
     JobEnded,
-    /// The victim was idle, and its owner retired it.
+    /// The idle pod was removed through its owner.
     Retired,
 }
 
 impl EvictionHold {
-    /// The object that says so.
+    /// Builds the API object for a hold.
     pub fn of(spec: &decided::HoldSpec) -> Self {
         let filled = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
         Self::new(

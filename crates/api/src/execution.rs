@@ -1,72 +1,76 @@
-//! What a ConsolidationPlan says of carrying it out.
+//! The parts of the ConsolidationPlan status that describe `Execute` mode.
 
 use belay_decide::consolidation::{self as decided, Reason, Source, Step};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What is being carried out, and how to stop it.
+/// The command that Belay is executing. To cancel the command before the Deleting step, annotate one of its nodes
+/// with karpenter.sh/do-not-disrupt=true.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Execution {
-    /// How far it is: Tainting, Validating, Launching, Deleting or Withdrawing.
+    /// Current step of the command. Tainting: Belay is tainting the nodes. Validating: Belay is about to recheck a
+    /// command that needs no replacement node. Launching: Belay is waiting for the replacement node. Deleting: Belay is
+    /// deleting the NodeClaims, and Karpenter drains the nodes. Withdrawing: Belay is undoing the command.
     pub step: String,
-    /// The nodes that go.
+    /// Names of the nodes that the command removes.
     #[serde(default)]
     pub nodes: Vec<String>,
-    /// When the step began.
+    /// Time when the current step started.
     pub since: Time,
-    /// The same in a sentence.
+    /// Human-readable description of the current step.
     pub message: String,
-    /// The NodeClaims of these nodes, in the same order.
+    /// NodeClaims of the nodes that the command removes, in the same order as `nodes`.
     #[serde(default)]
     pub node_claims: Vec<NodeClaimRef>,
-    /// Their pools.
+    /// Names of the NodePools of the nodes that the command removes.
     #[serde(default)]
     pub node_pools: Vec<String>,
-    /// The node that comes.
+    /// The node that Belay launches to replace the removed nodes. Unset if the command needs no new node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replacement: Option<Replacement>,
-    /// Why the command is undone.
+    /// Why Belay is undoing the command. Unset unless the command is being withdrawn.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawal: Option<Withdrawal>,
 }
 
-/// The NodeClaim of a node that goes.
+/// The NodeClaim of a node that the command removes.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq, JsonSchema)]
 pub struct NodeClaimRef {
-    /// Its name.
+    /// Name of the NodeClaim.
     pub name: String,
-    /// Its UID: a successor of the same name is not deleted.
+    /// UID of the NodeClaim. Belay does not delete a NodeClaim that has the same name but a different UID.
     pub uid: String,
 }
 
-/// The node that comes.
+/// The node that Belay launches to replace the removed nodes.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Replacement {
-    /// Its pool.
+    /// Name of the replacement node's NodePool.
     pub node_pool: String,
-    /// The name of its NodeClaim.
+    /// Name of the replacement node's NodeClaim.
     pub node_claim: String,
 }
 
-/// Why a command is undone.
+/// Why Belay is undoing the command.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq, JsonSchema)]
 pub struct Withdrawal {
-    /// In a word.
+    /// CamelCase identifier for why the command is being undone, such as NoBudget, ReplacementFailed or TimedOut.
     pub reason: String,
-    /// In a sentence.
+    /// Human-readable explanation of why the command is being undone.
     pub message: String,
 }
 
-/// A pool that is named for Execute and does not allow it.
+/// A NodePool that is listed in consolidation.executeNodePools but whose configuration does not allow Belay to remove
+/// nodes.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Refused {
-    /// The pool.
+    /// Name of the NodePool.
     pub node_pool: String,
-    /// Why, with the line of YAML that would allow it.
+    /// Why Belay does not remove nodes in this NodePool, and the YAML to add to the NodePool to allow it.
     pub message: String,
 }
 
@@ -88,7 +92,7 @@ impl From<&decided::Execution> for Execution {
     }
 }
 
-/// A step of another release, which this one does not know, is undone.
+/// An unknown step, written by another Belay version, is converted to `Withdrawing` so that the command is undone.
 impl From<Execution> for decided::Execution {
     fn from(execution: Execution) -> Self {
         let Execution { step, nodes, since, node_claims, node_pools, replacement, withdrawal, .. } = execution;

@@ -1,4 +1,4 @@
-//! `HandoverPolicy`: which workloads are handed over before their pods are evicted, and how.
+//! The `HandoverPolicy` resource, which selects workloads to hand over before their pods are evicted.
 
 use belay_decide::policy;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, LabelSelector, Time};
@@ -6,11 +6,11 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Which workloads are handed over before their pods are evicted, and how.
+/// The workloads to protect and how to replace their pods. Set exactly one of targetRef and selector.
 ///
-/// An eviction of a pod of such a workload is refused (HTTP 429, which every drainer retries) while Belay makes
-/// the Deployment roll out a replacement; it goes through when the replacement is available on a node that
-/// stays, or when the deadline has passed.
+/// Belay denies the eviction of a protected pod with HTTP 429, which eviction clients retry, and starts a replacement
+/// pod. Belay allows the eviction when the replacement is available on a node that is not being removed, or when the
+/// deadline passes.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[kube(
     group = "belay.dev",
@@ -22,8 +22,9 @@ use serde::{Deserialize, Serialize};
     namespaced,
     status = "HandoverPolicyStatus",
     derive = "PartialEq",
-    doc = "Which workloads are handed over before their pods are evicted, and how.",
-    // The first of them that is there: a column shows one result.
+    doc = "HandoverPolicy protects workloads in its namespace from downtime during node drains. Belay delays the \
+           eviction of a protected pod until a replacement pod is available. This process is called a handover.",
+    // A column shows only one result, so this shows the first of these fields that is set.
     printcolumn(
         name = "Target",
         type_ = "string",
@@ -42,46 +43,49 @@ use serde::{Deserialize, Serialize};
     validation = Rule::new("has(self.targetRef) != has(self.selector)")
         .message("set exactly one of targetRef and selector"),
     validation = Rule::new("!has(self.selector) || (has(self.selector.matchLabels) && size(self.selector.matchLabels) > 0) || (has(self.selector.matchExpressions) && size(self.selector.matchExpressions) > 0)")
-        .message("selector must not be empty: to cover a whole namespace use the Helm value evictionHold.defaultPolicy"),
+        .message("selector must not be empty; to protect a whole namespace, use the Helm value evictionHold.defaultPolicy"),
     validation = Rule::new("!has(self.targetRef) || !has(self.targetRef.apiVersion) || self.targetRef.apiVersion.startsWith(self.targetRef.kind == 'Rollout' ? 'argoproj.io/' : 'apps/')")
         .message("targetRef.apiVersion must be apps/v1 for a Deployment and argoproj.io/v1alpha1 for a Rollout"),
 )]
 #[serde(rename_all = "camelCase")]
 pub struct HandoverPolicySpec {
-    /// The workload by name.
+    /// The workload to protect, in the policy's namespace. Set exactly one of targetRef and selector.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_ref: Option<TargetRef>,
-    /// The Deployments by their labels (those of the Deployment, not of its pods).
+    /// Selects the Deployments to protect in the policy's namespace. Matches the labels of the Deployment, not of its
+    /// pods, and must not be empty. Set exactly one of targetRef and selector.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<LabelSelector>,
-    /// How the replacement is made to serve. Restart rolls the Deployment out once, as `kubectl rollout restart`
-    /// does; it is for Deployments with one replica. Scale adds replicas for a while, by the Deployment or by the
-    /// autoscaler that governs it; it is for Deployments that tolerate another copy.
+    /// How Belay creates the replacement pod. Restart triggers one rollout, like `kubectl rollout restart`; use it for
+    /// Deployments with one replica. Scale temporarily adds replicas, through the workload's autoscaler if it has one;
+    /// use it for workloads that can run an extra replica.
     #[serde(default)]
     pub handover: HandoverMode,
-    /// When a handover begins: OnEviction, when the eviction of a pod is asked for; OnDoom, also when the pod's node is
-    /// seen to be about to go.
+    /// When a handover starts. OnEviction starts it when a client requests the pod's eviction. OnDoom also starts it
+    /// when Belay detects that the pod's node is about to be removed.
     #[serde(default)]
     pub trigger: Trigger,
-    /// How many replicas are added at most while victims wait for their stand-ins (Scale).
+    /// Maximum number of replicas that Belay temporarily adds to a workload while its pods are held. Only applies if
+    /// handover is Scale.
     #[serde(default = "default_surge_replicas")]
     #[schemars(range(min = 1, max = 100))]
     pub surge_replicas: i32,
-    /// A victim is held at most this long, in seconds; then it is released, whatever happened.
+    /// Maximum time in seconds that Belay holds an eviction. After this time the eviction is allowed, even if no
+    /// replacement pod is available.
     #[serde(default = "default_readiness_deadline")]
     #[schemars(range(min = 1, max = 86400))]
     pub readiness_deadline_seconds: i32,
-    /// What happens when no replacement came in time. Release lets the victim go; RollBack puts the pod template
-    /// back first.
+    /// What Belay does if no replacement pod becomes available in time. Release allows the eviction. RollBack first
+    /// reverts Belay's change to the pod template and then allows the eviction.
     #[serde(default)]
     pub on_failure: OnFailure,
-    /// Field manager under which the pod template and the number of replicas are patched, for GitOps tools that strip
-    /// what they do not know (Flux: flux-client-side-apply). Belay's own where absent.
+    /// Field manager that Belay uses to patch the pod template and the replica count. Set it if a GitOps tool removes
+    /// changes made by other field managers; for Flux, use flux-client-side-apply. Defaults to belay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
     pub field_manager: Option<String>,
-    /// User names whose evictions pass unheld; a trailing * matches a prefix. For evictors that do not drain
-    /// nodes, as the VPA updater.
+    /// User names whose evictions are allowed without a handover. A trailing * matches a prefix. Use it for eviction
+    /// clients that do not drain nodes, such as the Vertical Pod Autoscaler updater.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub ignore_evictors: Vec<String>,
@@ -95,23 +99,23 @@ fn default_readiness_deadline() -> i32 {
     belay_decide::policy::DEFAULT_READINESS_DEADLINE_SECONDS as i32
 }
 
-/// A workload by kind and name, in the policy's namespace.
+/// A reference to a workload in the policy's namespace.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TargetRef {
-    /// apps/v1, or argoproj.io/v1alpha1 for a Rollout, as autoscalers name their targets; may be left out.
+    /// API version of the workload: apps/v1 for a Deployment, or argoproj.io/v1alpha1 for a Rollout. Optional.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub api_version: Option<String>,
-    /// Deployment, or Rollout (Argo Rollouts, with handover: Scale).
+    /// Kind of the workload: Deployment, or Rollout for Argo Rollouts. A Rollout requires handover: Scale.
     #[serde(default)]
     pub kind: TargetKind,
-    /// Its name.
+    /// Name of the workload to protect.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
 }
 
-/// Kinds of workload that a policy can name.
+/// The kinds of workload that a policy can target.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema)]
 pub enum TargetKind {
     /// apps/v1 Deployment.
@@ -121,65 +125,68 @@ pub enum TargetKind {
     Rollout,
 }
 
-/// How the replacement is made to serve.
+/// How Belay creates the replacement pod.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema)]
 pub enum HandoverMode {
-    /// One rollout of the Deployment, as `kubectl rollout restart` does.
+    /// Triggers one rollout of the Deployment, like `kubectl rollout restart`.
     #[default]
     Restart,
-    /// More replicas for a while.
+    /// Temporarily adds replicas.
     Scale,
 }
 
-/// When a handover begins.
+/// When a handover starts.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema)]
 pub enum Trigger {
-    /// When the eviction of a pod is asked for.
+    /// When a client requests the pod's eviction.
     #[default]
     OnEviction,
-    /// When the pod's node is seen to be about to go, or its eviction is asked for.
+    /// When the pod's node is about to be removed, or a client requests the pod's eviction.
     OnDoom,
 }
 
-/// What happens when no replacement came in time.
+/// What Belay does if no replacement pod becomes available in time.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, JsonSchema)]
 pub enum OnFailure {
-    /// The victim is released; the template stays.
+    /// Allows the eviction and does not change the pod template.
     #[default]
     Release,
-    /// The template is put back, once, and the victim is released.
+    /// Reverts the pod template once, then allows the eviction.
     RollBack,
 }
 
-/// What Belay found and did.
+/// Whether the policy protects its workloads, and the result of the most recent handover.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct HandoverPolicyStatus {
-    /// The generation that the conditions speak of.
+    /// The metadata.generation of the policy that the conditions are based on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// TargetSupported, ZeroDowntimeUpdateStrategy, Protected.
+    /// Conditions of the policy. TargetSupported: the selected workloads exist and support the handover method.
+    /// ZeroDowntimeUpdateStrategy: their update strategy can replace a pod without downtime. Protected: Belay protects
+    /// all selected workloads. If a condition is not True, its message explains why.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
-    /// The last handover and how it ended.
+    /// The most recent handover that ended under this policy, and its outcome.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_handover: Option<LastHandover>,
 }
 
-/// A handover that ended.
+/// The most recent handover that ended under this policy, and its outcome.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LastHandover {
-    /// The pod that was held.
+    /// Name of the pod whose eviction was held.
     pub victim: String,
-    /// Its Deployment.
+    /// Name of the workload that the held pod belonged to.
     pub workload: String,
-    /// How it ended.
+    /// How the handover ended, such as HandedOver, Expired or Failed. The values are those of status.outcome in an
+    /// EvictionHold.
     pub outcome: String,
-    /// Why, in a sentence.
+    /// Human-readable explanation of how the handover ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
-    /// When the victim was released.
+    /// Time when the hold was released and Belay started to allow the pod's eviction.
     pub released_at: Time,
 }
 

@@ -1,16 +1,16 @@
-//! The types that users write and read: Belay's custom resources and its configuration file.
+//! Belay's custom resources and configuration file.
 //!
-//! Users write a `HandoverPolicy`. Belay writes `EvictionHold`s, which show why a drain waits, and the
-//! `ConsolidationPlan`.
+//! Users write a `HandoverPolicy`. Belay writes the `ConsolidationPlan` and the `EvictionHold`s, which show why a
+//! drain is waiting.
 //!
-//! The CRDs in the chart are printed from these types (`belay crds`); a test compares them.
+//! The chart's CRDs are generated from these types (`belay crds`), and a test checks that they match.
 
 pub mod config;
 pub mod consolidation_plan;
 #[allow(
     clippy::duplicated_attributes,
     unreachable_pub,
-    reason = "kube's derive repeats keys of printer columns and keeps its own copy of the spec"
+    reason = "kube's derive repeats printer column keys and generates its own copy of the spec"
 )]
 pub mod eviction_hold;
 pub mod execution;
@@ -32,12 +32,12 @@ pub use handover_policy::{
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
 
-/// All CRDs, in the order in which they are printed and installed.
+/// Returns all CRDs in the order in which they are printed and installed.
 pub fn crds() -> Vec<CustomResourceDefinition> {
     vec![ConsolidationPlan::crd(), EvictionHold::crd(), HandoverPolicy::crd()]
 }
 
-/// A CRD as YAML, as it stands in the chart.
+/// Renders a CRD as the YAML that the chart contains.
 pub fn crd_yaml(crd: &CustomResourceDefinition) -> Result<String, serde_saphyr::ser::Error> {
     serde_saphyr::to_string(crd)
 }

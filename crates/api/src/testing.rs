@@ -1,4 +1,4 @@
-//! Configurations for tests, also for those of other crates.
+//! Test configurations, shared with other crates.
 
 #![allow(clippy::expect_used, clippy::missing_panics_doc, reason = "only tests call this code")]
 
@@ -6,22 +6,22 @@ use belay_decide::busy::Rule;
 
 use crate::config::{Config, Selects};
 
-/// What every configuration must have.
+/// The keys that every configuration requires.
 pub const NEEDED: &str = "certs: {secretName: ca, dnsNames: [belay.svc]}
 webhookConfigurations: {validating: b, mutating: b}
 ";
 
-/// A configuration with these further keys.
+/// Parses a configuration of the required keys followed by `more`.
 pub fn config(more: &str) -> Config {
-    Config::parse("config.yaml".as_ref(), &format!("{NEEDED}{more}")).expect("a good configuration")
+    Config::parse("config.yaml".as_ref(), &format!("{NEEDED}{more}")).expect("valid configuration")
 }
 
-/// A configuration with these busy rules: a YAML list.
+/// Parses a configuration with a YAML list of busy rules.
 pub fn config_of_rules(list: &str) -> Config {
     config(&format!("busyHints:\n  enabled: true\n  rules:\n    {}", list.replace('\n', "\n    ")))
 }
 
-/// These busy rules, compiled, with what each selects.
+/// Compiles a YAML list of busy rules and their selectors.
 pub fn rules(list: &str) -> (Vec<Rule>, Vec<Selects>) {
-    config_of_rules(list).busy_hints.compile().expect("what is parsed compiles")
+    config_of_rules(list).busy_hints.compile().expect("parsed rules compile")
 }

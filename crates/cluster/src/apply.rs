@@ -1,8 +1,8 @@
-//! The one applier of writes.
+//! Executes the actions that decisions return.
 //!
-//! Decisions return actions; this performs them, only while leading, at a bounded rate, each with the
-//! preconditions that it carries (UID and resourceVersion), and counts what came of it. A sequence is abandoned
-//! at its first write that fails: the next reconcile decides anew, from what is there then.
+//! Writes are rate limited, counted in metrics, and only made by the leader. Each write includes its preconditions
+//! (UID and resourceVersion). A sequence stops at the first failed write, and the next reconcile decides again from
+//! the current state.
 
 mod call;
 pub mod commands;
@@ -44,24 +44,24 @@ use patches::{response, template_patch};
 use surges::{copy_patch, record_patch, replicas_patch, surge_patch};
 pub use surges::{governor_kind, governor_name, scaled_object, write_surge};
 
-/// A version of an object that a write of ours has superseded.
+/// An object version that one of Belay's writes has replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Superseded {
     /// UID of the object.
     pub uid: String,
-    /// The version before the write.
+    /// The resourceVersion before the write.
     pub version: String,
 }
 
 impl Superseded {
-    /// Absent where the write changed nothing, which leaves the version as it is.
+    /// Returns the replaced version, or `None` if the write was a no-op and did not change the resourceVersion.
     fn by(before: &ObjectRef, after: &ObjectMeta) -> Option<Self> {
         let changed = after.resource_version.as_ref() != Some(&before.resource_version);
         changed.then(|| Self { uid: before.uid.clone(), version: before.resource_version.clone() })
     }
 }
 
-/// Performs actions.
+/// The executor of actions.
 pub struct Applier {
     client: Client,
     events: mpsc::Sender<QueuedEvent>,
@@ -72,7 +72,7 @@ pub struct Applier {
 }
 
 impl Applier {
-    /// An applier that writes as fast as `rate` lets it, and Events in a task of their own until `stop`.
+    /// Creates an applier limited by `rate`, and spawns the task that writes Events.
     pub fn start(
         client: Client,
         leadership: Arc<Leadership>,
@@ -88,7 +88,7 @@ impl Applier {
         Arc::new(Self { client, events, leadership, rate, resources, metrics })
     }
 
-    /// Performs one write of any kind: while leading, at the rate, within its time, counted.
+    /// Performs one write with the rate limit, leadership check and timeout, and counts the result.
     pub async fn write<T>(
         &self,
         kind: &'static str,
@@ -105,9 +105,9 @@ impl Applier {
         result
     }
 
-    /// Performs a sequence, up to the first write that fails. Events are queued and hold nothing up.
+    /// Performs actions in order and stops at the first failed write. Events are queued and never block.
     ///
-    /// Tells which versions of objects the writes have superseded, those before the failing one included.
+    /// Returns the object versions that the successful writes replaced, even if a later write failed.
     pub async fn perform(&self, sequence: &[Action]) -> (Vec<Superseded>, Result<(), ApplyError>) {
         let mut superseded = Vec::new();
         for action in sequence {
@@ -186,14 +186,15 @@ impl Applier {
         }
     }
 
-    /// Queues an Event. They tell people; where too many wait, this one is counted and lost.
+    /// Queues an Event. Events are informational, so if the queue is full the Event is counted and dropped.
     ///
-    /// One that differs from another within minutes only in its note raises that one's count, and its note is lost.
+    /// If an Event differs only in its note from one published in the last few minutes, it increments that Event's
+    /// count and its note is lost.
     pub fn publish_event(&self, event: &Event) {
         self.queue(QueuedEvent { event: event.clone(), is_news: false });
     }
 
-    /// Queues an Event whose note is what it tells, so that it never is the repetition of another.
+    /// Queues an Event that is never merged with an earlier one, so that its note is preserved.
     pub fn publish_distinct_event(&self, event: &Event) {
         self.queue(QueuedEvent { event: event.clone(), is_news: true });
     }
@@ -224,11 +225,11 @@ impl Applier {
         Ok(Superseded::by(pod, &patch_pod(&self.client, pod, changes).await?))
     }
 
-    /// An owner that is gone, or is another one by now, needs no deleting.
+    /// Deletes an owner. Succeeds if the owner no longer exists or has a different UID.
     async fn delete_owner(&self, kind: &GroupKind, owner: &ObjectRef) -> Result<(), ApplyError> {
         let object = format!("{kind} {}/{}", owner.namespace, owner.name);
         let Some(resource) = self.resources.of(kind).filter(Served::is_namespaced) else {
-            let message = "the API server does not serve this kind in namespaces".to_owned();
+            let message = "the API server does not serve this kind as a namespaced resource".to_owned();
             return Err(ApplyError::Refused { object, message });
         };
         let api: Api<DynamicObject> = resource.api(&self.client, &owner.namespace);
@@ -252,7 +253,7 @@ impl Applier {
     ) -> Result<Option<Superseded>, ApplyError> {
         let what = governor_name(scaler_kind, object);
         let Some(kind) = governor_kind(scaler_kind, &self.resources).filter(Served::is_namespaced) else {
-            let message = "the API server does not serve this kind any more".to_owned();
+            let message = "the API server no longer serves this kind".to_owned();
             return Err(ApplyError::Refused { object: what, message });
         };
         let api = kind.api(&self.client, &object.namespace);

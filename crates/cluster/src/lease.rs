@@ -1,9 +1,11 @@
-//! Leader election by a Lease.
+//! Leader election with a Lease.
 //!
-//! The rule is client-go's (`tools/leaderelection`): a Lease counts as expired when *this* process has seen it
-//! unchanged for its duration. Comparing another node's `renewTime` with the own wall clock, as the available
-//! crate does, lets a clock that is ahead take the lead from a living leader. [`decide`] is pure; [`run`] is the
-//! loop around it. Who has not renewed for `renew_deadline` stops acting by itself, before another may start.
+//! As in client-go (`tools/leaderelection`), a Lease has expired when *this* process has observed it unchanged for its
+//! duration. The available crate compares another node's `renewTime` with the local wall clock, which lets a replica
+//! with a fast clock take over from a healthy leader.
+//!
+//! [`decide`] is pure, and [`run`] is the loop around it. A leader that has not renewed for `renew_deadline` stops
+//! writing before another replica can acquire the Lease.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,14 +22,14 @@ use tokio_util::sync::CancellationToken;
 use super::client;
 use super::clock::Clock;
 
-/// How the election is timed.
+/// The timing of leader election.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// A Lease that nobody renewed for this long is free.
+    /// Time without a renewal after which another replica can acquire the Lease.
     pub lease_duration: Duration,
-    /// A leader that could not renew for this long stops acting. Less than `lease_duration`.
+    /// Time without a successful renewal after which the leader stops writing. Less than `lease_duration`.
     pub renew_deadline: Duration,
-    /// How often the Lease is looked at and renewed.
+    /// Interval between attempts to acquire or renew the Lease.
     pub retry_period: Duration,
 }
 
@@ -38,11 +40,11 @@ impl From<&LeaderElection> for Timing {
     }
 }
 
-/// Whether this process may write. Read before each write.
+/// The leadership state of this process, which is checked before each write.
 #[derive(Debug)]
 pub struct Leadership {
     started: Instant,
-    /// Milliseconds of uptime until which this process may act; 0 while it does not lead.
+    /// Uptime in milliseconds until which this process can write. 0 if it is not the leader.
     until: AtomicU64,
     changes: watch::Sender<bool>,
 }
@@ -54,12 +56,12 @@ impl Default for Leadership {
 }
 
 impl Leadership {
-    /// This process leads, and has renewed recently enough to be sure of it.
+    /// Returns whether this process is the leader and its renew deadline has not passed.
     pub fn is_leader(&self) -> bool {
         self.uptime_millis() < self.until.load(Ordering::Acquire)
     }
 
-    /// Tells of changes of leadership.
+    /// Subscribes to leadership changes.
     pub fn changes(&self) -> watch::Receiver<bool> {
         self.changes.subscribe()
     }
@@ -68,16 +70,16 @@ impl Leadership {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Leads until `span` after `since`: the moment *before* the renewal was sent, not when its answer came.
+    /// Extends leadership until `span` after `since`, which must be a time *before* the renewal request was sent.
     fn lead(&self, since: Instant, span: Duration) {
-        // A lead that ran out before it was renewed is told as a new one: who watches has let go of things since.
+        // Leadership that lapsed before the renewal is announced as new, because subscribers have dropped work since.
         let ran_out = !self.is_leader();
         let until = since.duration_since(self.started) + span;
         self.until.store(u64::try_from(until.as_millis()).unwrap_or(u64::MAX), Ordering::Release);
         self.changes.send_if_modified(|leading| !std::mem::replace(leading, true) || ran_out);
     }
 
-    /// Leads no more; true where that is news to those who watch.
+    /// Ends leadership. Returns true if subscribers had not been notified yet.
     fn follow(&self) -> bool {
         self.until.store(0, Ordering::Release);
         self.changes.send_if_modified(|leading| std::mem::replace(leading, false))
@@ -86,45 +88,45 @@ impl Leadership {
 
 #[cfg(any(test, feature = "testing"))]
 impl Leadership {
-    /// Leads for longer than any test lasts.
+    /// Acquires leadership for longer than any test runs.
     pub fn win(&self) {
         self.lead(Instant::now(), Duration::from_hours(1));
     }
 
-    /// Leads until now.
+    /// Lets the renew deadline pass.
     pub fn expire(&self) {
         self.lead(Instant::now(), Duration::ZERO);
     }
 
-    /// Leads no more.
+    /// Ends leadership.
     pub fn lose(&self) {
         self.follow();
     }
 }
 
-/// What is known of a Lease.
+/// A Lease as this process has observed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// `spec.holderIdentity`; empty where nobody holds it.
+    /// `spec.holderIdentity`. Empty if the Lease has no holder.
     pub holder: String,
     /// `spec.leaseDurationSeconds` as a duration.
     pub duration: Duration,
-    /// How long this process has seen it unchanged.
+    /// How long this process has observed the Lease unchanged.
     pub unchanged_for: Duration,
 }
 
-/// What to do about a Lease.
+/// The next action for a Lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseAction {
-    /// Take it: it is free, or its holder is gone.
+    /// The Lease has no holder or has expired.
     Acquire,
-    /// Renew it: it is ours.
+    /// This process holds the Lease.
     Renew,
-    /// Leave it to its holder.
+    /// Another replica holds the Lease.
     Yield,
 }
 
-/// Decides about a Lease that exists.
+/// Returns the next action for an existing Lease.
 pub fn decide(lease: &Seen, me: &str) -> LeaseAction {
     if lease.holder == me {
         LeaseAction::Renew
@@ -135,7 +137,7 @@ pub fn decide(lease: &Seen, me: &str) -> LeaseAction {
     }
 }
 
-/// Takes part in the election until `stop`, then gives the Lease up, so that the next leader need not wait.
+/// Runs leader election until `stop`, then gives up the Lease so that the next leader does not have to wait.
 pub async fn run(
     client: Client,
     namespace: String,
@@ -154,7 +156,7 @@ pub async fn run(
             () = stop.cancelled() => {}
         }
     }
-    // An API server that does not answer must not hold up the end; the Lease expires by itself.
+    // An unresponsive API server must not delay shutdown. The Lease expires anyway.
     let _ = tokio::time::timeout(timing.retry_period, elector.give_up()).await;
 }
 
@@ -165,7 +167,7 @@ struct Elector {
     me: String,
     timing: Timing,
     leadership: Arc<Leadership>,
-    /// The Lease's resourceVersion as last seen, and when that one was first seen.
+    /// The Lease's latest resourceVersion, and when it was first observed.
     observed: Option<(String, Instant)>,
     trouble: Option<String>,
 }
@@ -179,34 +181,38 @@ impl Elector {
             Ok(Ok(true)) => {
                 self.leadership.lead(sent, self.timing.renew_deadline);
                 if !was_leading {
-                    tracing::info!(lease = %self.name, identity = %self.me, "leading");
+                    tracing::info!(lease = %self.name, identity = %self.me, "became the leader");
                 }
                 self.trouble = None;
             }
             Ok(Ok(false)) => {
                 if self.leadership.follow() {
-                    tracing::warn!(lease = %self.name, identity = %self.me, "another replica leads now");
+                    tracing::warn!(
+                        lease = %self.name,
+                        identity = %self.me,
+                        "lost leadership: another replica holds the Lease"
+                    );
                 }
                 self.trouble = None;
             }
             Ok(Err(error)) => self.record_error(describe(&error, &self.namespace, &self.name)),
-            Err(_) => self.record_error("the API server does not answer".to_owned()),
+            Err(_) => self.record_error("the request to the API server timed out".to_owned()),
         }
-        // A leader that fails to renew goes on until its deadline, which `is_leader` watches by itself. It passes
-        // between two ticks as a rule, so what counts is not whether this tick began as the leader's.
+        // A leader that fails to renew continues until its deadline, which `is_leader` checks. The deadline usually
+        // passes between two ticks, so `was_leading` cannot detect it.
         if !self.leadership.is_leader() && self.leadership.follow() {
-            tracing::warn!(lease = %self.name, identity = %self.me, "not leading any more: the Lease was not renewed");
+            tracing::warn!(lease = %self.name, identity = %self.me, "lost leadership: failed to renew the Lease in time");
         }
     }
 
     fn record_error(&mut self, trouble: String) {
         if self.trouble.as_ref() != Some(&trouble) {
-            tracing::warn!(lease = %self.name, error = %trouble, "leader election failed, trying again");
+            tracing::warn!(lease = %self.name, error = %trouble, "leader election failed; retrying");
         }
         self.trouble = Some(trouble);
     }
 
-    /// One look at the Lease; true where this process holds it afterwards.
+    /// Tries once to acquire or renew the Lease. Returns whether this process holds it afterwards.
     async fn attempt(&mut self) -> kube::Result<bool> {
         let Some(mut lease) = self.api.get_opt(&self.name).await? else {
             let mut lease = Lease::default();
@@ -226,7 +232,7 @@ impl Elector {
         self.stamp(&mut lease, step == LeaseAction::Acquire);
         match self.api.replace(&self.name, &PostParams::default(), &lease).await {
             Ok(_) => Ok(true),
-            // Somebody was faster: whoever it is leads.
+            // Another replica updated the Lease first and is the leader.
             Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
             Err(error) => Err(error),
         }
@@ -273,8 +279,10 @@ impl Elector {
         spec.holder_identity = None;
         spec.renew_time = Some(MicroTime(Clock::wall()));
         match self.api.replace(&self.name, &PostParams::default(), &lease).await {
-            Ok(_) => tracing::info!(lease = %self.name, "gave up the lead"),
-            Err(error) => tracing::warn!(lease = %self.name, %error, "the lead was not given up; it expires by itself"),
+            Ok(_) => tracing::info!(lease = %self.name, "gave up leadership"),
+            Err(error) => {
+                tracing::warn!(lease = %self.name, %error, "failed to give up the Lease; it will expire automatically");
+            }
         }
     }
 }
@@ -282,7 +290,7 @@ impl Elector {
 fn describe(error: &kube::Error, namespace: &str, name: &str) -> String {
     match error {
         kube::Error::Api(status) if status.code == 403 => {
-            format!("missing right on Lease {namespace}/{name}: {}; grant it in the chart's Role", status.message)
+            format!("missing permission for Lease {namespace}/{name}: {}; grant it in the chart's Role", status.message)
         }
         other => client::describe(other),
     }

@@ -1,4 +1,4 @@
-//! Reads from the API server itself, just now: for what a cache may be too late with, or does not hold.
+//! Live reads from the API server, for data that is not cached or that could be stale in the cache.
 
 pub mod busy_rule;
 pub mod commands;

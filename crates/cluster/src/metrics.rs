@@ -1,5 +1,7 @@
-//! What Belay counts. Names follow Prometheus' conventions; label values come from enums and from the configuration,
-//! never from users' names, so their number is bounded.
+//! Belay's Prometheus metrics. Names follow the Prometheus conventions. To bound cardinality, label values come from
+//! enums and the configuration, never from the names of users' objects.
+//!
+//! The registry appends a period to each help text.
 
 mod certificates;
 mod commands;
@@ -26,53 +28,46 @@ use costs::Costs;
 use plans::Plans;
 use probe::Probe;
 
-/// An eviction review, by answer and reason.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Review {
     decision: &'static str,
     reason: &'static str,
 }
 
-/// One word.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Outcome {
     outcome: &'static str,
 }
 
-/// The result of something.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct ResultLabel {
     result: &'static str,
 }
 
-/// A write, by kind of object and result.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Write {
     kind: &'static str,
     result: &'static str,
 }
 
-/// Pods that a busy rule governs, by its name and their state.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct BusyLabel {
     rule: String,
     state: &'static str,
 }
 
-/// A hint of a busy rule.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct HintLabel {
     rule: String,
     hint: String,
 }
 
-/// The phase of a hold.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct PhaseLabel {
     phase: &'static str,
 }
 
-/// All metrics, and the registry that serves them.
+/// All metrics and their registry.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Mutex<Registry>,
@@ -100,13 +95,13 @@ pub struct Metrics {
     plans: Plans,
 }
 
-/// What is watched.
+/// The label that identifies a watch.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct KindLabel {
     kind: Kind,
 }
 
-/// A kind that busy rules name is known only at run time.
+/// The name of a watched kind. It is not static, because busy rules specify kinds at run time.
 #[derive(Clone, Debug, Hash, PartialEq, Eq)]
 struct Kind(Arc<str>);
 
@@ -121,7 +116,7 @@ struct PathLabel {
     path: &'static str,
 }
 
-/// From 5 microseconds, about what a decision takes, to a third of a second, when the API server gives up.
+/// Returns a histogram from 5 microseconds, the time of a typical decision, to about 0.33 seconds.
 fn review_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.000_005, 2.0, 17))
 }
@@ -130,65 +125,114 @@ impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("belay");
         let evictions = Family::default();
-        registry.register("eviction_reviews", "Eviction reviews answered", evictions.clone());
+        registry.register(
+            "eviction_reviews",
+            "Number of eviction requests that the webhook reviewed, by decision (Allow or Hold) and reason. Each retry \
+             by an eviction client is counted. If evictionHold.enabled is false, only pods selected by a busy rule \
+             are counted",
+            evictions.clone(),
+        );
         let review_seconds = Family::new_with_constructor(review_histogram as fn() -> Histogram);
         registry.register(
             "review_duration_seconds",
-            "Time from a review's last byte to its answer",
+            "Time from receiving the last byte of an admission request to responding, by webhook path",
             review_seconds.clone(),
         );
         let records = Family::default();
-        registry.register("hold_records", "EvictionHolds recorded by the webhook", records.clone());
+        registry.register(
+            "hold_records",
+            "Number of EvictionHold writes by the webhook, by result: Created, Exists (another replica created it \
+             first), Noted (status.lastRequestedAt was updated), QueueFull (the write was dropped), or an error \
+             result as in belay_writes_total",
+            records.clone(),
+        );
         let steered = Counter::default();
-        registry.register("pods_steered", "New pods that were kept off their victim's node", steered.clone());
+        registry.register(
+            "pods_steered",
+            "Number of new pods to which the webhook added a node affinity that keeps them off the node of a held pod",
+            steered.clone(),
+        );
         let writes = Family::default();
-        registry.register("writes", "Writes to the API", writes.clone());
+        registry.register(
+            "writes",
+            "Number of Kubernetes API writes by the controller, by kind and result. Ok is a success. Conflict, Gone \
+             and NotLeading are expected and need no action. Forbidden (missing permission or denied by admission), \
+             Refused (rejected by the API server), Unreachable and QueueFull (an Event was dropped) are failures",
+            writes.clone(),
+        );
         let handovers = Family::default();
-        registry.register("handovers", "Holds that were released", handovers.clone());
+        registry.register(
+            "handovers",
+            "Number of handovers that ended, by the status.outcome of their EvictionHold. Holds of busy pods are \
+             counted in belay_busy_holds_ended_total instead",
+            handovers.clone(),
+        );
         let holds = Family::default();
-        registry.register("holds", "EvictionHolds known, by phase", holds.clone());
+        registry.register(
+            "holds",
+            "Current number of EvictionHolds, by phase. Reported by the leader",
+            holds.clone(),
+        );
         let next_deadline = Gauge::default();
         registry.register(
             "hold_next_deadline_timestamp_seconds",
-            "When the next open hold is released at the latest; 0 without open holds",
+            "Unix time of the earliest deadline of any EvictionHold that is not yet released, or 0 if there is none. \
+             Reported by the leader",
             next_deadline.clone(),
         );
         let leader = Gauge::default();
-        registry.register("leader", "1 while this replica leads", leader.clone());
+        registry.register("leader", "1 if this controller replica is the leader, otherwise 0", leader.clone());
         let watch_failing = Family::default();
         registry.register(
             "watch_failing",
-            "1 while objects of this kind cannot be watched, so that decisions are made on what was seen last",
+            "1 if the watch for this kind is failing, otherwise 0. Common causes are a missing permission or an \
+             unavailable API server. While a watch fails, Belay decides from cached data that may be stale",
             watch_failing.clone(),
         );
         let busy_pods = Family::default();
-        registry.register("busy_pods", "Pods that busy rules govern, by rule and state", busy_pods.clone());
+        registry.register(
+            "busy_pods",
+            "Current number of pods selected by a busy rule, by rule and state. Reported by the leader",
+            busy_pods.clone(),
+        );
         let foreign_hints = Family::default();
         registry.register(
             "foreign_hints",
-            "Pods on which a hint of their rule is somebody else's",
+            "Current number of pods on which Belay does not manage a busy rule's annotation or label because another \
+             client set it, by rule and hint (the annotation or label key). Reported by the leader",
             foreign_hints.clone(),
         );
         let busy_holds_ended = Family::default();
         registry.register(
             "busy_holds_ended",
-            "Holds of busy pods, and of idle ones to be retired, that ended",
+            "Number of ended holds of busy pods and of idle pods whose owner Belay deletes, by the status.outcome of \
+             their EvictionHold",
             busy_holds_ended.clone(),
         );
         let hint_conflicts = Counter::default();
         registry.register(
             "hint_conflicts",
-            "Hints that were left to somebody else, who changed or kept removing them",
+            "Number of times Belay stopped managing a busy rule's annotation or label on a pod because another client \
+             changed it or repeatedly removed it",
             hint_conflicts.clone(),
         );
         let stamped = Counter::default();
-        registry.register("pods_stamped", "New pods that got their first hints in their own create", stamped.clone());
+        registry.register(
+            "pods_stamped",
+            "Number of pods to which the webhook added a busy rule's annotations and labels at creation",
+            stamped.clone(),
+        );
         let responders = Counter::default();
-        registry.register("pods_given_responder", "New pods that name Belay as a responder", responders.clone());
+        registry.register(
+            "pods_given_responder",
+            "Number of new pods on which the webhook registered Belay as a responder to EvictionRequests",
+            responders.clone(),
+        );
         let requests = Family::default();
         registry.register(
             "eviction_requests",
-            "What became of EvictionRequests that Belay responds to",
+            "Number of Belay's responses to EvictionRequests, by result: Held (Belay started a hold), Completed (Belay \
+             passed the request to the next responder) or Withdrawn (Belay deleted the hold again)",
             requests.clone(),
         );
         let costs = Costs::register(&mut registry);
@@ -225,49 +269,49 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Lets others register their own.
+    /// Registers additional metrics.
     pub fn register<T>(&self, register: impl FnOnce(&mut Registry) -> T) -> T {
         register(&mut self.registry.lock())
     }
 
-    /// The text that Prometheus scrapes.
+    /// Encodes all metrics in the text format that Prometheus scrapes.
     pub fn encode(&self) -> Result<String, std::fmt::Error> {
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &self.registry.lock())?;
         Ok(text)
     }
 
-    /// An eviction was answered.
+    /// Counts an eviction review.
     pub fn eviction(&self, decision: &'static str, reason: &'static str) {
         self.evictions.get_or_create(&Review { decision, reason }).inc();
     }
 
-    /// How long the reviews at this path take.
+    /// Returns the duration histogram for a webhook path.
     pub fn review_seconds(&self, path: &'static str) -> Histogram {
         self.review_seconds.get_or_create_owned(&PathLabel { path })
     }
 
-    /// A hold was recorded, or not.
+    /// Counts an EvictionHold write by the webhook.
     pub fn record(&self, result: &'static str) {
         self.records.get_or_create(&ResultLabel { result }).inc();
     }
 
-    /// A new pod was kept off its victim's node.
+    /// Counts a new pod that was given a node affinity to avoid a held pod's node.
     pub fn steered(&self) {
         self.steered.inc();
     }
 
-    /// Something was written, or not.
+    /// Counts an API write.
     pub fn write(&self, kind: &'static str, result: &'static str) {
         self.writes.get_or_create(&Write { kind, result }).inc();
     }
 
-    /// A hold was released.
+    /// Counts a handover whose hold was released.
     pub fn handover(&self, outcome: &'static str) {
         self.handovers.get_or_create(&Outcome { outcome }).inc();
     }
 
-    /// How many holds there are in each phase, and the next deadline in seconds since 1970.
+    /// Sets the number of holds in each phase, and the next deadline as Unix time.
     pub fn holds(&self, phases: &[(&'static str, i64)], next_deadline: Option<f64>) {
         self.holds.clear();
         for (phase, count) in phases {
@@ -276,53 +320,53 @@ impl Metrics {
         self.next_deadline.set(next_deadline.unwrap_or_default());
     }
 
-    /// The gauge of a watch: 1 while it cannot see.
+    /// Returns the gauge that is 1 while the watch for this kind is failing.
     pub fn watch_failing(&self, kind: Arc<str>) -> Gauge {
         self.watch_failing.get_or_create_owned(&KindLabel { kind: Kind(kind) })
     }
 
-    /// One more pod of a rule is in this state, or one less.
+    /// Adds `change` to the number of a rule's pods in this state.
     pub fn busy_pod(&self, rule: &str, state: &'static str, change: i64) {
         self.busy_pods.get_or_create(&BusyLabel { rule: rule.to_owned(), state }).inc_by(change);
     }
 
-    /// On so many pods of a rule this hint is somebody else's.
+    /// Sets the number of a rule's pods on which another client owns this hint.
     pub fn foreign_hints(&self, rule: &str, hint: &str, pods: i64) {
         self.foreign_hints.get_or_create(&HintLabel { rule: rule.to_owned(), hint: hint.to_owned() }).set(pods);
     }
 
-    /// No pod is counted any more.
+    /// Clears the gauges of busy pods and foreign hints.
     pub fn no_busy_pods(&self) {
         self.busy_pods.clear();
         self.foreign_hints.clear();
     }
 
-    /// A hold of a busy pod, or of an idle one to be retired, ended.
+    /// Counts an ended Busy or Retire hold.
     pub fn busy_hold_ended(&self, outcome: &'static str) {
         self.busy_holds_ended.get_or_create(&Outcome { outcome }).inc();
     }
 
-    /// So many hints were left to somebody else.
+    /// Counts hints that Belay stopped managing because of a conflict with another client.
     pub fn hint_conflicts(&self, count: usize) {
         self.hint_conflicts.inc_by(count as u64);
     }
 
-    /// A new pod got its first hints.
+    /// Counts a pod that was given hints at creation.
     pub fn stamped(&self) {
         self.stamped.inc();
     }
 
-    /// A new pod names Belay as a responder.
+    /// Counts a new pod on which Belay was registered as a responder.
     pub fn given_responder(&self) {
         self.responders.inc();
     }
 
-    /// An EvictionRequest was held, left to the next responder, or withdrawn.
+    /// Counts an EvictionRequest that was held, passed to the next responder, or withdrawn.
     pub fn responded(&self, result: &'static str) {
         self.requests.get_or_create(&ResultLabel { result }).inc();
     }
 
-    /// Counts one of each kind, so that each kind is served.
+    /// Records a sample for every metric, so that each one appears in the output.
     #[cfg(any(test, feature = "testing"))]
     pub fn count_everything(&self) {
         self.eviction("Hold", "AwaitingRestart");
@@ -351,7 +395,7 @@ impl Metrics {
         self.plans.count_everything();
     }
 
-    /// Whether this replica leads.
+    /// Sets whether this replica is the leader.
     pub fn leading(&self, leading: bool) {
         self.leader.set(i64::from(leading));
     }

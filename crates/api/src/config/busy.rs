@@ -1,7 +1,7 @@
-//! The part of the configuration that is about busy hints: rules as they are written, checked and compiled as a whole.
+//! The `busyHints` section: busy rules as configured, and their validation and compilation.
 //!
-//! It takes effect at a program's start, since it also decides what is watched and which rights there are; the chart
-//! starts the programs anew when it changes.
+//! This section only takes effect at startup, because it determines the watches and RBAC permissions. The chart
+//! restarts the pods when it changes.
 
 #[cfg(test)]
 mod tests;
@@ -17,159 +17,156 @@ use serde::Deserialize;
 use super::duration;
 use super::selector::PodSelector;
 
-/// Busy hints.
+/// The `busyHints` section.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct BusyHints {
-    /// Off: no pod is looked at by rules.
+    /// If false, no busy rules are evaluated.
     pub enabled: bool,
-    /// The first rule that selects a pod governs it.
+    /// The first rule that selects a pod applies to it.
     pub rules: Vec<RuleConfig>,
 }
 
-/// A rule.
+/// A busy rule as written in the configuration.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RuleConfig {
-    /// Unique; a DNS label.
+    /// A unique DNS label.
     pub name: String,
-    /// Names of namespaces; empty for all that are not excluded.
+    /// Namespaces that the rule applies to. Empty means all namespaces that are not excluded.
     #[serde(default)]
     pub namespaces: Vec<String>,
-    /// Which pods.
     pub pod_selector: PodSelector,
-    /// Whom to ask.
+    /// The owner object that expressions read as `owner`.
     #[serde(default)]
     pub owner: Option<OwnerConfig>,
-    /// Pods that are linked by a label.
+    /// The pods that expressions read as `linked`.
     #[serde(default)]
     pub linked_pods: Option<LinkedPodsConfig>,
-    /// The first true one counts.
+    /// The first entry whose expression is true determines the pod's state.
     pub states: Vec<StateConfig>,
-    /// What a pod of unknown state counts as.
+    /// How to treat a pod whose state is unknown.
     #[serde(default)]
     pub on_unknown: OnUnknown,
-    /// An idle pod counts as starting until it has been ready for this long.
+    /// An idle pod is treated as starting until it has been ready for this long.
     #[serde(default, deserialize_with = "duration")]
     pub startup_grace: Duration,
-    /// Hints go from busy to idle only after this.
+    /// Delay before hints change from busy to idle.
     #[serde(default = "default_idle_debounce", deserialize_with = "duration")]
     pub idle_debounce: Duration,
-    /// Longest job, and longest hold.
+    /// Maximum duration of a job, and therefore of a hold.
     #[serde(default = "default_max_busy", deserialize_with = "duration")]
     pub max_busy: Duration,
-    /// Which hints.
+    /// The hints to set on pods.
     #[serde(default)]
     pub hints: HintSwitches,
-    /// What becomes of evictions.
     #[serde(default)]
     pub eviction: EvictionConfig,
 }
 
-/// Long enough for a status that flickers between two jobs, short beside Cluster Autoscaler's ten minutes.
+/// Returns a delay that covers the status change between two jobs, but is short compared with Cluster Autoscaler's
+/// 10 minutes.
 fn default_idle_debounce() -> Duration {
     Duration::from_secs(15)
 }
 
-/// GitHub's default limit of a job, and longer than most.
+/// Returns GitHub's default job timeout, which is longer than most jobs.
 fn default_max_busy() -> Duration {
     Duration::from_hours(6)
 }
 
-/// A kind of object.
+/// An API group and kind.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct KindConfig {
-    /// API group; empty for the core.
+    /// API group. Empty for the core group.
     pub group: String,
-    /// Kind.
     pub kind: String,
-    /// Plural, of which the chart makes the right to read it.
+    /// Plural resource name, which the chart uses to grant read permission.
     #[serde(default)]
     pub resource: Option<String>,
 }
 
-/// Whom to ask about a pod.
+/// The owner object that reports a pod's state.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct OwnerConfig {
-    /// API group; empty for the core.
+    /// API group. Empty for the core group.
     pub group: String,
-    /// Kind.
     pub kind: String,
-    /// Plural, of which the chart makes the right to read it.
+    /// Plural resource name, which the chart uses to grant read permission.
     #[serde(default)]
     pub resource: Option<String>,
-    /// The pod's controller, where the owner controls that.
+    /// The kind of the pod's direct controller, if the owner controls the pod indirectly.
     #[serde(default)]
     pub through: Option<KindConfig>,
-    /// Fields that speak of one pod's job.
+    /// Owner fields that describe the job of a single pod.
     #[serde(default)]
     pub job_fields: Vec<String>,
 }
 
-/// Pods that are linked by a label.
+/// Pods that refer to the selected pod through a label.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct LinkedPodsConfig {
-    /// The label whose value is the pod's name.
+    /// The label whose value is the selected pod's name.
     pub label_key: String,
 }
 
-/// A state and when a pod is in it.
+/// A state and the condition under which a pod is in it.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct StateConfig {
-    /// The state.
     pub state: State,
-    /// CEL over `pod`, `owner`, `linked` and `now`.
+    /// A CEL expression over `pod`, `owner`, `linked` and `now`.
     pub when: String,
 }
 
-/// What becomes of evictions.
+/// How a rule handles evictions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct EvictionConfig {
-    /// Of busy and starting pods.
+    /// The action for busy and starting pods.
     pub busy: OnBusy,
-    /// Of idle pods.
+    /// The action for idle pods.
     pub idle: OnIdle,
 }
 
-/// What a rule selects.
+/// The labels and namespaces by which a rule selects pods.
 #[derive(Clone, Debug)]
 pub struct Selects {
-    /// Labels.
     pub selector: Selector,
-    /// Namespaces; empty for all.
+    /// Empty means all namespaces.
     pub namespaces: Vec<String>,
 }
 
 impl Selects {
-    /// It selects a pod of this namespace with these labels.
+    /// Returns whether a pod in this namespace with these labels is selected.
     pub fn matches(&self, namespace: &str, labels: &std::collections::BTreeMap<String, String>) -> bool {
         self.covers(namespace) && self.selector.matches(labels)
     }
 
-    /// It is about pods of this namespace.
+    /// Returns whether the rule applies to this namespace.
     pub fn covers(&self, namespace: &str) -> bool {
         self.namespaces.is_empty() || self.namespaces.iter().any(|one| one == namespace)
     }
 }
 
-/// Rules that can be used, each with what it selects.
+/// Compiled rules and their selectors, in the same order.
 pub(super) type Compiled = (Vec<Rule>, Vec<Selects>);
 
 impl BusyHints {
-    /// The rules, compiled, each with what it selects; none where the feature is off. Else the key that is wrong, and
-    /// what is wrong with it.
+    /// Compiles the rules and their selectors. Returns no rules if busy hints are disabled.
+    ///
+    /// # Errors
+    /// Returns the invalid key and the problem.
     pub fn compile(&self) -> Result<Compiled, (&'static str, String)> {
         const KEY: &str = "busyHints.rules";
         if !self.enabled {
             return Ok((Vec::new(), Vec::new()));
         }
         if self.rules.is_empty() {
-            let problem = "is empty while busyHints is enabled: name rules, or switch it off".to_owned();
+            let problem = "is empty, but busyHints is enabled: add a rule or disable busyHints".to_owned();
             return Err((KEY, problem));
         }
         let specs = self.rules.iter().map(RuleConfig::spec).collect();

@@ -1,4 +1,4 @@
-//! The part of the configuration that is about plans of which nodes could go.
+//! The `consolidation` section: settings for planning and executing node removals.
 
 #[cfg(test)]
 mod tests;
@@ -12,29 +12,28 @@ use serde::Deserialize;
 
 use super::{Config, ConfigError, duration};
 
-/// Plans of which nodes could go.
+/// The `consolidation` section.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Consolidation {
-    /// What the controller does with plans.
     pub mode: ConsolidationMode,
-    /// The NodePools of which `Execute` removes nodes.
+    /// NodePools in which `Execute` mode removes nodes.
     pub execute_node_pools: Vec<String>,
-    /// A ConfigMap of Belay's namespace with what could be launched; empty for none.
+    /// Name of a ConfigMap in Belay's namespace that lists the available instance types. Empty for none.
     pub instance_types: String,
-    /// The least time from one of the controller's plans to the next.
+    /// Minimum time between two of the controller's plans.
     #[serde(deserialize_with = "duration")]
     pub interval: Duration,
-    /// What is searched.
+    /// How nodes are grouped into lanes.
     pub coverage: CoverageConfig,
-    /// Where a node that replaces others may come from.
+    /// Which pools and zones can provide a replacement node.
     pub isolation: IsolationConfig,
-    /// Where pods may move to.
+    /// Which existing nodes pods can move to.
     pub destinations: DestinationsConfig,
-    /// How long one plan may take.
+    /// Time limit for computing one plan.
     #[serde(deserialize_with = "duration")]
     pub deadline: Duration,
-    /// More limits than Karpenter's.
+    /// Per-zone limits, in addition to the NodePool disruption budgets.
     pub zone_budgets: Vec<ZoneBudgetConfig>,
     /// Karpenter's `PREFERENCE_POLICY`.
     pub preferences: PreferencesConfig,
@@ -42,28 +41,27 @@ pub struct Consolidation {
     pub spot_to_spot: bool,
 }
 
-/// Keys that say what a controller does with plans. The command passes over them.
+/// Keys that only the controller uses. The CLI ignores them.
 const OF_CONTROLLERS: [&str; 2] = ["instanceTypes", "interval"];
 
-/// Any file that has this part: a configuration of whichever release, Helm values, or one for plans alone.
+/// Any file with a `consolidation` section: a configuration of any Belay version, Helm values, or the section alone.
 #[derive(Deserialize)]
 struct Part {
     consolidation: serde_json::Map<String, serde_json::Value>,
 }
 
 impl Consolidation {
-    /// Reads this part in the text of the file at `path`, which may have no other.
+    /// Parses the `consolidation` section of `text`. No other section is required.
     ///
     /// # Errors
-    /// Where the text makes no sense.
+    /// Fails if the section is invalid, or if it is missing and `text` is not a valid configuration.
     pub fn parse(path: &Path, text: &str) -> Result<Self, ConfigError> {
         let Ok(Part { consolidation: mut keys }) = serde_saphyr::from_str(text) else {
             return Config::parse(path, text).map(|config| config.consolidation);
         };
         keys.retain(|key, value| !value.is_null() && !OF_CONTROLLERS.contains(&key.as_str()));
         let wrong = |(key, problem)| ConfigError::Value { path: path.into(), key, problem };
-        let consolidation =
-            Self::deserialize(keys).map_err(|error| wrong(("consolidation", format!("is wrong: {error}"))))?;
+        let consolidation = Self::deserialize(keys).map_err(|error| wrong(("consolidation", error.to_string())))?;
         consolidation.check().map_err(wrong)?;
         Ok(consolidation)
     }
@@ -75,12 +73,12 @@ impl Default for Consolidation {
             mode: ConsolidationMode::Off,
             execute_node_pools: Vec::new(),
             instance_types: String::new(),
-            // A large cluster changes all the time, and a node does not come or go in less.
+            // A large cluster changes constantly, but adding or removing a node takes at least a minute.
             interval: Duration::from_mins(1),
             coverage: CoverageConfig::default(),
             isolation: IsolationConfig::default(),
             destinations: DestinationsConfig::default(),
-            // As long as Karpenter itself searches for several nodes.
+            // Matches Karpenter's timeout for multi-node consolidation.
             deadline: Duration::from_mins(1),
             zone_budgets: Vec::new(),
             preferences: PreferencesConfig::default(),
@@ -89,16 +87,16 @@ impl Default for Consolidation {
     }
 }
 
-/// `mode`.
+/// What the controller does with plans.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "serde_json::Value")]
 pub enum ConsolidationMode {
-    /// The controller makes no plan.
+    /// Does not compute plans.
     #[default]
     Off,
-    /// It publishes the plan.
+    /// Publishes the plan.
     Advise,
-    /// It also carries it out, in the pools that are named.
+    /// Publishes the plan and executes it in the NodePools listed in `executeNodePools`.
     Execute,
 }
 
@@ -107,29 +105,29 @@ impl TryFrom<serde_json::Value> for ConsolidationMode {
 
     fn try_from(value: serde_json::Value) -> Result<Self, String> {
         match (value.as_str(), value.as_bool()) {
-            // Without quotation marks YAML reads `Off` as `false`.
+            // YAML parses an unquoted `Off` as `false`.
             (Some("Off"), _) | (_, Some(false)) => Ok(Self::Off),
             (Some("Advise"), _) => Ok(Self::Advise),
             (Some("Execute"), _) => Ok(Self::Execute),
-            _ => Err(format!("consolidation.mode: {value} is no mode; write Off, Advise or Execute")),
+            _ => Err(format!("consolidation.mode: invalid value {value}; use Off, Advise or Execute")),
         }
     }
 }
 
-/// `coverage`.
+/// How nodes are grouped into lanes, which are searched separately.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[value(rename_all = "PascalCase")]
 pub enum CoverageConfig {
-    /// All of Karpenter's nodes together, and each node group.
+    /// Search all Karpenter nodes together, and each node group separately.
     #[default]
     Cluster,
-    /// Each pool for itself.
+    /// Search each pool separately.
     NodePool,
-    /// Each pool for itself, and each zone of it.
+    /// Search each pool separately, and also each zone of each pool.
     #[serde(rename = "NodePoolAZ")]
     #[value(name = "NodePoolAZ")]
     NodePoolAz,
-    /// All of these side by side.
+    /// Combine the searches of Cluster, NodePool and NodePoolAZ.
     Hybrid,
 }
 
@@ -144,16 +142,16 @@ impl From<CoverageConfig> for Coverage {
     }
 }
 
-/// `isolation`.
+/// Which pools and zones can provide a replacement node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[value(rename_all = "PascalCase")]
 pub enum IsolationConfig {
-    /// From any pool.
+    /// The replacement node can come from any pool.
     #[default]
     None,
-    /// From a pool of which a node goes.
+    /// The replacement node must be in the same pool as a removed node.
     NodePoolStrict,
-    /// From such a pool, and in the zone of a node of it that goes.
+    /// The replacement node must be in the same pool and zone as a removed node.
     #[serde(rename = "NodePoolAZStrict")]
     #[value(name = "NodePoolAZStrict")]
     NodePoolAzStrict,
@@ -169,14 +167,14 @@ impl From<IsolationConfig> for Isolation {
     }
 }
 
-/// `destinations`.
+/// Which existing nodes pods can move to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[value(rename_all = "PascalCase")]
 pub enum DestinationsConfig {
-    /// Any node that takes them.
+    /// Pods can move to any node that they fit on.
     #[default]
     Cluster,
-    /// Nodes of their own pool.
+    /// Pods can only move to nodes in their current pool.
     NodePool,
 }
 
@@ -189,14 +187,14 @@ impl From<DestinationsConfig> for Destinations {
     }
 }
 
-/// `preferences`.
+/// How the simulation treats the scheduling preferences of pods.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, clap::ValueEnum)]
 #[value(rename_all = "PascalCase")]
 pub enum PreferencesConfig {
-    /// As a rule, as long as a new node could fulfil them.
+    /// Treat a pod's scheduling preferences as requirements if a new node could satisfy them.
     #[default]
     Respect,
-    /// For nothing.
+    /// Ignore scheduling preferences.
     Ignore,
 }
 
@@ -209,16 +207,15 @@ impl From<PreferencesConfig> for Preferences {
     }
 }
 
-/// At most so many nodes of a pool and zone away at once.
+/// A limit on the number of nodes in one pool and zone that can be disrupted concurrently.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ZoneBudgetConfig {
-    /// The pool.
     pub node_pool: String,
-    /// The zone; without one it counts for each.
+    /// If unset, the limit applies to each zone.
     #[serde(default)]
     pub zone: Option<String>,
-    /// A number or a share, like Karpenter's.
+    /// A number or a percentage, as in a NodePool disruption budget.
     #[serde(deserialize_with = "number_or_text")]
     pub nodes: String,
 }
@@ -229,31 +226,34 @@ fn number_or_text<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<S
 }
 
 impl Consolidation {
-    /// The key that is wrong, and what is wrong with it.
+    /// Validates the section. The error is the invalid key and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         if self.deadline.is_zero() {
-            return Err(("consolidation.deadline", "must be more than 0s".to_owned()));
+            return Err(("consolidation.deadline", "must be greater than 0s".to_owned()));
         }
         if self.interval.is_zero() {
-            return Err(("consolidation.interval", "must be more than 0s".to_owned()));
+            return Err(("consolidation.interval", "must be greater than 0s".to_owned()));
         }
         for budget in &self.zone_budgets {
             let number = budget.nodes.strip_suffix('%').unwrap_or(&budget.nodes);
-            // `parse` takes a sign as well.
+            // `parse` alone would also accept a sign.
             if !number.bytes().all(|byte| byte.is_ascii_digit()) || number.parse::<u32>().is_err() {
-                let problem = format!("nodes: {:?} is no number of nodes; write \"1\" or \"10%\"", budget.nodes);
+                let problem = format!(
+                    "nodes: invalid value {:?}; use a number or a percentage, such as \"1\" or \"10%\"",
+                    budget.nodes
+                );
                 return Err(("consolidation.zoneBudgets", problem));
             }
         }
         Ok(())
     }
 
-    /// These rules of a cluster, with what is said here of its Karpenter.
+    /// Returns `options` with the Karpenter settings from this section applied.
     pub fn rules(&self, options: Options) -> Options {
         Options { preferences: self.preferences.into(), spot_to_spot: self.spot_to_spot, ..options }
     }
 
-    /// What a plan is asked for.
+    /// Returns the options for the planner.
     pub fn options(&self) -> PlanOptions {
         let budget = |budget: &ZoneBudgetConfig| ZoneBudget {
             node_pool: budget.node_pool.clone(),

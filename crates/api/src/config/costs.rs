@@ -1,7 +1,7 @@
-//! The part of the configuration that is about deletion costs.
+//! The `deletionCost` section.
 //!
-//! It takes effect at a program's start, since it also decides what is watched and which rights there are; the chart
-//! starts the programs anew when it changes.
+//! This section only takes effect at startup, because it determines the watches and RBAC permissions. The chart
+//! restarts the pods when it changes.
 
 #[cfg(test)]
 mod tests;
@@ -15,26 +15,26 @@ use serde::Deserialize;
 
 use super::duration;
 
-/// Deletion costs.
+/// The `deletionCost` section.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct DeletionCost {
-    /// Off: no value is written.
+    /// If false, no deletion costs are written.
     pub enabled: bool,
-    /// How many nodes are ranked.
+    /// Maximum number of nodes to rank.
     pub max_nodes: usize,
-    /// Only nodes that these name are ranked, by pool, pattern or labels; empty for all that somebody removes.
+    /// Pool names, patterns or labels that select the nodes to rank. Empty means all nodes that an autoscaler removes.
     pub node_pools: Vec<String>,
-    /// Treat workloads without topology spread constraints as if they asked to be spread over zones.
+    /// Treats workloads without topology spread constraints as if they were spread across zones.
     pub spread_zones: bool,
-    /// What is younger is still changing.
+    /// Anything newer than this is treated as still changing.
     #[serde(deserialize_with = "duration")]
     pub settle_period: Duration,
-    /// How long another controller is left alone, the first time.
+    /// Length of the first pause after a conflict with another controller.
     #[serde(deserialize_with = "duration")]
     pub stand_down_period: Duration,
-    /// How many of the controller's writes a second may be about costs: fewer than all that it may make, so that a
-    /// drain never waits behind hints.
+    /// Rate limit for deletion cost writes. It is below the controller's overall limit, so that these writes never delay
+    /// a drain.
     pub writes_per_second: u32,
 }
 
@@ -53,14 +53,14 @@ impl Default for DeletionCost {
 }
 
 impl DeletionCost {
-    /// The key that is wrong, and what is wrong with it.
+    /// Validates the section. The error is the invalid key and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         let between = |key, is_so, bounds: &str| if is_so { Ok(()) } else { Err((key, format!("must be {bounds}"))) };
         let second = Duration::from_secs(1);
         between(
             "deletionCost.maxNodes",
             (1..=MOST_NODES).contains(&self.max_nodes),
-            &format!("from 1 to {MOST_NODES}: more leaves no room between the ranks"),
+            &format!("from 1 to {MOST_NODES}, because more nodes would leave no gaps between ranks"),
         )?;
         between(
             "deletionCost.settlePeriod",
@@ -75,7 +75,7 @@ impl DeletionCost {
         between("deletionCost.writesPerSecond", (1..=100).contains(&self.writes_per_second), "from 1 to 100")
     }
 
-    /// What decisions read.
+    /// Returns the options for ranking.
     pub fn options(&self) -> Options {
         let pools = self.node_pools.iter().map(|name| name.as_str().into()).collect();
         Options {
@@ -86,7 +86,7 @@ impl DeletionCost {
         }
     }
 
-    /// How long another controller is left alone, the first time.
+    /// Returns the length of the first pause after a conflict with another controller.
     pub fn stand_down(&self) -> SignedDuration {
         span(self.stand_down_period)
     }

@@ -1,5 +1,4 @@
-//! The part of the configuration that says how workloads are handed over: the platform's default, and the bounds of a
-//! surge.
+//! Handover settings: the default policy and the limits of a surge.
 
 use std::time::Duration;
 
@@ -11,28 +10,26 @@ use serde::Deserialize;
 use super::duration;
 use crate as api;
 
-/// The shortest time after which a surge counts as abandoned. Cluster Autoscaler asks for two minutes and comes back
-/// after three (`--scale-down-delay-after-failure`); that it asked may be noted a minute late
-/// ([`belay_webhook::recorder::NOTE_EVERY`]); and the write itself takes its time.
+/// The minimum `abandonAfter`. Cluster Autoscaler retries an eviction for 2 minutes and tries again 3 minutes later
+/// (`--scale-down-delay-after-failure`). Its last request can be recorded up to 1 minute late
+/// (`belay_webhook::recorder::NOTE_EVERY`), and the write itself also takes time.
 const SHORTEST_ABANDON_AFTER: Duration = Duration::from_secs(270);
 
-/// Covers Deployments without a HandoverPolicy.
+/// The policy for Deployments without a HandoverPolicy.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct DefaultPolicyConfig {
-    /// Off: only annotated Deployments and those with a policy are protected.
+    /// If false, only Deployments with an annotation or a HandoverPolicy are protected.
     pub enabled: bool,
-    /// Namespaces by name, or `*`.
+    /// Namespace names, or `*` for all.
     pub namespaces: Vec<String>,
-    /// How.
     pub handover: api::HandoverMode,
-    /// When a handover begins.
     pub trigger: api::Trigger,
-    /// How many replicas are added at most while victims wait for their stand-ins (Scale).
+    /// Maximum number of replicas that a Scale handover adds.
     pub surge_replicas: i32,
-    /// A victim is held at most this long, in seconds.
+    /// Maximum time that a pod is held.
     pub readiness_deadline_seconds: u32,
-    /// What happens when no replacement came in time.
+    /// What to do if no replacement pod becomes available in time.
     pub on_failure: api::OnFailure,
 }
 
@@ -51,7 +48,7 @@ impl Default for DefaultPolicyConfig {
 }
 
 impl DefaultPolicyConfig {
-    /// The key that is wrong, and what is wrong with it.
+    /// Validates the section. The error is the invalid key and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         if !(1..=86_400).contains(&self.readiness_deadline_seconds) {
             let problem = "must be from 1 to 86400 seconds".to_owned();
@@ -61,13 +58,13 @@ impl DefaultPolicyConfig {
             return Err(("evictionHold.defaultPolicy.surgeReplicas", "must be from 1 to 100".to_owned()));
         }
         if self.enabled && self.namespaces.is_empty() {
-            let problem = "must name the namespaces to cover, or \"*\", while defaultPolicy is enabled".to_owned();
+            let problem = "must list at least one namespace, or \"*\", when defaultPolicy is enabled".to_owned();
             return Err(("evictionHold.defaultPolicy.namespaces", problem));
         }
         Ok(())
     }
 
-    /// What decisions read.
+    /// Converts the section to the policy that decisions use.
     pub(super) fn policy(&self, scale: &ScaleConfig) -> DefaultPolicy {
         DefaultPolicy {
             enabled: self.enabled,
@@ -88,13 +85,13 @@ impl DefaultPolicyConfig {
     }
 }
 
-/// Surges.
+/// Settings for Scale handovers.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct ScaleConfig {
-    /// Off: no workload is handed over by Scale, and its rights are not needed.
+    /// If false, Scale handovers are disabled and their RBAC permissions are not needed.
     pub enabled: bool,
-    /// A drain is over, and its surge with it, when nobody has asked for this long.
+    /// Time without an eviction request after which a drain is treated as abandoned and its surge is removed.
     #[serde(deserialize_with = "duration")]
     pub abandon_after: Duration,
 }
@@ -106,17 +103,17 @@ impl Default for ScaleConfig {
 }
 
 impl ScaleConfig {
-    /// The key that is wrong, and what is wrong with it.
+    /// Validates the section. The error is the invalid key and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         if self.abandon_after < SHORTEST_ABANDON_AFTER {
-            let problem = "must be 4m30s or more: Cluster Autoscaler asks again after a pause of 3m, which may be noted \
-                           a minute late, and a shorter time would end surges that it comes back to";
+            let problem = "must be at least 4m30s, otherwise surge replicas could be removed before Cluster Autoscaler \
+                           retries the drain (it waits 3m, and a request can be recorded 1m late)";
             return Err(("evictionHold.scale.abandonAfter", problem.to_owned()));
         }
         Ok(())
     }
 
-    /// The same, as decisions read it.
+    /// Returns `abandonAfter` as a signed duration.
     pub fn abandon_after(&self) -> SignedDuration {
         SignedDuration::try_from(self.abandon_after).unwrap_or(SignedDuration::MAX)
     }

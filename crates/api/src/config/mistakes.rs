@@ -1,6 +1,7 @@
-//! Mistakes in a configuration that the servers can run with, though it does not do what was meant.
+//! Non-fatal configuration mistakes: the servers can run, but probably do not behave as intended.
 //!
-//! They do run with it, and name them: an upgrade must not end what has worked. `belay check-config` refuses them.
+//! The servers only report these mistakes, so that an upgrade cannot break a working installation.
+//! `belay check-config` rejects them.
 
 #[cfg(test)]
 mod tests;
@@ -16,14 +17,13 @@ use belay_decide::view::GroupKind;
 use super::busy::{OwnerConfig, RuleConfig};
 use super::{ALWAYS_EXCLUDED, Config, Schemas};
 
-const NAMESPACE: &str = "the name of a namespace: small letters, digits and '-', and no pattern";
+const NAMESPACE: &str = "a valid namespace name (lowercase letters, digits and '-'; patterns are not supported)";
 
-/// A mistake.
+/// A non-fatal configuration mistake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mistake {
-    /// Under which key.
     pub key: &'static str,
-    /// What is wrong, and how to mend it.
+    /// The problem and how to fix it.
     pub problem: String,
 }
 
@@ -34,7 +34,7 @@ impl fmt::Display for Mistake {
 }
 
 impl Config {
-    /// Its mistakes, as far as these schemas show them.
+    /// Returns the non-fatal mistakes. Field names in expressions are checked against `schemas`.
     pub fn mistakes(&self, schemas: &Schemas) -> Vec<Mistake> {
         let hold = &self.eviction_hold;
         let rules = match self.busy_hints.compile() {
@@ -49,14 +49,14 @@ impl Config {
         let is_evictor = |name: &str| {
             Some(name.strip_suffix('*').unwrap_or(name)).is_some_and(|name| !name.is_empty() && !name.contains('*'))
         };
-        let pool = "a pool's name, a pattern like gpu-*, or labels like \"tier=batch,arch=arm64\"";
+        let pool = "a pool name, a pattern such as gpu-*, or labels such as \"tier=batch,arch=arm64\"";
         let all = [
             ("busyHints.rules", of_rules.collect()),
             ("deletionCost.nodePools", of_list(&self.deletion_cost.node_pools, pools::is_valid, pool)),
             ("evictionHold.excludedNamespaces", of_list(&hold.excluded_namespaces, is_dns_label, NAMESPACE)),
             (
                 "evictionHold.ignoreEvictors",
-                of_list(&hold.ignore_evictors, is_evictor, "a user's name, or its beginning and '*'"),
+                of_list(&hold.ignore_evictors, is_evictor, "a user name, or a prefix followed by '*'"),
             ),
             (
                 "evictionHold.defaultPolicy.namespaces",
@@ -68,7 +68,7 @@ impl Config {
             .collect()
     }
 
-    /// The kinds of the owners that its rules name.
+    /// Returns the owner kinds that the enabled busy rules use.
     pub fn owner_kinds(&self) -> impl Iterator<Item = GroupKind> {
         let rules = self.busy_hints.rules.iter().filter(|_| self.busy_hints.enabled);
         rules.filter_map(|rule| rule.owner.as_ref()).map(|owner| GroupKind::new(&owner.group, &owner.kind))
@@ -79,7 +79,7 @@ fn of_list(entries: &[String], is_valid: impl Fn(&str) -> bool, wanted: &str) ->
     let mut seen = HashSet::new();
     let problems = entries.iter().filter_map(|entry| match (is_valid(entry), seen.insert(entry)) {
         (false, _) => Some(format!("{entry:?} is not {wanted}")),
-        (true, false) => Some(format!("{entry:?} stands twice: keep one")),
+        (true, false) => Some(format!("{entry:?} is listed twice: remove the duplicate")),
         (true, true) => None,
     });
     problems.collect()
@@ -87,8 +87,9 @@ fn of_list(entries: &[String], is_valid: impl Fn(&str) -> bool, wanted: &str) ->
 
 fn of_selection(rule: &RuleConfig, excluded: &[String]) -> Vec<String> {
     let excluded = rule.namespaces.iter().filter(|name| *name == ALWAYS_EXCLUDED || excluded.contains(name));
-    let excluded =
-        excluded.map(|name| format!("{name} is excluded (kube-system and evictionHold.excludedNamespaces are)"));
+    let excluded = excluded.map(|name| {
+        format!("{name} is excluded: rules never apply to kube-system or to evictionHold.excludedNamespaces")
+    });
     let namespaces = of_list(&rule.namespaces, is_dns_label, NAMESPACE).into_iter().chain(excluded);
     namespaces.map(|problem| format!("namespaces: {problem}")).chain(rule.pod_selector.mistakes()).collect()
 }
@@ -102,11 +103,12 @@ fn of_owner(owner: &OwnerConfig, schemas: &Schemas) -> Vec<String> {
         [("owner", &owner.group, &owner.kind, &owner.resource)].into_iter().chain(through)
     {
         if !group.is_empty() && !is_dns_subdomain(group) {
-            problems
-                .push(format!("{key}.group: {group:?} is not an API group: write it without its version, like apps"));
+            problems.push(format!(
+                "{key}.group: {group:?} is not a valid API group: use the group without its version, such as apps"
+            ));
         }
         if !is_word(kind, |first| first.is_ascii_uppercase(), |letter| letter.is_ascii_alphanumeric()) {
-            problems.push(format!("{key}.kind: {kind:?} is not a kind: write it as its objects do, like StatefulSet"));
+            problems.push(format!("{key}.kind: {kind:?} is not a valid kind: use PascalCase, such as StatefulSet"));
         }
         if let Some(GroupKind { group, kind }) =
             schemas.meant(&GroupKind::new(group, kind)).filter(|_| problems.is_empty())
@@ -117,7 +119,7 @@ fn of_owner(owner: &OwnerConfig, schemas: &Schemas) -> Vec<String> {
             is_word(text, |first| first.is_ascii_lowercase(), |letter| matches!(letter, 'a'..='z' | '0'..='9'))
         };
         if let Some(resource) = resource.as_ref().filter(|resource| !is_plural(resource)) {
-            problems.push(format!("{key}.resource: {resource:?} is not a plural in small letters, like statefulsets"));
+            problems.push(format!("{key}.resource: {resource:?} is not a lowercase plural, such as statefulsets"));
         }
     }
     let is_field = |name: &str| {
@@ -127,7 +129,7 @@ fn of_owner(owner: &OwnerConfig, schemas: &Schemas) -> Vec<String> {
             |letter| letter.is_ascii_alphanumeric() || "-_".contains(letter),
         )
     };
-    let fields = of_list(&owner.job_fields, |path| path.split('.').all(is_field), "a path like status.jobId");
+    let fields = of_list(&owner.job_fields, |path| path.split('.').all(is_field), "a field path such as status.jobId");
     problems.extend(fields.into_iter().map(|problem| format!("owner.jobFields: {problem}")));
     problems
 }

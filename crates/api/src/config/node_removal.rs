@@ -1,4 +1,4 @@
-//! The part of the configuration that says by what a node is known to be about to go.
+//! The `evictionHold.doom` section: signals that a node is about to be removed.
 
 #[cfg(test)]
 mod tests;
@@ -12,39 +12,38 @@ use serde::{Deserialize, Deserializer};
 
 use super::duration;
 
-/// Longest that a signal may have to stand: a drain would be over by then.
+/// The maximum `signalStability`. A drain would be over after this time.
 const LONGEST_STABILITY: Duration = Duration::from_mins(10);
 
-/// Longest notice that means anything: a day is also the longest `readinessDeadlineSeconds`.
+/// The maximum notice period, which equals the maximum `readinessDeadlineSeconds`.
 const LONGEST_NOTICE: Duration = Duration::from_hours(24);
 
-/// Signals that a node is about to go.
+/// Node removal signals.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct NodeRemovalConfig {
-    /// How long a signal has to stand without a break for a handover to begin by itself.
+    /// How long a signal must be continuously present before it starts a handover.
     #[serde(deserialize_with = "duration")]
     pub signal_stability: Duration,
-    /// Signals that come and go begin Scale handovers.
+    /// If true, transient signals also start Scale handovers.
     pub soft_signals: bool,
-    /// Taints beside those that are known.
+    /// Taints that signal removal, in addition to the built-in ones.
     pub taints: Vec<Taint>,
-    /// Types of node conditions that say so while they are true.
+    /// Node condition types that signal removal while they are true.
     pub conditions: Vec<String>,
 }
 
-/// A taint that says that a node is about to go.
+/// A taint that signals that a node is about to be removed.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Taint {
-    /// Its key.
     pub key: String,
-    /// How long an eviction may be held from when the taint is seen, where the node then goes by itself.
-    #[serde(default, deserialize_with = "optional")]
+    /// How long an eviction can be held after the taint is observed. Set for nodes that terminate without waiting.
+    #[serde(default, deserialize_with = "optional_duration")]
     pub notice: Option<Duration>,
 }
 
-fn optional<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+fn optional_duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
     duration(deserializer).map(Some)
 }
 
@@ -61,11 +60,11 @@ impl Default for NodeRemovalConfig {
 }
 
 impl NodeRemovalConfig {
-    /// The key that is wrong, and what is wrong with it.
+    /// Validates the section. The error is the invalid key and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         if !(Duration::from_secs(1)..=LONGEST_STABILITY).contains(&self.signal_stability) {
-            let problem = "must be from 1s to 10m: a signal that is gone within a second is none, and a drain does not \
-                           wait longer than that";
+            let problem = "must be from 1s to 10m: a shorter time would react to transient signals, and a drain does \
+                           not wait longer";
             return Err(("evictionHold.doom.signalStability", problem.to_owned()));
         }
         self.check_taints().map_err(|problem| ("evictionHold.doom.taints", problem))?;
@@ -76,14 +75,14 @@ impl NodeRemovalConfig {
         let mut seen = BTreeSet::new();
         for Taint { key, notice } in &self.taints {
             if key.is_empty() || key.contains(|letter: char| letter.is_whitespace() || "=:".contains(letter)) {
-                return Err(format!("{key:?} is no key of a taint: write the key alone, without value and effect"));
+                return Err(format!("{key:?} is not a valid taint key: use only the key, without value and effect"));
             }
             if !seen.insert(key) {
-                return Err(format!("{key} stands twice"));
+                return Err(format!("{key} is listed twice"));
             }
             if notice.is_some_and(|notice| !(Duration::from_secs(1)..=LONGEST_NOTICE).contains(&notice)) {
                 return Err(format!(
-                    "the notice of {key} must be from 1s to 24h; leave it out where the node waits for its pods"
+                    "the notice of {key} must be from 1s to 24h; omit it if the node is not removed until it is drained"
                 ));
             }
         }
@@ -94,27 +93,27 @@ impl NodeRemovalConfig {
         let mut seen = BTreeSet::new();
         for kind in &self.conditions {
             if kind == "Ready" {
-                return Err("Ready is true of every node that is well; name a condition that is true of one that is \
-                            about to go"
+                return Err("Ready is true on every healthy node; use a condition that is true only when a node is \
+                            about to be removed"
                     .to_owned());
             }
             if kind.is_empty() || kind.contains(|letter: char| letter.is_whitespace() || "=:".contains(letter)) {
-                return Err(format!("{kind:?} is no type of a condition: write the type alone, without its status"));
+                return Err(format!("{kind:?} is not a valid condition type: use only the type, without its status"));
             }
             if !seen.insert(kind) {
-                return Err(format!("{kind} stands twice"));
+                return Err(format!("{kind} is listed twice"));
             }
         }
         Ok(())
     }
 
-    /// What nodes are judged by besides what is known to everybody.
+    /// Returns the configured signals, which add to the built-in ones.
     pub fn signals(&self) -> Signals {
         let taints = self.taints.iter().map(|taint| (taint.key.clone(), taint.notice.map(span)));
         Signals { taints: taints.collect(), conditions: self.conditions.clone() }
     }
 
-    /// How long a signal has to stand.
+    /// Returns `signalStability` as a signed duration.
     pub fn stability(&self) -> SignedDuration {
         span(self.signal_stability)
     }

@@ -1,4 +1,4 @@
-//! The part of the configuration that is about the self-probe.
+//! The `probe` section.
 
 use std::time::Duration;
 
@@ -6,19 +6,17 @@ use serde::Deserialize;
 
 use super::duration;
 
-/// The shortest interval: a webhook that hangs takes its whole timeout (3 s by default) to be found out.
+/// The minimum interval. Detecting a hung webhook takes the full webhook timeout (3s by default).
 const SHORTEST: Duration = Duration::from_secs(5);
 
-/// The longest: the chart's alert takes what was found a quarter of an hour ago for too old to be true.
+/// The maximum interval. The chart's alert treats a result as stale after 15 minutes.
 const LONGEST: Duration = Duration::from_mins(10);
 
-/// The self-probe of the leading controller.
+/// Settings for the leader's self-probe.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Probe {
-    /// Off: nobody asks by itself.
     pub enabled: bool,
-    /// How often is asked.
     #[serde(deserialize_with = "duration")]
     pub interval: Duration,
 }
@@ -30,7 +28,7 @@ impl Default for Probe {
 }
 
 impl Probe {
-    /// The key that is wrong, and what is wrong with it.
+    /// Validates the section. The error is the invalid key and the problem.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         if (SHORTEST..=LONGEST).contains(&self.interval) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! The schemas that expressions are checked against: Kubernetes' own are built in, others come from a cluster.
+//! Schemas for checking expressions. Kubernetes schemas are built in, and others are read from the cluster.
 
 use std::collections::BTreeMap;
 
@@ -6,33 +6,33 @@ use belay_decide::busy::expression::Schema;
 use belay_decide::view::GroupKind;
 use serde_json::{Value, json};
 
-/// Pods and their usual owners, by kind and group. The test below writes it from the API's types, without their
-/// descriptions, which would add a megabyte to the program.
+/// Schemas of pods and their common owners, keyed by kind and group. A test generates the file from the API types.
+/// It omits descriptions, which would add 1 MB to the binary.
 const BUILT_IN: &str = include_str!("schemas.json");
 
-/// Its entry for a kind of which only `metadata` is known.
+/// The key in [`BUILT_IN`] for a kind of which only `metadata` is known.
 const ANY_KIND: &str = "*";
 
 /// Schemas by kind.
 #[derive(Debug)]
 pub struct Schemas {
     built_in: Value,
-    /// All definitions of a kind's group, and the name of its own.
+    /// For each kind, all schema definitions of its group and the name of the kind's definition.
     served: BTreeMap<GroupKind, (Value, String)>,
 }
 
 impl Schemas {
-    /// Those that need no cluster.
+    /// Returns only the built-in schemas, which need no cluster.
     pub fn built_in() -> Self {
         Self { built_in: serde_json::from_str(BUILT_IN).unwrap_or_default(), served: BTreeMap::new() }
     }
 
-    /// The schema of this kind is known.
+    /// Returns whether the schema of this kind is known.
     pub fn has(&self, kind: &GroupKind) -> bool {
         self.served.contains_key(kind) || self.built_in.get(kind.to_string()).is_some()
     }
 
-    /// Takes the schema of a kind out of the OpenAPI v3 document of its group and version, if it is there.
+    /// Adds the schema of a kind from the OpenAPI v3 document of its group and version, if the document has it.
     pub fn add(&mut self, kind: &GroupKind, mut document: Value) {
         let definitions = document.pointer_mut("/components/schemas").map(Value::take).unwrap_or_default();
         let is_it = |schema: &Value| {
@@ -48,7 +48,7 @@ impl Schemas {
         self.served.extend(name.map(|name| (kind.clone(), (definitions, name))));
     }
 
-    /// The built-in kind that this one is a misspelling of. No other project's group is without a dot.
+    /// Returns the built-in kind that `kind` is a misspelling of. Only built-in API groups have no dot in their name.
     pub(super) fn meant(&self, kind: &GroupKind) -> Option<GroupKind> {
         let names = self.built_in.as_object().filter(|_| !kind.group.contains('.') && !self.has(kind))?.keys();
         let mut kinds = names.map(|name| name.split_once('.').unwrap_or((name, "")));

@@ -1,4 +1,6 @@
-//! The label selector of a busy rule. Kubernetes' own type passes over keys that it does not know, and selects more then.
+//! The label selector of a busy rule.
+//!
+//! The Kubernetes type ignores unknown keys, so a typo would select more pods than intended. This type records them.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +10,9 @@ use kube::core::Selector;
 use serde::Deserialize;
 use serde_json::Value;
 
-const LABEL_WORD: &str = "at most 63 letters, digits, '-', '_' and '.', with a letter or digit at both ends";
+const LABEL_WORD: &str = "use at most 63 letters, digits, '-', '_' or '.', starting and ending with a letter or digit";
 
-/// Which pods.
+/// A label selector that retains unknown keys.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodSelector {
@@ -31,7 +33,7 @@ struct Requirement {
 }
 
 impl PodSelector {
-    /// The selector; else why there can be none.
+    /// Compiles the selector. Fails if it is invalid or would select every pod.
     pub(super) fn compile(&self) -> Result<Selector, String> {
         let requirements = self.match_expressions.iter().flatten().map(Requirement::compile);
         let requirements =
@@ -46,24 +48,22 @@ impl PodSelector {
         Ok(selector)
     }
 
-    /// What is passed over, and what the API server would refuse.
+    /// Returns a message for each ignored key, and for each label key or value that the API server would reject.
     pub(super) fn mistakes(&self) -> Vec<String> {
         let (labels, requirements) = (self.match_labels.iter().flatten(), self.match_expressions.iter().flatten());
         let unknown = self.unknown.keys().map(|key| {
-            format!(
-                "podSelector has the unknown key {key}: labels go under matchLabels, conditions under matchExpressions"
-            )
+            format!("podSelector has an unknown key {key}; valid keys are matchLabels and matchExpressions")
         });
         let within = requirements.clone().flat_map(|requirement| requirement.unknown.keys()).map(|key| {
-            format!("podSelector.matchExpressions has the unknown key {key}: there are key, operator and values")
+            format!("podSelector.matchExpressions has an unknown key {key}; valid keys are key, operator and values")
         });
         let keys = labels.clone().map(|(key, _)| key).chain(requirements.clone().map(|requirement| &requirement.key));
         let keys = keys.filter(|key| !is_label_key(key)).map(|key| {
-            format!("podSelector: {key:?} is not the key of a label: {LABEL_WORD}, perhaps after a domain and '/'")
+            format!("podSelector: {key:?} is not a valid label key: {LABEL_WORD}, with an optional domain/ prefix")
         });
         let values = labels.map(|(_, value)| value).chain(requirements.flat_map(|one| one.values.iter().flatten()));
         let values = values.filter(|value| !is_label_value(value));
-        let values = values.map(|value| format!("podSelector: {value:?} is not the value of a label: {LABEL_WORD}"));
+        let values = values.map(|value| format!("podSelector: {value:?} is not a valid label value: {LABEL_WORD}"));
         unknown.chain(within).chain(keys).chain(values).collect()
     }
 }
@@ -75,11 +75,11 @@ impl Requirement {
             ("In" | "NotIn", true) | ("Exists" | "DoesNotExist", false) => {
                 Ok(LabelSelectorRequirement { key, operator, values })
             }
-            ("In" | "NotIn", false) => Err(format!("{operator} of {key} has no values: list at least one")),
+            ("In" | "NotIn", false) => Err(format!("operator {operator} for key {key} has no values: add at least one")),
             ("Exists" | "DoesNotExist", true) => {
-                Err(format!("{operator} of {key} has values: take them away, or write In or NotIn"))
+                Err(format!("operator {operator} for key {key} does not accept values: remove them, or use In or NotIn"))
             }
-            _ => Err(format!("{operator:?} of {key} is no operator: write In, NotIn, Exists or DoesNotExist")),
+            _ => Err(format!("invalid operator {operator:?} for key {key}: use In, NotIn, Exists or DoesNotExist")),
         }
     }
 }

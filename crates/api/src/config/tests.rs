@@ -1,4 +1,4 @@
-//! Defaults, and what is said of a wrong file.
+//! Configuration defaults and error messages.
 
 use super::*;
 
@@ -43,14 +43,14 @@ fn a_wrong_file_is_told_by_key_and_fix() {
         ("a wrong type", "writesPerSecond: many", &["writesPerSecond"]),
         ("a number below 0", "deletionCost: {maxNodes: -1}", &["maxNodes", "whole number"]),
         ("a name for a list", "deletionCost: {nodePools: general}", &["expected a list"]),
-        ("a key twice", "probe: {}\nprobe: {}", &["probe", "stands twice"]),
-        ("two documents", "---\nprobe: {}", &["second document"]),
+        ("a duplicate key", "probe: {}\nprobe: {}", &["probe", "duplicate key"]),
+        ("two documents", "---\nprobe: {}", &["second YAML document"]),
         ("a key without a value", "evictionHold:\n  historyTTL:", &["has no value"]),
         ("a time for a number", "evictionHold: {defaultPolicy: {readinessDeadlineSeconds: 10m}}", &["whole number"]),
-        ("the chart's values", "logLevel: info", &["no key logLevel", "the chart's values"]),
-        ("the whole ConfigMap", "apiVersion: v1", &["no key apiVersion", "under config.yaml"]),
-        ("a rule without a name", "busyHints: {rules: [{states: []}]}", &["the key name is missing"]),
-        ("a list for a word", "evictionHold: {defaultPolicy: {handover: [Scale]}}", &["one word"]),
+        ("the chart's values", "logLevel: info", &["unknown key logLevel", "Helm values"]),
+        ("the whole ConfigMap", "apiVersion: v1", &["unknown key apiVersion", "under config.yaml"]),
+        ("a rule without a name", "busyHints: {rules: [{states: []}]}", &["missing required key name"]),
+        ("a list for an enum", "evictionHold: {defaultPolicy: {handover: [Scale]}}", &["a single value"]),
         ("no writes", "writesPerSecond: 0", &["writesPerSecond", "1 or more"]),
         (
             "a deadline that outlives the lease",
@@ -59,16 +59,16 @@ fn a_wrong_file_is_told_by_key_and_fix() {
         ),
         ("no node to rank", "deletionCost: {maxNodes: 0}", &["deletionCost.maxNodes", "500"]),
         ("more nodes than ranks", "deletionCost: {maxNodes: 501}", &["deletionCost.maxNodes", "500"]),
-        ("a settling time of nothing", "deletionCost: {settlePeriod: 0s}", &["deletionCost.settlePeriod", "1h"]),
-        ("an endless one", "deletionCost: {standDownPeriod: 25h}", &["deletionCost.standDownPeriod", "24h"]),
+        ("a zero settlePeriod", "deletionCost: {settlePeriod: 0s}", &["deletionCost.settlePeriod", "1h"]),
+        ("too long a pause", "deletionCost: {standDownPeriod: 25h}", &["deletionCost.standDownPeriod", "24h"]),
         ("no cost writes", "deletionCost: {writesPerSecond: 0}", &["deletionCost.writesPerSecond", "100"]),
         (
             "as many cost writes as writes",
             "deletionCost: {enabled: true, writesPerSecond: 20}",
             &["deletionCost.writesPerSecond", "below writesPerSecond (20)"],
         ),
-        ("a probe without a pause", "probe: {interval: 4s}", &["probe.interval", "5s"]),
-        ("a probe now and then", "probe: {interval: 11m}", &["probe.interval", "10m"]),
+        ("too short a probe interval", "probe: {interval: 4s}", &["probe.interval", "5s"]),
+        ("too long a probe interval", "probe: {interval: 11m}", &["probe.interval", "10m"]),
         (
             "a default for no namespace",
             "evictionHold: {defaultPolicy: {enabled: true}}",
@@ -82,7 +82,7 @@ fn a_wrong_file_is_told_by_key_and_fix() {
         }
         for word in ["serde", "Option", "u32", "u64", "variant", "field", "mapping", "deserialize", "from_str", "null"]
         {
-            assert!(!error.contains(word), "{name}: {error:?} speaks to programmers: {word:?}");
+            assert!(!error.contains(word), "{name}: {error:?} contains an implementation term: {word:?}");
         }
     }
     assert!(parse("").unwrap_err().to_string().contains("empty"));

@@ -1,4 +1,4 @@
-//! One call of the API server: in whose name, on which version of its object, and for how long at most.
+//! Field managers, preconditions and timeouts for API calls.
 
 use std::time::Duration;
 
@@ -7,35 +7,35 @@ use kube::api::{DeleteParams, PatchParams, Preconditions};
 
 use super::ApplyError;
 
-/// Field manager of everything that Belay writes, where a policy names no other.
+/// The field manager for all of Belay's writes, unless a policy specifies another.
 pub const FIELD_MANAGER: &str = "belay";
 
-/// A write that takes longer than this has failed for our purposes: the API server allows a request 34 s with
-/// slow webhooks, but a decision that old is better made anew.
+/// The timeout for a write. The API server allows 34s if webhooks are slow, but a decision that old is stale and
+/// should be made again.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How a patch is written under this field manager.
+/// Returns patch parameters with this field manager.
 pub(super) fn patch_params_for(manager: &str) -> PatchParams {
     PatchParams { field_manager: Some(manager.to_owned()), ..PatchParams::default() }
 }
 
-/// How a patch is written under Belay's own name.
+/// Returns patch parameters with Belay's field manager.
 pub fn belay_patch_params() -> PatchParams {
     patch_params_for(FIELD_MANAGER)
 }
 
-/// How an object is deleted only where it is as it was.
+/// Returns delete parameters that require the object's UID and resourceVersion to be unchanged.
 pub(super) fn delete_params_if_unchanged(object: &ObjectRef) -> DeleteParams {
     let (uid, resource_version) = (Some(object.uid.clone()), Some(object.resource_version.clone()));
     DeleteParams { preconditions: Some(Preconditions { uid, resource_version }), ..DeleteParams::default() }
 }
 
-/// Awaits a call, for as long as a write may take.
+/// Awaits an API call with the write timeout.
 pub async fn with_timeout<T>(object: String, call: impl Future<Output = kube::Result<T>>) -> Result<T, ApplyError> {
     within(WRITE_TIMEOUT, object, call).await
 }
 
-/// Awaits a call, for this long.
+/// Awaits an API call with the given timeout.
 pub async fn within<T>(
     limit: Duration,
     object: String,
@@ -44,7 +44,7 @@ pub async fn within<T>(
     match tokio::time::timeout(limit, call).await {
         Ok(result) => result.map_err(|error| ApplyError::of(error, object)),
         Err(_) => {
-            let message = format!("no answer within {} s", limit.as_secs());
+            let message = format!("timed out after {}s", limit.as_secs());
             Err(ApplyError::Unreachable { object, message })
         }
     }

@@ -1,4 +1,4 @@
-//! The writes of a consolidation's command, for the controller and for `belay cleanup`.
+//! Writes for consolidation commands, used by the controller and by `belay cleanup`.
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +16,7 @@ use crate::client::{node_claims, nodes};
 use belay_api::ConsolidationPlan;
 use belay_api::execution::Execution;
 
-/// The kind and the name of what an action writes.
+/// Returns the kind and name of the object that an action writes.
 pub fn target(action: &Action) -> (&'static str, &str) {
     match action {
         Action::Record { plan, .. } => ("ConsolidationPlan", &plan.name),
@@ -28,8 +28,9 @@ pub fn target(action: &Action) -> (&'static str, &str) {
     }
 }
 
-/// Performs a sequence, each action by `write`, up to the first that fails. One that undoes something and is refused keeps
-/// only the record from being written, not the others from being undone.
+/// Performs actions in order with `write`, and stops at the first failure.
+///
+/// If an undo action is rejected, the following undo actions still run, but the record is not written.
 pub async fn in_order<'a, F: Future<Output = Result<(), ApplyError>>>(
     actions: &'a [Action],
     mut write: impl FnMut(&'a Action) -> F,
@@ -51,7 +52,7 @@ pub async fn in_order<'a, F: Future<Output = Result<(), ApplyError>>>(
 }
 
 impl Applier {
-    /// Performs one action of a command; whether that changed anything.
+    /// Performs one action of a command. Returns whether it changed anything.
     pub async fn command(&self, action: &Action) -> Result<bool, ApplyError> {
         let (kind, name) = target(action);
         let counted = if matches!(action, Action::Record { .. }) { "ConsolidationPlanStatus" } else { kind };
@@ -59,7 +60,7 @@ impl Applier {
     }
 }
 
-/// Performs one action but for an Event; whether that changed anything.
+/// Performs one action, ignoring Events. Returns whether it changed anything.
 pub async fn perform(client: &Client, action: &Action) -> kube::Result<bool> {
     match action {
         Action::Record { plan, execution } => {
@@ -98,8 +99,8 @@ async fn delete(client: &Client, name: &str, params: &DeleteParams) -> kube::Res
     }
 }
 
-/// Reads an object and patches it, with its version as precondition: a merge patch replaces the whole list of taints, and
-/// must not bring back or lose one of somebody else's.
+/// Reads an object and patches it with its resourceVersion as a precondition. A merge patch replaces the whole taint
+/// list, so without the precondition it could restore or drop another controller's taint.
 async fn change(
     api: &Api<DynamicObject>,
     name: &str,
@@ -111,7 +112,7 @@ async fn change(
     api.patch(name, &belay_patch_params(), &Patch::Merge(patch)).await.map(|_| true)
 }
 
-/// Absent where the node is as it should be.
+/// Returns the patch that adds or removes Belay's taint, or `None` if no change is needed.
 fn taints(node: &DynamicObject, is_wanted: bool) -> Option<Value> {
     let all = node.data["spec"]["taints"].as_array().into_iter().flatten().cloned();
     let (ours, mut others): (Vec<Value>, Vec<Value>) = all.partition(|taint| taint["key"] == CONSOLIDATING);
@@ -119,7 +120,7 @@ fn taints(node: &DynamicObject, is_wanted: bool) -> Option<Value> {
     (ours.is_empty() == is_wanted).then(|| json!({ "spec": { "taints": others } }))
 }
 
-/// Absent where it is no replacement.
+/// Returns the patch that removes the replacement label, or `None` if the object does not have it.
 fn unlabelled(object: &DynamicObject) -> Option<Value> {
     let mut patch = json!({ "metadata": { "labels": { REPLACEMENT: null } } });
     if added_do_not_disrupt(object.labels().get(REPLACEMENT)?) {

@@ -1,4 +1,4 @@
-//! Events: written one after the other, by a task of their own, so that nothing waits for them.
+//! Writes Events sequentially in a background task, so that they never block other writes.
 
 use std::sync::Arc;
 
@@ -12,20 +12,19 @@ use super::{ApplyError, with_timeout};
 use crate::metrics::Metrics;
 use crate::rate::TokenBucket;
 
-/// Events that may wait to be written. A drain of the largest node makes three for each of its 110 pods.
+/// Capacity of the Event queue. Draining a full node creates three Events for each of its 110 pods.
 pub(super) const EVENT_QUEUE: usize = 512;
 
-/// Events a second in the long run: beside the writes that a drain waits for, they must not crowd the API server.
+/// Sustained rate limit for Events, so that they do not compete with the writes that a drain waits for.
 const EVENTS_PER_SECOND: u32 = 10;
 
-/// An Event that waits to be written.
 pub(super) struct QueuedEvent {
     pub(super) event: Event,
-    /// Another of its kind raises no count: what it says is news.
+    /// If true, the Event is never merged into the series of an earlier Event.
     pub(super) is_news: bool,
 }
 
-/// Writes Events one after the other. They tell people; nothing waits for them.
+/// Writes queued Events sequentially until the queue is closed.
 pub(super) async fn publish_all(
     client: Client,
     reporter: Reporter,
@@ -35,7 +34,7 @@ pub(super) async fn publish_all(
     let rate = TokenBucket::new(EVENTS_PER_SECOND);
     let common = Recorder::new(client.clone(), reporter.clone());
     while let Some(QueuedEvent { event, is_news }) = queue.recv().await {
-        // A recorder takes for the same what differs in its note alone, among what it has written itself.
+        // A recorder merges Events that differ only in their note, but only with Events that it wrote itself.
         let recorder = if is_news { &Recorder::new(client.clone(), reporter.clone()) } else { &common };
         rate.take().await;
         let about = &event.regarding;
@@ -43,7 +42,7 @@ pub(super) async fn publish_all(
         let result = with_timeout(object, publish(recorder, &event)).await;
         metrics.write("Event", result.as_ref().err().map_or("Ok", ApplyError::label));
         if let Err(error) = result {
-            tracing::warn!(%error, "Event not written");
+            tracing::warn!(%error, "failed to publish an Event; dropping it");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Writes of EvictionHolds, as the applier makes them and the webhook's recorder.
+//! EvictionHold writes, used by the applier and by the webhook's recorder.
 
 use belay_decide::view::ObjectRef;
 use belay_decide::view::hold::{HoldSpec, HoldStatus, Outcome, Phase};
@@ -15,12 +15,12 @@ fn api_of(client: &Client, namespace: &str) -> Api<api::EvictionHold> {
     Api::namespaced(client.clone(), namespace)
 }
 
-/// A hold, as errors name it.
+/// Returns how error messages refer to a hold.
 pub fn name_of(namespace: &str, name: &str) -> String {
     format!("EvictionHold {namespace}/{name}")
 }
 
-/// Creates the hold that says so; false where it is there already, and says the same.
+/// Creates an EvictionHold. Returns false if it already exists.
 pub async fn create(client: &Client, namespace: &str, spec: &HoldSpec) -> kube::Result<bool> {
     match api_of(client, namespace).create(&PostParams::default(), &api::EvictionHold::of(spec)).await {
         Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
@@ -28,14 +28,14 @@ pub async fn create(client: &Client, namespace: &str, spec: &HoldSpec) -> kube::
     }
 }
 
-/// Notes that the eviction of a hold's victim was asked for at this time. Without a version: whatever the controller
-/// wrote meanwhile, it was asked for.
+/// Sets `status.lastRequestedAt`. There is no resourceVersion precondition, because the request happened regardless of
+/// what the controller has written since.
 pub async fn note_request(client: &Client, namespace: &str, name: &str, uid: &str, at: Timestamp) -> kube::Result<()> {
     let patch = json!({ "metadata": { "uid": uid }, "status": { "lastRequestedAt": Time(at) } });
     api_of(client, namespace).patch_status(name, &belay_patch_params(), &Patch::Merge(patch)).await.map(drop)
 }
 
-/// Writes the whole status of a hold, as far as it is as it was; its metadata from then on.
+/// Replaces the status of a hold if the hold is unchanged. Returns the updated metadata.
 pub(super) async fn update(client: &Client, hold: &ObjectRef, status: &HoldStatus) -> kube::Result<ObjectMeta> {
     let patch = json!({
         "apiVersion": "belay.dev/v1alpha1",
@@ -47,15 +47,15 @@ pub(super) async fn update(client: &Client, hold: &ObjectRef, status: &HoldStatu
     Ok(api.patch_status(&hold.name, &belay_patch_params(), &Patch::Merge(patch)).await?.metadata)
 }
 
-/// Deletes a hold, as far as it is as it was.
+/// Deletes a hold if it is unchanged.
 pub async fn delete(client: &Client, hold: &ObjectRef) -> kube::Result<()> {
     api_of(client, &hold.namespace).delete(&hold.name, &delete_params_if_unchanged(hold)).await.map(drop)
 }
 
-/// The status as it stands in the API. Absent fields are written as null, so that a merge patch takes them away.
+/// Converts the status to its API form. Unset fields are written as null, so that a merge patch removes them.
 pub(super) fn hold_status(status: &HoldStatus) -> serde_json::Value {
     let time = |at: Option<Timestamp>| at.map(Time);
-    // Before the release there is no condition: its absence says the same, and has no time to be kept.
+    // The condition is omitted before the release. That means the same as False and needs no stored transition time.
     let released = status.released_at.map(|at| Condition {
         type_: "Released".to_owned(),
         status: "True".to_owned(),

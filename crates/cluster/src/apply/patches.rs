@@ -1,4 +1,4 @@
-//! The patches of a pod's labels and annotations, of a Deployment's template, and of an Eviction's status.
+//! Patches for pod labels and annotations, Deployment pod templates, and Eviction status.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,8 @@ use serde_json::json;
 
 use super::belay_patch_params;
 
-/// One merge patch: the template's slot and the records on the Deployment, with both preconditions.
+/// Builds a merge patch for the restart annotation on the pod template and the handover records on the Deployment,
+/// with UID and resourceVersion preconditions.
 pub(super) fn template_patch(
     deployment: &ObjectRef,
     slot: Option<&str>,
@@ -30,7 +31,7 @@ pub(super) fn template_patch(
     })
 }
 
-/// One strategic merge patch, which changes Belay's own entry of the list of responders and leaves the others alone.
+/// Builds a strategic merge patch that changes only Belay's entry in the list of responders.
 pub(super) fn response(eviction: &ObjectRef, report: &Report) -> serde_json::Value {
     let mut ours = json!({ "name": lifecycle::RESPONDER, "message": report.message });
     let times = [
@@ -49,7 +50,7 @@ pub(super) fn response(eviction: &ObjectRef, report: &Report) -> serde_json::Val
     })
 }
 
-/// Changes labels and annotations of a pod, as far as it is as it was; its metadata from then on.
+/// Patches the labels and annotations of a pod if the pod is unchanged. Returns the updated metadata.
 pub async fn patch_pod(
     client: &Client,
     pod: &ObjectRef,
@@ -61,7 +62,7 @@ pub async fn patch_pod(
     Ok(written.metadata)
 }
 
-/// One merge patch of labels and annotations, with both preconditions.
+/// Builds a merge patch for labels and annotations, with UID and resourceVersion preconditions.
 pub(super) fn pod_patch(pod: &ObjectRef, changes: &BTreeMap<Key, Option<String>>) -> serde_json::Value {
     let mut labels = serde_json::Map::new();
     let mut annotations = serde_json::Map::new();

@@ -1,4 +1,4 @@
-//! Writes of the number that a workload's replicas follow, and of the surge's record beside it.
+//! Writes for surges: the field that controls a workload's replica count, and the surge record.
 
 use belay_decide::view::surge::{self, RaisedField, SURGE_LABEL};
 use belay_decide::view::{GroupKind, ObjectRef, ScalerKind};
@@ -13,12 +13,12 @@ use super::{FIELD_MANAGER, patch_params_for};
 use crate::project;
 use crate::watch::discovery::{Resources, Served};
 
-/// KEDA's kind.
+/// Returns the kind of KEDA's ScaledObject.
 pub fn scaled_object() -> GroupKind {
     GroupKind::new("keda.sh", "ScaledObject")
 }
 
-/// The kind of what governs replicas, where it is served.
+/// Returns the API resource for a scaler kind, or `None` if the API server does not serve it.
 pub fn governor_kind(scaler_kind: ScalerKind, resources: &Resources) -> Option<Served> {
     match scaler_kind {
         ScalerKind::Deployment => Some(Served::built_in::<Deployment>()),
@@ -28,13 +28,12 @@ pub fn governor_kind(scaler_kind: ScalerKind, resources: &Resources) -> Option<S
     }
 }
 
-/// What governs replicas, as errors name it.
+/// Returns how error messages refer to a scaler.
 pub fn governor_name(scaler_kind: ScalerKind, object: &ObjectRef) -> String {
     format!("{} {}/{}", scaler_kind.kind(), object.namespace, object.name)
 }
 
-/// Writes the number that replicas follow and the record of the surge, as far as the object is as it was; its metadata
-/// from then on.
+/// Writes the scaler's replica field and the surge record if the object is unchanged. Returns the updated metadata.
 pub async fn write_surge(
     api: &Api<DynamicObject>,
     scaler_kind: ScalerKind,
@@ -55,7 +54,7 @@ pub(super) async fn patch(
     Ok(api.patch_metadata(&object.name, &params, &Patch::Merge(changes)).await?.metadata)
 }
 
-/// One merge patch: the number that replicas follow and the record of the surge, with both preconditions.
+/// Builds a merge patch for the scaler's replica field and the surge record, with preconditions.
 pub(super) fn surge_patch(
     scaler_kind: ScalerKind,
     object: &ObjectRef,
@@ -67,7 +66,7 @@ pub(super) fn surge_patch(
     patch
 }
 
-/// One merge patch: the record of the surge alone, and on a workload its copy.
+/// Builds a merge patch for only the surge record. On a workload, it also sets the label that copies the record.
 pub(super) fn record_patch(
     scaler_kind: ScalerKind,
     object: &ObjectRef,
@@ -81,19 +80,20 @@ pub(super) fn record_patch(
     patch
 }
 
-/// One merge patch: a workload's copy of its autoscaler's surge.
+/// Builds a merge patch for the workload label that copies its autoscaler's surge record.
 pub(super) fn copy_patch(workload: &ObjectRef, record: Option<&surge::SurgeRecord>) -> serde_json::Value {
     let mut patch = guarded(workload);
     patch["metadata"]["labels"] = json!({ SURGE_LABEL: record.map(|record| RaisedField::Minimum.label(record)) });
     patch
 }
 
-/// One merge patch: a workload's replicas come down with its autoscaler's minimum, after which the copy is not true.
+/// Builds a merge patch that lowers a workload's replicas along with its autoscaler's minimum, and removes the copy of
+/// the surge record, which is then stale.
 pub(super) fn replicas_patch(workload: &ObjectRef, replicas: i32) -> serde_json::Value {
     surge_patch(ScalerKind::Deployment, workload, Some(replicas), None)
 }
 
-/// A merge patch of nothing but both preconditions.
+/// Builds a merge patch that contains only the UID and resourceVersion preconditions.
 fn guarded(object: &ObjectRef) -> serde_json::Value {
     json!({ "metadata": { "uid": object.uid, "resourceVersion": object.resource_version } })
 }

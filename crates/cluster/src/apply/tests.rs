@@ -1,4 +1,4 @@
-//! Writes, before a server on the loopback.
+//! Tests of writes against a fake API server on localhost.
 
 use belay_decide::view::hold::{HoldStatus, Phase};
 use jiff::Timestamp;
@@ -34,7 +34,7 @@ fn delete_owner(kind: &str, name: &str) -> Action {
     Action::DeleteOwner { kind: GroupKind::new("ci.example", kind), owner: object(name) }
 }
 
-/// What is written has this version from then on.
+/// Returns a reply in which the written object has this resourceVersion.
 fn written(version: &str) -> Reply {
     Reply::Json(json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
         "metadata": {"name": "w", "uid": "uid of w", "resourceVersion": version}}))
@@ -47,7 +47,7 @@ fn written_hold(version: &str) -> Reply {
             "deadline": "2026-11-30T18:00:00Z"}}))
 }
 
-/// An applier that leads, of an API server that knows these answers.
+/// A leader's applier, connected to a fake API server with fixed replies.
 struct Stage {
     api: ApiServer,
     applier: Arc<Applier>,
@@ -74,7 +74,7 @@ impl Stage {
         self.applier.perform(&[action]).await.1
     }
 
-    /// How many writes of this kind had this result.
+    /// Returns whether exactly one write of this kind had this result.
     fn counted(&self, kind: &str, result: &str) -> bool {
         let line = format!("belay_writes_total{{kind=\"{kind}\",result=\"{result}\"}} 1");
         self.metrics.encode().unwrap().lines().any(|one| one == line)
@@ -103,7 +103,7 @@ async fn a_report_changes_ones_own_entry_alone_and_only_of_the_eviction_that_was
         "status": {"responders": [{"name": "belay.dev/hold", "message": "starting",
             "heartbeatTime": "2026-11-30T14:00:01Z", "expectedCompletionTime": "2026-11-30T14:10:00Z"}]},
     });
-    assert_eq!(asked[0].body, expected, "what is not reported stays as it is");
+    assert_eq!(asked[0].body, expected, "fields that are not reported are not patched");
     assert!(stage.counted("EvictionStatus", "Ok"));
 }
 
@@ -173,8 +173,8 @@ async fn a_sequence_ends_at_its_first_write_that_fails_and_tells_what_came_befor
     let (superseded, result) = stage.applier.perform(&[patch_pod(), update_hold(), delete_owner("Runner", "r")]).await;
     let error = result.unwrap_err();
     assert_eq!((error.label(), error.is_benign()), ("Unreachable", false));
-    assert_eq!(error.to_string(), "cannot write EvictionHold ci/w-busy now: etcdserver: no leader");
-    assert_eq!(superseded.len(), 1, "the pod's");
+    assert_eq!(error.to_string(), "the API request for EvictionHold ci/w-busy failed: etcdserver: no leader");
+    assert_eq!(superseded.len(), 1, "only the pod was written");
     let asked: Vec<_> = stage.api.asked().into_iter().map(|asked| asked.what).collect();
     assert_eq!(asked, [POD, HOLD]);
     assert!(stage.counted("Pod", "Ok") && stage.counted("EvictionHoldStatus", "Unreachable"));
@@ -200,8 +200,8 @@ async fn an_owner_that_is_gone_or_another_one_needs_no_deleting() {
         let stage = stage([(OWNER, answer), (HOLD, written_hold("8"))]).await;
         let (superseded, result) = stage.applier.perform(&[delete_owner("Runner", "r"), update_hold()]).await;
         result.unwrap();
-        assert_eq!(superseded.len(), 1, "the sequence goes on");
-        assert!(stage.counted("Owner", label), "{label} is counted as what it was");
+        assert_eq!(superseded.len(), 1, "the sequence continues");
+        assert!(stage.counted("Owner", label), "the metric still reports {label}");
     }
 }
 
@@ -211,7 +211,7 @@ async fn an_owner_that_cannot_be_deleted_is_told_by_name_and_reason() {
     let error = stage.one(delete_owner("Runner", "r")).await.unwrap_err();
     assert_eq!(error.label(), "Forbidden");
     let text =
-        "missing right to write Runner.ci.example ci/r: runners \"r\" is forbidden; grant it in the chart's RBAC";
+        "missing permission for Runner.ci.example ci/r: runners \"r\" is forbidden; grant it in the chart's RBAC";
     assert_eq!(error.to_string(), text);
     stage.api.asked();
 
@@ -219,12 +219,12 @@ async fn an_owner_that_cannot_be_deleted_is_told_by_name_and_reason() {
         let error = stage.one(delete_owner(kind, name)).await.unwrap_err();
         assert_eq!((error.label(), error.is_benign()), ("Refused", false));
         let text = format!(
-            "the API server refuses the write of {kind}.ci.example ci/{name}: the API server does not serve this kind \
-             in namespaces"
+            "the API server rejected the request for {kind}.ci.example ci/{name}: the API server does not serve this \
+             kind as a namespaced resource"
         );
-        assert_eq!(error.to_string(), text, "not served at all, or of the cluster");
+        assert_eq!(error.to_string(), text, "not served, or cluster-scoped");
     }
-    assert_eq!(stage.api.asked(), [], "nobody is asked for what is not there");
+    assert_eq!(stage.api.asked(), [], "no request is sent for these kinds");
 }
 
 #[tokio::test]

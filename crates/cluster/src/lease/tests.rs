@@ -24,7 +24,7 @@ fn a_leader_that_cannot_renew_stops_by_itself() {
     leadership.lead(now, Duration::from_mins(1));
     assert!(leadership.is_leader());
     leadership.lead(now, Duration::ZERO);
-    assert!(!leadership.is_leader(), "its time is over, without anybody saying so");
+    assert!(!leadership.is_leader(), "the renew deadline has passed");
     leadership.lead(now, Duration::from_mins(1));
     leadership.follow();
     assert!(!leadership.is_leader());
@@ -42,5 +42,5 @@ fn a_lead_that_ran_out_is_told_when_it_is_lost_and_when_it_is_taken_again() {
     leadership.lead(now, Duration::ZERO);
     assert!(!changes.has_changed().unwrap(), "renewed in time");
     assert!(leadership.follow() && !*changes.borrow_and_update(), "ran out");
-    assert!(!leadership.follow() && !changes.has_changed().unwrap(), "no news");
+    assert!(!leadership.follow() && !changes.has_changed().unwrap(), "already notified");
 }

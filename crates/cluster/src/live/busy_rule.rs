@@ -1,4 +1,4 @@
-//! Gives the busy rule of a pod its facts: from the cache and, for an idle pod, once more from the API server.
+//! Collects the inputs of a pod's busy rule from the cache and, if the pod looks idle, again from the API server.
 
 use belay_decide::busy::eviction::{Facts, Read, Step};
 use belay_decide::busy::{Rule, StateInputs};
@@ -11,22 +11,20 @@ use super::pods::LiveReader;
 use crate::cache::index::{BusyFacts, Governed, Index, PodKey, hold_of};
 use crate::watch::RuleHealth;
 
-/// What the busy rule of a pod is asked with.
+/// The context for evaluating a pod's busy rule.
 pub struct BusyRuleCheck<'a> {
-    /// The cache.
     pub index: &'a Index,
-    /// The watches that busy rules need.
+    /// The health of the watches that busy rules need.
     pub health: &'a RuleHealth,
-    /// Reads what an idle pod's state depends on; absent where there is no API server.
+    /// The reader that confirms an idle pod's state. `None` if there is no API server connection.
     pub live: Option<&'a LiveReader>,
-    /// What the platform configured.
+    /// The cluster-wide eviction settings.
     pub rules: &'a hold::Rules,
-    /// The time.
     pub now: Timestamp,
 }
 
 impl BusyRuleCheck<'_> {
-    /// Asks the rule that governs the pod. `decide` is asked once more where it says that the facts have to be read live.
+    /// Evaluates the pod's busy rule. Calls `decide` a second time if it requests a live read.
     pub async fn ask(&self, asked: &hold::Request<'_>, decide: impl FnMut(&Facts<'_>) -> Step) -> ByRule {
         if self.rules.excludes(asked.namespace) {
             return ByRule::NoRule;
@@ -54,7 +52,7 @@ impl BusyRuleCheck<'_> {
         let rule = self.index.rules().get(number)?;
         let read = match self.live {
             Some(live) => live.read(rule, &pod, self.now).await,
-            None => Err("there is no API server to ask".to_owned()),
+            None => Err("no connection to an API server".to_owned()),
         };
         self.index.busy(&key, |BusyFacts { governed, holds, .. }| {
             let (seen, read) = match (&read, governed) {
@@ -67,7 +65,7 @@ impl BusyRuleCheck<'_> {
     }
 }
 
-/// What is known about a pod, its holds among those of its name.
+/// Builds the facts for a pod. `holds` can include holds of other pods with the same name.
 pub fn facts<'a>(rule: &'a Rule, seen: StateInputs<'a>, holds: &[&'a HoldView], read: Read<'a>) -> Facts<'a> {
     let of = |reason| hold_of(holds, reason, seen.pod);
     Facts { rule, busy: of(HoldReason::Busy), retire: of(HoldReason::Retire), seen, read }

@@ -1,4 +1,4 @@
-//! What a command is decided from: views of nodes and NodeClaims, and reads of what no cache may be trusted with.
+//! Inputs for command decisions: views of Nodes and NodeClaims, and live reads of data that must not be stale.
 
 use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
 use belay_core::labels::REPLACEMENT;
@@ -17,18 +17,18 @@ use crate::client::{node_claims, node_pools, nodes};
 use crate::project::object_ref;
 use belay_api::ConsolidationPlan;
 
-/// An object as the planner reads it.
+/// Converts an object to the type that the planner uses.
 pub fn read<T: DeserializeOwned>(object: &DynamicObject) -> kube::Result<T> {
     serde_json::to_string(object).and_then(|json| serde_json::from_str(&json)).map_err(kube::Error::SerdeError)
 }
 
-/// The record, without nodes and NodeClaims.
+/// Returns the state that the plan records, without Nodes and NodeClaims.
 pub fn recorded(plan: Option<&ConsolidationPlan>) -> ObservedState {
     let execution = plan.and_then(|plan| plan.status.execution.clone()).map(Into::into);
     ObservedState { plan: plan.map(|plan| object_ref(&plan.metadata)), execution, ..ObservedState::default() }
 }
 
-/// A Node, without its pods: see [`check_replacement_pods`].
+/// Returns the view of a Node. [`check_replacement_pods`] sets `has_pods` afterwards.
 pub fn node_view(node: &objects::Node) -> NodeView {
     NodeView {
         name: node.metadata.name.clone(),
@@ -40,7 +40,7 @@ pub fn node_view(node: &objects::Node) -> NodeView {
     }
 }
 
-/// A NodeClaim.
+/// Returns the view of a NodeClaim.
 pub fn claim_view(claim: &objects::NodeClaim) -> NodeClaimView {
     let objects::Meta { name, uid, resource_version, .. } = claim.metadata.clone();
     NodeClaimView {
@@ -52,29 +52,29 @@ pub fn claim_view(claim: &objects::NodeClaim) -> NodeClaimView {
     }
 }
 
-/// A NodeClaim as it is now, with the name of its node.
+/// Reads a NodeClaim and the name of its node from the API server.
 pub async fn live_claim(client: &Client, name: &str) -> Result<Option<(NodeClaimView, String)>, ApplyError> {
     let get = async { node_claims(client).get_opt(name).await?.as_ref().map(read::<objects::NodeClaim>).transpose() };
     Ok(with_timeout(format!("NodeClaim {name}"), get).await?.map(|claim| (claim_view(&claim), claim.status.node_name)))
 }
 
-/// A Node as it is now.
+/// Reads a Node from the API server.
 pub async fn live_node(client: &Client, name: &str) -> Result<Option<NodeView>, ApplyError> {
     let get = async { nodes(client).get_opt(name).await?.as_ref().map(read).transpose() };
     Ok(with_timeout(format!("Node {name}"), get).await?.as_ref().map(node_view))
 }
 
-/// A NodePool as it is now.
+/// Reads a NodePool from the API server.
 pub async fn live_pool(client: &Client, name: &str) -> Result<Option<objects::NodePool>, ApplyError> {
     let get = async { node_pools(client).get_opt(name).await?.as_ref().map(read).transpose() };
     with_timeout(format!("NodePool {name}"), get).await
 }
 
-/// The pods that a drain of a node would evict now.
+/// Lists the pods that a drain of the node would evict.
 pub async fn live_pods(client: &Client, node: &str) -> Result<Vec<ObjectMeta>, ApplyError> {
     let on_node = format!("spec.nodeName={node},status.phase!=Succeeded,status.phase!=Failed");
     let (pods, on_node) = (Api::<Pod>::all(client.clone()), ListParams::default().fields(&on_node));
-    let pods = with_timeout(format!("the pods of {node}"), pods.list_metadata(&on_node)).await?;
+    let pods = with_timeout(format!("the pods on node {node}"), pods.list_metadata(&on_node)).await?;
     let is_evicted = |meta: &ObjectMeta| {
         let mut owners = meta.owner_references.iter().flatten();
         meta.deletion_timestamp.is_none() && !owners.any(|owner| matches!(&*owner.kind, "DaemonSet" | "Node"))
@@ -82,7 +82,7 @@ pub async fn live_pods(client: &Client, node: &str) -> Result<Vec<ObjectMeta>, A
     Ok(pods.items.into_iter().map(|pod| pod.metadata).filter(is_evicted).collect())
 }
 
-/// Finds out which replacements have pods.
+/// Sets `has_pods` on each replacement node.
 pub async fn check_replacement_pods(client: &Client, seen: &mut ObservedState) -> Result<(), ApplyError> {
     for node in &mut seen.nodes {
         if seen.claims.iter().any(|claim| claim.is_replacement && claim.provider_id == node.provider_id) {

@@ -1,4 +1,4 @@
-//! Asks Karpenter's pods for their metrics, through the API server (`get` on `pods/proxy`).
+//! Scrapes Karpenter's metrics through the API server, which requires `get` on `pods/proxy`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,20 +12,21 @@ use kube::{Api, Client, ResourceExt as _};
 
 use crate::client::describe;
 
-/// What Karpenter's chart calls its pods, and their port.
+/// The pod label and port name that Karpenter's chart uses.
 const PODS: &str = "app.kubernetes.io/name=karpenter";
 const PORT: &str = "http-metrics";
 
-/// Where its documentation installs it. Anybody may give a pod that label, so these count before all others.
+/// The namespaces that Karpenter's documentation uses. They take precedence, because any user can label a pod.
 const USUAL_NAMESPACES: [&str; 2] = ["kube-system", "karpenter"];
 
-/// A firewall between API server and pods drops packets without a word, and a plan does not wait for that.
+/// A firewall between the API server and the pods can silently drop packets, which must not stall a plan.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Bytes of one answer. There are some lines of half a kilobyte for each pod of the cluster.
+/// Maximum response size. Karpenter reports several lines of about 500 bytes for each pod in the cluster.
 const LONGEST_ANSWER: u64 = 512 << 20;
 
-/// The metrics of all replicas together, since only the leader has most of them; absent where no pod is Karpenter's.
+/// Scrapes and merges the metrics of all Karpenter replicas, because only the leader reports most of them. Returns
+/// `None` if there are no Karpenter pods.
 pub async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, String> {
     let running = ListParams::default().labels(PODS).fields("status.phase=Running");
     let pods = Api::<Pod>::all(client.clone()).list(&running).await.map_err(|error| describe(&error))?;
@@ -43,7 +44,10 @@ pub async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, String>
     let usual = USUAL_NAMESPACES.iter().find_map(|namespace| replicas.get_key_value(*namespace));
     if usual.is_none() && replicas.len() > 1 {
         let namespaces: Vec<String> = replicas.into_keys().collect();
-        return Err(format!("pods of several namespaces have the label {PODS}: {}", namespaces.join(", ")));
+        return Err(format!(
+            "cannot identify Karpenter: pods in multiple namespaces have the label {PODS}: {}",
+            namespaces.join(", ")
+        ));
     }
     let Some((namespace, replicas)) = usual.or(replicas.first_key_value()) else { return Ok(None) };
     let mut samples = Samples::default();
@@ -51,10 +55,10 @@ pub async fn scrape(client: &Client) -> Result<Option<KarpenterMetrics>, String>
         let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/metrics");
         let answer = tokio::time::timeout(SCRAPE_TIMEOUT, read(client, &path, &mut samples)).await;
         let answer =
-            answer.unwrap_or_else(|_| Err(format!("no whole answer from port {port} within {SCRAPE_TIMEOUT:?}")));
+            answer.unwrap_or_else(|_| Err(format!("scraping port {port} timed out after {SCRAPE_TIMEOUT:?}")));
         answer.map_err(|problem| format!("pod {namespace}/{pod}: {problem}"))?;
     }
-    samples.finish().map(Some).ok_or_else(|| format!("what pods in {namespace} answered: {NONE}"))
+    samples.finish().map(Some).ok_or_else(|| format!("response from the pods in namespace {namespace}: {NONE}"))
 }
 
 async fn read(client: &Client, path: &str, samples: &mut Samples) -> Result<(), String> {
@@ -62,9 +66,9 @@ async fn read(client: &Client, path: &str, samples: &mut Samples) -> Result<(), 
     let answer = client.request_stream(request).await.map_err(|error| describe(&error))?;
     let mut answer = std::pin::pin!(answer.take(LONGEST_ANSWER));
     let mut line = Vec::new();
-    while answer.read_until(b'\n', &mut line).await.map_err(|error| format!("its answer broke off: {error}"))? > 0 {
+    while answer.read_until(b'\n', &mut line).await.map_err(|error| format!("incomplete response: {error}"))? > 0 {
         if answer.limit() == 0 {
-            return Err(format!("its answer is longer than {} MiB", LONGEST_ANSWER >> 20));
+            return Err(format!("the response exceeds the limit of {} MiB", LONGEST_ANSWER >> 20));
         }
         samples.take(&line)?;
         line.clear();

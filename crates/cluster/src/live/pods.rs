@@ -1,8 +1,8 @@
-//! Reads what a busy pod's state depends on from the API server itself, just now.
+//! Live reads of the objects that determine a pod's busy state.
 //!
-//! A cache is a moment behind, and in that moment a job may have been assigned. So before an idle pod is let go, its
-//! owner (or the pod, where no owner is asked) and its linked pods are read once more. Evictions are rare; two small
-//! reads for each cost nothing.
+//! The cache lags slightly, and a job may have been assigned in that time. Before an idle pod's eviction is allowed,
+//! its owner (or the pod, if the rule has no owner) and its linked pods are therefore read again. Evictions are rare,
+//! so two small reads for each are cheap.
 
 use std::time::Duration;
 
@@ -21,20 +21,20 @@ use crate::project::busy::OwnerFields;
 use crate::watch::discovery::Resources;
 use crate::watch::subset::PodSubset;
 
-/// What the answer to one request may wait for in all: longer than any healthy API server needs for two small reads, and
-/// shorter than the time after which the server itself would let the request through unlooked at
-/// ([`request_timeout`](webhook_server::Options::request_timeout)).
+/// The total time limit for the live reads of one admission request. It is longer than a healthy API server needs for
+/// two small reads, and shorter than [`request_timeout`](webhook_server::Options::request_timeout), after which the
+/// server fails open.
 pub const READ_TIMEOUT: Duration = Duration::from_millis(800);
 
-const TOO_LATE: &str = "the API server did not answer in time";
+const TOO_LATE: &str = "the API server did not respond in time";
 
-/// Most linked pods that are read: one is enough to make a pod busy, and an answer must be quick.
+/// Maximum number of linked pods to read. One is enough to make a pod busy, and the response must be fast.
 const MOST_LINKED: u32 = 50;
 
-/// Those that have ended count for nothing, and any number of them may be left.
+/// A field selector that skips finished pods, which do not affect the state and can accumulate without limit.
 const UNFINISHED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
-/// Reads live.
+/// A reader that bypasses the cache.
 #[derive(Clone)]
 pub struct LiveReader {
     client: Client,
@@ -42,7 +42,7 @@ pub struct LiveReader {
     timeout: Duration,
 }
 
-/// What was read.
+/// The result of a live read.
 #[derive(Clone, Debug)]
 pub struct LiveFacts {
     pod: BusyPod,
@@ -51,7 +51,7 @@ pub struct LiveFacts {
 }
 
 impl LiveFacts {
-    /// What the pod's state is read from.
+    /// Returns the inputs for evaluating the pod's state.
     pub fn seen(&self, rule: &Rule) -> StateInputs<'_> {
         let owner = match (&rule.spec.owner, &self.owner) {
             (None, _) => OwnerLookup::NotAsked,
@@ -63,25 +63,24 @@ impl LiveFacts {
 }
 
 impl LiveReader {
-    /// A reader with this client.
     pub fn new(client: Client, resources: Resources) -> Self {
         Self { client, resources, timeout: READ_TIMEOUT }
     }
 
-    /// The reader for a request that has waited for so long already.
+    /// Returns a reader whose timeout is reduced by the time that the request has already waited.
     #[must_use]
     pub fn after(&self, waited: Duration) -> Self {
         Self { timeout: self.timeout.saturating_sub(waited), ..self.clone() }
     }
 
-    /// A reader that waits for longer than any test lasts: how fast an answer comes is not what they are about.
+    /// Returns a reader whose timeout is longer than any test, so that tests do not depend on timing.
     #[cfg(any(test, feature = "testing"))]
     #[must_use]
     pub fn patient(self) -> Self {
         Self { timeout: Duration::from_hours(1), ..self }
     }
 
-    /// Reads what the state of this pod depends on; else what is in the way.
+    /// Reads the objects that determine the pod's state. The error is a message for users.
     pub async fn read(&self, rule: &Rule, pod: &BusyPod, now: Timestamp) -> Result<LiveFacts, String> {
         let read = async { tokio::try_join!(self.pod(rule, pod, now), self.owner(rule, pod), self.linked(rule, pod)) };
         match tokio::time::timeout(self.timeout, read).await {
@@ -91,7 +90,7 @@ impl LiveReader {
         }
     }
 
-    /// A pod as it is; absent where it is gone. Else what is in the way.
+    /// Reads a pod. Returns `None` if it does not exist. The error is a message for users.
     pub async fn read_pod(&self, namespace: &str, name: &str) -> Result<Option<PodSubset>, String> {
         let pods: Api<PodSubset> = Api::namespaced(self.client.clone(), namespace);
         match tokio::time::timeout(self.timeout, pods.get_opt(name)).await {
@@ -100,8 +99,8 @@ impl LiveReader {
         }
     }
 
-    /// The pod, where an expression reads it. One that is gone by now, or is another one, is as it was: the API server
-    /// will say so itself.
+    /// Reads the pod if an expression uses it. Returns the cached pod if it was deleted or replaced, because the API
+    /// server reports that to the eviction client itself.
     async fn pod(&self, rule: &Rule, pod: &BusyPod, now: Timestamp) -> kube::Result<BusyPod> {
         if !rule.reads("pod") {
             return Ok(pod.clone());
@@ -141,7 +140,7 @@ impl LiveReader {
         let Some(label) = &rule.spec.linked_label else { return Ok(Vec::new()) };
         let pods: Api<DynamicObject> =
             Api::namespaced_with(self.client.clone(), &pod.namespace, &ApiResource::erase::<Pod>(&()));
-        // A label value has at most 63 characters; a pod of a longer name is linked to nobody, and asking would fail.
+        // Label values have at most 63 characters, so no pod links to a longer name, and the selector would be invalid.
         if pod.name.len() > 63 {
             return Ok(Vec::new());
         }

@@ -1,7 +1,7 @@
-//! Asks the API server whether it reaches the webhook, as `belay_decide::probe` says: reads the webhook configuration,
-//! then asks for an eviction that evicts nothing, and looks for the replica's word among the answer's warnings.
+//! Checks that the API server can reach the webhook, as described in `belay_decide::probe`.
 //!
-//! Warnings are headers, which kube's typed calls do not give, so the request is made by hand.
+//! The probe reads the webhook configuration, sends a dry-run eviction, and looks for a replica's echo in the response
+//! warnings. The request is built manually, because kube's typed calls do not expose warning headers.
 
 #[cfg(test)]
 mod tests;
@@ -26,14 +26,14 @@ use serde_json::json;
 use crate::apply::{ApplyError, with_timeout};
 use crate::client;
 
-/// How long the API server may take. It gives a whole admission 30 s at most, as many as a webhook may have
-/// (`timeoutSeconds`), and answers then.
+/// The timeout for the probe request. The API server responds after at most 30s of admission, which is also the
+/// maximum `timeoutSeconds` of a webhook.
 const ASK_WITHIN: Duration = Duration::from_secs(35);
 
-/// The port of a Service that a webhook leads to where none is named (`ServiceReference`).
+/// The default Service port of a webhook (`ServiceReference`).
 const DEFAULT_PORT: i32 = 443;
 
-/// Asks.
+/// A client that probes the webhook.
 #[derive(Clone)]
 pub struct Prober {
     client: Client,
@@ -41,22 +41,22 @@ pub struct Prober {
     configuration: String,
 }
 
-/// What was found, and what could not be looked at.
+/// The result of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// What was found.
     pub verdict: Verdict,
-    /// Why it is not known whether the entry of evictions leads to where the canary does; absent where it is known.
+    /// Why the webhook configuration could not be read. If set, it is unknown whether the eviction entry and the canary
+    /// entry point to the same server.
     pub unread: Option<String>,
 }
 
 impl Prober {
-    /// Asks about the webhook in this namespace, to which the ValidatingWebhookConfiguration of this name leads.
+    /// Creates a prober for the webhook in `namespace` and its ValidatingWebhookConfiguration.
     pub fn new(client: Client, namespace: String, configuration: String) -> Self {
         Self { client, namespace, configuration }
     }
 
-    /// Asks once.
+    /// Runs one probe.
     pub async fn probe(&self) -> Found {
         let configurations: Api<ValidatingWebhookConfiguration> = Api::all(self.client.clone());
         let object = format!("ValidatingWebhookConfiguration {}", self.configuration);
@@ -79,11 +79,11 @@ impl Prober {
         match tokio::time::timeout(ASK_WITHIN, self.evict(&nonce)).await {
             Ok(Ok(reply)) => Verdict::of_reply(&reply, &nonce),
             Ok(Err(error)) => Verdict::Unreachable { message: client::describe(&error) },
-            Err(_) => Verdict::Unreachable { message: format!("no answer within {} s", ASK_WITHIN.as_secs()) },
+            Err(_) => Verdict::Unreachable { message: format!("timed out after {}s", ASK_WITHIN.as_secs()) },
         }
     }
 
-    /// Asks for the eviction, as a dry run by the URL and in the body.
+    /// Sends the eviction, marked as a dry run in both the URL and the body.
     async fn evict(&self, nonce: &str) -> kube::Result<Reply> {
         let eviction = json!({
             "apiVersion": "policy/v1",
@@ -98,7 +98,7 @@ impl Prober {
             .map_err(kube::Error::HttpError)?;
         let (head, body) = self.client.send(request).await?.into_parts();
         let bytes = body.collect().await?.to_bytes();
-        // An answer without a status is a proxy's, or an object.
+        // A body that is not a Status comes from a proxy, or is another object.
         let status: Status = serde_json::from_slice(&bytes).unwrap_or_default();
         let missing = status.details.and_then(|details| details.kind).unwrap_or_default();
         Ok(Reply {
@@ -116,12 +116,12 @@ impl From<Verdict> for Found {
     }
 }
 
-/// A word that nobody has said before.
+/// Generates a random value that identifies one probe.
 fn nonce() -> String {
     format!("{:016x}", RandomState::new().build_hasher().finish())
 }
 
-/// What a configuration says of the two entries.
+/// Extracts the eviction entry and the canary entry from a webhook configuration.
 fn entries(configuration: &ValidatingWebhookConfiguration) -> Entries {
     let of = |name: &str| {
         let entry = configuration.webhooks.iter().flatten().find(|entry| entry.name == name)?;
@@ -141,8 +141,8 @@ fn view(client: &WebhookClientConfig) -> EntryView {
     EntryView { server, path, ca_bundle: client.ca_bundle.clone().map(|bundle| bundle.0).unwrap_or_default() }
 }
 
-/// Namespaces and names of what a probe can be about: the configurations with an entry of ours, and where that leads. One
-/// that has lost its canary is one of them: it is what the probe will say.
+/// Lists the Belay installations that can be probed, as the namespace of the webhook Service and the name of the
+/// webhook configuration. Includes configurations without a canary entry, so that the probe can report it missing.
 pub async fn find(client: &Client) -> kube::Result<Vec<(String, String)>> {
     let configurations: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
     let all = configurations.list(&ListParams::default()).await?;
@@ -155,13 +155,14 @@ pub async fn find(client: &Client) -> kube::Result<Vec<(String, String)>> {
     Ok(found.collect())
 }
 
-/// The texts of all warnings: `299 - "text"`, in headers of their own or, by a proxy's doing, several in one (RFC 9111,
-/// 5.5 obsoleted it; Kubernetes goes on using it). Quoted dates among them are no text of ours.
+/// Returns the text of every warning. Each has the form `299 - "text"`, and a proxy can join several into one header.
+/// RFC 9111, section 5.5 obsoletes this header, but Kubernetes still uses it. Quoted dates are also returned, but never
+/// match an echo.
 fn warnings(headers: &HeaderMap) -> Vec<String> {
     headers.get_all("warning").iter().filter_map(|value| HeaderValue::to_str(value).ok()).flat_map(quoted).collect()
 }
 
-/// All quoted strings of a header.
+/// Returns all quoted strings in a header.
 fn quoted(header: &str) -> Vec<String> {
     let mut texts = Vec::new();
     let mut open: Option<String> = None;

@@ -11,10 +11,10 @@ use crate::client::describe;
 use crate::watch::discovery::look_up;
 use belay_api::config::Schemas;
 
-/// An installation waits for it, and goes on without.
+/// The time limit for reading all schemas. An installation waits this long, then continues without them.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The built-in schemas and those of these kinds; and which could not be read, and why.
+/// Returns the built-in schemas plus those of `kinds`, and a message for each schema that could not be read.
 pub async fn read(client: &Client, kinds: BTreeSet<GroupKind>) -> (Schemas, Vec<String>) {
     let (mut schemas, mut unread) = (Schemas::built_in(), Vec::new());
     let deadline = tokio::time::Instant::now() + TIMEOUT;
@@ -25,11 +25,11 @@ pub async fn read(client: &Client, kinds: BTreeSet<GroupKind>) -> (Schemas, Vec<
         let why = match tokio::time::timeout_at(deadline, document(client, &kind)).await {
             Ok(Ok(Some(document))) => {
                 schemas.add(&kind, document);
-                (!schemas.has(&kind)).then(|| "the cluster publishes none".to_owned())
+                (!schemas.has(&kind)).then(|| "the cluster does not publish an OpenAPI schema for it".to_owned())
             }
-            Ok(Ok(None)) => Some("the cluster has no such kind; is it misspelt, or not yet installed?".to_owned()),
+            Ok(Ok(None)) => Some("the cluster has no such kind; check its spelling or install its CRD".to_owned()),
             Ok(Err(error)) => Some(describe(&error)),
-            Err(_) => Some(format!("no answer within {} s", TIMEOUT.as_secs())),
+            Err(_) => Some(format!("timed out after {}s", TIMEOUT.as_secs())),
         };
         unread.extend(why.map(|why| format!("the schema of {kind}: {why}")));
     }

@@ -1,4 +1,4 @@
-//! The cluster itself, read with the rights of who asks: lists, page by page, and Karpenter's metrics.
+//! Reads a snapshot from a live cluster with the caller's permissions: paginated lists and Karpenter's metrics.
 
 #[cfg(test)]
 mod tests;
@@ -16,14 +16,14 @@ use super::karpenter_metrics::scrape;
 use crate::client::describe;
 use crate::watch::discovery::look_up;
 
-/// Objects in one page: as many as `kubectl` asks for, so that a list of a large cluster is no one burden.
+/// The page size, which matches `kubectl` and limits the load of listing a large cluster.
 const PAGE: u32 = 500;
 
-/// Reads a cluster, and Belay's configuration in this namespace of it. A kind that cannot be read is noted in the
-/// [header](Header::unread), and the others are read all the same.
+/// Reads the cluster and the Belay configuration in `belay_namespace`. A kind that cannot be read is recorded in the
+/// [header](Header::unread), and the other kinds are still read.
 ///
 /// # Errors
-/// Where the API server is not reached, or lets nothing at all be read.
+/// Fails if the API server is unreachable or no kind can be read.
 pub async fn read(client: &Client, belay_namespace: &str, now: Timestamp) -> kube::Result<Cluster> {
     let mut header = Header::new(Some(now));
     header.server_version = Some(client.apiserver_version().await?.git_version);
@@ -55,7 +55,7 @@ pub async fn read(client: &Client, belay_namespace: &str, now: Timestamp) -> kub
     }
 }
 
-/// Adds Karpenter's metrics to a cluster that has NodePools, or why they cannot be had.
+/// Adds Karpenter's metrics if the cluster has NodePools. Records the error if the scrape fails.
 pub async fn add_karpenter_metrics(cluster: &mut Cluster, client: &Client) {
     let Some(header) = cluster.about.header.as_mut().filter(|_| cluster.about.kinds.contains(&Kind::NodePool)) else {
         return;
@@ -66,12 +66,12 @@ pub async fn add_karpenter_metrics(cluster: &mut Cluster, client: &Client) {
     }
 }
 
-/// Something of the core, which has one version.
+/// Returns the API resource for a kind in the core group, which has only one version.
 fn resource(kind: &str) -> ApiResource {
     ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", kind))
 }
 
-/// All objects of a kind; none where it is not served.
+/// Lists all objects of a kind. Returns an empty list if the kind is not served.
 async fn list(client: &Client, kind: Kind) -> kube::Result<List> {
     let mut wanted = ListParams::default();
     if kind == Kind::Event {
@@ -88,7 +88,7 @@ async fn list(client: &Client, kind: Kind) -> kube::Result<List> {
     pages(client, all.resource_url(), &wanted).await
 }
 
-/// Reads a list page by page. One that grows too old on the way is begun anew, once.
+/// Reads all pages of a list. Restarts once if the continue token expires.
 async fn pages(client: &Client, path: &str, wanted: &ListParams) -> kube::Result<List> {
     let wanted = wanted.clone().limit(PAGE);
     let (mut page, mut all, mut has_expired) = (wanted.clone(), List::default(), false);
@@ -108,7 +108,7 @@ async fn pages(client: &Client, path: &str, wanted: &ListParams) -> kube::Result
     }
 }
 
-/// What was answered makes no sense.
+/// Wraps an error from parsing a response.
 fn failed(error: ReadError) -> kube::Error {
     kube::Error::Service(error.into())
 }

@@ -1,4 +1,4 @@
-//! What is told of certificates.
+//! Certificate metrics.
 
 use std::sync::atomic::AtomicU64;
 
@@ -11,7 +11,6 @@ use webhook_certs::cert::Validity;
 
 use super::Metrics;
 
-/// What is told of certificates.
 #[derive(Debug)]
 pub(super) struct Certificates {
     starts: Family<RoleLabel, Gauge<f64, AtomicU64>>,
@@ -21,12 +20,12 @@ pub(super) struct Certificates {
     failed: Family<ReasonLabel, Counter>,
 }
 
-/// Which certificate.
+/// The role of a certificate.
 #[derive(Clone, Copy, Debug)]
 pub enum Role {
-    /// The one that is served.
+    /// The serving certificate.
     Leaf,
-    /// The authority that signs it, or of several given ones that which lasts longest.
+    /// The CA. If several are provided, the one that expires last.
     Authority,
 }
 
@@ -56,27 +55,34 @@ impl Certificates {
         };
         registry.register(
             "certificate_not_before_timestamp_seconds",
-            "When the certificate begins to be valid, as this process knows it; absent while it knows none",
+            "Unix time when the certificate became valid, by role: Leaf (the serving certificate) or Authority (the \
+             CA). Absent if this process has not loaded the certificate",
             certificates.starts.clone(),
         );
         registry.register(
             "certificate_not_after_timestamp_seconds",
-            "When the certificate is over, as this process knows it; absent while it knows none",
+            "Unix time when the certificate expires, by role: Leaf (the serving certificate) or Authority (the CA; if \
+             there are several, the one that expires last). Absent if this process has not loaded the certificate",
             certificates.ends.clone(),
         );
         registry.register(
             "certificate_rotation_step",
-            "1 for the step that comes next in the life of the authority that Belay makes; Publish while all is at rest",
+            "1 for the next step in the rotation of the CA that Belay manages. Publish means that no rotation is in \
+             progress, and Activate and Retire are waiting periods. Damaged means that the CA Secret is unreadable. If \
+             another step persists, check the controller log. Reported by the leader if certs.mode is auto",
             certificates.steps.clone(),
         );
         registry.register(
             "certificate_files_refused",
-            "Certificate files that were not taken since something is wrong with them, once for each fault",
+            "Number of times the webhook rejected invalid mounted certificate files. Each distinct problem is counted \
+             once, and the webhook log describes it",
             certificates.refused.clone(),
         );
         registry.register(
             "certificate_step_failures",
-            "Attempts to keep the authority and what is trusted that failed, by reason; each is tried again",
+            "Number of failed attempts to update the CA or the caBundle of the webhook configurations, by reason: \
+             Damaged (the CA Secret is unreadable), NotMade (key generation failed), Unreadable or Unusable (the \
+             mounted ca.crt is missing or invalid), or an error result as in belay_writes_total. Each failure is retried",
             certificates.failed.clone(),
         );
         certificates
@@ -84,7 +90,7 @@ impl Certificates {
 }
 
 impl Metrics {
-    /// A certificate is valid in this span; `None` while none is known.
+    /// Sets the validity period of a certificate. `None` removes the series.
     pub fn certificate_validity(&self, role: Role, validity: Option<Validity>) {
         let label = RoleLabel {
             role: match role {
@@ -102,7 +108,7 @@ impl Metrics {
         ends.get_or_create(&label).set(not_after.as_second() as f64);
     }
 
-    /// This step comes next in the life of the authority; `None` while this process does not know.
+    /// Sets the next CA rotation step. `None` removes the series.
     pub fn rotation_step(&self, step: Option<&'static str>) {
         self.certificates.steps.clear();
         if let Some(step) = step {
@@ -110,12 +116,12 @@ impl Metrics {
         }
     }
 
-    /// An attempt to keep the authority and what is trusted failed for this reason.
+    /// Counts a failed attempt to update the CA or the `caBundle`.
     pub fn certificate_step_failed(&self, reason: &'static str) {
         self.certificates.failed.get_or_create(&ReasonLabel { reason }).inc();
     }
 
-    /// Certificate files were not taken.
+    /// Counts a rejection of the mounted certificate files.
     pub fn certificate_files_refused(&self) {
         self.certificates.refused.inc();
     }

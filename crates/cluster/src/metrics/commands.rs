@@ -1,4 +1,4 @@
-//! What is counted of the commands that the mode `Execute` carries out.
+//! Metrics for the commands that `Execute` mode runs.
 
 use belay_decide::consolidation::Reason;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -8,7 +8,7 @@ use prometheus_client::registry::Registry;
 
 use super::Metrics;
 
-/// The pools are those of `consolidation.executeNodePools`.
+/// Labels of a started command. `consolidation.executeNodePools` bounds the number of pools.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Chosen {
     node_pool: String,
@@ -20,7 +20,6 @@ struct Withdrawn {
     reason: &'static str,
 }
 
-/// What is counted of commands.
 #[derive(Debug, Default)]
 pub(super) struct Commands {
     chosen: Family<Chosen, Counter>,
@@ -32,9 +31,22 @@ impl Commands {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let commands = Self::default();
         let Self { chosen, withdrawn, deleted } = &commands;
-        registry.register("consolidation_commands", "Commands begun, for each pool of their nodes", chosen.clone());
-        registry.register("consolidation_commands_withdrawn", "Commands that were undone", withdrawn.clone());
-        registry.register("consolidation_nodes_deleted", "Nodes whose NodeClaim a command deleted", deleted.clone());
+        registry.register(
+            "consolidation_commands",
+            "Number of consolidation commands started in Execute mode, by NodePool and decision. A command is counted \
+             once for each NodePool from which it removes nodes",
+            chosen.clone(),
+        );
+        registry.register(
+            "consolidation_commands_withdrawn",
+            "Number of consolidation commands that Belay canceled and undid in Execute mode, by reason",
+            withdrawn.clone(),
+        );
+        registry.register(
+            "consolidation_nodes_deleted",
+            "Number of nodes that Belay removed in Execute mode by deleting their NodeClaim",
+            deleted.clone(),
+        );
         for reason in Reason::ALL {
             withdrawn.get_or_create(&Withdrawn { reason: reason.as_str() }).inc_by(0);
         }
@@ -43,17 +55,17 @@ impl Commands {
 }
 
 impl Metrics {
-    /// A command with nodes of this pool has begun.
+    /// Counts a started command that removes nodes from this pool.
     pub fn command_started(&self, node_pool: &str, decision: &'static str) {
         self.commands.chosen.get_or_create(&Chosen { node_pool: node_pool.to_owned(), decision }).inc();
     }
 
-    /// A command is undone.
+    /// Counts a withdrawn command.
     pub fn command_withdrawn(&self, reason: Reason) {
         self.commands.withdrawn.get_or_create(&Withdrawn { reason: reason.as_str() }).inc();
     }
 
-    /// A command has deleted the NodeClaim of a node.
+    /// Counts a NodeClaim that a command deleted.
     pub fn node_deleted(&self) {
         self.commands.deleted.inc();
     }

@@ -1,4 +1,4 @@
-//! What is counted of deletion costs.
+//! Deletion cost metrics.
 
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -9,7 +9,6 @@ use prometheus_client::registry::Registry;
 
 use super::{Metrics, ResultLabel};
 
-/// What is counted of deletion costs.
 #[derive(Debug)]
 pub(super) struct Costs {
     nodes: Family<Group, Gauge>,
@@ -23,19 +22,19 @@ pub(super) struct Costs {
     stood_down: Family<Where, Gauge>,
 }
 
-/// Nodes that are ranked, by why; and those that are not.
+/// The ranking group of a node, or the reason why it has no rank.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Group {
     group: &'static str,
 }
 
-/// A kind of object that is left to another controller.
+/// The kind of object for which deletion costs are paused.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Where {
     kind: &'static str,
 }
 
-/// From a tenth of a millisecond, a handful of nodes, to three seconds, more than any cluster needs.
+/// Returns a histogram from 0.1 milliseconds (a few nodes) to 3 seconds (more than any cluster needs).
 fn ranking_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.000_1, 2.0, 16))
 }
@@ -53,42 +52,51 @@ impl Costs {
             stamps: Counter::default(),
             stood_down: Family::default(),
         };
-        let nodes = "Nodes by what their pods' deletion costs say: ranked in a group, waiting for a rank, protected";
+        let nodes = "Current number of nodes, by deletion cost group. Draining, Planned, Drifted and Normal nodes have \
+                     a rank. Waiting nodes have no rank yet, and Protected nodes are not ranked. Reported by the leader";
         registry.register("deletion_cost_nodes", nodes, costs.nodes.clone());
-        registry.register("deletion_cost_writes", "Writes of deletion costs to pods", costs.writes.clone());
+        registry.register(
+            "deletion_cost_writes",
+            "Number of writes of the pod-deletion-cost annotation by the controller, by result as in belay_writes_total",
+            costs.writes.clone(),
+        );
         registry.register(
             "deletion_cost_changed_nodes",
-            "Nodes whose rank came, went or changed; writes divided by these are the write amplification",
+            "Number of times a node's deletion cost rank was added, removed or changed. Divide \
+             belay_deletion_cost_writes_total by this metric to get the pod writes per rank change",
             costs.changed_nodes.clone(),
         );
         registry.register(
             "deletion_cost_passes",
-            "Looks at the cluster's deletion costs, by whether anything had changed that could matter",
+            "Number of deletion cost reconciliations, by result: Ranked (the nodes were ranked again) or Unchanged \
+             (nothing relevant had changed)",
             costs.passes.clone(),
         );
         registry.register(
             "deletion_cost_ranking_duration_seconds",
-            "Time to rank the nodes and decide the values that follow",
+            "Time taken to rank the nodes and compute the deletion costs of their pods",
             costs.ranking_seconds.clone(),
         );
         registry.register(
             "deletion_cost_renumberings",
-            "Nodes that got another rank only because a gap between ranks was used up",
+            "Number of times a node's deletion cost rank changed only because there was no gap left between two ranks",
             costs.renumberings.clone(),
         );
         registry.register(
             "deletion_cost_conflicts",
-            "Deletion costs that were left to somebody else, who changed or kept removing them",
+            "Number of times Belay stopped managing a pod's deletion cost because another client changed it or \
+             repeatedly removed it",
             costs.conflicts.clone(),
         );
         registry.register(
             "deletion_cost_stamps",
-            "Pods that got their deletion cost in their own binding",
+            "Number of pods whose deletion cost the webhook set when the pod was bound to a node",
             costs.stamps.clone(),
         );
         registry.register(
             "deletion_cost_stood_down",
-            "Nodes and ReplicaSets whose deletion costs are left to another controller for now",
+            "Current number of objects for which Belay has paused deletion cost updates because of a conflict with \
+             another controller, by kind (Node or ReplicaSet). Reported by the leader",
             costs.stood_down.clone(),
         );
         costs
@@ -96,19 +104,19 @@ impl Costs {
 }
 
 impl Metrics {
-    /// How many nodes are in each group.
+    /// Sets the number of nodes in each group.
     pub fn cost_nodes(&self, groups: &[(&'static str, i64)]) {
         for (group, count) in groups {
             self.costs.nodes.get_or_create(&Group { group }).set(*count);
         }
     }
 
-    /// A deletion cost was written, or not.
+    /// Counts a deletion cost write.
     pub fn cost_write(&self, result: &'static str) {
         self.costs.writes.get_or_create(&ResultLabel { result }).inc();
     }
 
-    /// The nodes were ranked, in so many seconds: so many have another rank, of which so many only for want of room.
+    /// Records a ranking pass. `renumbered` is the number of `changed_nodes` that changed only because no gap was left.
     pub fn cost_ranking(&self, seconds: f64, changed_nodes: usize, renumbered: usize) {
         self.costs.passes.get_or_create(&ResultLabel { result: "Ranked" }).inc();
         self.costs.ranking_seconds.observe(seconds);
@@ -116,34 +124,34 @@ impl Metrics {
         self.costs.renumberings.inc_by(renumbered as u64);
     }
 
-    /// So many nodes have another rank than their pods' values say.
+    /// Counts nodes whose rank differs from the deletion costs on their pods.
     pub fn cost_changed_nodes(&self, changed_nodes: usize) {
         self.costs.changed_nodes.inc_by(changed_nodes as u64);
     }
 
-    /// The cluster was looked at, and nothing had changed that could matter.
+    /// Counts a pass in which nothing relevant had changed.
     pub fn cost_pass_unchanged(&self) {
         self.costs.passes.get_or_create(&ResultLabel { result: "Unchanged" }).inc();
     }
 
-    /// A deletion cost was left to somebody else.
+    /// Counts a deletion cost that Belay stopped managing because of a conflict with another client.
     pub fn cost_conflict(&self) {
         self.costs.conflicts.inc();
     }
 
-    /// A pod got its deletion cost in its own binding.
+    /// Counts a pod whose deletion cost was set at binding.
     pub fn cost_stamp(&self) {
         self.costs.stamps.inc();
     }
 
-    /// So many nodes and ReplicaSets are left to another controller for now.
+    /// Sets the number of nodes and ReplicaSets for which deletion costs are paused.
     pub fn cost_stood_down(&self, nodes: usize, sets: usize) {
         for (kind, count) in [("Node", nodes), ("ReplicaSet", sets)] {
             self.costs.stood_down.get_or_create(&Where { kind }).set(count as i64);
         }
     }
 
-    /// This replica does not lead, so it says nothing of the cluster.
+    /// Clears the gauges that only the leader reports.
     pub fn no_costs(&self) {
         self.costs.nodes.clear();
         self.costs.stood_down.clear();

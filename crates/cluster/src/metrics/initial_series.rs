@@ -1,5 +1,5 @@
-//! The series that alerts watch, and whose increase the dashboard shows, served from 0 on: `increase` does not see the first
-//! step of a series that begins with it, so the first failure of a process would alert nobody.
+//! Initializes to 0 the series that alerts and the dashboard use. `increase` misses the first increment of a series
+//! that starts at 1, so the first failure in a process would otherwise not trigger an alert.
 
 use belay_decide::answer::Allowed;
 use belay_decide::view::hold::Outcome as HoldOutcome;
@@ -8,7 +8,7 @@ use prometheus_client::metrics::family::Family;
 
 use super::{Outcome, ResultLabel, Review, Write};
 
-/// How handovers end.
+/// The outcomes of handovers.
 const HANDOVERS: [HoldOutcome; 7] = [
     HoldOutcome::HandedOver,
     HoldOutcome::NotNeeded,
@@ -19,7 +19,7 @@ const HANDOVERS: [HoldOutcome; 7] = [
     HoldOutcome::Abandoned,
 ];
 
-/// How holds of busy pods end, and of idle ones that are retired.
+/// The outcomes of Busy and Retire holds.
 const BUSY: [HoldOutcome; 5] = [
     HoldOutcome::JobEnded,
     HoldOutcome::Retired,
@@ -28,19 +28,19 @@ const BUSY: [HoldOutcome; 5] = [
     HoldOutcome::Expired,
 ];
 
-/// Why evictions pass that somebody should know of.
+/// The reasons for allowing an eviction that an operator should know about.
 const ALLOWED: [Allowed; 2] = [Allowed::NotSynced, Allowed::DeadlinePassed];
 
-/// An eviction that is held since nobody can tell the pod's state.
+/// The reason for holding a pod whose state cannot be determined.
 const UNKNOWN: &str = "PodStateUnknown";
 
-/// Results of writes that do not mend themselves.
+/// Write results that retries do not resolve.
 const REFUSED: [&str; 2] = ["Forbidden", "Refused"];
 
-/// What is not written for want of room.
+/// The result of a write that was dropped because its queue was full.
 const FULL: &str = "QueueFull";
 
-/// Kinds of writes, as `docs/operations.md` lists them.
+/// The `kind` values of `belay_writes_total`.
 const KINDS: [&str; 10] = [
     "EvictionHoldStatus",
     "EvictionHold",
@@ -54,7 +54,7 @@ const KINDS: [&str; 10] = [
     "NodeClaim",
 ];
 
-/// Makes those series.
+/// Creates the series with the value 0.
 pub(super) fn from_zero(
     evictions: &Family<Review, Counter>,
     records: &Family<ResultLabel, Counter>,

@@ -1,4 +1,4 @@
-//! What is counted of plans. Only the leader serves the gauges.
+//! Consolidation plan metrics. Only the leader reports the gauges.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
@@ -15,10 +15,11 @@ use prometheus_client::registry::Registry;
 
 use super::Metrics;
 
-/// Pools that are told apart, in the order in which they are met: more than the largest clusters have at one time.
+/// Maximum number of distinct `node_pool` values, assigned in order of first use. This is more than the largest
+/// clusters have at one time.
 const POOLS: usize = 100;
 
-/// What the others are called together. No pool can have this name.
+/// The label value for all further pools. It is not a valid pool name.
 const OTHERS: &str = "(others)";
 
 type Amount = Gauge<f64, AtomicU64>;
@@ -42,7 +43,6 @@ struct Search {
     search: &'static str,
 }
 
-/// What is counted of plans.
 #[derive(Debug, Default)]
 pub(super) struct Plans {
     made: Counter,
@@ -59,14 +59,52 @@ pub(super) struct Plans {
 impl Plans {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let it = Self::default();
-        registry.register("plans", "Plans that were made", it.made.clone());
-        registry.register("plan_timestamp_seconds", "The moment for which the last plan was made", it.at.clone());
-        registry.register("plan_duration_seconds", "How long its search took", it.took.clone());
-        registry.register("plan_nodes", "Nodes by pool and by what keeps them", it.nodes.clone());
-        registry.register("plan_cost_per_hour", "What these nodes cost, as far as that is known", it.cost.clone());
-        registry.register("plan_savings_per_hour", "What the plan's commands save, by pool", it.savings.clone());
-        registry.register("plan_lanes", "Lanes by how far they were searched", it.lanes.clone());
-        registry.register("plan_pools_chosen", "New winners with nodes of this pool", it.chosen.clone());
+        registry.register(
+            "plans",
+            "Number of consolidation plans computed, including plans that are identical to the previous one",
+            it.made.clone(),
+        );
+        registry.register(
+            "plan_timestamp_seconds",
+            "Unix time for which the most recent consolidation plan was computed. Reported by the leader",
+            it.at.clone(),
+        );
+        registry.register(
+            "plan_duration_seconds",
+            "Time taken by the search for the most recent consolidation plan. Reported by the leader",
+            it.took.clone(),
+        );
+        registry.register(
+            "plan_nodes",
+            "Number of nodes in the current consolidation plan, by pool and by the obstacle to their removal: None \
+             (the node can be removed), NoBudget, a reason from the plan, or Other (the node receives moved pods, or \
+             the search found no reason). Pools after the first 100 are reported as (others). Reported by the leader",
+            it.nodes.clone(),
+        );
+        registry.register(
+            "plan_cost_per_hour",
+            "Hourly cost of the nodes in the current consolidation plan, by pool and obstacle as in belay_plan_nodes. \
+             Excludes nodes whose price is unknown. Reported by the leader",
+            it.cost.clone(),
+        );
+        registry.register(
+            "plan_savings_per_hour",
+            "Hourly savings if all commands in the current consolidation plan were executed, by pool. The savings of \
+             a command that spans pools are split by node price. Reported by the leader",
+            it.savings.clone(),
+        );
+        registry.register(
+            "plan_lanes",
+            "Number of lanes (groups of nodes that are searched separately) in the current consolidation plan, by \
+             search progress: Searched (completed), Cut (stopped at the deadline) or NotReached (not started before \
+             the deadline). Reported by the leader",
+            it.lanes.clone(),
+        );
+        registry.register(
+            "plan_pools_chosen",
+            "Number of times the consolidation plan's best command changed to one that removes nodes from this pool",
+            it.chosen.clone(),
+        );
         it
     }
 
@@ -109,7 +147,7 @@ impl Plans {
         }
     }
 
-    /// Serves a series of each.
+    /// Records a sample for the gauges of a published plan.
     #[cfg(any(test, feature = "testing"))]
     pub(super) fn count_everything(&self) {
         let nodes = [(belay_simulate::plan::Outcome::Goes, <_>::default())].into();
@@ -119,27 +157,27 @@ impl Plans {
 }
 
 impl Metrics {
-    /// A plan was made for this moment, in so long.
+    /// Records that a plan for the time `at` was computed in `took`.
     pub fn planned(&self, at: Timestamp, took: Duration) {
         self.plans.made.inc();
         self.plans.at.get_or_create(&Unlabelled {}).set(at.as_millisecond() as f64 / 1000.0);
         self.plans.took.get_or_create(&Unlabelled {}).set(took.as_secs_f64());
     }
 
-    /// This plan stands in the cluster.
+    /// Sets the gauges from the published plan.
     pub fn published(&self, plan: &Plan, pools: &BTreeMap<String, PoolSummary>) {
         self.plans.pools(pools);
         self.plans.lanes(&plan.lanes);
     }
 
-    /// A new winner has nodes of these pools.
+    /// Counts a new best command that removes nodes from these pools.
     pub fn pools_chosen(&self, pools: &[String]) {
         for pool in pools {
             self.plans.chosen.get_or_create(&Pool { node_pool: self.plans.label(pool) }).inc();
         }
     }
 
-    /// This replica does not lead, so it does not know.
+    /// Clears the gauges that only the leader reports.
     pub fn no_plan(&self) {
         self.plans.clear_pools();
         self.plans.lanes.clear();

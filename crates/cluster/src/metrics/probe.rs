@@ -1,4 +1,4 @@
-//! What is counted of probes: whether the API server reaches the webhook.
+//! Metrics for the self-probe, which checks that the API server can reach the webhook.
 
 use std::sync::atomic::AtomicU64;
 
@@ -11,14 +11,13 @@ use prometheus_client::registry::Registry;
 
 use super::{Metrics, ResultLabel};
 
-/// No label at all.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct Unlabelled {}
 
-/// What a probe finds, as `docs/operations.md` lists it; served from 0 on, see [`super::beginning`].
+/// The probe results. Each series starts at 0 for the reason given in [`super::initial_series`].
 const RESULTS: [&str; 4] = ["Reached", "NotReached", "Refused", "Unreachable"];
 
-/// What is counted of probes. The gauges are families without labels, since what is not known is not served.
+/// Probe metrics. The gauges are families without labels, so that they can be absent while their value is unknown.
 #[derive(Debug)]
 pub(super) struct Probe {
     reached: Family<Unlabelled, Gauge>,
@@ -31,15 +30,23 @@ impl Probe {
         let probe = Self { reached: Family::default(), last_reached: Family::default(), results: Family::default() };
         registry.register(
             "probe_reached",
-            "Whether the API server reached the webhook at the last probe; absent while that is not known",
+            "1 if the most recent self-probe confirmed that the API server sends evictions to the webhook, 0 if it \
+             does not. Absent if the result is unknown. Reported by the leader",
             probe.reached.clone(),
         );
         registry.register(
             "probe_last_reached_timestamp_seconds",
-            "When a probe last found that the API server reaches the webhook; absent before the first time",
+            "Unix time of the most recent self-probe in which the API server reached the webhook. Absent until the \
+             first success",
             probe.last_reached.clone(),
         );
-        registry.register("probes", "Probes of whether the API server reaches the webhook", probe.results.clone());
+        registry.register(
+            "probes",
+            "Number of self-probes (dry-run evictions that test the webhook), by result: Reached, NotReached \
+             (evictions do not reach the webhook), Refused (the API server rejected the probe) or Unreachable (the API \
+             server was unavailable)",
+            probe.results.clone(),
+        );
         for result in RESULTS {
             probe.results.get_or_create(&ResultLabel { result }).inc_by(0);
         }
@@ -48,7 +55,7 @@ impl Probe {
 }
 
 impl Metrics {
-    /// A probe found this at that time; `reached` is absent where it could not tell.
+    /// Records a probe result. `reached` is `None` if the probe was inconclusive.
     pub fn probed(&self, result: &'static str, reached: Option<bool>, at: Timestamp) {
         self.probe.results.get_or_create(&ResultLabel { result }).inc();
         match reached {
@@ -62,7 +69,7 @@ impl Metrics {
         }
     }
 
-    /// This replica does not lead, so it does not know.
+    /// Clears the gauge that only the leader reports.
     pub fn no_probe(&self) {
         self.probe.reached.clear();
     }

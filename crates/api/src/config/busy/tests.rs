@@ -9,7 +9,7 @@ const MINIMAL: &str = "certs: {secretName: belay-ca, dnsNames: [belay-webhook.be
 webhookConfigurations: {validating: belay, mutating: belay}
 ";
 
-/// Every key of a rule, none at its default.
+/// Sets every key of a rule to a non-default value.
 const FULL: &str = "
 busyHints:
   enabled: true
@@ -63,26 +63,26 @@ fn parse(extra: &str) -> Result<Config, ConfigError> {
 }
 
 fn compiled(extra: &str) -> Compiled {
-    parse(extra).expect("a good configuration").busy_hints.compile().expect("what is parsed compiles")
+    parse(extra).expect("valid configuration").busy_hints.compile().expect("parsed rules compile")
 }
 
-/// A configuration of these rules, of which each is a flow mapping without its braces.
+/// Builds a configuration from rules, each written as a YAML flow mapping without braces.
 fn rules(rules: &[&str]) -> String {
     let lines: Vec<_> = rules.iter().map(|rule| format!("    - {{{rule}}}")).collect();
     format!("busyHints:\n  enabled: true\n  rules:\n{}", lines.join("\n"))
 }
 
-/// A rule that is good, but for what is given.
+/// Builds a rule with a valid name and selector, followed by `rest`.
 fn rule(rest: &str) -> String {
     rules(&[&format!("name: one, podSelector: {{matchLabels: {{a: b}}}}, {rest}")])
 }
 
-/// A rule with one state, Busy by this expression.
+/// Builds a rule whose only state is Busy, with this expression.
 fn busy_when(expression: &str, rest: &str) -> String {
     rule(&format!("states: [{{state: Busy, when: \"{expression}\"}}]{rest}"))
 }
 
-/// A wrong configuration: in words, as it is written, and what is said of it.
+/// A test case: its name, the invalid configuration, and the substrings expected in the error.
 type Wrong<'a> = (&'a str, String, &'a [&'a str]);
 
 fn assert_told(table: &[Wrong<'_>]) {
@@ -98,7 +98,7 @@ fn assert_told(table: &[Wrong<'_>]) {
 fn without_a_word_about_them_busy_hints_are_off_and_nothing_is_governed() {
     let (rules, selects) = compiled("");
     assert!(rules.is_empty() && selects.is_empty());
-    // What is off may be unfinished: the chart renders rules in any case.
+    // A disabled section can be incomplete, because the chart always renders `rules`.
     let (rules, selects) = compiled("busyHints: {enabled: false, rules: []}");
     assert!(rules.is_empty() && selects.is_empty());
 }
@@ -208,17 +208,17 @@ fn a_wrong_rule_is_told_by_key_and_fix() {
         ("no states", rule("maxBusy: 1h"), &["states"]),
         ("a state that does not exist", rule("states: [{state: Working, when: 'true'}]"), &["Working", "Busy", "Idle"]),
         ("a state without a condition", rule("states: [{state: Busy}]"), &["when"]),
-        ("an answer that does not exist", with("eviction: {busy: Wait}"), &["Wait", "Hold", "Allow"]),
-        ("an unknown unknown", with("onUnknown: Starting"), &["Starting", "Busy", "Idle"]),
+        ("an unknown eviction action", with("eviction: {busy: Wait}"), &["Wait", "Hold", "Allow"]),
+        ("an invalid onUnknown", with("onUnknown: Starting"), &["Starting", "Busy", "Idle"]),
         ("a bad duration", with("maxBusy: 6 hours"), &["6 hours", "10m"]),
         ("a negative duration", with("startupGrace: -5s"), &["-5s", "10m"]),
         (
             "no rules while enabled",
             "busyHints: {enabled: true}".into(),
-            &["busyHints.rules", "empty", "name rules, or switch it off"],
+            &["busyHints.rules", "empty", "add a rule or disable busyHints"],
         ),
-        ("an empty list of states", rule("states: []"), &["busyHints.rules", "rule one", "0 states", "1 to 16"]),
-        ("a name that is none", named("Runner_1"), &["busyHints.rules", "Runner_1", "small letters", "40"]),
+        ("an empty list of states", rule("states: []"), &["busyHints.rules", "rule one", "but has 0", "1 to 16"]),
+        ("an invalid name", named("Runner_1"), &["busyHints.rules", "Runner_1", "lowercase letters", "40"]),
         ("a name that is too long", named(&"x".repeat(41)), &["busyHints.rules", "40 characters"]),
         (
             "two rules of one name",
@@ -226,7 +226,7 @@ fn a_wrong_rule_is_told_by_key_and_fix() {
                 &format!("name: one, podSelector: {{matchLabels: {{a: b}}}}, {good}"),
                 &format!("name: one, podSelector: {{matchLabels: {{a: c}}}}, {good}"),
             ]),
-            &["busyHints.rules", "two rules are named \"one\""],
+            &["busyHints.rules", "duplicate rule name \"one\""],
         ),
         ("an empty selector", selecting("{}"), &["busyHints.rules", "rule one", "podSelector is empty", "every pod"]),
         (
@@ -234,12 +234,12 @@ fn a_wrong_rule_is_told_by_key_and_fix() {
             selecting("{matchLabels: {}, matchExpressions: []}"),
             &["rule one", "podSelector is empty"],
         ),
-        ("a longest time of nothing", with("maxBusy: 0s"), &["rule one", "maxBusy", "longer than 0s", "120h"]),
-        ("a longest time that is too long", with("maxBusy: 121h"), &["rule one", "maxBusy", "at most 120h"]),
+        ("a zero maxBusy", with("maxBusy: 0s"), &["rule one", "maxBusy", "greater than 0s", "120h"]),
+        ("too long a maxBusy", with("maxBusy: 121h"), &["rule one", "maxBusy", "at most 120h"]),
         (
             "an owner to delete, and none named",
             with("eviction: {idle: DeleteOwner}"),
-            &["rule one", "eviction.idle", "DeleteOwner", "no owner: name it"],
+            &["rule one", "eviction.idle", "DeleteOwner", "requires owner to be set"],
         ),
         (
             "an owner to delete that may have other pods",
@@ -308,25 +308,25 @@ fn a_wrong_expression_is_told_by_rule_state_and_place() {
             "an owner that the rule does not name",
             "true && owner.status.busy",
             "",
-            "rule one: states[0] (Busy): line 1, column 9: owner is not known; an expression reads pod, now",
+            "rule one: states[0] (Busy): line 1, column 9: unknown variable owner; available variables: pod, now",
         ),
         (
             "linked pods that the rule does not name",
             "linked.size() > 0",
             ", owner: {group: g, kind: K}",
-            "rule one: states[0] (Busy): line 1, column 1: linked is not known; an expression reads pod, owner, now",
+            "rule one: states[0] (Busy): line 1, column 1: unknown variable linked; available variables: pod, owner, now",
         ),
         (
             "a function that does not exist",
             "pod.a.endswith('x')",
             "",
-            "rule one: states[0] (Busy): line 1, column 7: there is no function endswith",
+            "rule one: states[0] (Busy): line 1, column 7: unknown function endswith",
         ),
-        ("a word for a condition", "'busy'", "", "rule one: states[0] (Busy): it is a constant and not a condition"),
+        ("a string constant", "'busy'", "", "rule one: states[0] (Busy): expression is a constant that is not a boolean"),
     ];
     for (name, expression, rest, expected) in table {
         let error = parse(&busy_when(expression, rest)).map(|_| ()).expect_err(name).to_string();
-        assert!(error.contains("config.yaml is wrong: busyHints.rules: "), "{name}: {error}");
+        assert!(error.contains("invalid configuration config.yaml: busyHints.rules: "), "{name}: {error}");
         assert!(error.contains(expected), "{name}: {error}");
     }
     let second = rules(&[

@@ -71,6 +71,6 @@ fn off_means_the_same_with_and_without_quotation_marks() {
         assert_eq!(parse(&format!("{{mode: {word}}}")).unwrap().mode, mode, "{word}");
     }
     for word in ["On", "advise"] {
-        assert!(parse(&format!("{{mode: {word}}}")).unwrap_err().contains("write Off, Advise or Execute"), "{word}");
+        assert!(parse(&format!("{{mode: {word}}}")).unwrap_err().contains("use Off, Advise or Execute"), "{word}");
     }
 }

@@ -29,7 +29,7 @@ fn what_is_left_out_has_the_documented_default() {
     for keys in ["", "deletionCost: {}", "deletionCost: {enabled: false}"] {
         assert_eq!(parse(keys).unwrap(), documented, "{keys:?}");
     }
-    assert_eq!(documented.options(), Options::default(), "as decisions have it");
+    assert_eq!(documented.options(), Options::default(), "same defaults as the decide crate");
     assert_eq!(documented.stand_down(), SignedDuration::from_mins(10));
 }
 

@@ -1,4 +1,4 @@
-//! Mistakes that the servers run with: each is named, and nothing else is.
+//! Checks that each non-fatal mistake is reported, and that valid rules report none.
 
 use serde_json::{Value, json};
 
@@ -30,42 +30,42 @@ fn a_rule_that_cannot_do_what_was_meant_is_read_and_its_one_mistake_named() {
         (when("linked.exists(p, has(p.spec.nodename))"), "did you mean nodeName?"),
         (when("pod.spec.containers[0].picture == ''"), "pod.spec.containers[…] has no field picture"),
         (when("pod.spec.containers.name == 'a'"), "pod.spec.containers is a list"),
-        (when("has(pod.labels)"), "it has apiVersion, kind, metadata, spec, status"),
+        (when("has(pod.labels)"), "valid fields: apiVersion, kind, metadata, spec, status"),
         (when("owner.status.activ > 0"), "did you mean active?"),
-        (when("pod.metadata.name"), "pod.metadata.name is a text, not true or false"),
-        (when("has(pod.spec) && pod.metadata.labels['busy']"), "is a text, not true or false"),
+        (when("pod.metadata.name"), "pod.metadata.name is a string, but must be a boolean"),
+        (when("has(pod.spec) && pod.metadata.labels['busy']"), "is a string, but must be a boolean"),
         (when("pod.status.conditions.filter(c, c.type == 'Ready')[0].stauts == 'True'"), "did you mean status?"),
-        (when("has(pod.metadata.labels.busy) ? pod.metadata.labels.busy : false"), "is a text, not true or false"),
-        (when("'runner' in pod.spec.containers"), "a text on one side and an object"),
-        (when("pod.status.phase in 'Running'"), "a list or a map"),
+        (when("has(pod.metadata.labels.busy) ? pod.metadata.labels.busy : false"), "is a string, but must be a boolean"),
+        (when("'runner' in pod.spec.containers"), "a string and an object"),
+        (when("pod.status.phase in 'Running'"), "must be a list or map"),
         (when("pod.status.conditions['Ready'].status == 'True'"), "exists()"),
-        (when("duration(600) > duration('1s')"), "takes a text"),
-        (when("now.getHours('Europe/Berlin') > 8"), "no time zone"),
+        (when("duration(600) > duration('1s')"), "requires a string"),
+        (when("now.getHours('Europe/Berlin') > 8"), "does not support a time zone"),
         (when("has(owner.status.running) ? owner.status.active > 0 : false"), "no field running"),
         (when("has(pod.spec.newer)"), "'newer' in pod.spec"),
         (when("has(owner.status) == false || has(owner.status.running)"), "no field running"),
         (json!({"owner": {"group": "apps", "kind": "Statefulset"}}), "group \"apps\", kind StatefulSet"),
         (json!({"owner": {"group": "apps"}}), "group \"batch\", kind Job"),
-        (when("linked.size()"), "is a number, not true or false"),
-        (when("linked.filter(p, true)"), "is a list, not true or false"),
-        (when("linked.exists(p, p.status.phase)"), "p.status.phase is a text"),
-        (when("pod.metadata.labels.busy == true"), "mind the quotes"),
+        (when("linked.size()"), "is a number, but must be a boolean"),
+        (when("linked.filter(p, true)"), "is a list, but must be a boolean"),
+        (when("linked.exists(p, p.status.phase)"), "p.status.phase is a string"),
+        (when("pod.metadata.labels.busy == true"), "check the quotes"),
         (when("pod.metadata.annotations['jobs'] > 0"), "int()"),
         (when("now - pod.status.startTime < duration('1h')"), "timestamp()"),
-        (when("now - timestamp(pod.status.startTime) < duration('10 min')"), "\"10 min\" is not a duration"),
-        (when("duration('1h 30m') > duration('1h')"), "\"1h 30m\" is not a duration"),
-        (when("now < timestamp('2027-01-01')"), "is not a time"),
-        (when("pod.metadata.name.matches('*-job')"), "is not a regular expression"),
+        (when("now - timestamp(pod.status.startTime) < duration('10 min')"), "\"10 min\" is not a valid duration"),
+        (when("duration('1h 30m') > duration('1h')"), "\"1h 30m\" is not a valid duration"),
+        (when("now < timestamp('2027-01-01')"), "is not a valid timestamp"),
+        (when("pod.metadata.name.matches('*-job')"), "is not a valid regular expression"),
         (json!({"podSelector": {"matchExpresions": []}}), "unknown key matchExpresions"),
         (
             json!({"podSelector": {"matchExpressions": [{"key": "a", "operator": "Exists", "value": "b"}]}}),
             "unknown key value",
         ),
-        (json!({"podSelector": {"matchLabels": {"app": "press line"}}}), "\"press line\" is not the value of a label"),
-        (json!({"podSelector": {"matchLabels": {"a/b/c": "d"}}}), "\"a/b/c\" is not the key of a label"),
+        (json!({"podSelector": {"matchLabels": {"app": "press line"}}}), "\"press line\" is not a valid label value"),
+        (json!({"podSelector": {"matchLabels": {"a/b/c": "d"}}}), "\"a/b/c\" is not a valid label key"),
         (json!({"owner": {"group": "apps/v1"}}), "without its version"),
-        (json!({"owner": {"kind": "statefulset"}}), "like StatefulSet"),
-        (json!({"namespaces": ["team-*"]}), "no pattern"),
+        (json!({"owner": {"kind": "statefulset"}}), "such as StatefulSet"),
+        (json!({"namespaces": ["team-*"]}), "patterns are not supported"),
         (json!({"namespaces": ["kube-system"]}), "is excluded"),
     ];
     let schemas = Schemas::built_in();
@@ -108,7 +108,7 @@ fn the_fields_of_a_custom_owner_are_checked_where_its_schema_was_read() {
         &GroupKind::new("ci.example", "Worker"),
         json!({"components": {"schemas": {"w": worker, "status": status}}}),
     );
-    // How many without its schema, and with it.
+    // The number of mistakes without the owner's schema, and with it.
     let table = [
         ("has(owner.status.task) && has(owner.status.free.form)", 0, 0),
         ("has(owner.status.jobId)", 0, 1),

@@ -1,4 +1,4 @@
-//! What is taken from `evictionHold.doom`, and what is refused.
+//! Parsing and validation of `evictionHold.doom`.
 
 use jiff::SignedDuration;
 
@@ -39,15 +39,15 @@ fn a_wrong_signal_is_told_by_key_and_fix() {
         ("signalStability: 11m", &["evictionHold.doom.signalStability", "1s to 10m"]),
         ("signalStability: soon", &["soon", "10m"]),
         ("taints: [{key: \"a=b:NoSchedule\"}]", &["evictionHold.doom.taints", "without value and effect"]),
-        ("taints: [{key: \"\"}]", &["evictionHold.doom.taints", "no key"]),
-        ("taints: [{key: a}, {key: a}]", &["evictionHold.doom.taints", "a stands twice"]),
-        ("taints: [{key: a, notice: 0s}]", &["evictionHold.doom.taints", "notice of a", "leave it out"]),
+        ("taints: [{key: \"\"}]", &["evictionHold.doom.taints", "not a valid taint key"]),
+        ("taints: [{key: a}, {key: a}]", &["evictionHold.doom.taints", "a is listed twice"]),
+        ("taints: [{key: a, notice: 0s}]", &["evictionHold.doom.taints", "notice of a", "omit it"]),
         ("taints: [{key: a, notice: 25h}]", &["evictionHold.doom.taints", "24h"]),
         ("taints: [{notice: 5s}]", &["key"]),
         ("taints: [a]", &["taints"]),
-        ("conditions: [Ready]", &["evictionHold.doom.conditions", "every node that is well"]),
+        ("conditions: [Ready]", &["evictionHold.doom.conditions", "every healthy node"]),
         ("conditions: [\"KernelDeadlock=True\"]", &["evictionHold.doom.conditions", "without its status"]),
-        ("conditions: [A, A]", &["evictionHold.doom.conditions", "A stands twice"]),
+        ("conditions: [A, A]", &["evictionHold.doom.conditions", "A is listed twice"]),
         ("softSignal: true", &["softSignal", "softSignals"]),
     ];
     for (extra, expected) in table {

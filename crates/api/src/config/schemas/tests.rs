@@ -8,7 +8,7 @@ fn kind<K: JsonSchema + k8s_openapi::Resource>(generator: &mut SchemaGenerator) 
     (GroupKind::new(K::GROUP, K::KIND).to_string(), json!(generator.subschema_for::<K>()))
 }
 
-/// Without what no check reads.
+/// Removes the parts of a schema that no check reads.
 fn lean(schema: &Value) -> Value {
     let Some(schema) = schema.as_object() else { return schema.clone() };
     let kept = schema.iter().filter_map(|(key, value)| match key.as_str() {

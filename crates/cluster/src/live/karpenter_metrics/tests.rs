@@ -11,7 +11,9 @@ async fn a_pod_that_only_has_karpenters_label_is_not_asked_in_its_place() {
         (&["a-tenant", "kube-system"], Err("pod kube-system/k: forbidden".to_owned())),
         (
             &["a", "b"],
-            Err("pods of several namespaces have the label app.kubernetes.io/name=karpenter: a, b".to_owned()),
+            Err("cannot identify Karpenter: pods in multiple namespaces have the label \
+                 app.kubernetes.io/name=karpenter: a, b"
+                .to_owned()),
         ),
     ];
     for (namespaces, expected) in table {

@@ -1,4 +1,4 @@
-//! Probes of a server on the loopback that answers as an API server does.
+//! Tests of the probe against a fake API server on localhost.
 
 use belay_decide::probe::echo;
 use k8s_openapi::ByteString;
@@ -11,7 +11,7 @@ const CONFIGURATION: &str = "GET /apis/admissionregistration.k8s.io/v1/validatin
 const ALL: &str = "GET /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
 const EVICT: &str = "POST /api/v1/namespaces/belay-system/pods/belay-canary/eviction";
 
-/// The configuration as the chart makes it and the controller completes it.
+/// Returns the chart's webhook configuration with the `caBundle` set.
 fn configuration() -> Value {
     let entry = |name: &str, path: &str| {
         json!({
@@ -39,13 +39,13 @@ fn prober(api: &ApiServer) -> Prober {
     Prober::new(api.client.clone(), "belay-system".into(), "belay".into())
 }
 
-/// The warning of a replica that was asked, and somebody else's before it.
+/// Returns a reply with an unrelated warning followed by a replica's echo.
 fn answered(asked: &Asked) -> Reply {
     let nonce = asked.body["metadata"]["annotations"][ANNOTATION].as_str().unwrap();
     Reply::NoSuchPod(vec!["policy/v1beta1 is old".into(), echo(nonce, "belay-webhook-1").unwrap()])
 }
 
-/// What is found where the configuration is this one and evictions are answered so, and how often one was asked for.
+/// Runs a probe against these replies. Returns the outcome and the number of eviction requests.
 async fn found(configuration: Reply, evict: fn(&Asked) -> Reply) -> (Found, usize) {
     let api = ApiServer::start(move |asked| match &*asked.what {
         CONFIGURATION => configuration.clone(),
@@ -78,7 +78,7 @@ async fn what_is_asked_for_evicts_nothing() {
     });
     assert_eq!(asked[1].body, eviction);
     assert_eq!(prober(&api).probe().await.verdict.result(), "Reached");
-    assert_ne!(api.asked()[1].body["metadata"]["annotations"][ANNOTATION], nonce, "a word is never used again");
+    assert_ne!(api.asked()[1].body["metadata"]["annotations"][ANNOTATION], nonce, "a nonce is never reused");
 }
 
 #[tokio::test]
@@ -97,19 +97,19 @@ async fn what_the_api_server_says_is_understood() {
     let silent: fn(&Asked) -> Reply = |_| Reply::NoSuchPod(Vec::new());
     let missed = Verdict::NotReached;
     let table = [
-        ("nobody was asked", good(), silent, missed(NotReachedReason::Silent), 1),
+        ("the webhook was not called", good(), silent, missed(NotReachedReason::Silent), 1),
         ("no configuration", Reply::Status(404, "not found"), silent, missed(NotReachedReason::NoConfiguration), 0),
         (
-            "no canary, so there is no use in asking",
+            "no canary entry, so no eviction is sent",
             without(CANARY_ENTRY),
             silent,
             missed(NotReachedReason::NoCanaryEntry),
             0,
         ),
-        ("no entry of evictions", without(EVICTION_ENTRY), answered, missed(NotReachedReason::NoEvictionEntry), 1),
-        ("another authority", untrusted(), answered, missed(NotReachedReason::OtherAuthority), 1),
+        ("no eviction entry", without(EVICTION_ENTRY), answered, missed(NotReachedReason::NoEvictionEntry), 1),
+        ("a different CA", untrusted(), answered, missed(NotReachedReason::OtherAuthority), 1),
         (
-            "a missing right",
+            "a missing permission",
             good(),
             |_| Reply::Status(403, "pods belay-canary is forbidden"),
             Verdict::Refused { message: "HTTP 403: pods belay-canary is forbidden".into() },
@@ -123,7 +123,7 @@ async fn what_the_api_server_says_is_understood() {
             0,
         ),
         (
-            "or ends meanwhile",
+            "an API server that fails during the probe",
             good(),
             |_| Reply::Status(500, "etcd is away"),
             Verdict::Unreachable { message: "HTTP 500: etcd is away".into() },

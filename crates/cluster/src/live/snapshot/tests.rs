@@ -5,7 +5,7 @@ use crate::testing::{ApiServer, Asked, Kind as Served, Reply};
 
 const NOW: Timestamp = Timestamp::UNIX_EPOCH;
 
-/// What the API server of these tests serves besides the core. There is no Karpenter.
+/// The kinds that the fake API server serves in addition to the core group. Karpenter is not installed.
 const SERVED: [Served; 2] = [
     Served::in_namespaces(["policy", "v1", "PodDisruptionBudget", "poddisruptionbudgets"]),
     Served::of_cluster(["storage.k8s.io", "v1", "StorageClass", "storageclasses"]),
@@ -21,7 +21,7 @@ fn version() -> Reply {
     Reply::Json(version.into())
 }
 
-/// A page of a list, and where it goes on.
+/// Returns one page of a list, with `next` as the continue token.
 fn page(kind: &str, names: &[&str], next: &str) -> Reply {
     let items: Vec<_> = names.iter().map(|name| json!({"metadata": {"name": name, "namespace": "shop"}})).collect();
     Reply::Json(
@@ -106,7 +106,7 @@ async fn who_may_read_nothing_is_told_why() {
         _ => Reply::Status(403, "it is forbidden"),
     })
     .await;
-    // Kinds that are not served are read, in a way.
+    // Kinds that are not served are treated as read, so the read does not fail.
     let header = cluster.unwrap().about.header.unwrap();
     assert!(header.unread.iter().any(|unread| unread.kind == "Node" && unread.message == "it is forbidden"));
     let (cluster, _) = read(|_| Reply::Status(401, "Unauthorized")).await;

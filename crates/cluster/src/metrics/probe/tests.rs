@@ -20,6 +20,6 @@ fn what_is_not_known_is_not_served() {
     metrics.probed("NotReached", Some(false), at(40));
     assert_eq!((served(reached).as_deref(), served(last).as_deref()), (Some("0"), Some("20.0")));
     metrics.no_probe();
-    assert_eq!((served(reached), served(last).as_deref()), (None, Some("20.0")), "another replica leads");
+    assert_eq!((served(reached), served(last).as_deref()), (None, Some("20.0")), "another replica is the leader");
     assert_eq!(served("belay_probes_total{result=\"NotReached\"}").as_deref(), Some("2"));
 }
