@@ -1,24 +1,24 @@
-//! What an eviction is answered, and the words for it.
+//! Responses to eviction requests, and their messages.
 //!
-//! The reason of an answer is a metric label and an Event reason, so it is a stable word. The message is for the
-//! person at the drainer: it says what is awaited, and until when at the latest.
+//! A response's reason is a metric label and an Event reason, so it must not change. The message is for the user of
+//! the eviction client: it reports what the hold is waiting for, and the deadline.
 
 use jiff::{SignedDuration, Timestamp};
 
 use crate::policy::Unsupported;
 use crate::view::PodView;
 
-/// The answer to an eviction request.
+/// The response to an eviction request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The eviction may go on (a PodDisruptionBudget may still refuse it).
+    /// Belay allows the eviction. A PodDisruptionBudget can still deny it.
     Allow(Allowed),
-    /// It is refused for now; the drainer asks again.
+    /// Belay denies the eviction for now, and the client is expected to retry.
     Hold(Held),
 }
 
 impl Answer {
-    /// The hold, if it is one.
+    /// Returns the hold if the eviction is denied.
     pub fn held(&self) -> Option<&Held> {
         match self {
             Self::Hold(held) => Some(held),
@@ -26,7 +26,7 @@ impl Answer {
         }
     }
 
-    /// The reason, as a metric label.
+    /// Returns the reason, which is used as a metric label.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Allow(allowed) => allowed.reason(),
@@ -35,58 +35,58 @@ impl Answer {
     }
 }
 
-/// Why an eviction is let through.
+/// The reason an eviction is allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Allowed {
-    /// Nothing will be evicted; what a real request would meet.
+    /// The request is a dry run. Contains the response that a real request would get.
     DryRun(Box<Answer>),
     /// The namespace is excluded: Belay's own, `kube-system`, or by configuration.
     ExcludedNamespace,
-    /// The caches are not filled yet: fail open.
+    /// The caches have not synced yet, so the webhook fails open.
     NotSynced,
-    /// No such pod is known.
+    /// The pod is not in the cache.
     UnknownPod,
-    /// The client meant another pod of that name.
+    /// The request's UID precondition refers to a different pod with the same name.
     UidMismatch,
-    /// The pod is being deleted already.
+    /// The pod is already being deleted.
     Terminating,
-    /// The pod has ended.
+    /// The pod has succeeded or failed.
     Finished,
     /// The pod has not started.
     Pending,
-    /// The pod is not ready: it serves nobody.
+    /// The pod is not ready, so it serves no traffic.
     NotReady,
-    /// No Deployment of Belay's concern stands behind the pod.
+    /// The pod does not belong to a protected workload.
     NotProtected,
-    /// The annotation of its workload does not protect it, and why.
+    /// The workload's opt-in annotation does not take effect. Contains the explanation.
     InvalidOptIn(String),
-    /// Who asks is ignored by configuration or policy.
+    /// The configuration or the policy ignores this eviction client.
     IgnoredEvictor,
-    /// The Deployment cannot be handed over by a restart now.
+    /// The workload's current state does not support a handover.
     Unsupported(Unsupported),
-    /// The controller is scaled to zero: nobody would make a replacement.
+    /// The controller is scaled to zero, so it cannot start a replacement pod.
     NoController,
-    /// The hold was released before.
+    /// The hold was already released.
     Released,
-    /// The same, without a replacement, and why.
+    /// The hold was already released, without a replacement pod. Contains the explanation.
     ReleasedUnreplaced(String),
     /// The deadline has passed.
     DeadlinePassed,
-    /// The hold could not be recorded; without a record it has no bound that survives restarts.
+    /// The hold could not be recorded, so its deadline would not survive a webhook restart.
     NotRecorded,
-    /// The replacement serves.
+    /// The replacement pod is available.
     ReplacementAvailable {
-        /// Its name.
+        /// The name of the replacement pod.
         replacement: String,
     },
-    /// Somebody put the template back twice: no replacement is coming.
+    /// The pod template was reverted twice, so there will be no replacement pod.
     Reverted,
-    /// It is governed by a busy rule, and idle.
+    /// A busy rule selects the pod, and the pod is idle.
     Idle,
 }
 
 impl Allowed {
-    /// The reason, as a metric label.
+    /// Returns the reason, which is used as a metric label.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::DryRun(_) => "DryRun",
@@ -111,9 +111,9 @@ impl Allowed {
         }
     }
 
-    /// A warning that the client prints with the answer, where the person should know something.
+    /// Returns the admission warning that the client prints, if the user needs one.
     ///
-    /// A terminating or finished pod, or one of no concern, needs no word.
+    /// There is no warning for a pod that is terminating, finished or not opted in.
     pub fn warning(&self) -> Option<String> {
         match self {
             Self::DryRun(real) => match &**real {
@@ -121,9 +121,10 @@ impl Allowed {
                     Some(format!("belay: dry run: the eviction of {} would be held: {}", held.victim, held.awaited))
                 }
                 Answer::Allow(allowed) => {
-                    let released = (*allowed == Self::Released).then(|| "it was released in this drain".to_owned());
+                    let released = (*allowed == Self::Released)
+                        .then(|| "the pod's hold was already released during this drain".to_owned());
                     let why = allowed.why_unprotected().or(released)?;
-                    Some(format!("belay: dry run: this eviction would pass unheld ({}): {why}", allowed.reason()))
+                    Some(format!("belay: dry run: eviction would not be held ({}): {why}", allowed.reason()))
                 }
             },
             Self::Unsupported(why) => Some(format!("belay: not protected ({}): {}", why.reason(), why.advice())),
@@ -131,22 +132,26 @@ impl Allowed {
         }
     }
 
-    /// Why a pod passes that somebody meant to protect.
+    /// Explains why the eviction of a pod that was meant to be protected is allowed.
     fn why_unprotected(&self) -> Option<String> {
         let why = match self {
             Self::Unsupported(unsupported) => return Some(unsupported.advice()),
             Self::InvalidOptIn(why) | Self::ReleasedUnreplaced(why) => why,
-            Self::NotSynced => "not ready yet, eviction let through unprotected",
+            Self::NotSynced => "the webhook's cache has not synced yet; the eviction is allowed without protection",
             Self::NoController => {
-                "Belay's controller is scaled to zero, so nobody would make a replacement; eviction let through unprotected"
+                "Belay's controller is scaled to zero and cannot start a replacement pod; the eviction is allowed \
+                 without protection"
             }
-            Self::DeadlinePassed => "released after its deadline; what it was held for has not come",
+            Self::DeadlinePassed => {
+                "the hold timed out before the pod was replaced or finished its work; the eviction is allowed"
+            }
             Self::NotRecorded => {
-                "the hold could not be recorded, eviction let through; see the webhook's log for the missing right or \
-                 the failing API server"
+                "the hold could not be recorded as an EvictionHold; the eviction is allowed. Check the webhook's log \
+                 for missing permissions or API server errors"
             }
             Self::Reverted => {
-                "somebody put the pod template back twice while the replacement was coming; eviction let through"
+                "the pod template was reverted twice during the handover; the eviction is allowed. Check whether a \
+                 GitOps tool removes the belay.dev/restart annotation"
             }
             _ => return None,
         };
@@ -154,38 +159,38 @@ impl Allowed {
     }
 }
 
-/// A hold, as told to the drainer.
+/// A denied eviction, as reported to the eviction client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held {
-    /// Name of the victim.
+    /// The name of the held pod.
     pub victim: String,
-    /// A stable word for what is awaited.
+    /// A stable identifier for what the hold is waiting for.
     pub reason: &'static str,
-    /// What is awaited, in words.
+    /// A description of what the hold is waiting for.
     pub awaited: String,
-    /// The whole message.
+    /// The complete denial message.
     pub message: String,
-    /// The victim is released then, at the latest.
+    /// The latest time at which the hold is released.
     pub deadline: Timestamp,
-    /// `details.retryAfterSeconds`. Clients that see it sleep and ask again inside one call, up to ten times,
-    /// without telling the person anything (client-go `rest/with_retry.go`). So it is set only when the release
-    /// is so near that the drainer's own five seconds would be the longer wait.
+    /// `details.retryAfterSeconds`. Clients that receive it sleep and retry up to ten times within one call, without
+    /// printing anything (client-go `rest/with_retry.go`). It is therefore set only if the release is expected before
+    /// the client's own five-second retry.
     pub retry_after_seconds: Option<i32>,
 }
 
-/// A replacement that is available within this time is waited for inside the client's call: three silent
-/// one-second retries are still shorter than kubectl's five-second pause.
+/// If the replacement pod becomes available within this time, the client is told to retry within its call. Three
+/// silent one-second retries are still shorter than kubectl's five-second pause.
 const RELEASE_IS_NEAR: SignedDuration = SignedDuration::from_secs(3);
 
-/// A moment for people: the time of day, with the date where that is not within a day from now.
+/// Formats a time for messages. Includes the date only if the time is at least a day from `now`.
 pub fn format_time(at: Timestamp, now: Timestamp) -> String {
     let near = at.duration_since(now).abs() < SignedDuration::from_hours(24);
     at.strftime(if near { "%H:%M:%SZ" } else { "%Y-%m-%d %H:%M:%SZ" }).to_string()
 }
 
 impl Held {
-    /// The same hold, where the restart or the surge that it waits for cannot be made: the workload has stopped being one
-    /// that can be handed over, or the API server refuses it, which `refusal` tells.
+    /// Updates the reason and message if the restart or surge that the hold is waiting for is blocked: either the
+    /// workload no longer supports a handover, or the API server rejects the write with `refusal`.
     #[must_use]
     pub fn with_blocker(
         self,
@@ -203,9 +208,9 @@ impl Held {
         Self::with_message(victim, reason, awaited, None, self.deadline, now)
     }
 
-    /// Words a hold of a pod that the cache has not seen as it is.
+    /// Builds the denial for a pod whose cached state is out of date.
     pub fn unseen(victim: &PodView, deadline: Timestamp, now: Timestamp) -> Self {
-        let awaited = "it has just been made or become ready, and this replica is about to see it".to_owned();
+        let awaited = "the pod was just created or became ready; waiting for the webhook's cache to sync".to_owned();
         Self::with_message(victim, "NotSeenYet", awaited, None, deadline, now)
     }
 

@@ -1,7 +1,7 @@
-//! Handover: making the victim's replacement serve before the victim goes.
+//! Handovers: making a replacement pod available before the held pod is evicted.
 //!
-//! [`situation`] reads where a workload stands with respect to one victim; the webhook answers from it and the
-//! controller acts on it. [`reconcile`] is the controller's step: holds and workload in, actions out.
+//! [`situation`] computes a workload's state relative to one held pod. The webhook responds based on that state, and
+//! the controller acts on it. [`reconcile`] takes a workload and its holds, and returns the controller's actions.
 
 mod held;
 mod hold_status;

@@ -1,9 +1,9 @@
-//! What the policy of a workload says of the eviction of one of its pods.
+//! Applies a workload's handover policy to an eviction request.
 //!
-//! [`decide`] is what every webhook replica computes, from its cache and its own short memory, without asking
-//! anybody: so a hold ends in time with the leader dead, the API server away or the record lost. The order of
-//! the questions is the order of `docs/eviction-hold.md`; each answer names its reason, which is the metric
-//! label, and what an operator reads at the drainer.
+//! Each webhook replica runs [`decide`] on its cache and in-memory state, without API calls. A hold therefore expires
+//! on time even if the leader is down, the API server is unavailable or the record is lost. The checks run in the order
+//! documented in `docs/concepts/holds.md`. Each response has a reason, which is the metric label and is shown to the
+//! user of the eviction client.
 
 #[cfg(test)]
 mod tests;
@@ -21,38 +21,38 @@ use crate::policy::{self, Mode, Protection, Unsupported};
 use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, WorkloadRef, deadline};
 use crate::view::{PodPhase, PodView, Strategy};
 
-/// How long a replica holds a victim whose record it cannot see in the API.
+/// How long a webhook replica holds a pod if it cannot see a record of the hold in the API.
 ///
-/// The record is what bounds a hold across restarts of replicas. Where it cannot be written (rights missing,
-/// API server refusing), a hold has only this replica's memory, so it must be short: long enough for a write
-/// that is retried through an API server restart (under 10 s measured), far shorter than any drainer's patience.
+/// The record preserves the deadline across webhook restarts. If it cannot be written (missing permissions, API server
+/// errors), the hold exists only in this replica's memory and must be short. This is long enough to retry a write
+/// through an API server restart (measured at under 10 s), and far shorter than any eviction client's timeout.
 pub const UNRECORDED_GRACE: Duration = Duration::from_secs(30);
 
-/// An eviction request, as far as the decision cares.
+/// The fields of an eviction request that affect the decision.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
     /// Namespace of the pod.
     pub namespace: &'a str,
     /// Name of the pod.
     pub name: &'a str,
-    /// `deleteOptions.preconditions.uid`, where the client sent one.
+    /// `deleteOptions.preconditions.uid`, if the client sent one.
     pub uid: Option<&'a str>,
-    /// By URL or in the body's `deleteOptions`.
+    /// Whether the URL or the body's `deleteOptions` requests a dry run.
     pub dry_run: bool,
-    /// `userInfo.username`; empty where absent.
+    /// `userInfo.username`, or empty if it is missing.
     pub evictor: &'a str,
 }
 
-/// What the platform configured.
+/// Cluster-wide hold settings.
 #[derive(Clone, Debug)]
 pub struct Rules {
-    /// Namespaces whose pods are never held: Belay's own, `kube-system`, and those of the configuration.
+    /// Namespaces whose pods are never held: Belay's own, `kube-system`, and any in the configuration.
     pub excluded_namespaces: Vec<String>,
-    /// User names whose evictions always pass; a trailing `*` matches a prefix.
+    /// Users whose evictions are always allowed. A trailing `*` matches a prefix.
     pub ignore_evictors: Vec<String>,
-    /// Evictions by programs that restart or resize pods pass, but for busy pods.
+    /// Whether to allow evictions by tools that restart or resize pods, except for busy pods.
     pub ignore_restarters: bool,
-    /// A request after so long without one begins a new drain.
+    /// A request after this long without one starts a new drain.
     pub abandon_after: SignedDuration,
 }
 
@@ -68,45 +68,45 @@ impl Default for Rules {
 }
 
 impl Rules {
-    /// A program that restarts or resizes pods asks, and such are let through: they want a new pod and not an empty node,
-    /// have their own rules about how many may be missing, and would be answered with a rollout each time.
+    /// Returns whether `user` is a tool that restarts or resizes pods, and such tools are ignored. They need a new pod
+    /// rather than an empty node, enforce their own availability limits, and would trigger a rollout on every eviction.
     fn ignores_restarter(&self, user: &str) -> bool {
         self.ignore_restarters && evictors::recognise(user).is_some_and(|evictor| evictor.restarts)
     }
 
-    /// Pods of this namespace are never held, nor told anything of.
+    /// Returns whether the namespace is excluded. Its pods are never held, and Belay reports nothing about them.
     pub fn excludes(&self, namespace: &str) -> bool {
         self.excluded_namespaces.iter().any(|excluded| excluded == namespace)
     }
 }
 
-/// What the replica's cache knows about the victim.
+/// The cached state of the pod being evicted.
 #[derive(Clone, Debug, Default)]
 pub struct Facts<'a> {
-    /// The caches hold the cluster's state; false right after a start.
+    /// Whether the caches have synced. False immediately after startup.
     pub synced: bool,
-    /// The pod of that name.
+    /// The pod with the requested name.
     pub victim: Option<&'a PodView>,
-    /// Its Deployment with what belongs to it.
+    /// The pod's Deployment and its related objects.
     pub workload: Option<&'a Workload<'a>>,
     /// The Deployment's protection.
     pub protection: Option<&'a Protection>,
-    /// The victim's recorded hold.
+    /// The pod's EvictionHold.
     pub hold: Option<&'a HoldView>,
-    /// Why the annotation of its workload does not protect it.
+    /// The reason the workload's opt-in annotation does not take effect, if any.
     pub mistake: Option<&'a str>,
-    /// The controller's Deployment asks for no replica. A Lease without a holder says less: the next leader may be on its way.
+    /// Whether the controller's Deployment is scaled to zero. A Lease without a holder would not prove that the
+    /// controller is stopped, because a new leader may be starting.
     pub controller_is_stopped: bool,
 }
 
-/// The decision: what to answer, and what to keep.
+/// The response to an eviction request, and the state to store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// The answer.
     pub answer: Answer,
-    /// What the replica is to remember of this victim from now on; absent where nothing changes.
+    /// The replica's new in-memory state for this pod, or `None` if it is unchanged.
     pub memory: Option<Memory>,
-    /// A hold to be recorded in the API, where none of this drain is seen there; one that is seen has to go first.
+    /// The EvictionHold to create, if the cache has none for this drain. An earlier hold must be deleted first.
     pub record: Option<HoldSpec>,
 }
 
@@ -116,7 +116,7 @@ impl Decision {
     }
 }
 
-/// What the policy says of one eviction request. Of a dry run nothing is kept; [`crate::eviction`] words its answer.
+/// Applies the policy to one eviction request. A dry run stores nothing, and [`crate::eviction`] builds its response.
 pub fn decide(
     request: &Request<'_>,
     rules: &Rules,
@@ -176,8 +176,11 @@ fn decide_for_pod(
     }
 }
 
-/// The ReplicaSet of an evicted pod starts the next one at once, which `Recreate` forbids while this one runs, Ready or
-/// not. But on a node that does not answer a restart would wait for its end for ever.
+/// Returns whether the pod must be held even though it is not ready.
+///
+/// After an eviction, the ReplicaSet immediately starts a new pod. `Recreate` forbids that while the old pod is
+/// running, ready or not. Unreachable nodes are the exception, because a restart would wait forever for the pod to
+/// terminate.
 fn must_run_alone(facts: &Facts<'_>, victim: &PodView) -> bool {
     victim.phase == PodPhase::Running
         && facts.workload.is_some_and(|workload| {
@@ -186,7 +189,7 @@ fn must_run_alone(facts: &Facts<'_>, victim: &PodView) -> bool {
         })
 }
 
-/// Answers for a victim that is protected.
+/// Decides the response for a protected pod.
 fn hold_or_release(
     request: &Request<'_>,
     victim: &PodView,
@@ -217,7 +220,7 @@ fn hold_or_release(
     let until = leaving.and_then(|leaving| leaving.until());
     let bounds = Bounds::of(&memory, drain.hold, record.map(|record| (record.requested_at, record.deadline)), until);
     let situation = situation(workload, victim, now.wall);
-    // A stand-in serves one victim of several, and only who writes that down may say which.
+    // With Scale, several held pods can depend on one surge pod, so only the controller's record can release one.
     if let Situation::Served { by } = situation
         && !scales
     {
@@ -257,7 +260,7 @@ fn hold_or_release(
     Decision { answer, memory: Some(memory), record: spec }
 }
 
-/// Victims that serve nobody, or are not the pod that was meant.
+/// Returns the reason to allow the eviction if the pod is not serving or its UID does not match the request.
 fn needs_no_protection(request: &Request<'_>, victim: &PodView) -> Option<Allowed> {
     if request.uid.is_some_and(|uid| uid != &*victim.uid) {
         return Some(Allowed::UidMismatch);
@@ -277,15 +280,15 @@ fn needs_no_protection(request: &Request<'_>, victim: &PodView) -> Option<Allowe
     None
 }
 
-/// From when and until when a victim is held, by everything that is known of it. The earliest word counts, so
-/// no replica, restart or second record can push the deadline out.
+/// The start and deadline of a hold. Each is the earliest value from any source, so that another replica, a restart or
+/// a second record cannot extend the deadline.
 struct Bounds {
     requested_at: Timestamp,
     deadline: Timestamp,
 }
 
 impl Bounds {
-    /// `until`: when the victim's node goes by itself.
+    /// Combines all sources. `until` is the termination time of the pod's node, if known.
     fn of(
         memory: &Memory,
         hold: Option<&HoldView>,

@@ -1,4 +1,4 @@
-//! The words of a hold that waits for a handover.
+//! Denial messages for holds that wait for a handover.
 
 use jiff::Timestamp;
 
@@ -8,7 +8,7 @@ use crate::answer::Held;
 use crate::view::{DeploymentView, PodView, Strategy};
 
 impl Held {
-    /// Words a hold; `situation` is anything but served.
+    /// Builds the denial for a Restart handover. `situation` is not expected to be `Served`.
     pub fn new(
         deployment: &DeploymentView,
         victim: &PodView,
@@ -18,23 +18,23 @@ impl Held {
     ) -> Self {
         let name = &deployment.name;
         let (reason, awaited) = match situation {
-            Situation::Served { by } => ("ReplacementAvailable", format!("replacement {} is available", by.name)),
+            Situation::Served { by } => ("ReplacementAvailable", format!("replacement pod {} is available", by.name)),
             Situation::Unobserved => {
-                ("RolloutNotObserved", format!("the newest spec of Deployment {name} is not yet rolled out"))
+                ("RolloutNotObserved", format!("waiting for Deployment {name} to start rolling out its latest spec"))
             }
             Situation::Rolling(replacement) => {
                 (replacement.reason(), replacement.describe(deployment.min_ready_seconds))
             }
             Situation::Settling => {
-                ("ReleaseUnderWay", format!("a rollout of Deployment {name} is under way and must complete first"))
+                ("ReleaseUnderWay", format!("waiting for the current rollout of Deployment {name} to complete"))
             }
             Situation::Steady => match deployment.strategy {
                 Strategy::Recreate => (
                     "AwaitingRestart",
-                    format!("Deployment {name} is about to be restarted (strategy Recreate), which terminates it"),
+                    format!("waiting for Belay to restart Deployment {name}; strategy Recreate stops this pod first"),
                 ),
                 Strategy::RollingUpdate { .. } => {
-                    ("AwaitingRestart", format!("Deployment {name} is about to be restarted to replace it"))
+                    ("AwaitingRestart", format!("waiting for Belay to restart Deployment {name} to replace this pod"))
                 }
             },
         };
@@ -45,7 +45,7 @@ impl Held {
         Self::with_message(victim, reason, awaited, comes_at, deadline, now)
     }
 
-    /// Words a hold of a victim that waits for a stand-in (Scale).
+    /// Builds the denial for a Scale handover.
     pub fn awaiting_stand_in(
         workload: &Workload<'_>,
         victim: &PodView,

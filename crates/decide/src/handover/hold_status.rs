@@ -1,4 +1,4 @@
-//! A hold's way from held to released, completed and deleted, with its Events: the same for Restart and for Scale.
+//! Phase transitions of a hold (release, completion, deletion) and their Events. Shared by Restart and Scale.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -10,36 +10,36 @@ use crate::policy::Trigger;
 use crate::view::hold::{HoldStatus, HoldTrigger, HoldView, Outcome, Phase};
 use crate::view::{DeploymentView, PodView};
 
-/// A released hold whose workload does not become whole again is closed after this time all the same: its
-/// victim is gone, and what is left to do is the Deployment's own business.
+/// How long a released hold waits for its workload to become fully available before it is completed anyway. The held
+/// pod is gone by then, and recovery is up to the Deployment.
 const RELEASED_WITHOUT_SUCCESSOR: SignedDuration = SignedDuration::from_mins(10);
 
-/// In the message of a hold that has ended, from when a handover may begin by itself again.
+/// Appended to a released hold's message once its node is no longer being removed. Allows a new proactive handover.
 pub(super) const NODE_STAYED: &str = "its node has stayed";
 
-/// Writes down what an open hold waits for, where that has changed; people are told where it needs their help.
+/// Updates an open hold's status if it changed. Emits a Warning Event when the handover becomes blocked.
 pub(super) fn note_awaited(deployment: &DeploymentView, hold: &HoldView, status: HoldStatus) -> Vec<Action> {
     if status == hold.status {
         return Vec::new();
     }
     let blocked = (status.is_blocked() && !hold.status.is_blocked()).then(|| {
-        let note = format!("The handover of {} does not get on: {}", hold.spec.victim_name, status.message);
+        let note = format!("Handover of pod {} is blocked: {}", hold.spec.victim_name, status.message);
         event(hold, deployment, true, "HandoverBlocked", "Hold", note)
     });
     let update = Action::UpdateHold { hold: hold.object(), status };
     std::iter::once(update).chain(held_event(deployment, hold)).chain(blocked).collect()
 }
 
-/// The Event that an eviction is held: once, with the step that takes the hold up. Of a hold that began without one
-/// people were told already.
+/// Returns the `EvictionHeld` Event when a hold is first reconciled. Proactive holds are skipped, because they have
+/// already emitted `NodeAboutToGo`.
 pub(super) fn held_event(deployment: &DeploymentView, hold: &HoldView) -> Vec<Action> {
     if hold.status.phase != Phase::Pending || hold.spec.trigger == HoldTrigger::NodeRemoval {
         return Vec::new();
     }
-    let evictor = if hold.spec.evictor.is_empty() { "somebody" } else { &hold.spec.evictor };
+    let evictor = if hold.spec.evictor.is_empty() { "an unknown user" } else { &hold.spec.evictor };
     let note = format!(
-        "Eviction of {} from node {}, asked for by {evictor}, is held while its {} replaces it, until {} at \
-         the latest",
+        "Holding eviction of pod {} from node {}, requested by {evictor}, while its {} replaces it; the hold ends by \
+         {} at the latest",
         hold.spec.victim_name,
         hold.spec.victim_node,
         deployment.kind.as_str(),
@@ -48,14 +48,14 @@ pub(super) fn held_event(deployment: &DeploymentView, hold: &HoldView) -> Vec<Ac
     vec![event(hold, deployment, false, "EvictionHeld", "Hold", note)]
 }
 
-/// Nobody waits for an open hold any more: its drain is over, and it did not begin by a node that is still about to go.
+/// Returns whether an open hold is abandoned: its drain is over, and no ongoing node removal triggered it.
 pub(super) fn is_abandoned(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> bool {
     let is_urgent =
         hold.spec.trigger == HoldTrigger::NodeRemoval && leaving::would_begin_on(input, &hold.spec.victim_node);
     !is_urgent && !drain::is_unrequested(hold) && is_drain_over(input, hold, plan)
 }
 
-/// Whether a hold's drain is over; where it is not, the plan looks again when it may be.
+/// Returns whether a hold's drain is over. If not, schedules a reconcile for when it could be.
 pub(super) fn is_drain_over(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> bool {
     let end = drain::ends_at(hold, input.rules.abandon_after);
     if input.now < end {
@@ -64,14 +64,14 @@ pub(super) fn is_drain_over(input: &Input<'_>, hold: &HoldView, plan: &mut Plan)
     input.now >= end
 }
 
-/// Releases a victim that nobody asks for any more.
+/// Releases a hold whose eviction is no longer being requested.
 pub(super) fn abandon(hold: &HoldView, now: Timestamp) -> Vec<Action> {
-    release(hold, Outcome::Abandoned, hold.status.ending_message("nobody asks for its eviction any more"), now)
+    release(hold, Outcome::Abandoned, hold.status.ending_message("the eviction is no longer being requested"), now)
 }
 
-/// Releases the victim, for the rest of its drain.
+/// Releases the hold for the rest of its drain.
 pub(super) fn release(hold: &HoldView, outcome: Outcome, message: String, now: Timestamp) -> Vec<Action> {
-    let note = format!("Eviction of {} is released: {message}", hold.spec.victim_name);
+    let note = format!("Released the eviction hold on pod {}: {message}", hold.spec.victim_name);
     let status = hold.status.released(outcome, message, now);
     let (reason, warning) = if outcome.is_failure() { ("HandoverFailed", true) } else { ("EvictionReleased", false) };
     let released = Event {
@@ -86,8 +86,8 @@ pub(super) fn release(hold: &HoldView, outcome: Outcome, message: String, now: T
     vec![Action::UpdateHold { hold: hold.object(), status }, Action::Event(released)]
 }
 
-/// A released hold whose victim stays is completed when its drain is over. But while a handover would begin by itself it
-/// stays released, and so keeps that from being tried again before the node has stayed in between.
+/// Completes a released hold whose pod was not evicted, once its drain is over. While the node is still being removed,
+/// the hold remains released, which prevents another proactive handover until the removal has been canceled.
 pub(super) fn complete_if_victim_stayed(
     input: &Input<'_>,
     hold: &HoldView,
@@ -103,25 +103,25 @@ pub(super) fn complete_if_victim_stayed(
         input.protection.is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
     let mut status = hold.status.clone();
     if is_drain_over(input, hold, plan) {
-        status = with_remark(&status, "the pod has stayed, and its next eviction is held anew");
+        status = with_remark(&status, "the pod was not evicted, so its next eviction starts a new hold");
         if has_stayed {
             (status.phase, status.completed_at) = (Phase::Completed, Some(input.now));
         }
     } else if has_stayed && starts_on_node_removal && status.outcome.is_some_and(Outcome::is_failure) {
-        // By the drain's end it may be about to go again.
+        // Record this now, because the node may be marked for removal again before the drain ends.
         status = with_remark(&status, NODE_STAYED);
     }
     if status == hold.status { Vec::new() } else { vec![Action::UpdateHold { hold: hold.object(), status }] }
 }
 
-/// The status with something more to say, once: a message that grew with each try would wake the loop by itself.
+/// Appends `remark` to the message, at most once. A message that grew on each retry would trigger endless reconciles.
 pub(super) fn with_remark(status: &HoldStatus, remark: &str) -> HoldStatus {
     let message = &status.message;
     let message = if message.contains(remark) { message.clone() } else { format!("{message}; {remark}") };
     HoldStatus { message, ..status.clone() }
 }
 
-/// Completes a hold whose victim is gone, where the workload is whole again or that has been waited for long enough.
+/// Completes a hold whose pod is gone, once the workload is fully available or `RECOVERY_TIMEOUT` has passed.
 pub(super) fn complete(hold: &HoldView, whole: bool, plan: &mut Plan, now: Timestamp) -> Vec<Action> {
     let since = hold.status.released_at;
     let give_up = since.map_or(now, |at| at.saturating_add(RELEASED_WITHOUT_SUCCESSOR).unwrap_or(Timestamp::MAX));
@@ -133,7 +133,7 @@ pub(super) fn complete(hold: &HoldView, whole: bool, plan: &mut Plan, now: Times
     vec![Action::UpdateHold { hold: hold.object(), status }]
 }
 
-/// A completed hold is history; it goes after its time, but not in the middle of its victim's drain, for which it keeps
+/// Deletes a completed hold after the history TTL. The hold is kept while its pod's drain continues, because it records
 /// the release.
 pub(super) fn completed(input: &Input<'_>, hold: &HoldView, victim: Option<&PodView>, plan: &mut Plan) -> Vec<Action> {
     let since = hold.status.completed_at.unwrap_or(hold.spec.deadline);

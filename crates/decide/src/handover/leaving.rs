@@ -1,8 +1,8 @@
-//! What begins by itself: handovers of pods whose node is about to go, before anybody asks for their eviction.
+//! Proactive handovers, which start when a pod's node is being removed and before any eviction is requested.
 //!
-//! Only where the policy says so (`trigger: OnDoom`). A signal has to stand for a while first, since some come and go;
-//! then the pod gets a hold as if its eviction had been asked for, and everything else is as ever. A signal that is gone
-//! before anything began takes the hold away again.
+//! They require `trigger: OnDoom`. Some node removal signals flap, so a signal must first be stable for a while. The
+//! pod then gets a hold, which is handled like the hold of a requested eviction. If the signal disappears before the
+//! handover has started, the hold is deleted.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -19,9 +19,9 @@ use crate::view::hold::deadline;
 use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase, WorkloadRef};
 use crate::view::{PodView, Strategy};
 
-/// The holds, none of which lasts longer than its victim's node does.
+/// Returns the holds with each deadline capped at the termination time of the pod's node.
 ///
-/// A node that goes at a time of its own takes its pods with it: a deadline after that would protect nobody.
+/// A later deadline would protect nothing, because the pod terminates with its node.
 pub(super) fn with_node_deadlines<'a>(input: &Input<'a>) -> Vec<(Cow<'a, HoldView>, Option<&'a PodView>)> {
     let until = |hold: &HoldView| input.workload?.node_removals.get(hold.spec.victim_node.as_str())?.until();
     let shortened = |hold: &'a HoldView| match until(hold) {
@@ -36,8 +36,8 @@ pub(super) fn with_node_deadlines<'a>(input: &Input<'a>) -> Vec<(Cow<'a, HoldVie
     input.holds.iter().map(|(hold, victim)| (shortened(hold), *victim)).collect()
 }
 
-/// Has deadlines written down that were shortened just now, where nothing else is written to their holds. In every write
-/// of a hold's status they stand as well.
+/// Persists newly shortened deadlines for holds that the plan does not otherwise write. Every other status update
+/// already includes the deadline.
 pub(super) fn note_deadlines(input: &Input<'_>, before: &Input<'_>, plan: &mut Plan) {
     let is_news = |hold: &HoldView| {
         let known = before.holds.iter().find(|(one, _)| one.uid == hold.uid);
@@ -56,8 +56,8 @@ pub(super) fn note_deadlines(input: &Input<'_>, before: &Input<'_>, plan: &mut P
     }
 }
 
-/// Adds what begins by itself, and when to look again. Breaks where holds are to be taken away instead: what is left of
-/// the workload is decided when they are gone.
+/// Plans proactive handovers and the next reconcile. Returns `Break` if holds must be deleted first, in which case the
+/// rest of the workload is reconciled after the deletion.
 pub(super) fn start_proactive_handovers(input: &Input<'_>, plan: &mut Plan) -> ControlFlow<()> {
     let Some(workload) = input.workload else { return ControlFlow::Continue(()) };
     let withdrawn = input.holds.iter().filter(|(hold, victim)| is_idle(input, workload, hold, *victim));
@@ -72,15 +72,17 @@ pub(super) fn start_proactive_handovers(input: &Input<'_>, plan: &mut Plan) -> C
     ControlFlow::Continue(())
 }
 
-/// The protection, where it has handovers begin by themselves and the workload can be handed over.
+/// Returns the protection if it enables proactive handovers and the workload supports a handover.
 fn proactive_protection<'a>(input: &Input<'a>, workload: &Workload<'_>) -> Option<&'a Protection> {
     let protection = input.protection.filter(|protection| protection.settings.trigger == Trigger::OnNodeRemoval)?;
     policy::supported(workload.deployment, &protection.settings, workload.autoscaler).ok()?;
     Some(protection)
 }
 
-/// The signals of this node, where a handover may begin by them. A restart cannot be taken back, so it never begins by a
-/// signal that may mean nothing; nor by a cordon alone where it stops the only copy: people cordon without a drain in mind.
+/// Returns the node's removal signals if they can trigger a handover.
+///
+/// A restart cannot be undone, so a soft signal never triggers one. A cordon alone is ignored with strategy `Recreate`,
+/// which stops the only pod, because users also cordon nodes that they do not intend to drain.
 fn effective_removal<'a>(
     input: &Input<'_>,
     workload: &Workload<'a>,
@@ -94,7 +96,7 @@ fn effective_removal<'a>(
     (!leaving.soft || mode == Mode::Scale && input.rules.soft_signals).then_some(leaving)
 }
 
-/// Handovers of the workload begin by themselves, and this node says what they begin by.
+/// Returns whether this node's removal signals trigger a proactive handover of the workload.
 pub(super) fn would_begin_on(input: &Input<'_>, node: &str) -> bool {
     input.workload.zip(input.protection).is_some_and(|(workload, Protection { settings, .. })| {
         settings.trigger == Trigger::OnNodeRemoval && effective_removal(input, workload, settings.mode, node).is_some()
@@ -115,7 +117,7 @@ fn begin(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, pl
         if input.holds.iter().any(|(hold, _)| is_of_node(hold) && landed_on_victim_node(input, hold)) {
             continue;
         }
-        // Where time is short none of it is spent on waiting whether the signal stays.
+        // With a notice period, there is no time to wait for the signal to stabilize.
         let wait = if leaving.notice.is_some() { None } else { Some(input.rules.signal_stability) };
         let at = wait.map_or(Ok(leaving.since), |wait| leaving.since.saturating_add(wait)).unwrap_or(leaving.since);
         if input.now < at {
@@ -132,22 +134,27 @@ fn begin(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection, pl
     }
 }
 
-/// A handover that began by itself came to nothing. The next one would most likely as well (no node takes the
-/// replacement, or only one that is about to go too), and each would be a restart, over and over: nothing more begins by
-/// itself while this one is remembered. Evictions are held as ever.
+/// Returns whether this hold is a proactive handover that failed or was abandoned.
+///
+/// Another attempt would probably fail too (no node fits the replacement, or only one that is also being removed), and
+/// each attempt would be another restart. No proactive handover starts while such a hold exists. Evictions are still
+/// held.
 fn failed(hold: &HoldView) -> bool {
     let outcome = hold.status.outcome;
     hold.spec.trigger == HoldTrigger::NodeRemoval
         && outcome.is_some_and(|outcome| outcome.is_failure() || outcome == Outcome::Abandoned)
 }
 
-/// The victim has outlived its drain, and its node has stayed since ([`super::reconcile::complete_if_victim_stayed`]).
+/// Returns whether the pod outlived its drain and the node's removal was canceled. See
+/// [`super::hold_status::complete_if_not_evicted`].
 fn has_stayed(hold: &HoldView, victim: Option<&PodView>) -> bool {
     hold.status.phase == Phase::Completed && victim.is_some()
 }
 
-/// The restart's pod came to its victim's node, which has not been seen to stay since: no other node takes it, and each
-/// restart that began by itself would end there again. The hold is what remembers that, so it is kept meanwhile.
+/// Returns whether the replacement pod is on the held pod's node, and that node's removal has not been canceled since.
+///
+/// No other node fits the pod, so every proactive restart would end up there again. The hold is the only record of
+/// this, so it is not deleted in the meantime.
 pub(super) fn landed_on_victim_node(input: &Input<'_>, hold: &HoldView) -> bool {
     let is_back =
         |pod: &PodView| pod.node.as_deref() == Some(&hold.spec.victim_node) && *pod.uid != hold.spec.victim_uid;
@@ -159,9 +166,9 @@ pub(super) fn landed_on_victim_node(input: &Input<'_>, hold: &HoldView) -> bool 
         && input.workload.is_some_and(|workload| workload.active_pods().any(is_back))
 }
 
-/// The pod serves, and nothing is done for it yet.
+/// Returns whether the pod is serving and has neither a handover nor a replacement yet.
 fn needs_handover(input: &Input<'_>, workload: &Workload<'_>, pod: &PodView, mode: Mode) -> bool {
-    // A pod that works goes when its rule lets it go.
+    // A busy pod is evicted when its busy rule allows it.
     let serves = pod.ready_since.is_some() && !pod.terminating && !pod.is_finished() && !pod.has_busy_hints;
     let is_known =
         input.holds.iter().any(|(hold, victim)| hold.spec.victim_uid == *pod.uid && !has_stayed(hold, *victim));
@@ -192,7 +199,8 @@ fn announce(
         deadline,
     };
     let words = format!(
-        "Node {node} is about to go ({}): {} is handed over before its eviction is asked for, until {} at the latest",
+        "Node {node} is being removed ({}): starting the handover of pod {} before it is evicted; the hold ends by {} \
+         at the latest",
         leaving.by,
         pod.name,
         format_time(deadline, input.now)
@@ -201,12 +209,12 @@ fn announce(
     vec![Action::CreateHold { namespace: deployment.namespace.clone(), spec }, told]
 }
 
-/// Nobody has asked for the eviction, and either the signal is gone that the hold began by, before anything was written
-/// for it, or nothing came of it in time.
+/// Returns whether a proactive hold should be deleted. This requires that no eviction was requested, and that either
+/// the signal disappeared before the handover started or a Scale handover timed out.
 fn is_idle(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, victim: Option<&PodView>) -> bool {
     let spec = &hold.spec;
     let is_ours = spec.workload.uid == workload.deployment.uid;
-    // A protection that is gone is another matter, and a reason to release.
+    // If the protection was removed, the hold is released instead.
     let stays = !would_begin_on(input, &spec.victim_node);
     let serves = victim.is_some_and(|victim| !victim.terminating);
     let is_idle =
@@ -218,13 +226,15 @@ fn is_idle(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, victim: 
         && input.protection.is_some_and(is_idle)
 }
 
-/// The deadline of a hold that nobody asked for: nobody waits for its release. By Scale it is begun anew, and its surge
-/// goes on, for as long as the node is about to go; another restart would cost the workload too much.
+/// Returns whether a proactive Scale hold has reached its deadline.
+///
+/// No client is waiting for its release, so the hold is recreated and the surge continues while the node is being
+/// removed. Restart handovers are not retried, because another restart would disrupt the workload too much.
 fn is_late(input: &Input<'_>, protection: &Protection, hold: &HoldView) -> bool {
     protection.settings.mode == Mode::Scale && input.now >= hold.spec.deadline
 }
 
-/// Something was done for this victim's handover that is not undone by forgetting its hold.
+/// Returns whether the handover has made changes that deleting the hold would not undo.
 pub fn has_begun(hold: &HoldView, workload: Option<&Workload<'_>>) -> bool {
     let uid = &hold.spec.victim_uid;
     let of_hold = hold.status.from_revision.is_some() || hold.status.restarted_at.is_some();
@@ -241,7 +251,8 @@ fn withdraw(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection,
         return stays(workload, hold);
     }
     let note = format!(
-        "No stand-in of {} was available by {}; it stays held, and its handover begins anew while its node is about to go",
+        "No surge pod for pod {} was available by {}; the pod remains protected, and Belay retries the handover while \
+         its node is being removed",
         hold.spec.victim_name,
         format_time(hold.spec.deadline, input.now)
     );
@@ -249,9 +260,12 @@ fn withdraw(input: &Input<'_>, workload: &Workload<'_>, protection: &Protection,
     vec![Action::DeleteHold { hold: hold.object() }, told]
 }
 
-/// Takes away the hold of a victim whose node is not about to go any more.
+/// Deletes the hold of a pod whose node is no longer being removed.
 pub(super) fn stays(workload: &Workload<'_>, hold: &HoldView) -> Vec<Action> {
-    let note = format!("Node {} stays after all: {} is not handed over", hold.spec.victim_node, hold.spec.victim_name);
+    let note = format!(
+        "Node {} is no longer being removed: canceled the handover of pod {}",
+        hold.spec.victim_node, hold.spec.victim_name
+    );
     let told = event(workload, &hold.spec, "NodeStays", "Withdraw", note);
     vec![Action::DeleteHold { hold: hold.object() }, told]
 }

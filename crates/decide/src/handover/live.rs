@@ -1,20 +1,21 @@
-//! Pods as a live read shows them.
+//! Pods read directly from the API server.
 //!
-//! The cache keeps little of each pod, and what it keeps may be old. Which pod a scale-down takes depends on more, and
-//! taking the wrong one would undo a handover; so before one, the pods of the one workload are read from the API.
+//! The cache stores few fields of each pod and can be stale. Predicting which pod a scale-down removes needs more
+//! fields, and removing the wrong pod would undo a handover. The workload's pods are therefore read before a
+//! scale-down.
 
 use crate::cost::CostPod;
 use crate::ownership::Record;
 
-/// A pod of the workload.
+/// A pod of the workload, from a live read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LivePod {
-    /// What a scale-down goes by.
+    /// The fields that determine the scale-down order.
     pub pod: CostPod,
-    /// The annotation [`crate::cost::COST_ANNOTATION`] as it stands.
+    /// The current value of the [`crate::cost::COST_ANNOTATION`] annotation.
     pub value: Option<Box<str>>,
-    /// What Belay wrote on the pod.
+    /// The record of the values that Belay wrote on the pod.
     pub record: Record,
-    /// `metadata.resourceVersion`: the precondition of a write.
+    /// `metadata.resourceVersion`, used as the precondition of a write.
     pub resource_version: Box<str>,
 }

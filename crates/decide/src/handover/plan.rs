@@ -1,4 +1,4 @@
-//! What the controller's step reads, and what it answers.
+//! The input and output of a handover reconcile.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -10,35 +10,33 @@ use crate::policy::Protection;
 use crate::view::PodView;
 use crate::view::hold::HoldView;
 
-/// Everything that the step reads.
+/// The input of one reconcile.
 #[derive(Clone, Debug)]
 pub struct Input<'a> {
-    /// The workload; absent where the Deployment is gone.
+    /// The workload, or `None` if it was deleted.
     pub workload: Option<&'a Workload<'a>>,
-    /// Its protection; absent where it was switched off.
+    /// The workload's protection, or `None` if it was disabled.
     pub protection: Option<&'a Protection>,
-    /// Its holds, each with its victim where a pod of that UID still exists.
+    /// The workload's holds, each with its pod if a pod with that UID still exists.
     pub holds: Vec<(&'a HoldView, Option<&'a PodView>)>,
-    /// Its pods as a live read shows them, where the plan before this one asked for that.
+    /// The workload's pods from a live read, if the previous plan requested one.
     pub live: Option<&'a [LivePod]>,
-    /// Why the API server refused the last try to restart the workload or to raise its replicas; absent where it did not.
+    /// The API server's error, if it rejected the last attempt to restart or scale up the workload.
     pub refused: Option<&'a str>,
-    /// What the platform configured.
     pub rules: &'a HandoverRules,
-    /// The time.
     pub now: Timestamp,
 }
 
-/// What the platform configured about handovers.
+/// Cluster-wide handover settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandoverRules {
     /// How long a completed hold is kept.
     pub history_ttl: SignedDuration,
-    /// A drain is over when nobody has asked for so long.
+    /// A drain is over after this long without an eviction request.
     pub abandon_after: SignedDuration,
-    /// A node has to be about to go for this long without a break for a handover to begin by itself (`OnDoom`).
+    /// How long a node removal signal must be continuously present to trigger a proactive handover (`OnDoom`).
     pub signal_stability: SignedDuration,
-    /// Soft signals begin a Scale handover (`OnDoom`).
+    /// Whether soft signals trigger a Scale handover (`OnDoom`).
     pub soft_signals: bool,
 }
 
@@ -54,14 +52,14 @@ impl Default for HandoverRules {
     }
 }
 
-/// What is to be done.
+/// The result of one reconcile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Independent sequences; each is performed in order and abandoned at the first action that fails.
+    /// Independent sequences of actions. Each runs in order and stops at its first failure.
     pub sequences: Vec<Vec<Action>>,
-    /// When to look again, if nothing changes before.
+    /// When to reconcile again if nothing changes earlier.
     pub wake_at: Option<Timestamp>,
-    /// The decision needs [`Input::live`]; without it there is nothing more to be done.
+    /// Whether [`Input::live`] is required to make further progress.
     pub needs_live_pods: bool,
 }
 
@@ -70,7 +68,7 @@ impl Plan {
         self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
     }
 
-    /// One more sequence, where there is anything to do.
+    /// Adds a sequence unless it is empty.
     pub(super) fn add(&mut self, sequence: Vec<Action>) {
         if !sequence.is_empty() {
             self.sequences.push(sequence);

@@ -1,9 +1,8 @@
-//! The controller's step: what to write, given a workload and its holds.
+//! Decides what the controller writes for a workload and its holds.
 //!
-//! Each open hold is looked at afresh on every change; nothing is remembered between calls but what is in the
-//! objects, so a new leader goes on where the old one stopped, in any state. Each hold yields at most one
-//! sequence of actions, performed in order and abandoned at the first that fails; the next call sees what came
-//! of it.
+//! Every open hold is re-evaluated on each change. All state is stored in API objects, so a new leader can resume from
+//! any point. Each hold yields at most one sequence of actions, which runs in order and stops at its first failure.
+//! The next reconcile observes the result.
 
 use super::plan::{Input, Plan};
 use super::{leaving, restart, revisions, scale};
@@ -26,7 +25,7 @@ pub fn reconcile(input: &Input<'_>) -> Plan {
         (Some(workload), Some(protection)) if protection.settings.mode == Mode::Scale => {
             scale::reconcile(input, workload, &protection.settings, &holds, &mut plan);
         }
-        // What is left of a surge goes first: the holds then know nothing of it.
+        // Clean up any leftover surge first, so that the holds no longer refer to it.
         _ if scale::withdraw(input, &holds, &mut plan) => {}
         _ => restart::reconcile(input, holds, &mut plan),
     }
@@ -41,7 +40,7 @@ pub fn reconcile(input: &Input<'_>) -> Plan {
     plan
 }
 
-/// A number that Belay writes belongs to whom the policy names, as a template's slot does.
+/// Uses the policy's field manager for replica counts, as for the pod template's slot annotation.
 fn set_field_manager(action: &mut Action, manager: &str) {
     if let Action::Surge { field_manager, .. } | Action::Scale { field_manager, .. } = action {
         *field_manager = Some(manager.to_owned());

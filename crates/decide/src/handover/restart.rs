@@ -1,4 +1,4 @@
-//! The controller's step in a Restart handover: one rollout for a drain, and one more where somebody takes it back.
+//! Reconciles Restart handovers: one rollout per drain, and one retry if the restart is reverted.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -17,12 +17,12 @@ use crate::view::handover::{self, HandoverRecord};
 use crate::view::hold::{HoldStatus, HoldView, Outcome, Phase, REFUSED};
 use crate::view::{DeploymentView, PodView, Strategy};
 
-/// The Deployment controller counts `minReadySeconds` by its own clock, which may be so far ahead of this one.
+/// How far ahead of this clock the Deployment controller's clock may be when it evaluates `minReadySeconds`.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(2);
 
-/// Decides for the holds of a workload that is not handed over by Scale.
+/// Reconciles the holds of a workload that does not use Scale handovers.
 pub(super) fn reconcile(input: &Input<'_>, holds: Vec<(&HoldView, Option<&PodView>)>, plan: &mut Plan) {
-    // Two victims of one revision need one restart: the first hold asks for it, the others wait for its rollout.
+    // Pods of the same revision need only one restart. The first hold triggers it, and the others wait for the rollout.
     let mut template_changed = false;
     for (hold, victim) in holds {
         let sequence = if hold.status.phase.is_released() {
@@ -43,9 +43,9 @@ fn open(
     plan: &mut Plan,
 ) -> Vec<Action> {
     let now = input.now;
-    // A Deployment of the same name but another UID is another workload.
+    // A Deployment with the same name but a different UID is a different workload.
     let Some(workload) = input.workload.filter(|workload| workload.deployment.uid == hold.spec.workload.uid) else {
-        return release(hold, Outcome::VictimGone, format!("its {} is gone", hold.spec.workload.kind), now);
+        return release(hold, Outcome::VictimGone, format!("the pod's {} was deleted", hold.spec.workload.kind), now);
     };
     let deployment = workload.deployment;
     let Some(victim) = victim.filter(|victim| !victim.terminating) else {
@@ -61,10 +61,10 @@ fn open(
     }
     let situation = situation(workload, victim, now);
     if let Situation::Served { by } = situation {
-        return release(hold, Outcome::HandedOver, format!("replacement {} is available", by.name), now);
+        return release(hold, Outcome::HandedOver, format!("replacement pod {} is available", by.name), now);
     }
     if now >= hold.spec.deadline || hold.status.reason == "RollingBack" {
-        let why = format!("no replacement was available by {}", hold.spec.deadline.strftime("%H:%M:%SZ"));
+        let why = format!("timed out at {} waiting for a replacement", hold.spec.deadline.strftime("%H:%M:%SZ"));
         return expired(input, workload, hold, &why);
     }
     let is_blocked = matches!(&situation, Situation::Rolling(replacement) if replacement.obstacle().is_some());
@@ -75,21 +75,21 @@ fn open(
     if let Situation::Rolling(Replacement::AvailableAt(_, at)) = situation {
         plan.wake(at);
     }
-    // That of the first try says nothing of the second, and what Belay took back itself was no try.
+    // Ignore the first attempt's record during the second attempt, and any record that Belay itself rolled back.
     let record = deployment
         .record_for(hold)
         .filter(|record| !record.rolled_back && (record.second_try || hold.status.reverted_at.is_none()));
     let reverted = situation.is_at_rest() && was_reverted(deployment, hold, record);
     if reverted && (hold.status.reverted_at.is_some() || record.is_some_and(|record| record.second_try)) {
-        let why = "somebody put the pod template back twice, which took the replacement away; not fighting over it";
+        let why = "the pod template was reverted twice; check whether a GitOps tool removes belay.dev/restart";
         return release(hold, Outcome::Reverted, why.to_owned(), now);
     }
-    // An older revision than the hold knows of is an old view of the Deployment.
+    // A revision older than the one in the hold means that the cached Deployment is stale.
     let is_due = (reverted || hold.status.restarted_at.is_none()) && deployment.revision >= hold.status.from_revision;
     if situation == Situation::Steady && is_due && unsupported.is_none() && !template_changed {
         return restart(input, deployment, protection, hold, reverted);
     }
-    // A pause is a new spec: until that is observed it is not known whether a replacement is there.
+    // Pausing changes the spec. Until that change is observed, it is unknown whether a replacement exists.
     let unsupported = unsupported.filter(|_| deployment.is_observed());
     let told =
         Held::new(deployment, victim, &situation, hold.spec.deadline, now).with_blocker(victim, unsupported, None, now);
@@ -103,33 +103,34 @@ fn open(
     note_awaited(deployment, hold, status)
 }
 
-/// The victim's revision is the newest again after our restart (or after we were about to restart): by the record,
-/// which is on the same object, or by the revision, which only grows. That the hold knows of a restart is not enough:
-/// this controller may see an older Deployment than the one who wrote the hold.
+/// Returns whether a restart was made or attempted, given that the held pod's revision is the newest again.
+///
+/// The evidence must come from the Deployment: its record, or its revision, which only increases. The hold's status
+/// alone is not enough, because this controller may see an older Deployment than the one that wrote the hold.
 fn was_reverted(deployment: &DeploymentView, hold: &HoldView, record: Option<&HandoverRecord>) -> bool {
     record.is_some() || hold.status.from_revision.is_some_and(|from| deployment.revision > Some(from))
 }
 
-/// The victim is going or gone. That is a handover only where a rollout can have taken it.
+/// Ends a hold whose pod is terminating or gone. The outcome is `HandedOver` only if a rollout could have removed it.
 fn victim_gone(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> Vec<Action> {
     let (deployment, now) = (workload.deployment, input.now);
     let of_victim = Some(hold.spec.victim_hash.as_str());
     let soon = now.saturating_add(CLOCK_SKEW).unwrap_or(now);
-    // A pod of the victim's own revision came after it.
+    // Pods of the held pod's own revision do not count, because they were created after it was deleted.
     let has_successor = workload
         .active_pods()
         .any(|pod| pod.template_hash.as_deref() != of_victim && pod.is_available(deployment.min_ready_seconds, soon));
-    // With Recreate the victim may be seen to go before the restart is: the hold tells that it was about to be written.
+    // With Recreate, the deletion can be observed before the restart. The hold shows that a restart was imminent.
     let was_restarted = hold.status.from_revision.is_some() && !hold.status.is_blocked();
     let rolls = was_restarted || workload.newest().and_then(|newest| newest.template_hash.as_deref()) != of_victim;
     let is_late = now >= hold.spec.deadline;
     if has_successor || deployment.strategy == Strategy::Recreate && rolls && !is_late {
-        release(hold, Outcome::HandedOver, "the rollout of its Deployment replaces it".to_owned(), now)
+        release(hold, Outcome::HandedOver, "a rollout of the Deployment is replacing the pod".to_owned(), now)
     } else if is_late {
-        // The webhook lets go of it without any controller.
-        expired(input, workload, hold, "it went at its deadline, before a replacement was available")
+        // The webhook allows the eviction at the deadline, without the controller.
+        expired(input, workload, hold, "the hold timed out and the pod was removed before a replacement was available")
     } else {
-        let why = "the victim was removed by somebody else before a replacement was available";
+        let why = "another client deleted the pod before a replacement was available";
         release(hold, Outcome::VictimGone, why.to_owned(), now)
     }
 }
@@ -143,8 +144,8 @@ fn restart(
 ) -> Vec<Action> {
     let (name, victim, now) = (&deployment.name, &hold.spec.victim_name, input.now);
     let (reason, message) = match input.refused {
-        Some(why) => ("RestartRefused", format!("Deployment {name} cannot be restarted to replace it{REFUSED}{why}")),
-        None => ("Restarting", format!("restarting Deployment {name} to replace {victim}")),
+        Some(why) => ("RestartRefused", format!("cannot restart Deployment {name} to replace the pod{REFUSED}{why}")),
+        None => ("Restarting", format!("restarting Deployment {name} to replace pod {victim}")),
     };
     let status = HoldStatus {
         phase: Phase::Active,
@@ -168,16 +169,16 @@ fn restart(
     };
     let told = if record.second_try {
         let note = format!(
-            "The restart for {victim} was taken back; restarting once more. To go back to an earlier release during a \
-             handover, name it: kubectl rollout undo --to-revision"
+            "The restart to replace pod {victim} was reverted; restarting once more. To roll back during a handover, \
+             specify the revision: kubectl rollout undo --to-revision"
         );
         event(hold, deployment, true, "RestartRenewed", "Restart", note)
     } else {
-        let note = format!("Restarting to replace {victim} on node {} before it is evicted", hold.spec.victim_node);
+        let note = format!("Restarting to replace pod {victim} on node {} before it is evicted", hold.spec.victim_node);
         event(hold, deployment, false, "HandoverStarted", "Restart", note)
     };
-    // Written even where it says so already: the precondition on the hold's version keeps a controller that sees an
-    // old hold, and a newer Deployment, from a second restart.
+    // Update the hold even if its status is unchanged. The resourceVersion precondition prevents a second restart by a
+    // controller that sees a stale hold and a newer Deployment.
     let mut steps = vec![Action::UpdateHold { hold: hold.object(), status }];
     steps.extend(held_event(deployment, hold));
     steps.push(Action::PatchTemplate {
@@ -190,13 +191,13 @@ fn restart(
     steps
 }
 
-/// The deadline has passed. The victim is released; where the policy says so, the template is put back first, while the
-/// victim still serves.
+/// Releases a hold whose deadline has passed. If the policy specifies `RollBack`, first restores the pod template while
+/// the held pod is still serving.
 fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &str) -> Vec<Action> {
     let why = hold.status.ending_message(why);
     let rolls_back = input.protection.is_some_and(|protection| protection.settings.on_failure == OnFailure::RollBack);
-    // The hold is written first, for its version's sake: one that is over by now must not take the template back. The
-    // release comes with the next reconcile, which sees the record or the refusal.
+    // Update the hold first, so that its resourceVersion precondition prevents a rollback for a hold that has already
+    // ended. The next reconcile sees the record or the API error, and releases the hold.
     let status = HoldStatus {
         phase: Phase::Active,
         reason: "RollingBack".to_owned(),
@@ -207,12 +208,12 @@ fn expired(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView, why: &st
         revisions::roll_back(input, workload, hold, status, &why).filter(|_| rolls_back && input.refused.is_none());
     undo.unwrap_or_else(|| {
         let is_back = workload.deployment.record_for(hold).is_some_and(|record| record.rolled_back);
-        let why = if is_back { format!("{why}; the pod template was put back") } else { why };
+        let why = if is_back { format!("{why}; the restart was rolled back") } else { why };
         release(hold, Outcome::Expired, why, input.now)
     })
 }
 
-/// A released hold is completed when its victim is gone and the workload is whole again, or when its drain is over.
+/// Completes a released hold when its pod is gone and the workload is fully available, or when its drain is over.
 fn ended(input: &Input<'_>, hold: &HoldView, victim: Option<&PodView>, plan: &mut Plan) -> Vec<Action> {
     let came_back = leaving::landed_on_victim_node(input, hold);
     match (hold.status.phase, victim) {

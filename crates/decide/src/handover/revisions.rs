@@ -1,7 +1,7 @@
-//! What a restart leaves in a Deployment's history, and how that is taken away.
+//! Cleans up the revisions that restarts add to a Deployment's history.
 //!
-//! A restart is a revision of the same release. Left as it is, one that is stuck stays a stuck rollout, and one that is
-//! complete makes `kubectl rollout undo` go from a release to itself.
+//! A restart creates a new revision of the same application version. Without cleanup, a failed restart remains a stuck
+//! rollout, and after a successful one `kubectl rollout undo` rolls back to the same version.
 
 use super::Workload;
 use super::hold_status::{event, is_drain_over, with_remark};
@@ -13,8 +13,8 @@ use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, HoldView, Outcome, Phase};
 use crate::view::{ObjectRef, PodView, ReplicaSetView, Strategy, WorkloadKind};
 
-/// Takes our own restart back, once, where nobody has released over it: the hold's new status, the template, and a
-/// word about it.
+/// Returns the actions that roll back Belay's restart: a status update, a template patch and an Event. Returns `None`
+/// if the restart was already rolled back or a user has rolled out a newer revision.
 pub(super) fn roll_back(
     input: &Input<'_>,
     workload: &Workload<'_>,
@@ -24,7 +24,7 @@ pub(super) fn roll_back(
 ) -> Option<Vec<Action>> {
     let deployment = workload.deployment;
     let record = deployment.record_of(&hold.spec.victim_uid).filter(|record| !record.rolled_back)?;
-    // A revision beyond the one that our restart made is a user's release over it: nothing of theirs is put back.
+    // A revision newer than the restart's is a user's rollout, which must never be reverted.
     let made = record.revision.or(hold.status.from_revision).map(|from| from.saturating_add(1));
     let is_known = deployment.is_observed() || deployment.failure.is_some();
     let newest_is_ours = is_known && deployment.revision.is_some_and(|revision| Some(revision) <= made);
@@ -36,7 +36,7 @@ pub(super) fn roll_back(
         .iter()
         .map(|one| HandoverRecord { rolled_back: one.rolled_back || one.victim == record.victim, ..one.clone() })
         .collect();
-    let note = format!("Putting the pod template back: {why}");
+    let note = format!("Rolling back the restart for pod {}: {why}", hold.spec.victim_name);
     Some(vec![
         Action::UpdateHold { hold: hold.object(), status },
         Action::PatchTemplate {
@@ -49,8 +49,8 @@ pub(super) fn roll_back(
     ])
 }
 
-/// A handover that is over and whose replacement cannot start is undone, whatever the policy says: the old ReplicaSet
-/// goes on making the pod that takes the place, the quota or the volume, so the rollout would never end.
+/// Rolls back a finished handover whose replacement pod cannot start, regardless of the policy. The old ReplicaSet
+/// keeps recreating the pod that uses the capacity, quota or volume, so the rollout would never complete.
 pub(super) fn withdraw(
     input: &Input<'_>,
     hold: &HoldView,
@@ -62,39 +62,40 @@ pub(super) fn withdraw(
         return None;
     }
     let withdrawn = |why: &str| {
-        roll_back(input, workload, hold, with_remark(&hold.status, &format!("{why}, the restart is withdrawn")), why)
+        roll_back(input, workload, hold, with_remark(&hold.status, &format!("rolling back the restart: {why}")), why)
     };
-    // With Recreate that is found out when the old pod has ended, and nothing runs until its ReplicaSet is back.
+    // With Recreate, this failure appears only after the old pod has terminated. No pod runs until the rollback.
     if let Some(why) = workload.deployment.failure.as_ref().filter(|_| workload.newest().is_none()) {
         return withdrawn(why);
     }
     if workload.deployment.strategy == Strategy::Recreate || hold.status.outcome == Some(Outcome::HandedOver) {
         return None;
     }
-    // The old pod is about to end with its node, and a node may be on its way for the new one.
+    // The old pod is about to terminate with its node, and a new node may be launching for the replacement.
     if workload.node_removals.get(hold.spec.victim_node.as_str()).is_some_and(|leaving| leaving.until().is_some()) {
         return None;
     }
     let replacement =
         situation::nearest(workload, workload.newest_pods().map(|pod| situation::replacement_state(pod, true, 0)));
     let why = replacement.obstacle()?;
-    // It has a node, and gets the volume as soon as the drainer takes the victim.
+    // The replacement is scheduled, and gets the volume as soon as the held pod is evicted.
     if matches!(replacement, Replacement::AwaitsVolume(..)) && victim.is_some() && !is_drain_over(input, hold, plan) {
         return None;
     }
     withdrawn(why)
 }
 
-/// Deletes the empty ReplicaSets that differ from a later one by the slot alone. Each release then has one revision, as
-/// without restarts.
+/// Deletes empty ReplicaSets that differ from a later one only in the slot annotation. This leaves one revision per
+/// application version, as if there had been no restarts.
 pub(super) fn prune(input: &Input<'_>, workload: &Workload<'_>, plan: &mut Plan) {
     let deployment = workload.deployment;
     let is_handing_over = input.holds.iter().any(|(hold, _)| !hold.status.phase.is_released());
     if is_handing_over || deployment.kind != WorkloadKind::Deployment || workload.newest().is_none() {
         return;
     }
-    // A terminating pod needs its ReplicaSet: Recreate waits for it by that, and a PodDisruptionBudget with
-    // `maxUnavailable` allows nothing while one of its pods has no owner (`pkg/controller/disruption`, `getExpectedScale`).
+    // A terminating pod needs its ReplicaSet. Recreate finds the pod through it, and a PodDisruptionBudget with
+    // `maxUnavailable` allows no disruptions while one of its pods has no owner (`pkg/controller/disruption`,
+    // `getExpectedScale`).
     let counts = |pod: &PodView| !pod.is_finished();
     let is_empty = |set: &ReplicaSetView| {
         set.replicas == 0 && !workload.pods.iter().any(|pod| pod.replica_set.as_ref() == Some(&set.uid) && counts(pod))

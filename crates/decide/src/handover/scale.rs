@@ -1,18 +1,19 @@
-//! The Scale handover: a stand-in beside the victim, by more replicas for a while.
+//! Scale handovers: temporarily adding replicas, so that a surge pod runs alongside the held pod.
 //!
-//! A *surge* raises the number that the workload's replicas follow ([`scale_target`]). It is over when its victims are gone, and
-//! everything in between derives from three kinds of objects, so that any leader goes on in any phase: the record that
-//! stands on the raised object ([`super::surge`]), the victims' holds, and the pods.
+//! A *surge* raises the field that controls the workload's replica count ([`scale_target`]), and ends when its held
+//! pods are gone. Any leader can resume in any phase, because all state is in the surge record on the scaled object
+//! ([`crate::view::surge`]), the holds and the pods.
 //!
-//! **A victim may go** when as many others serve as did before the surge began ([`capacity`]). That is decided by the
-//! controller alone, on pods read from the API just then, and written into the record *before* the victim's hold says so.
-//! Both are needed: several victims may count on one stand-in, and whoever let a second one go on what a cache showed, or
-//! beside another controller that does the same, would let two go for it. So the webhook never lets a victim go by what it
-//! counts, only by what was written; what it counts is told to the drainer.
+//! **A pod is released** when as many other pods are available as before the surge ([`capacity`]). Only the controller
+//! decides this. It uses a live read of the pods, and writes the release to the surge record *before* updating the
+//! hold. Both are needed because several held pods can depend on one surge pod: a stale cache or a concurrent
+//! controller could otherwise release two pods for it. The webhook therefore allows an eviction only when the release
+//! is recorded, and uses its own pod count only for the denial message.
 //!
-//! **How it goes.** Where no other victim needs the stand-in, the number comes down by one and the ReplicaSet takes the
-//! victim, which carries the lowest deletion cost ([`victim_costs`]); but only where [`crate::cost::removal::order`] predicts that
-//! it is the victim that goes. Else the evictor takes it, and the pod that the ReplicaSet makes for it is the next stand-in.
+//! **How the pod is removed.** If no other held pod needs the surge pod, Belay scales down by one. The ReplicaSet then
+//! deletes the held pod, which has the lowest deletion cost ([`victim_costs`]). Belay does this only if
+//! [`crate::cost::removal::order`] predicts that the held pod is deleted. Otherwise the eviction client evicts it, and
+//! the pod that the ReplicaSet creates in its place is the next surge pod.
 
 mod capacity;
 mod ending;

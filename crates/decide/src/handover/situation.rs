@@ -1,8 +1,8 @@
-//! Where a workload stands with respect to one victim.
+//! Computes the state of a workload relative to one held pod.
 //!
-//! The Deployment's counters alone do not tell: they may speak of an older spec, count the victim itself, or
-//! report a rollout complete that somebody has reverted. So the answer comes from the pods: is there another
-//! one, of the newest revision, available, on a node that stays?
+//! The Deployment's status counters are not enough. They can describe an older spec, include the held pod, or report a
+//! reverted rollout as complete. This module checks the pods instead: is another pod of the newest revision available
+//! on a node that is not being removed?
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,61 +12,59 @@ use crate::node_removal::NodeRemoval;
 use crate::view::hold::REFUSED;
 use crate::view::{AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, Strategy, WorkloadKind};
 
-/// A Deployment with what belongs to it.
+/// A Deployment and its related objects.
 #[derive(Clone, Debug)]
 pub struct Workload<'a> {
-    /// The Deployment.
     pub deployment: &'a DeploymentView,
-    /// Its ReplicaSets.
     pub replica_sets: Vec<&'a ReplicaSetView>,
     /// The pods of these ReplicaSets.
     pub pods: Vec<&'a PodView>,
-    /// Names of nodes that are about to go, for this workload: cordoned or tainted ones, and the nodes of its
-    /// own victims. An eviction says something about its pod, never about the node's other pods.
+    /// Names of the nodes that this workload treats as being removed: cordoned or tainted nodes, and the nodes of its
+    /// own held pods. An eviction implies nothing about other workloads on the same node.
     pub leaving_nodes: BTreeSet<&'a str>,
-    /// What is known of the nodes of its pods that are about to go, or may be (soft signals).
+    /// The removal signals, including soft signals, of the nodes that run its pods.
     pub node_removals: BTreeMap<&'a str, &'a NodeRemoval>,
-    /// What governs its replicas, where that is not the Deployment itself.
+    /// The autoscaler that controls the replica count, if any.
     pub autoscaler: Option<&'a AutoscalerView>,
-    /// Names of the nodes of its pods that do not answer.
+    /// Names of the unreachable nodes that run its pods.
     pub unreachable_nodes: BTreeSet<&'a str>,
     /// A PersistentVolumeClaim of its pods that only one node can mount.
     pub exclusive_claim: Option<&'a str>,
 }
 
-/// Where a workload stands with respect to one victim.
+/// The state of a workload relative to one held pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Situation<'a> {
-    /// Another available pod of the newest revision is on a node that stays: the victim may go.
+    /// Another pod of the newest revision is available on a node that is not being removed, so the hold can end.
     Served {
-        /// That pod.
+        /// The replacement pod.
         by: &'a PodView,
     },
-    /// The Deployment controller has not seen the newest spec yet, or its ReplicaSet is not known here yet.
+    /// The Deployment controller has not observed the latest spec, or its ReplicaSet is not in the cache yet.
     Unobserved,
-    /// The victim is of an older revision: the rollout that is under way replaces it.
+    /// The held pod belongs to an older revision, so the current rollout replaces it.
     Rolling(Replacement<'a>),
-    /// The victim is of the newest revision and the rollout to it has not come to rest.
+    /// The held pod belongs to the newest revision, whose rollout has not completed.
     Settling,
-    /// The victim is of the newest revision and nothing is under way: a restart is what replaces it.
+    /// The held pod belongs to the newest revision and no rollout is in progress, so replacing it needs a restart.
     Steady,
 }
 
 impl Situation<'_> {
-    /// The victim is of the newest revision: no rollout replaces it.
+    /// Returns whether the held pod belongs to the newest revision, in which case no rollout replaces it.
     pub fn is_at_rest(&self) -> bool {
         matches!(self, Self::Steady | Self::Settling)
     }
 }
 
-/// The pod that is to replace the victim, and what it lacks.
+/// The state of a replacement pod that cannot yet release a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replacement<'a> {
     /// No pod of the newest revision exists yet.
     NotCreated,
-    /// The API server refuses it, with these words.
+    /// The API server rejects its creation with this message.
     Refused(&'a str),
-    /// It waits for the volume of this claim, which a pod on another node has.
+    /// It is waiting for the volume of this PersistentVolumeClaim, which a pod on another node is using.
     AwaitsVolume(&'a PodView, &'a str),
     /// All old pods must terminate first (strategy `Recreate`).
     AfterTermination,
@@ -74,27 +72,27 @@ pub enum Replacement<'a> {
     Unschedulable(&'a PodView),
     /// It is being scheduled or started.
     Starting(&'a PodView),
-    /// It runs and is not ready.
+    /// It is running but not ready.
     NotReady(&'a PodView),
-    /// It is ready, and counts as available at this time.
+    /// It is ready, and becomes available at this time.
     AvailableAt(&'a PodView, Timestamp),
-    /// It is ready, on a node that is about to go: being available there releases nobody.
+    /// It is ready, but its node is being removed, so it does not release the hold.
     OnLeavingNode(&'a PodView),
 }
 
 impl<'a> Workload<'a> {
-    /// The newest ReplicaSet: the one with the Deployment's own revision, which the Deployment controller
-    /// writes before it reports the generation as observed (`pkg/controller/deployment/sync.go`,
+    /// Returns the newest ReplicaSet, which has the same revision as the Deployment. The Deployment controller writes
+    /// that revision before it reports the generation as observed (`pkg/controller/deployment/sync.go`,
     /// `getNewReplicaSet`).
     ///
-    /// Two exceptions are known, in which the generation is reported while the revision is still an old ReplicaSet's:
-    /// where replicas and template change at once, the old ReplicaSet is scaled first (`isScalingEvent`), and with
-    /// Recreate the new one is made only when all old pods are gone (`rolloutRecreate`). So the template's slot must
-    /// agree as well; where it happens to, [`situation`] sees that no pod is counted as updated.
+    /// In two known cases, the generation is observed while the revision is still that of an old ReplicaSet. If the
+    /// replicas and the template change together, the old ReplicaSet is scaled first (`isScalingEvent`). With Recreate,
+    /// the new ReplicaSet is created only after all old pods are gone (`rolloutRecreate`). The template's slot must
+    /// therefore match too. If it matches by chance, [`situation`] detects that no pod is counted as updated.
     pub fn newest(&self) -> Option<&'a ReplicaSetView> {
         let deployment = self.deployment;
         let revision = deployment.revision.filter(|_| deployment.is_observed())?;
-        // Its template may be that of a Deployment which was restarted once (`workloadRef`).
+        // A Rollout's template can come from a Deployment that was restarted earlier (`workloadRef`).
         let is_rollout = deployment.kind == WorkloadKind::Rollout;
         self.replica_sets
             .iter()
@@ -104,19 +102,19 @@ impl<'a> Workload<'a> {
             .copied()
     }
 
-    /// Its pods that are not going.
+    /// Returns the pods that are neither terminating nor finished.
     pub fn active_pods(&self) -> impl Iterator<Item = &'a PodView> {
         self.pods.iter().copied().filter(|pod| !pod.terminating && !pod.is_finished())
     }
 
-    /// Those of them that are of the newest revision.
+    /// Returns the active pods of the newest revision.
     pub fn newest_pods(&self) -> impl Iterator<Item = &'a PodView> {
         let newest = self.newest().map(|newest| &*newest.uid);
         self.active_pods().filter(move |pod| newest.is_some() && pod.replica_set.as_deref() == newest)
     }
 }
 
-/// Where the workload stands with respect to this victim.
+/// Computes the workload's state relative to the held pod.
 pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) -> Situation<'a> {
     let deployment = workload.deployment;
     let min_ready = deployment.min_ready_seconds;
@@ -126,10 +124,10 @@ pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) 
             .as_deref()
             .is_some_and(|node| !workload.leaving_nodes.contains(node) && victim.node.as_deref() != Some(node))
     };
-    // Who scales up in the middle of a rollout may get one more pod of the old revision, which stays while it is needed.
+    // Scaling up during a rollout can add a pod of the old revision, which remains for as long as it is needed.
     let is_added =
         |pod: &&PodView| deployment.replicas > 1 && pod.replica_set == victim.replica_set && pod.uid != victim.uid;
-    // Caches list pods in any order; the first by name is the same for every replica.
+    // Caches list pods in any order. Choosing by name gives every webhook replica the same result.
     let serving = others
         .iter()
         .copied()
@@ -148,16 +146,16 @@ pub fn situation<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) 
         let lacking = others.iter().map(|pod| replacement_state(pod, stays(pod), min_ready));
         return Situation::Rolling(nearest(workload, lacking));
     }
-    // The victim would be counted, were its ReplicaSet the newest: that one is not made yet.
+    // The held pod would count as updated if its ReplicaSet were the newest, so the newest does not exist yet.
     if deployment.status.updated == 0 {
         return Situation::Unobserved;
     }
-    // With Recreate no older pod serves until this one is available, which it may never be.
+    // With Recreate, there is no older pod to wait for, and this pod may never become available.
     let is_alone = deployment.strategy == Strategy::Recreate && deployment.status.replicas == 1;
     if deployment.is_rolled_out() || is_alone { Situation::Steady } else { Situation::Settling }
 }
 
-/// The one of these that is nearest to serving, with what is known to be in its way.
+/// Returns the candidate that is closest to being available, refined with any known blocker.
 pub(super) fn nearest<'a>(
     workload: &Workload<'a>,
     candidates: impl Iterator<Item = Replacement<'a>>,
@@ -175,7 +173,7 @@ pub(super) fn nearest<'a>(
     }
 }
 
-/// What a pod that does not serve yet lacks.
+/// Returns the state of a pod that cannot yet release a hold.
 pub(super) fn replacement_state(pod: &PodView, stays: bool, min_ready: i32) -> Replacement<'_> {
     match pod.available_at(min_ready) {
         Some(at) if stays => Replacement::AvailableAt(pod, at),
@@ -187,18 +185,18 @@ pub(super) fn replacement_state(pod: &PodView, stays: bool, min_ready: i32) -> R
 }
 
 impl<'a> Replacement<'a> {
-    /// Why it cannot start; absent where it is only slow.
+    /// Returns why the pod cannot start, or `None` if it is only slow.
     pub fn obstacle(&self) -> Option<&'static str> {
         match self {
-            Self::Unschedulable(_) => Some("no node takes the replacement"),
-            Self::Refused(_) => Some("the API server refuses the replacement"),
-            Self::AwaitsVolume(..) => Some("the replacement cannot have its volume"),
+            Self::Unschedulable(_) => Some("the replacement pod is unschedulable"),
+            Self::Refused(_) => Some("the API server rejects the replacement pod"),
+            Self::AwaitsVolume(..) => Some("the replacement pod cannot mount a volume that another node is using"),
             _ => None,
         }
     }
 
-    /// Orders candidates by how near they are to serving, names breaking ties so that every replica tells the
-    /// same story.
+    /// Orders candidates by how close they are to being available. Names break ties, so that every webhook replica
+    /// reports the same pod.
     fn distance(&self) -> (u8, Option<&'a str>) {
         let (rank, pod) = match *self {
             Self::AvailableAt(pod, _) => (0, Some(pod)),
@@ -211,36 +209,36 @@ impl<'a> Replacement<'a> {
         (rank, pod.map(|pod| &*pod.name))
     }
 
-    /// What the replacement lacks, in words that follow "held:".
+    /// Describes the replacement pod's state. The text follows `holding <pod>: ` in a denial.
     pub fn describe(&self, min_ready_seconds: i32) -> String {
         match self {
-            Self::NotCreated => "its replacement is not yet created".to_owned(),
-            Self::AfterTermination => "it terminates before its replacement starts (strategy Recreate)".to_owned(),
-            Self::Unschedulable(pod) => format!("no node fits replacement {} yet", pod.name),
-            Self::Refused(why) => format!("its replacement cannot be created{REFUSED}{why}"),
+            Self::NotCreated => "the replacement pod has not been created yet".to_owned(),
+            Self::AfterTermination => "the pod must terminate before it is replaced (strategy Recreate)".to_owned(),
+            Self::Unschedulable(pod) => format!("replacement pod {} is unschedulable", pod.name),
+            Self::Refused(why) => format!("the replacement pod cannot be created{REFUSED}{why}"),
             Self::AwaitsVolume(pod, claim) => format!(
-                "replacement {} waits for the ReadWriteOnce volume of PersistentVolumeClaim {claim}, which another node \
-                 has; such a workload needs strategy Recreate",
+                "replacement pod {} is waiting for ReadWriteOnce PersistentVolumeClaim {claim}, which is in use on \
+                 another node; set strategy Recreate",
                 pod.name
             ),
-            Self::Starting(pod) => format!("replacement {} is starting", pod.name),
+            Self::Starting(pod) => format!("replacement pod {} is starting", pod.name),
             Self::NotReady(pod) | Self::AvailableAt(pod, _) => {
                 let wait = if min_ready_seconds > 0 {
-                    format!(", minReadySeconds {min_ready_seconds}")
+                    format!(" (minReadySeconds: {min_ready_seconds})")
                 } else {
                     String::new()
                 };
-                format!("replacement {} is not yet available (0/1{wait})", pod.name)
+                format!("replacement pod {} is not available yet{wait}", pod.name)
             }
             Self::OnLeavingNode(pod) => format!(
-                "replacement {} is on node {}, which is about to go too",
+                "replacement pod {} is on node {}, which is also being removed",
                 pod.name,
                 pod.node.as_deref().unwrap_or("?")
             ),
         }
     }
 
-    /// A stable word for metrics and conditions.
+    /// Returns a stable identifier for metrics and conditions.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::NotCreated | Self::Refused(_) => "ReplacementNotCreated",

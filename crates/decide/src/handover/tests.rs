@@ -1,4 +1,4 @@
-//! The controller's step and what it reads, as tables: a case's name is the rule it stands for.
+//! Table tests of the handover reconcile. Each case is named after the rule that it checks.
 
 mod ending;
 mod leaving;

@@ -1,4 +1,4 @@
-//! The answers, as tables: a case's name is the rule it stands for.
+//! Table tests of eviction responses. Each case is named after the rule that it checks.
 
 mod cases;
 mod drains;
@@ -16,16 +16,16 @@ use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, Phase};
 use crate::view::{IntOrPercent, Strategy};
 
-/// A request, and everything that the replica knows when it comes.
+/// A request, and the webhook replica's state when it arrives.
 #[derive(Clone)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct Case {
     scene: Scene,
     rules: Rules,
     synced: bool,
     controller_is_stopped: bool,
     known: bool,
-    /// What is known of `node-1`.
+    /// The removal state of `node-1`.
     node: Option<NodeRemoval>,
     namespace: &'static str,
     uid: Option<&'static str>,
@@ -63,7 +63,7 @@ impl Case {
         self
     }
 
-    /// First asked `seconds` ago, by both clocks.
+    /// Sets the first request to `seconds` ago, by both the wall clock and the uptime.
     fn asked_ago(self, seconds: u64) -> Self {
         self.with(|case| {
             case.uptime = 1000 + seconds;
@@ -138,8 +138,8 @@ fn a_victim_is_held_no_longer_than_its_node_lasts() {
     };
     let deadline = |decision: Decision| decision.record.map(|hold| hold.deadline);
     assert_eq!(deadline(on_spot(after(-30), Some(90))), Some(after(60)), "counted from when the signal was seen");
-    assert_eq!(deadline(on_spot(after(-30), Some(6000))), Some(after(600)), "and never longer than the policy says");
-    assert_eq!(deadline(on_spot(after(-3000), None)), Some(after(600)), "a node that waits shortens nothing");
+    assert_eq!(deadline(on_spot(after(-30), Some(6000))), Some(after(600)), "capped by the policy");
+    assert_eq!(deadline(on_spot(after(-3000), None)), Some(after(600)), "not shortened without a notice period");
     let late = on_spot(after(-90), Some(90));
     assert_eq!((late.answer, late.record), (Answer::Allow(Allowed::DeadlinePassed), None));
 }
@@ -170,14 +170,14 @@ fn releases_for_the_rest_of_the_drain() {
         let memory = decision.memory.expect("a release is remembered");
         assert!(memory.released, "{name}");
 
-        // Whatever the world looks like afterwards: a PodDisruptionBudget refused, the replacement died, the hold was
-        // deleted. It is still released.
+        // The pod remains released even if a PodDisruptionBudget denied the eviction, the replacement failed and the
+        // hold was deleted.
         let mut again = case.clone();
         again.memory = Some(memory);
         again.scene.holds.clear();
         again.scene.pods.truncate(1);
         again.scene.deployment.records.clear();
-        assert_eq!(again.decide().answer, Answer::Allow(Allowed::Released), "{name}, asked again");
+        assert_eq!(again.decide().answer, Answer::Allow(Allowed::Released), "{name}, retried");
     }
 }
 
@@ -209,8 +209,8 @@ fn a_drainer_reads_who_is_awaited_and_until_when() {
     let decision = Case::of(scene).decide();
     assert_eq!(
         decision.answer.held().expect("it is held").message,
-        "belay: holding web-7d9f8c5b6d-x2x4v: replacement web-58c6f7d9b8-q9m2k is not yet available (0/1, \
-         minReadySeconds 30); released by 14:05:10Z at the latest"
+        "belay: holding web-7d9f8c5b6d-x2x4v: replacement pod web-58c6f7d9b8-q9m2k is not available yet \
+         (minReadySeconds: 30); released by 14:05:10Z at the latest"
     );
 }
 
@@ -223,8 +223,8 @@ fn the_client_waits_inside_its_call_only_when_the_release_is_near() {
         ("three seconds are near", ready(27, |_| ()), Some(1)),
         ("one second is near", ready(29, |_| ()), Some(1)),
         ("four seconds are not", ready(26, |_| ()), None),
-        ("a pod that is not ready may take for ever", ready(29, |scene| scene.replacement().ready_since = None), None),
-        ("no release comes from a doomed node", ready(29, |scene| scene.leaving.push("node-2")), None),
+        ("an unready pod may never become ready", ready(29, |scene| scene.replacement().ready_since = None), None),
+        ("the replacement's node is being removed", ready(29, |scene| scene.leaving.push("node-2")), None),
     ];
     for (name, case, expected) in table {
         let decision = case.decide();
@@ -257,10 +257,10 @@ fn what_is_recorded_is_not_recorded_again() {
 #[test]
 fn the_earliest_word_bounds_a_hold() {
     let at = |seconds: i64| (after(seconds), after(seconds + 600));
-    // What the hold, the record on the Deployment and this replica say: when it was first asked for.
+    // The time of the first request according to the hold, the record on the Deployment and this replica's memory.
     let table = [
         ("only this replica knows", None, None, Some(-20), at(-20)),
-        ("nobody knows", None, None, None, at(0)),
+        ("no earlier request", None, None, None, at(0)),
         ("the hold is older", Some(-50), None, Some(-20), at(-50)),
         ("the replica is older", Some(-20), None, Some(-50), at(-50)),
         ("the record on the Deployment is older", Some(-20), Some(-90), None, at(-90)),
@@ -296,8 +296,8 @@ fn the_earliest_word_bounds_a_hold() {
 fn a_hold_without_a_durable_word_ends_after_the_grace() {
     let aged = |seconds: u64, scene: Scene| Case::of(scene).asked_ago(seconds);
     let table = [
-        ("within the grace it is held", aged(29, Scene::quiet()), "AwaitingRestart"),
-        ("after it the eviction passes", aged(30, Scene::quiet()), "NotRecorded"),
+        ("held within the grace period", aged(29, Scene::quiet()), "AwaitingRestart"),
+        ("allowed after the grace period", aged(30, Scene::quiet()), "NotRecorded"),
         ("a hold that is seen bounds it instead", aged(30, Scene::asked()), "AwaitingRestart"),
         (
             "the record on the Deployment bounds it as well",
@@ -305,7 +305,7 @@ fn a_hold_without_a_durable_word_ends_after_the_grace() {
             "ReplacementStarting",
         ),
         (
-            "another victim's record bounds nothing",
+            "another pod's record is ignored",
             aged(
                 30,
                 Scene::starting().with(|scene| {
@@ -316,7 +316,7 @@ fn a_hold_without_a_durable_word_ends_after_the_grace() {
             "NotRecorded",
         ),
         (
-            "a hold of another pod of that name bounds nothing",
+            "the hold of another pod with the same name is ignored",
             aged(30, Scene::asked().with(|scene| scene.holds[0].spec.victim_uid = "another-uid".into())),
             "NotRecorded",
         ),
@@ -332,7 +332,7 @@ fn the_release_of_another_pod_of_that_name_releases_nobody_else() {
     other.spec.victim_uid = "another-uid".into();
     let decision = Case::of(Scene::quiet().with(|scene| scene.holds = vec![other])).decide();
     assert_eq!(decision.answer.reason(), "AwaitingRestart");
-    assert!(decision.record.is_some(), "this victim's hold is not recorded yet");
+    assert!(decision.record.is_some(), "this pod's hold is not recorded yet");
 }
 
 #[test]
@@ -360,7 +360,7 @@ fn a_dry_run_says_what_a_real_eviction_would_meet_and_leaves_no_trace() {
         let dry = case.with(|case| case.dry_run = true).decide();
         assert_eq!((&dry.memory, &dry.record), (&None, &None), "{name}");
         match (&dry.answer, &wet.answer) {
-            // These are judged before anything about the pod is.
+            // These are decided before the pod is examined.
             (Answer::Allow(Allowed::ExcludedNamespace | Allowed::NotSynced), same) => {
                 assert_eq!(&dry.answer, same, "{name}");
             }
@@ -380,29 +380,37 @@ fn a_warning_says_what_a_person_should_know() {
         (
             Allowed::DryRun(Box::new(held)),
             Some(
-                "belay: dry run: the eviction of web-7d9f-x would be held: Deployment web is about to be restarted to \
-                 replace it",
+                "belay: dry run: the eviction of web-7d9f-x would be held: waiting for Belay to restart Deployment web \
+                 to replace this pod",
             ),
         ),
         (rehearsed(Allowed::NotProtected), None),
         (
             rehearsed(Allowed::Unsupported(Unsupported::ZeroReplicas)),
             Some(
-                "belay: dry run: this eviction would pass unheld (ZeroReplicas): the Deployment has zero replicas; there is nothing to hand over",
+                "belay: dry run: eviction would not be held (ZeroReplicas): the Deployment has zero replicas; there is \
+                 nothing to hand over",
             ),
         ),
-        (Allowed::NotSynced, Some("belay: not ready yet, eviction let through unprotected")),
+        (
+            Allowed::NotSynced,
+            Some("belay: the webhook's cache has not synced yet; the eviction is allowed without protection"),
+        ),
         (
             Allowed::Unsupported(Unsupported::ZeroReplicas),
             Some(
                 "belay: not protected (ZeroReplicas): the Deployment has zero replicas; there is nothing to hand over",
             ),
         ),
-        (Allowed::DeadlinePassed, Some("belay: released after its deadline; what it was held for has not come")),
+        (
+            Allowed::DeadlinePassed,
+            Some("belay: the hold timed out before the pod was replaced or finished its work; the eviction is allowed"),
+        ),
         (
             Allowed::Reverted,
             Some(
-                "belay: somebody put the pod template back twice while the replacement was coming; eviction let through",
+                "belay: the pod template was reverted twice during the handover; the eviction is allowed. Check \
+                 whether a GitOps tool removes the belay.dev/restart annotation",
             ),
         ),
         (Allowed::Terminating, None),
@@ -418,7 +426,7 @@ fn a_warning_says_what_a_person_should_know() {
 
 #[test]
 fn the_pod_that_stands_in_must_be_of_the_newest_revision() {
-    // A pod of the victim's own revision on another node: what a scale-down left behind.
+    // A pod of the held pod's revision on another node, left over from a scale-down.
     let scene = Scene::rolling().with(|scene| {
         scene.pods.push(PodView { uid: "sibling".into(), ..crate::testing::pod("web-7d9f-z", OLD, "node-2") });
     });

@@ -1,10 +1,10 @@
-//! Pods that the cache does not know as they are: just made, just started, just ready.
+//! Holds pods whose cached state is stale because they were just created, started or became ready.
 //!
-//! A watch is a moment behind the API server, and seconds behind one that has just come back. In that moment a pod that
-//! took up work, or a replacement that has just become the only one, is to a replica a pod that nobody needs, and its
-//! eviction would pass. So where the cache has a reason to let a pod go that time takes away, the pod itself is read
-//! once more, and where it has got further than the cache, the eviction is refused until the cache has caught up. That
-//! is a matter of moments and nothing is recorded for it: the replica's own memory bounds it.
+//! A watch lags briefly behind the API server, and by seconds after an API server restart. During that time, a pod that
+//! just started a job, or a replacement that just became the only pod, appears to need no protection. If the reason to
+//! allow an eviction could be out of date, the webhook therefore reads the pod from the API server. If the live pod is
+//! ahead of the cache, the eviction is denied until the cache catches up. These holds are short, so they are not
+//! recorded, and their deadline is kept only in the replica's memory.
 
 use std::time::Duration;
 
@@ -16,26 +16,26 @@ use crate::drain::Moment;
 use crate::policy;
 use crate::view::{PodPhase, PodView};
 
-/// How long a replica refuses the eviction of a pod that it does not see as it is. A watch that was cut off by an outage is
-/// back within seconds; one that is not back by then is no reason to hold what nobody may have opted in.
+/// How long a webhook replica holds a pod whose cached state is stale. A watch reconnects within seconds of an outage.
+/// A longer lag does not justify holding a pod that may not have opted in.
 pub const UNSEEN_GRACE: Duration = Duration::from_secs(30);
 
-/// A pod that has been ready for so long has been seen by every watch that works, those of busy rules included, which are
-/// apart from that of all pods.
+/// After a pod has been ready for this long, every working watch has observed it. This includes the watches of busy
+/// rules, which are separate from the watch of all pods.
 const SEEN_BY_ALL: SignedDuration = SignedDuration::from_secs(30);
 
-/// What has an interest in a pod, by what the API server says of it.
+/// The protections that apply to a pod, based on a live read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PodProtection {
-    /// A busy rule selects it that holds busy pods.
+    /// Whether a busy rule that holds busy pods selects the pod.
     pub rule: bool,
-    /// Its Deployment is protected.
+    /// Whether the pod's Deployment is protected.
     pub policy: bool,
-    /// That is so before it is Ready, too (`Recreate`).
+    /// Whether the protection also applies while the pod is not ready (`Recreate`).
     pub unready: bool,
 }
 
-/// Whether this answer may be owed to a cache that is behind; `victim` is the pod as it knows it.
+/// Returns whether this response could be caused by a stale cache. `victim` is the cached pod.
 pub fn may_be_stale(answer: &Answer, victim: Option<&PodView>, now: Timestamp) -> bool {
     let Answer::Allow(allowed) = answer else { return false };
     match allowed {
@@ -45,7 +45,7 @@ pub fn may_be_stale(answer: &Answer, victim: Option<&PodView>, now: Timestamp) -
         | Allowed::Finished
         | Allowed::Pending
         | Allowed::NotReady => true,
-        // Nothing had begun that could be lost.
+        // A pod that is pending in the cache may have started its work since.
         Allowed::Idle => victim.is_some_and(|victim| victim.phase == PodPhase::Pending),
         Allowed::NotProtected | Allowed::InvalidOptIn(_) => {
             let since = victim.and_then(|victim| victim.ready_since);
@@ -55,8 +55,8 @@ pub fn may_be_stale(answer: &Answer, victim: Option<&PodView>, now: Timestamp) -
     }
 }
 
-/// The hold of a pod that has got further than the cache; `None` where it has not, or where nobody is concerned. `first` is
-/// when this replica was first asked while it did not see the pod as it is.
+/// Returns a hold if the live pod needs protection that the cache does not show yet. `first` is the time of the first
+/// request that this replica received while its cache was stale.
 pub fn hold(
     request: &Request<'_>,
     rules: &Rules,
@@ -66,7 +66,7 @@ pub fn hold(
     now: Moment,
 ) -> Option<Held> {
     let serves = needs_no_protection(request, live);
-    // One that works need not be ready for it.
+    // A pod can be busy without being ready.
     let works = matches!(serves, None | Some(Allowed::NotReady)) && concern.rule;
     let counts = serves.is_none() || serves == Some(Allowed::NotReady) && concern.unready;
     let is_protected = counts && concern.policy && !rules.ignores_restarter(request.evictor);

@@ -1,8 +1,8 @@
-//! How many pods serve beside a victim, and what is awaited until they are enough.
+//! Counts the pods that are available in addition to a held pod, and determines what the hold is waiting for.
 //!
-//! One rule, for what the cache shows of pods and for what a live read shows: a pod counts where it is
-//! available, was not let go itself, and either is on a node that stays or has been ready since before the surge began.
-//! The latter serves still, wherever it is; a stand-in on a node that is about to go would only be the next victim.
+//! The same rule applies to cached pods and to live reads. A pod counts if it is available, has not been released, and
+//! either was ready before the surge started or is on a node that is not being removed. A surge pod on a node that is
+//! being removed does not count, because it would be evicted next.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::handover::{LivePod, Workload};
 use crate::view::PodView;
 use crate::view::surge::SurgeRecord;
 
-/// A pod that is not going, as far as it serves.
+/// The availability of a pod that is neither terminating nor finished.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Serving<'a> {
     pub(super) uid: &'a str,
@@ -32,7 +32,7 @@ impl<'a> Serving<'a> {
     fn read(live: &'a LivePod) -> Option<Self> {
         let pod = &live.pod;
         let ready_since = match pod.readiness {
-            // A condition without its time is as old as can be, as in the cache.
+            // As in the cache, a condition without a transition time is treated as infinitely old.
             Readiness::Ready(since) => Some(since.unwrap_or(Timestamp::UNIX_EPOCH)),
             Readiness::NotReady(_) => None,
         };
@@ -40,7 +40,7 @@ impl<'a> Serving<'a> {
     }
 }
 
-/// The pods of a workload that are not going, and which of them were let go.
+/// A workload's active pods, and which of them have been released.
 #[derive(Clone, Debug)]
 pub(super) struct Capacity<'a> {
     workload: &'a Workload<'a>,
@@ -50,13 +50,12 @@ pub(super) struct Capacity<'a> {
 }
 
 impl<'a> Capacity<'a> {
-    /// By the cache.
     pub(super) fn seen(workload: &'a Workload<'a>, let_go: BTreeSet<&'a str>, now: Timestamp) -> Self {
         let pods = workload.pods.iter().filter_map(|pod| Serving::seen(pod)).collect();
         Self { workload, pods, let_go, now }
     }
 
-    /// By a live read.
+    /// Returns a copy that uses the pods from a live read.
     pub(super) fn read(&self, live: &'a [LivePod]) -> Self {
         Self { pods: live.iter().filter_map(Serving::read).collect(), ..self.clone() }
     }
@@ -66,7 +65,7 @@ impl<'a> Capacity<'a> {
         pod.ready_since.is_some_and(|since| since.saturating_add(wait).unwrap_or(Timestamp::MAX) <= self.now)
     }
 
-    /// Available pods that were not let go, wherever they are.
+    /// Counts the available pods that have not been released, on any node.
     pub(super) fn available(&self) -> usize {
         self.pods.iter().filter(|pod| self.is_available(pod) && !self.let_go.contains(pod.uid)).count()
     }
@@ -77,17 +76,17 @@ impl<'a> Capacity<'a> {
             && (pod.ready_since.is_some_and(|ready| ready < since) || stays(self.workload, pod.node))
     }
 
-    /// How many pods serve beside this one, for a surge that began then.
+    /// Counts the available pods other than `victim`, for a surge that started at `since`.
     fn serving_beside(&self, victim: &str, since: Timestamp) -> usize {
         self.pods.iter().filter(|pod| pod.uid != victim && self.counts(pod, since)).count()
     }
 
-    /// The victim may go.
+    /// Returns whether enough other pods are available to release `victim`.
     pub(super) fn suffices_without(&self, victim: &str, record: &SurgeRecord) -> bool {
         i32::try_from(self.serving_beside(victim, record.since)).unwrap_or(i32::MAX) >= record.floor
     }
 
-    /// How many have to be available for a victim to go, in a surge of so many replicas that begins now.
+    /// Returns how many pods must be available to release a pod, for a surge that starts now from `base` replicas.
     pub(super) fn floor(&self, base: i32) -> i32 {
         let available = i32::try_from(self.available()).unwrap_or(i32::MAX);
         available.min(base).max(1)
@@ -98,33 +97,34 @@ pub(super) fn stays(workload: &Workload<'_>, node: Option<&str>) -> bool {
     node.is_some_and(|node| !workload.leaving_nodes.contains(node))
 }
 
-/// What a victim waits for.
+/// What a hold is waiting for in a Scale handover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Awaited<'a> {
-    /// The Deployment controller has not seen the newest spec yet, or its ReplicaSet is not known here yet.
+    /// The Deployment controller has not observed the latest spec, or its ReplicaSet is not in the cache yet.
     Unobserved,
-    /// It is of an older revision: the rollout that is under way replaces it.
+    /// The held pod belongs to an older revision, so the current rollout replaces it.
     Rolling(Replacement<'a>),
-    /// It is of the newest revision, and the rollout to it has not come to rest.
+    /// The held pod belongs to the newest revision, whose rollout has not completed.
     Rollout,
-    /// The replicas are about to be raised.
+    /// The workload is about to be scaled up.
     Surge,
-    /// The replicas are raised, and this is the pod that is nearest to serving beside the others.
+    /// The workload has been scaled up, but too few pods are available.
     StandIn {
-        /// What it lacks.
+        /// The state of the pod that is closest to being available.
         replacement: Replacement<'a>,
-        /// How many pods serve beside the victim.
+        /// The number of available pods other than the held pod.
         serving: usize,
-        /// How many have to.
+        /// The number of available pods required.
         floor: i32,
     },
-    /// Enough pods serve; the controller is about to let it go, or another victim before it.
+    /// Enough pods are available. The controller is about to release this pod, or another held pod first.
     Turn,
 }
 
-/// The victim was let go in the surge of its workload: by the record, which is written first. One that is to go with a
-/// replica is not let go to its evictor while the replicas have yet to follow an autoscaler's minimum: the ReplicaSet
-/// would make another pod for it, which nobody takes back.
+/// Returns whether the surge record, which is written before the hold, lists the pod as released.
+///
+/// Returns `false` while the replica count has yet to drop to an autoscaler's lowered minimum. An eviction at that
+/// point would make the ReplicaSet create another pod, which nothing would remove.
 pub fn is_let_go(workload: &Workload<'_>, victim_uid: &str) -> bool {
     let scale_target = ScaleTarget::of(workload);
     scale_target.record.is_some_and(|record| is_named(record, victim_uid)) && scale_target.lag(workload.deployment) == 0
@@ -134,7 +134,7 @@ fn is_named(record: &SurgeRecord, victim_uid: &str) -> bool {
     record.released.iter().any(|uid| uid == victim_uid)
 }
 
-/// What this victim waits for, as far as the cache shows.
+/// Returns what the pod's hold is waiting for, based on the cache.
 pub fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) -> Awaited<'a> {
     let record = ScaleTarget::of(workload).record;
     if record.is_some_and(|record| is_named(record, &victim.uid)) {
@@ -161,8 +161,8 @@ pub fn awaited<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) ->
     }
 }
 
-/// Whether a surge may begin for this victim: every pod is of the newest revision, and the victim one of them. Whether all
-/// of them are well does not matter; a pod that never gets ready must not keep the others from being handed over.
+/// Checks that a surge can start for this pod: all pods, including this one, must belong to the newest revision. Pod
+/// health is ignored, so that a pod that never becomes ready does not block the handover of the others.
 pub(super) fn at_rest<'a>(workload: &Workload<'a>, victim: &PodView, now: Timestamp) -> Result<(), Awaited<'a>> {
     let deployment = workload.deployment;
     let Some(newest) = workload.newest() else { return Err(Awaited::Unobserved) };
@@ -179,7 +179,7 @@ pub(super) fn at_rest<'a>(workload: &Workload<'a>, victim: &PodView, now: Timest
             coming.iter().map(|pod| situation::replacement_state(pod, stays(workload, pod.node.as_deref()), min_ready));
         return Err(Awaited::Rolling(situation::nearest(workload, lacking)));
     }
-    // The victim would be counted, were its ReplicaSet the newest: that one is not made yet.
+    // The held pod would count as updated if its ReplicaSet were the newest, so the newest does not exist yet.
     if deployment.status.updated == 0 {
         return Err(Awaited::Unobserved);
     }
@@ -187,7 +187,7 @@ pub(super) fn at_rest<'a>(workload: &Workload<'a>, victim: &PodView, now: Timest
 }
 
 impl Awaited<'_> {
-    /// A stable word for metrics and conditions.
+    /// Returns a stable identifier for metrics and conditions.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Unobserved => "RolloutNotObserved",
@@ -198,7 +198,7 @@ impl Awaited<'_> {
         }
     }
 
-    /// When what is awaited comes by itself, where that is known.
+    /// Returns when the replacement pod becomes available, if that is known.
     pub fn comes_at(&self) -> Option<Timestamp> {
         match self {
             Self::Rolling(Replacement::AvailableAt(_, at))
@@ -207,22 +207,22 @@ impl Awaited<'_> {
         }
     }
 
-    /// What is awaited, in words that follow "held:".
+    /// Describes what the hold is waiting for. The text follows `holding <pod>: ` in a denial.
     pub fn describe(&self, workload: &Workload<'_>) -> String {
         let deployment = workload.deployment;
         let name = deployment.title();
         match self {
-            Self::Unobserved => format!("the newest spec of {name} is not yet rolled out"),
+            Self::Unobserved => format!("waiting for {name} to start rolling out its latest spec"),
             Self::Rolling(replacement) => replacement.describe(deployment.min_ready_seconds),
-            Self::Rollout => format!("a rollout of {name} is under way and must complete first"),
-            Self::Surge => format!("a replica is about to be added to {name} to stand in for it"),
+            Self::Rollout => format!("waiting for the current rollout of {name} to complete"),
+            Self::Surge => format!("waiting for Belay to add a surge replica to {name}"),
             Self::StandIn { replacement, serving, floor } => {
                 format!(
-                    "{}; other pods available: {serving}, needed: {floor}",
+                    "{}; {serving} of {floor} required pods available",
                     replacement.describe(deployment.min_ready_seconds)
                 )
             }
-            Self::Turn => "enough pods are available, and it is about to be released".to_owned(),
+            Self::Turn => "enough other pods are available; waiting for Belay to release this pod".to_owned(),
         }
     }
 }

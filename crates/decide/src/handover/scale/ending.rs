@@ -1,4 +1,4 @@
-//! How a surge ends: the number goes back once, and the record with it.
+//! Ends a surge by restoring the replica count and removing the surge record in one write.
 
 use super::scale_target::ScaleTarget;
 use super::victim_costs;
@@ -10,7 +10,7 @@ use crate::view::PodView;
 use crate::view::hold::{HoldStatus, HoldView};
 use crate::view::surge::{RaisedField, SurgeRecord};
 
-/// The writes that put back what was raised.
+/// Returns the actions that restore the scaled field and remove the surge record.
 pub(super) fn put_back(workload: &Workload<'_>, scale_target: &ScaleTarget<'_>, why: &str) -> Vec<Action> {
     let Some(record) = scale_target.record else { return Vec::new() };
     let mut steps = vec![scale_target.put_back()];
@@ -18,11 +18,11 @@ pub(super) fn put_back(workload: &Workload<'_>, scale_target: &ScaleTarget<'_>, 
     if was_changed || record.is_raised() {
         let number = if was_changed { scale_target.number } else { record.original };
         let number = number.map_or_else(|| "its default".to_owned(), |number| number.to_string());
-        let left = if was_changed { "stays, since somebody else set it," } else { "is back" };
-        let note = format!("{} of {} {left} at {number}: {why}", scale_target.field(), scale_target.name());
+        let left = if was_changed { "was changed by another client and remains at" } else { "was restored to" };
+        let note = format!("{} of {} {left} {number}: {why}", scale_target.field(), scale_target.name());
         steps.push(event(workload, false, "SurgeEnded", "ScaleBack", note));
     }
-    // An autoscaler takes minutes to come down by itself.
+    // Scale down directly, because an autoscaler takes minutes to do so.
     let deployment = workload.deployment;
     let is_ours = scale_target.scaler_kind.is_autoscaler() && !was_changed && record.workload == deployment.uid;
     if is_ours && record.is_raised() && deployment.replicas == record.raised() {
@@ -36,7 +36,7 @@ pub(super) fn put_back(workload: &Workload<'_>, scale_target: &ScaleTarget<'_>, 
     steps
 }
 
-/// An Event on the Deployment.
+/// Returns an Event on the workload.
 pub(super) fn event(
     workload: &Workload<'_>,
     warning: bool,
@@ -56,7 +56,7 @@ pub(super) fn event(
     })
 }
 
-/// The write by which an open hold forgets the surge that it knows of, where it goes on without that.
+/// Returns the update that clears the surge from an open hold's status, so that the hold continues without it.
 pub(super) fn forget_surge(workload: &Workload<'_>, hold: &HoldView) -> Option<Action> {
     let restarted = workload.deployment.record_for(hold).is_some();
     let knows = !hold.status.phase.is_released() && hold.status.restarted_at.is_some() && !restarted;
@@ -64,8 +64,8 @@ pub(super) fn forget_surge(workload: &Workload<'_>, hold: &HoldView) -> Option<A
     knows.then(|| Action::UpdateHold { hold: hold.object(), status })
 }
 
-/// Puts back what is left of a surge where none is to be: the protection was taken away, or is by restart now. Says
-/// whether that comes before anything else.
+/// Ends any leftover surge after protection was disabled or switched to Restart. Returns whether this must finish
+/// before the holds are reconciled.
 pub(in crate::handover) fn withdraw(
     input: &Input<'_>,
     holds: &[(&HoldView, Option<&PodView>)],
@@ -77,20 +77,20 @@ pub(in crate::handover) fn withdraw(
         victim_costs::keep(workload, input.live, &victim_costs::DesiredMarks::default(), plan, input.now);
         return false;
     }
-    // The surge is no restart: a hold that went on knowing of one would wait for it in vain.
+    // Clear the surge from the holds. They would otherwise mistake it for a restart and wait for its rollout.
     let by_restart = input.protection.is_some_and(|protection| protection.settings.mode == Mode::Restart);
     let holds = holds.iter().map(|(hold, _)| *hold).filter(|_| by_restart);
     let mut steps: Vec<Action> = holds.filter_map(|hold| forget_surge(workload, hold)).collect();
     let first = !steps.is_empty();
     for scale_target in &scale_targets {
-        steps.extend(put_back(workload, scale_target, "the workload is no longer handed over by Scale"));
+        steps.extend(put_back(workload, scale_target, "the workload no longer uses handover: Scale"));
     }
     plan.add(steps);
     first
 }
 
-/// Keeps the copy true that a workload carries of its autoscaler's surge. It follows the record and never goes before it,
-/// so a number that the API server refuses costs no write here.
+/// Syncs the workload's copy of its autoscaler's surge record. The copy is written only after the original, so a
+/// scale-up that the API server rejects causes no write here.
 pub(in crate::handover) fn keep_copy(workload: &Workload<'_>, plan: &mut Plan) {
     let (deployment, scale_target) = (workload.deployment, ScaleTarget::of(workload));
     let is_written = plan
@@ -98,7 +98,7 @@ pub(in crate::handover) fn keep_copy(workload: &Workload<'_>, plan: &mut Plan) {
         .iter()
         .flatten()
         .any(|action| matches!(action, Action::Surge { .. } | Action::Scale { .. } | Action::PatchTemplate { .. }));
-    // While the replicas lag behind a minimum that came down, they are still what the copy says.
+    // The copy remains accurate until the replica count has dropped to the lowered minimum.
     if !scale_target.scaler_kind.is_autoscaler()
         || deployment.surge.is_some()
         || is_written

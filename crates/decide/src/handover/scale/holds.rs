@@ -1,4 +1,4 @@
-//! The holds of a surge's victims: which are still open, and what becomes of those that are not.
+//! Classifies the holds of a Scale handover, and releases or completes those that no longer need a surge.
 
 use std::collections::BTreeSet;
 
@@ -19,47 +19,47 @@ use crate::view::PodView;
 use crate::view::hold::{HoldStatus, HoldTrigger, HoldView, Outcome, Phase, REFUSED};
 use crate::view::surge::SurgeRecord;
 
-/// An open hold, and its victim, which stands.
+/// An open hold whose pod is not terminating.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Open<'a> {
     pub(super) hold: &'a HoldView,
     pub(super) victim: &'a PodView,
 }
 
-/// The victims of a workload.
+/// The held pods of a workload.
 #[derive(Debug, Default)]
 pub(super) struct Victims<'a> {
-    /// Those that need a stand-in, the first asked for first.
+    /// The holds that need a surge pod, oldest first.
     pub(super) open: Vec<Open<'a>>,
-    /// UIDs of those that were let go in this surge, by their hold or by the record, and still stand. One that was let go
-    /// before it and stays, since its drainer gave up, serves like any other pod.
+    /// UIDs of running pods that were released during this surge, according to their hold or the surge record. A pod
+    /// that was released earlier and never evicted is treated like any other pod.
     pub(super) let_go: BTreeSet<&'a str>,
-    /// Those that were let go by the record and are to go with a replica that has yet to go; their holds are open.
+    /// Open holds whose pods are released in the surge record and are waiting to be removed by a scale-down.
     pub(super) due: Vec<Open<'a>>,
-    /// UIDs of those that the surge was raised for and whose holds are not seen: they are not seen yet, or were deleted.
+    /// UIDs of pods in the surge record whose holds were deleted or are not in the cache yet.
     pub(super) unseen: BTreeSet<&'a str>,
-    /// Only a live read tells whether one of the latter still stands.
+    /// Whether a live read is needed to tell if a pod without a hold still exists.
     pub(super) needs_live_pods: bool,
-    /// When the eviction of any of them was last asked for; absent where there is none, or one that nobody need ask for.
+    /// The time of the latest eviction request for any of these pods, if there is one.
     last_asked: Option<Timestamp>,
-    /// One of them is to go whether anybody asks or not: its node is about to.
+    /// Whether one of the pods is on a node that is being removed, and so needs a handover even without requests.
     urgent: bool,
 }
 
 impl Victims<'_> {
-    /// When all of them count as abandoned; absent where none can be, or where there is none.
+    /// Returns when all holds are treated as abandoned, or `None` if there are no holds or they cannot be abandoned.
     pub(super) fn abandoned_at(&self, input: &Input<'_>) -> Option<Timestamp> {
         let last = self.last_asked.filter(|_| !self.urgent)?;
         Some(last.saturating_add(input.rules.abandon_after).unwrap_or(Timestamp::MAX))
     }
 }
 
-/// When the eviction of a victim was last asked for, or might have been: who is let go is given as much time as who asks.
+/// Returns the time of the last eviction request. A release counts as a request, to give the client time to retry.
 fn last_requested_at(hold: &HoldView) -> Timestamp {
     hold.status.released_at.into_iter().fold(drain::last_request(hold), Timestamp::max)
 }
 
-/// Ends the holds that are to end whatever comes of the surge, and says which victims are left.
+/// Ends the holds that do not depend on the surge, and returns the remaining held pods.
 pub(super) fn sort<'a>(
     input: &Input<'a>,
     workload: &'a Workload<'a>,
@@ -77,7 +77,7 @@ pub(super) fn sort<'a>(
     let is_seen = |uid: &&str| holds.iter().any(|(hold, _)| hold.spec.victim_uid == **uid);
     let awaited = record.iter().flat_map(|record| &record.awaited);
     let unseen: Vec<&str> = awaited.map(String::as_str).filter(|uid| !is_seen(uid)).collect();
-    // Pods that are not in the cache may not be there yet.
+    // A pod that is missing from the cache may not have been cached yet.
     victims.needs_live_pods = input.live.is_none() && unseen.iter().any(|uid| !is_running(workload, uid));
     let is_gone = |uid: &&str| {
         let is_read = |live: &LivePod| live.pod.is_active() && &*live.pod.uid == *uid;
@@ -85,7 +85,7 @@ pub(super) fn sort<'a>(
     };
     victims.unseen.extend(unseen.into_iter().filter(|uid| !is_gone(uid)));
     victims.urgent = victims.unseen.iter().any(|uid| will_be_recreated(input, workload, uid));
-    // Where the hold of one was deleted, nothing else tells when it was asked for.
+    // If a hold was deleted, the start of the surge is the only known request time.
     let is_kept = !victims.let_go.is_empty() || !victims.unseen.is_empty();
     victims.last_asked = record.filter(|_| is_kept).map(|record| record.since);
     let mut spent = 0;
@@ -96,7 +96,7 @@ pub(super) fn sort<'a>(
         let sequence = match (hold.status.phase, standing) {
             (Phase::Completed, _) => completed(input, hold, victim, plan),
             (Phase::Released, _) => released(input, workload, hold, victim, plan),
-            _ if !of_this => release(hold, Outcome::VictimGone, "its Deployment is gone".to_owned(), now),
+            _ if !of_this => release(hold, Outcome::VictimGone, "the pod's Deployment was deleted".to_owned(), now),
             (_, None) => victim_gone(workload, hold, record, now),
             (_, Some(victim)) if is_let_go && scale_target.lag(deployment) > 0 && now < hold.spec.deadline => {
                 victims.due.push(Open { hold, victim });
@@ -109,7 +109,7 @@ pub(super) fn sort<'a>(
                 release(hold, Outcome::NotNeeded, why, now)
             }
             (_, Some(_)) if now >= hold.spec.deadline => {
-                let why = format!("no stand-in was available by {}", hold.spec.deadline.strftime("%H:%M:%SZ"));
+                let why = format!("timed out at {} waiting for a surge pod", hold.spec.deadline.strftime("%H:%M:%SZ"));
                 release(hold, Outcome::Expired, hold.status.ending_message(&why), now)
             }
             (_, Some(_)) if record.is_none() && unsupported.is_some() && spare_pods(input, workload, hold) > spent => {
@@ -129,7 +129,7 @@ pub(super) fn sort<'a>(
                 victims.let_go.insert(&victim.uid);
             }
             if is_open || victims.let_go.contains(&*victim.uid) {
-                // What is released in this very step was just asked for, as it were.
+                // A hold that is released in this reconcile is treated as requested now.
                 let asked = if is_open || hold.status.phase.is_released() { last_requested_at(hold) } else { now };
                 victims.last_asked = victims.last_asked.max(Some(asked));
                 victims.urgent |= is_open && is_urgent(workload, hold);
@@ -140,8 +140,10 @@ pub(super) fn sort<'a>(
     victims
 }
 
-/// Where somebody else has added what no surge could: how many pods came during this hold, on nodes that stay, that no
-/// other victim was let go for. None until all replicas are available.
+/// Counts spare pods that another client added when no surge was possible.
+///
+/// A pod is spare if it became ready during this hold, its node is not being removed, and no other hold was released
+/// for it. Returns 0 until all replicas are available.
 fn spare_pods(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> usize {
     if workload.deployment.replicas == 1 || !is_fully_available(workload, input.now) {
         return 0;
@@ -151,29 +153,30 @@ fn spare_pods(input: &Input<'_>, workload: &Workload<'_>, hold: &HoldView) -> us
     came.count().saturating_sub(input.holds.iter().filter(|(other, _)| other.status.released_at >= since).count())
 }
 
-/// The pod is there, and not going.
+/// Returns whether the pod exists and is neither terminating nor finished.
 fn is_running(workload: &Workload<'_>, uid: &str) -> bool {
     workload.pods.iter().any(|pod| &*pod.uid == uid && !pod.terminating && !pod.is_finished())
 }
 
-/// Nobody need ask for it: its node is about to go. (Who responds to an EvictionRequest asks for as long as that stands.)
+/// Returns whether the hold continues without eviction requests because its node is being removed. This is not needed
+/// for an EvictionRequest, whose responder keeps renewing the request.
 fn is_urgent(workload: &Workload<'_>, hold: &HoldView) -> bool {
     hold.spec.trigger == HoldTrigger::NodeRemoval && workload.node_removals.contains_key(hold.spec.victim_node.as_str())
 }
 
-/// Its hold is made again by itself, since its node is still about to go: the surge goes on meanwhile.
+/// Returns whether the pod's hold will be recreated because its node is being removed. The surge continues meanwhile.
 fn will_be_recreated(input: &Input<'_>, workload: &Workload<'_>, uid: &str) -> bool {
     let acts = input.protection.is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
     let node = workload.pods.iter().find(|pod| &*pod.uid == uid).and_then(|pod| pod.node.as_deref());
     acts && node.is_some_and(|node| workload.node_removals.contains_key(node))
 }
 
-/// The victim is let go, since enough others serve.
+/// Releases the hold because enough other pods are available.
 pub(super) fn handed_over(hold: &HoldView, now: Timestamp) -> Vec<Action> {
-    release(hold, Outcome::HandedOver, "enough others are available without it".to_owned(), now)
+    release(hold, Outcome::HandedOver, "enough other pods are available".to_owned(), now)
 }
 
-/// The victim is going or gone before its hold was released.
+/// Releases an open hold whose pod is terminating or gone.
 fn victim_gone(workload: &Workload<'_>, hold: &HoldView, record: Option<&SurgeRecord>, now: Timestamp) -> Vec<Action> {
     let uid = hold.spec.victim_uid.as_str();
     let newest = workload.newest().and_then(|newest| newest.template_hash.as_deref());
@@ -187,24 +190,24 @@ fn victim_gone(workload: &Workload<'_>, hold: &HoldView, record: Option<&SurgeRe
         None => hold.status.restarted_at.is_some() && is_fully_available(workload, now),
     };
     let (outcome, message) = if enough {
-        (Outcome::HandedOver, "enough others are available without it")
+        (Outcome::HandedOver, "enough other pods are available")
     } else if now >= hold.spec.deadline {
-        (Outcome::Expired, "it went at its deadline, before a stand-in was available")
+        (Outcome::Expired, "the hold timed out and the pod was removed before a surge pod was available")
     } else if rolled && workload.newest_pods().any(|pod| pod.ready_since.is_some()) {
-        (Outcome::HandedOver, "the rollout of its Deployment replaces it")
+        (Outcome::HandedOver, "a rollout of the Deployment is replacing the pod")
     } else {
-        (Outcome::VictimGone, "the victim was removed by somebody else")
+        (Outcome::VictimGone, "another client deleted the pod")
     };
     release(hold, outcome, message.to_owned(), now)
 }
 
-/// As many pods are available as the Deployment asks for.
+/// Returns whether all desired replicas are available.
 fn is_fully_available(workload: &Workload<'_>, now: Timestamp) -> bool {
     let available = Capacity::seen(workload, BTreeSet::new(), now).available();
     i32::try_from(available).unwrap_or(i32::MAX) >= workload.deployment.replicas
 }
 
-/// A released hold is completed when its victim is gone and the workload is whole again.
+/// Completes a released hold when its pod is gone and the workload is fully available.
 fn released(
     input: &Input<'_>,
     workload: &Workload<'_>,
@@ -223,7 +226,7 @@ fn released(
     steps
 }
 
-/// Pods become available by time alone.
+/// Schedules a reconcile for when the next pod passes `minReadySeconds`, which causes no watch event.
 pub(super) fn wake_when_available(workload: &Workload<'_>, plan: &mut Plan, now: Timestamp) {
     let pods = workload.pods.iter().filter(|pod| !pod.terminating && !pod.is_finished());
     let coming = pods.filter_map(|pod| pod.available_at(workload.deployment.min_ready_seconds)).filter(|at| *at > now);
@@ -232,7 +235,7 @@ pub(super) fn wake_when_available(workload: &Workload<'_>, plan: &mut Plan, now:
     }
 }
 
-/// What an open hold says while it waits.
+/// Returns the status of an open hold that is waiting.
 pub(super) fn waiting(
     input: &Input<'_>,
     workload: &Workload<'_>,
@@ -242,12 +245,12 @@ pub(super) fn waiting(
     let Open { hold, victim } = open;
     let awaited = awaited(workload, victim, input.now);
     let told = Held::awaiting_stand_in(workload, victim, &awaited, hold.spec.deadline, input.now);
-    let refusal = input.refused.map(|why| format!("no replica can be added to stand in for it{REFUSED}{why}"));
+    let refusal = input.refused.map(|why| format!("cannot add a surge replica{REFUSED}{why}"));
     let told = told.with_blocker(victim, unsupported, refusal.as_deref(), input.now);
     HoldStatus { phase: Phase::Active, reason: told.reason.to_owned(), message: told.awaited, ..hold.status.clone() }
 }
 
-/// Nothing to do but to wait; what is awaited is written down when it changes.
+/// Updates the status of a waiting hold if it changed, and schedules a reconcile for its deadline.
 pub(super) fn wait(
     input: &Input<'_>,
     workload: &Workload<'_>,
@@ -257,8 +260,8 @@ pub(super) fn wait(
 ) {
     plan.wake(open.hold.spec.deadline);
     let Open { hold, .. } = open;
-    // A hold that knows of a surge which is not there any more counts as interrupted. So it is told only of one that
-    // knows of it: that one does not end before it by mistake.
+    // A hold whose surge has disappeared is treated as interrupted. Record the surge in the hold only if the surge
+    // record lists the pod, because such a surge cannot end before the hold by mistake.
     let surge = ScaleTarget::of(workload).record.filter(|record| record.awaited.contains(&hold.spec.victim_uid));
     let restarted_at = hold.status.restarted_at.or(surge.map(|record| record.since));
     let status = HoldStatus { restarted_at, ..waiting(input, workload, open, unsupported) };

@@ -1,19 +1,21 @@
-//! A surge that has outlived its Deployment: on an autoscaler whose Deployment was deleted in the middle of it, or that
-//! was pointed at something else by then. Nothing else would ever put the minimum back.
+//! Cleans up a surge on an autoscaler whose Deployment was deleted, or that now targets a different workload. Nothing
+//! else would restore the autoscaler's minimum.
 
 use super::scale_target::ScaleTarget;
 use crate::action::{Action, Event, Reference};
 use crate::view::AutoscalerView;
 
-/// The writes that put back what was raised on an autoscaler that governs no Deployment.
+/// Returns the actions that restore the minimum of an autoscaler that no longer targets a Deployment.
 pub fn leftover(autoscaler: &AutoscalerView) -> Vec<Action> {
     let scale_target = ScaleTarget::of_autoscaler(autoscaler);
     let Some(record) = scale_target.record else { return Vec::new() };
     let mut steps = vec![scale_target.put_back()];
     if record.is_raised() && !scale_target.was_changed() {
         let number = record.original.map_or_else(|| "its default".to_owned(), |number| number.to_string());
-        let note =
-            format!("{} is back at {number}: the Deployment that it was raised for is gone", scale_target.field());
+        let note = format!(
+            "{} was restored to {number}: the Deployment that it was raised for was deleted or is no longer the target",
+            scale_target.field()
+        );
         steps.push(surge_ended_event(autoscaler, note));
     }
     steps

@@ -1,23 +1,23 @@
-//! The number that a workload's replicas follow: on the Deployment, or the minimum of its autoscaler.
+//! The field that controls a workload's replica count: its own `spec.replicas`, or its autoscaler's minimum.
 
 use crate::action::Action;
 use crate::handover::Workload;
 use crate::view::surge::SurgeRecord;
 use crate::view::{AutoscalerView, DeploymentView, ObjectRef, ScalerKind};
 
-/// An object whose number says how many replicas a Deployment has, with the surge that stands on it.
+/// The object that controls a workload's replica count, with its surge record.
 #[derive(Clone, Debug)]
 pub(super) struct ScaleTarget<'a> {
     pub(super) scaler_kind: ScalerKind,
     pub(super) object: ObjectRef,
-    /// As it stands; absent where the object leaves it out.
+    /// The current value of the field, or `None` if it is unset.
     pub(super) number: Option<i32>,
-    /// It may not be raised beyond this.
+    /// The upper limit for a surge.
     pub(super) maximum: i32,
     pub(super) record: Option<&'a SurgeRecord>,
 }
 
-/// The object, for a write.
+/// Returns a reference to the workload, with the preconditions for a write.
 pub(in crate::handover) fn object_of(deployment: &DeploymentView) -> ObjectRef {
     ObjectRef {
         namespace: deployment.namespace.clone(),
@@ -30,7 +30,7 @@ pub(in crate::handover) fn object_of(deployment: &DeploymentView) -> ObjectRef {
 impl<'a> ScaleTarget<'a> {
     fn of_deployment(workload: &Workload<'a>) -> Self {
         let deployment = workload.deployment;
-        // What a deleted autoscaler has raised is the Deployment's own to put back.
+        // If the autoscaler was deleted during a surge, the Deployment inherits the record and must be scaled back.
         let inherited = deployment.autoscaler_surge.as_ref().filter(|_| workload.autoscaler.is_none());
         Self {
             scaler_kind: deployment.kind.scaler_kind(),
@@ -51,40 +51,41 @@ impl<'a> ScaleTarget<'a> {
         }
     }
 
-    /// What governs the workload's replicas. A record that speaks of another Deployment is not its surge.
+    /// Returns the object that controls the workload's replicas. Ignores a record that belongs to another Deployment.
     pub(super) fn of(workload: &Workload<'a>) -> Self {
         let scale_target = workload.autoscaler.map_or_else(|| Self::of_deployment(workload), Self::of_autoscaler);
         let record = scale_target.record.filter(|record| record.workload == workload.deployment.uid);
         Self { record, ..scale_target }
     }
 
-    /// Every object of the workload with a record on it.
+    /// Returns the workload and its autoscaler, each only if it has a surge record.
     pub(super) fn with_records(workload: &Workload<'a>) -> Vec<Self> {
         let all = [Some(Self::of_deployment(workload)), workload.autoscaler.map(Self::of_autoscaler)];
         all.into_iter().flatten().filter(|scale_target| scale_target.record.is_some()).collect()
     }
 
-    /// Those of them whose record is no surge of what governs the replicas now: an autoscaler came or went in
-    /// mid-surge, or was pointed to another Deployment.
+    /// Returns the objects whose surge record no longer applies, because an autoscaler was added, deleted or retargeted
+    /// during the surge.
     pub(super) fn stray_surges(workload: &Workload<'a>) -> Vec<Self> {
         let governing = Self::of(workload);
         let is_surge = |scale_target: &Self| governing.record.is_some() && scale_target.object == governing.object;
         Self::with_records(workload).into_iter().filter(|scale_target| !is_surge(scale_target)).collect()
     }
 
-    /// What the replicas are raised from, without a surge.
+    /// Returns the replica count that a surge is added to.
     pub(super) fn base(&self, replicas: i32) -> i32 {
         replicas.max(self.number.unwrap_or(0))
     }
 
-    /// Somebody else changed the number since it was raised.
+    /// Returns whether another client changed the field after Belay raised it.
     pub(super) fn was_changed(&self) -> bool {
         self.record.is_some_and(|record| self.number != record.number())
     }
 
-    /// How many more replicas the Deployment has than the autoscaler's minimum asks for with the surge: when the minimum
-    /// comes down, the autoscaler takes minutes to follow. Where they are more than the victims that are to go with them,
-    /// the load asks for them, and they stay.
+    /// Returns how many replicas exceed the autoscaler's minimum, including the surge. An autoscaler takes minutes to
+    /// follow a lowered minimum.
+    ///
+    /// Returns 0 if the excess is greater than the number of released pods, because the load then needs those replicas.
     pub(super) fn lag(&self, deployment: &DeploymentView) -> i32 {
         let record = self.record.filter(|_| self.scaler_kind.is_autoscaler());
         let surplus = |record: &SurgeRecord| deployment.replicas.saturating_sub(record.raised()).max(0);
@@ -93,7 +94,7 @@ impl<'a> ScaleTarget<'a> {
         record.filter(is_ours).map_or(0, surplus)
     }
 
-    /// The write of a number and a record, as whom says [`super::super::reconcile`].
+    /// Returns the action that writes the field and the record. [`super::super::reconcile`] sets its field manager.
     pub(super) fn write(&self, number: Option<i32>, record: Option<SurgeRecord>) -> Action {
         let (scaler_kind, object) = (self.scaler_kind, self.object.clone());
         if number == self.number {
@@ -103,18 +104,18 @@ impl<'a> ScaleTarget<'a> {
         }
     }
 
-    /// The write that ends the surge: the number as it was, unless somebody else changed it.
+    /// Returns the action that ends the surge. It restores the original value unless another client changed the field.
     pub(super) fn put_back(&self) -> Action {
         let original = self.record.filter(|_| !self.was_changed()).map_or(self.number, |record| record.original);
         self.write(original, None)
     }
 
-    /// What the number is called.
+    /// Returns the name of the scaled field.
     pub(super) fn field(&self) -> &'static str {
         self.scaler_kind.field()
     }
 
-    /// The object, for people.
+    /// Returns the object's kind and name, for messages.
     pub(super) fn name(&self) -> String {
         format!("{} {}", self.scaler_kind.kind(), self.object.name)
     }

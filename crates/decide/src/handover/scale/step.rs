@@ -1,4 +1,4 @@
-//! The controller's step in a Scale handover: at most one change of the number, and what goes with it.
+//! Reconciles Scale handovers. Each reconcile changes the replica count at most once.
 
 use std::collections::BTreeSet;
 
@@ -19,22 +19,22 @@ use crate::view::hold::{HoldStatus, HoldView, Outcome};
 use crate::view::surge::{Stage, SurgeRecord};
 use crate::view::{PodView, ScaleDownMark};
 
-/// What a step is decided on.
+/// The state used by one reconcile.
 struct Step<'a> {
     input: &'a Input<'a>,
     workload: &'a Workload<'a>,
     scale_target: ScaleTarget<'a>,
     victims: Victims<'a>,
-    /// By the cache.
+    /// Computed from the cache.
     capacity: Capacity<'a>,
     /// `surgeReplicas`.
     most: i32,
-    /// Why no surge can begin.
+    /// The reason a surge cannot start, if any.
     unsupported: Option<Unsupported>,
     now: Timestamp,
 }
 
-/// Decides for a workload that is handed over by Scale.
+/// Reconciles a workload that uses Scale handovers.
 pub(in crate::handover) fn reconcile<'a>(
     input: &'a Input<'a>,
     workload: &'a Workload<'a>,
@@ -62,7 +62,7 @@ pub(in crate::handover) fn reconcile<'a>(
         None => step.without_surge(plan),
         Some(_) if unsupported.is_some_and(|why| why.ends_holds() || why == Unsupported::Recreate) => {
             let forget_surge = step.victims.open.iter().filter_map(|open| forget_surge(workload, open.hold));
-            plan.add(forget_surge.chain(step.end("the workload cannot be handed over by Scale now")).collect());
+            plan.add(forget_surge.chain(step.end("the workload no longer supports a Scale handover")).collect());
             return;
         }
         Some(record) if step.scale_target.was_changed() => step.handle_external_change(record),
@@ -86,18 +86,18 @@ pub(in crate::handover) fn reconcile<'a>(
 }
 
 impl Step<'_> {
-    /// What raised another number than the one that counts is taken back before anything else is done. The holds forget
-    /// it first: they go on with a surge of what governs the replicas now.
+    /// Ends surges on objects that no longer control the replica count. The holds are cleared first, so that they can
+    /// continue with a surge on the object that does.
     fn undo_stray_surges(&self) -> Vec<Action> {
         let forget_surge = self.victims.open.iter().filter_map(|open| forget_surge(self.workload, open.hold));
         let stray_surges = ScaleTarget::stray_surges(self.workload);
-        let why = "it does not govern the replicas any more";
+        let why = "this object no longer controls the replica count of the workload it was raised for";
         forget_surge
             .chain(stray_surges.iter().flat_map(|scale_target| put_back(self.workload, scale_target, why)))
             .collect()
     }
 
-    /// Nothing is raised.
+    /// Reconciles a workload that has no surge record.
     fn without_surge(&self, plan: &mut Plan) -> Vec<Action> {
         victim_costs::keep(self.workload, self.input.live, &victim_costs::DesiredMarks::default(), plan, self.now);
         let restarted = |hold: &HoldView| self.workload.deployment.record_for(hold).is_some();
@@ -106,11 +106,11 @@ impl Step<'_> {
         if interrupted.is_empty() {
             return self.begin();
         }
-        // The write changes nothing, and fails where this is only an old view of the object.
+        // This write changes nothing, but fails if the cached object is stale.
         let guard = self.scale_target.write(self.scale_target.number, None);
         let answer = |Open { hold, .. }: &Open<'_>| {
             if hold.status.reverted_at.is_some() {
-                let why = "somebody took the surge away twice; not fighting over it";
+                let why = "the surge was removed twice; check whether a GitOps tool removes belay.dev/surge";
                 return release(hold, Outcome::Reverted, why.to_owned(), self.now);
             }
             let status = HoldStatus { restarted_at: None, reverted_at: Some(self.now), ..hold.status.clone() };
@@ -119,7 +119,7 @@ impl Step<'_> {
         std::iter::once(guard).chain(interrupted.into_iter().flat_map(answer)).collect()
     }
 
-    /// Raises the number, where a victim waits for it and everything is at rest.
+    /// Starts a surge if a hold needs one and no rollout is in progress.
     fn begin(&self) -> Vec<Action> {
         let rested = self.victims.open.iter().filter(|open| at_rest(self.workload, open.victim, self.now).is_ok());
         let rested: Vec<&Open<'_>> = rested.collect();
@@ -138,12 +138,12 @@ impl Step<'_> {
             revision: self.workload.deployment.revision,
             renewed: false,
         };
-        // Written even where it says so already: the precondition on the hold's version keeps a controller that sees an
-        // old hold from a surge for a victim that is gone.
+        // Update the hold even if its status is unchanged. The resourceVersion precondition prevents a controller with
+        // a stale hold from starting a surge for a pod that is gone.
         let mut steps = vec![self.waiting_status_update(first)];
         steps.extend(held_event(self.workload.deployment, first.hold));
         let note = format!(
-            "Raising {} of {} to {} for a stand-in of {} on node {} before it is evicted",
+            "Raising {} of {} to {} to replace pod {} on node {} before it is evicted",
             self.scale_target.field(),
             self.scale_target.name(),
             record.raised(),
@@ -155,23 +155,23 @@ impl Step<'_> {
         steps
     }
 
-    /// The hold as it is to be told, which is written first to see whether it is still so.
+    /// Returns the hold's status update. It is written first, to verify that the cached hold is current.
     fn waiting_status_update(&self, open: &Open<'_>) -> Action {
         Action::UpdateHold { hold: open.hold.object(), status: holds::waiting(self.input, self.workload, open, None) }
     }
 
-    /// How many replicas are to be added for so many victims.
+    /// Returns how many replicas to add for `victims` held pods.
     fn wanted(&self, victims: usize, base: i32) -> i32 {
         let victims = i32::try_from(victims).unwrap_or(i32::MAX);
         victims.min(self.most).min(self.scale_target.maximum.saturating_sub(base))
     }
 
-    /// The surge stands as it was written.
+    /// Advances a surge whose replica count no other client has changed.
     fn continue_surge(&self, record: &SurgeRecord, plan: &mut Plan) -> Vec<Action> {
         let open = &self.victims.open;
         if let Some(at) = self.victims.abandoned_at(self.input) {
             if self.now >= at {
-                let mut steps = self.end("nobody asks for its victims' evictions any more");
+                let mut steps = self.end("evictions of the held pods are no longer being requested");
                 steps.extend(open.iter().flat_map(|open| match open.hold {
                     hold if is_unrequested(hold) => leaving::stays(self.workload, hold),
                     hold => abandon(hold, self.now),
@@ -187,9 +187,9 @@ impl Step<'_> {
             if !next.is_empty() {
                 return next;
             }
-            // One that knows of this surge would take its end for an interruption: the next one begins when it can.
+            // A hold that refers to this surge would treat its end as an interruption, so wait until the next can start.
             let goes_on = open.iter().any(|open| is_listed(open) && open.hold.status.restarted_at.is_some());
-            return if goes_on { Vec::new() } else { self.end("its victims are gone") };
+            return if goes_on { Vec::new() } else { self.end("no held pods remain") };
         }
         let marked = victim_costs::keep(self.workload, self.input.live, &self.marks(record), plan, self.now);
         let wanted = self.wanted(open.len(), record.base);
@@ -213,7 +213,7 @@ impl Step<'_> {
         if !marked {
             return Vec::new();
         }
-        // Decided on the pods as they are now: each may have been counted on by another controller, for another victim.
+        // Use the live pods, because another controller may already have counted one of them for a different hold.
         let capacity = self.capacity.read(live);
         let mut ready = open.iter().filter(|open| is_ready(&capacity, open));
         if let Some((next, less)) = ready.find_map(|open| Some((open, self.replicas_to_remove(record, open, live)?))) {
@@ -234,7 +234,7 @@ impl Step<'_> {
                 replicas,
                 field_manager: None,
             };
-            // Where nothing tells that they would go with a replica, their evictors take them.
+            // If a scale-down might not remove the released pods, their eviction clients evict them instead.
             let mut steps = if less > 0 { vec![scale] } else { Vec::new() };
             steps.extend(self.victims.due.iter().flat_map(|due| holds::handed_over(due.hold, self.now)));
             return steps;
@@ -242,10 +242,10 @@ impl Step<'_> {
         Vec::new()
     }
 
-    /// Victims go first, let go or not. But while one stands that was let go, another must not be marked: a scale-down
-    /// that is under way would take either.
+    /// Returns which pods get the lowest deletion cost. Both held and released pods keep it. No further pod is marked
+    /// while a released pod is still running, because a scale-down in progress could remove either.
     fn marks(&self, record: &SurgeRecord) -> victim_costs::DesiredMarks<'_> {
-        // Of those that nobody evicts one goes at a time: a scale-down would take any of several.
+        // Mark pods without an eviction client one at a time, because a scale-down could remove any marked pod.
         let unasked = |open: &&Open<'_>| is_unrequested(open.hold);
         let next =
             self.victims.open.iter().filter(unasked).find(|open| open.victim.scale_down_mark != ScaleDownMark::Taken);
@@ -258,17 +258,17 @@ impl Step<'_> {
         victim_costs::DesiredMarks { marked, kept, guard: Some(guard) }
     }
 
-    /// The autoscaler's minimum came down, and a victim stands that was to go with it: an autoscaler takes minutes.
+    /// Returns whether a released pod is still running because the autoscaler has not yet followed its lowered minimum.
     fn lags(&self) -> bool {
         !self.victims.let_go.is_empty() && self.scale_target.lag(self.workload.deployment) > 0
     }
 
-    /// The replicas are what was raised: with an autoscaler the load may ask for more, and they do not come down then.
+    /// Returns whether the replica count follows the surge. It does not if an autoscaler has scaled higher for load.
     fn follows(&self, record: &SurgeRecord) -> bool {
         !self.scale_target.scaler_kind.is_autoscaler() || self.workload.deployment.replicas == record.raised()
     }
 
-    /// A scale-down is under way: who raised the number now would take it back.
+    /// Returns whether a scale-down is in progress. Scaling up now would cancel it.
     fn is_coming_down(&self) -> bool {
         let pods = self.workload.pods.iter().filter(|pod| !pod.terminating && !pod.is_finished()).count();
         let replicas = self.workload.deployment.replicas;
@@ -276,22 +276,24 @@ impl Step<'_> {
         !self.victims.let_go.is_empty() && (is_removing || self.lags())
     }
 
-    /// UIDs of the victims that the surge is for, but for one that is let go.
+    /// Returns the UIDs of the pods that the surge is for, except the one being released.
     fn awaited(&self, let_go: Option<&str>) -> Vec<String> {
         let open = self.victims.open.iter().map(|open| &*open.victim.uid).filter(|uid| Some(*uid) != let_go);
         let all: BTreeSet<&str> = open.chain(self.victims.unseen.iter().copied()).collect();
         all.into_iter().map(str::to_owned).collect()
     }
 
-    /// More victims wait than there are stand-ins, or than the record names.
+    /// Updates the surge when more pods are held than it has replicas for, or than its record lists.
     fn grow(&self, record: &SurgeRecord, surge: i32) -> Vec<Action> {
         let grown = record.grown(surge, self.awaited(None));
         vec![self.scale_target.write(Some(grown.raised()), Some(grown))]
     }
 
-    /// How many replicas less there are to be when this victim is let go: its own where its stand-in is of no more use
-    /// then, else none, and its evictor takes it. Where there is no evictor it goes by a replica less or not at all, and
-    /// the next victim's stand-in is added when it is gone; absent where it cannot go now.
+    /// Returns how many replicas to remove when this pod is released, or `None` if it cannot be released yet.
+    ///
+    /// The pod's replica is removed if no other hold needs the surge pod. Otherwise the result is 0, and the eviction
+    /// client evicts the pod. A pod without an eviction client can only be removed by a scale-down, so the next surge
+    /// pod is added after it is gone.
     fn replicas_to_remove(&self, record: &SurgeRecord, next: &Open<'_>, live: &[LivePod]) -> Option<i32> {
         let waiting = self.victims.open.len() + self.victims.unseen.len();
         let others = i32::try_from(waiting).unwrap_or(i32::MAX) - 1;
@@ -307,44 +309,44 @@ impl Step<'_> {
         Some(removable(spare))
     }
 
-    /// Lets a victim go, with so many replicas less.
+    /// Releases a pod and scales down by `less` replicas.
     fn let_go(&self, record: &SurgeRecord, next: &Open<'_>, less: i32) -> Vec<Action> {
         let mut steps = vec![self.lowered(record, less, Some(&next.victim.uid))];
-        // With an autoscaler the replicas have yet to follow, and the hold stays open until they do.
+        // With an autoscaler, the hold remains open until the replica count follows the lowered minimum.
         if less == 0 || !self.scale_target.scaler_kind.is_autoscaler() {
             steps.extend(holds::handed_over(next.hold, self.now));
         }
         steps
     }
 
-    /// The number lowered by so many, and one more victim let go.
+    /// Returns the write that scales down by `less` replicas and records `next` as released.
     fn lowered(&self, record: &SurgeRecord, less: i32, next: Option<&str>) -> Action {
-        // A pod that is gone is gone for every controller that reads pods after it reads this.
+        // Deleted pods can be dropped from the record: a controller that reads it reads the pods afterwards.
         let released: BTreeSet<&str> = self.victims.let_go.iter().copied().chain(next).collect();
         let released = released.into_iter().map(str::to_owned).collect();
         let lowered = record.lowered(less, self.awaited(next), released);
         self.scale_target.write(lowered.number(), Some(lowered))
     }
 
-    /// Somebody else set the number: it is raised once more from there, if anybody needs it.
+    /// Handles a replica count that another client changed. If a hold still needs a surge, raises the new value once.
     fn handle_external_change(&self, record: &SurgeRecord) -> Vec<Action> {
         let open = &self.victims.open;
         if open.is_empty() || !record.is_raised() {
             let next = if self.victims.let_go.is_empty() { self.begin() } else { Vec::new() };
-            return if next.is_empty() { self.end("somebody else set it") } else { next };
+            return if next.is_empty() { self.end("Belay ended the surge") } else { next };
         }
         let replicas = self.workload.deployment.replicas;
-        // The replicas of an autoscaler that was set back still have the stand-ins among them.
+        // After an autoscaler's minimum is reverted, the replica count still includes the surge pods.
         let is_raised = self.scale_target.scaler_kind.is_autoscaler() && replicas == record.raised();
         let base = self.scale_target.base(if is_raised { record.base } else { replicas });
         let surge = self.wanted(open.len(), base);
         if surge <= 0 && record.stage() == Stage::RaisedField {
-            // No room is left above it. The holds go on, and wait for the pods that it asks for.
+            // The new value leaves no capacity for a surge. The holds remain open and wait for the pods that it adds.
             let forget_surge = open.iter().filter_map(|open| forget_surge(self.workload, open.hold));
-            return forget_surge.chain(self.end("somebody else set it")).collect();
+            return forget_surge.chain(self.end("the autoscaler's maximum allows no further replica")).collect();
         }
         if record.stage() == Stage::Renewed {
-            let why = "somebody else set the number of replicas again and again; not fighting over it";
+            let why = "the replica count was overwritten twice; check whether a GitOps tool resets it";
             return self.give_up(
                 self.scale_target.write(self.scale_target.number, None),
                 open.iter().collect(),
@@ -355,7 +357,8 @@ impl Step<'_> {
         let floor = self.capacity.floor(base).max(record.floor.min(base));
         let renewed = record.renewed(self.scale_target.number, base, floor).grown(surge, self.awaited(None));
         let note = format!(
-            "Somebody set {} of {} while a stand-in was coming; raising it from there to {}, once",
+            "Another client changed {} of {} during a surge; raising it to {}. If it is changed again, Belay stops the \
+             handover",
             self.scale_target.field(),
             self.scale_target.name(),
             renewed.raised()
@@ -366,12 +369,11 @@ impl Step<'_> {
         ]
     }
 
-    /// Ends the surge.
     fn end(&self, why: &str) -> Vec<Action> {
         put_back(self.workload, &self.scale_target, why)
     }
 
-    /// Leaves the number to somebody else, and releases what waited for it.
+    /// Releases the holds without changing the replica count again.
     fn give_up(&self, write: Action, open: Vec<&Open<'_>>, outcome: Outcome, why: &str) -> Vec<Action> {
         let releases = open.into_iter().flat_map(|open| release(open.hold, outcome, why.to_owned(), self.now));
         std::iter::once(write).chain(releases).collect()

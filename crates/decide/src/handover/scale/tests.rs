@@ -1,4 +1,4 @@
-//! The controller's step, as tables: what is written in which situation.
+//! Table tests of the actions that a Scale reconcile returns.
 
 mod answers;
 mod endings;
@@ -26,10 +26,10 @@ use jiff::Timestamp;
 
 const SET: &str = "7d9f";
 
-/// What is known of a node that was cordoned an hour ago.
+/// The removal state of a node that was cordoned an hour ago.
 static CORDONED: LazyLock<NodeRemoval> = LazyLock::new(crate::testing::cordoned_long_ago);
 
-/// One moment of a drain of `web`, of which pods `a`, `b` and `c` of three replicas run on nodes of their names.
+/// A point in a drain of Deployment `web`. Its pods `a`, `b` and `c` run on `node-a`, `node-b` and `node-c`.
 #[derive(Clone)]
 pub(super) struct Stage {
     pub(super) deployment: DeploymentView,
@@ -37,7 +37,7 @@ pub(super) struct Stage {
     pub(super) pods: Vec<PodView>,
     pub(super) values: BTreeMap<&'static str, i32>,
     pub(super) leaving: Vec<&'static str>,
-    /// Which of these nodes are cordoned.
+    /// The nodes that are cordoned.
     pub(super) cordoned: Vec<&'static str>,
     pub(super) holds: Vec<HoldView>,
     pub(super) protection: Option<Protection>,
@@ -47,7 +47,7 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// Nothing was asked for yet.
+    /// Returns the state before any eviction request.
     pub(super) fn quiet() -> Self {
         let mut protection = protection();
         protection.settings.mode = Mode::Scale;
@@ -68,14 +68,14 @@ impl Stage {
         stage
     }
 
-    /// So many replicas are asked for, and the Deployment controller has seen to it.
+    /// Sets the replica count, and the status that the Deployment controller would report for it.
     pub(super) fn scaled(&mut self, replicas: i32) {
         self.deployment.replicas = replicas;
         let status = &mut self.deployment.status;
         (status.replicas, status.updated, status.available) = (replicas, replicas, replicas);
     }
 
-    /// The evictions of these pods were asked for, in this order, a second after the other.
+    /// Returns the state after evictions of these pods were requested in order, one second apart.
     pub(super) fn asked(victims: &[&'static str]) -> Self {
         let mut stage = Self::quiet();
         for (victim, second) in victims.iter().zip(0..) {
@@ -93,7 +93,7 @@ impl Stage {
         self.holds.push(held);
     }
 
-    /// The replicas were raised by so many, and that is noted in the holds.
+    /// Returns the state after a surge of `surge` replicas was written and recorded in the holds.
     pub(super) fn surged(victims: &[&'static str], surge: i32) -> Self {
         let mut stage = Self::asked(victims);
         let awaited = victims.iter().map(|victim| format!("{victim}-uid")).collect();
@@ -114,14 +114,14 @@ impl Stage {
         stage
     }
 
-    /// The stand-in has been ready since then, on a node of its name.
+    /// Adds a surge pod on `node-<name>` that became ready at second `since`.
     pub(super) fn standing_in(mut self, name: &str, since: i64) -> Self {
         self.pods.push(PodView { ready_since: Some(after(since)), ..pod(name, SET, &format!("node-{name}")) });
         self.now = self.now.max(after(since));
         self.rest()
     }
 
-    /// What is awaited was written down.
+    /// Applies the planned status updates to the open holds.
     pub(super) fn rest(mut self) -> Self {
         for sequence in self.plan_closely().sequences {
             if let [crate::action::Action::UpdateHold { hold, status }, ..] = &sequence[..]
@@ -134,7 +134,7 @@ impl Stage {
         self
     }
 
-    /// The pod carries the victims' value, by our hand.
+    /// Gives the pod the lowest deletion cost, recorded as written by Belay.
     pub(super) fn mark_for_scale_down(&mut self, name: &'static str) {
         self.values.insert(name, VICTIM);
         if let Some(pod) = self.find(name) {
@@ -215,14 +215,14 @@ impl Stage {
         self.decide(None)
     }
 
-    /// As the loop does: with a live read where the first plan asks for one.
+    /// Reconciles as the controller does, with a live read if the first plan requests one.
     pub(super) fn plan_closely(&self) -> Plan {
         let plan = self.plan();
         if !plan.needs_live_pods {
             return plan;
         }
         let plan = self.decide(Some(&self.live()));
-        assert!(!plan.needs_live_pods, "a close look is enough");
+        assert!(!plan.needs_live_pods, "one live read is enough");
         plan
     }
 
@@ -231,7 +231,7 @@ impl Stage {
     }
 }
 
-/// A surge of one replica over three that were all available, begun two seconds after [`START`].
+/// Returns a surge of one replica on top of three available ones, started two seconds after [`START`].
 pub(super) fn record() -> SurgeRecord {
     SurgeRecord {
         workload: "web-uid".into(),

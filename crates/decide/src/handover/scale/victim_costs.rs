@@ -1,7 +1,7 @@
-//! The victims' lowest deletion cost, and what a scale-down would take.
+//! Gives held pods the lowest deletion cost, and predicts which pods a scale-down removes.
 //!
-//! With it the ReplicaSet takes a victim before any other pod that serves: when the number comes down by our own hand, and
-//! as well when somebody else's brings it down in mid-surge.
+//! With that cost, the ReplicaSet removes a held pod before any other ready pod. This applies both when Belay scales
+//! down and when another client does so during a surge.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,18 +13,18 @@ use crate::handover::{LivePod, Plan, Workload};
 use crate::ownership::{self, Key, Removals};
 use crate::view::{ObjectRef, ScaleDownMark};
 
-/// Which pods are to be marked.
+/// The pods that should be marked with the lowest deletion cost.
 #[derive(Debug, Default)]
 pub(super) struct DesiredMarks<'a> {
-    /// UIDs of those that are.
+    /// UIDs of the pods to mark.
     pub(super) marked: BTreeSet<&'a str>,
-    /// UIDs of those that stay so.
+    /// UIDs of the pods that keep an existing mark.
     pub(super) kept: BTreeSet<&'a str>,
-    /// What is written before a pod is marked: it fails where the surge is not as it is seen.
+    /// A write that precedes each new mark, and fails if the cached surge is stale.
     pub(super) guard: Option<Action>,
 }
 
-/// Brings the marks to what is wanted. Says whether all that can be marked are.
+/// Adds and removes marks to match `wanted`. Returns whether every wanted pod that can be marked already is.
 pub(super) fn keep(
     workload: &Workload<'_>,
     live: Option<&[LivePod]>,
@@ -34,7 +34,7 @@ pub(super) fn keep(
 ) -> bool {
     let Some(live) = live else {
         let differs = workload.pods.iter().filter(|pod| !pod.terminating && !pod.is_finished()).any(|pod| {
-            // What a busy rule writes is its own.
+            // Do not overwrite a cost that a busy rule manages.
             let is_missing =
                 wanted.marked.contains(&*pod.uid) && pod.scale_down_mark == ScaleDownMark::Free && !pod.has_busy_hints;
             is_missing || (is_ours(pod.scale_down_mark) && !wanted.kept.contains(&*pod.uid))
@@ -77,8 +77,8 @@ fn write(live: &LivePod, value: Option<i32>, now: Timestamp) -> Option<Action> {
     (!changes.is_empty()).then_some(Action::PatchPod { pod, changes })
 }
 
-/// By how much the Deployment's replicas may come down, at most `most`, so that nothing goes but these pods. Nothing where
-/// that cannot be told: in a rollout, and where the ReplicaSet has not as many pods as it should.
+/// Returns how many replicas, up to `most`, can be removed so that only released pods are deleted. Returns 0 if that
+/// cannot be predicted: during a rollout, or if the ReplicaSet does not have its desired number of pods.
 pub(super) fn removable(
     workload: &Workload<'_>,
     live: &[LivePod],

@@ -1,4 +1,4 @@
-//! How holds end: released, completed, forgotten.
+//! Release, completion and deletion of holds.
 
 use crate::action::Action;
 use crate::policy::OnFailure;
@@ -6,7 +6,7 @@ use crate::testing::{OLD, Scene, VICTIM, after, hold, in_words, pod};
 use crate::view::hold::{HoldStatus, Outcome, Phase};
 use crate::view::{IntOrPercent, Strategy};
 
-/// What the step says about the one hold: its new status in words, and the reasons of the Events.
+/// Asserts the planned status and Event reasons for a scene's only hold.
 fn ends(table: Vec<(&str, Scene, &[&str])>) {
     for (name, scene, expected) in table {
         assert_eq!(in_words(&scene.plan()).concat(), expected, "{name}");
@@ -38,22 +38,22 @@ fn a_victim_is_released_when_it_has_a_successor() {
     let terminating = |scene: Scene| scene.with(|scene| scene.victim().terminating = true);
     ends(vec![
         ("the replacement is available", Scene::ready_for(0), HANDED_OVER),
-        ("even when the deadline has come", at(600, Scene::ready_for(0)), HANDED_OVER),
+        ("even at the deadline", at(600, Scene::ready_for(0)), HANDED_OVER),
         (
-            "even when the hold was never taken up",
+            "even if the hold was never reconciled",
             Scene::ready_for(0).with(|s| s.holds = vec![hold(VICTIM, OLD)]),
             HANDED_OVER,
         ),
-        ("the rollout takes the victim away", terminating(Scene::ready_for(0)), HANDED_OVER),
-        ("Recreate takes the victim away first", recreate(terminating(Scene::rolling())), HANDED_OVER),
+        ("the rollout deletes the pod", terminating(Scene::ready_for(0)), HANDED_OVER),
+        ("Recreate deletes the pod first", recreate(terminating(Scene::rolling())), HANDED_OVER),
         (
-            "Recreate takes the victim away, and that is seen before the restart is",
+            "Recreate deletes the pod, which is observed before the restart",
             recreate(terminating(Scene::restarted().with(|scene| scene.deployment = Scene::quiet().deployment))),
             HANDED_OVER,
         ),
-        ("the victim is gone after the rollout", Scene::handed_over(), HANDED_OVER),
+        ("the pod is gone after the rollout", Scene::handed_over(), HANDED_OVER),
         (
-            "a user's release replaced the victim, and it is gone",
+            "a user's rollout replaced the pod",
             Scene::handed_over().with(|scene| {
                 scene.deployment.records.clear();
                 scene.deployment.slot = None;
@@ -69,17 +69,17 @@ fn a_victim_is_released_when_it_has_a_successor() {
 fn a_hold_ends_when_there_is_nothing_to_wait_for() {
     let bent = |bend: fn(&mut Scene)| Scene::asked().with(bend);
     ends(vec![
-        ("somebody deleted the victim", bent(|scene| scene.victim().terminating = true), VICTIM_GONE),
-        ("the victim is gone", bent(|scene| scene.pods.clear()), VICTIM_GONE),
+        ("another client deleted the pod", bent(|scene| scene.victim().terminating = true), VICTIM_GONE),
+        ("the pod is gone", bent(|scene| scene.pods.clear()), VICTIM_GONE),
         (
-            "a pod of the victim's name is another pod",
+            "the pod with this name has a different UID",
             bent(|scene| scene.victim().uid = "another-uid".into()),
             VICTIM_GONE,
         ),
-        ("protection was switched off", bent(|scene| scene.protection = None), NOT_NEEDED),
+        ("protection was disabled", bent(|scene| scene.protection = None), NOT_NEEDED),
         ("the Deployment was scaled to zero", bent(|scene| scene.deployment.replicas = 0), NOT_NEEDED),
         (
-            "somebody deleted it before its replacement was available",
+            "another client deleted the pod before its replacement was available",
             Scene::starting().with(|scene| scene.victim().terminating = true),
             VICTIM_GONE,
         ),
@@ -154,12 +154,12 @@ fn a_template_that_was_put_back_is_not_fought_over() {
             REVERTED,
         ),
         (
-            "a release is observed, and its ReplicaSet not made yet: with Recreate the old pods go first",
+            "a rollout is observed without its ReplicaSet: Recreate deletes the old pods first",
             recreate(Scene::reverted().with(|scene| scene.deployment.status.updated = 0)),
             &["web-7d9f-x-web7d9fx: Active RolloutNotObserved"],
         ),
         (
-            "it is not yet known what comes",
+            "the latest spec is not observed yet",
             Scene::reverted().with(|scene| scene.deployment.generation = 4),
             &["web-7d9f-x-web7d9fx: Active RolloutNotObserved"],
         ),
@@ -170,11 +170,11 @@ fn a_template_that_was_put_back_is_not_fought_over() {
 fn a_hold_expires_at_its_deadline_and_not_before() {
     ends(vec![
         ("nothing was done, the leader was dead", at(600, Scene::asked()), EXPIRED),
-        ("the replacement does not come", at(600, Scene::starting()), EXPIRED),
-        ("Recreate, and the victim does not go", recreate(at(600, Scene::rolling())), EXPIRED),
+        ("the replacement never becomes available", at(600, Scene::starting()), EXPIRED),
+        ("Recreate, and the pod does not terminate", recreate(at(600, Scene::rolling())), EXPIRED),
         ("long after", at(6000, Scene::starting()), EXPIRED),
         (
-            "it went while no controller ran, and has a successor since",
+            "the pod was evicted and replaced while no controller was running",
             at(600, Scene::asked().with(|scene| scene.victim().uid = "another-uid".into())),
             EXPIRED,
         ),
@@ -196,31 +196,31 @@ fn a_failed_handover_is_rolled_back_once_before_the_release() {
     ends(vec![
         ("the deadline passed", roll_back(at(600, Scene::starting())), undone),
         ("Release leaves the template alone", at(600, Scene::starting()), EXPIRED),
-        ("no restart was made: there is nothing to put back", roll_back(at(600, Scene::asked())), EXPIRED),
+        ("there is no restart to roll back", roll_back(at(600, Scene::asked())), EXPIRED),
         (
-            "somebody changed the slot since",
+            "another client changed the slot",
             roll_back(at(600, Scene::starting())).with(|scene| scene.deployment.slot = Some("b".into())),
             EXPIRED,
         ),
         (
-            "nobody knows which revision is the newest: somebody replaced the Deployment",
+            "the Deployment was replaced, so its revision is unknown",
             roll_back(at(600, Scene::starting())).with(|scene| scene.deployment.revision = None),
             EXPIRED,
         ),
         (
-            "somebody wrote a newer spec, and the Deployment controller has not observed it",
+            "the Deployment controller has not observed a newer spec",
             roll_back(at(600, Scene::starting())).with(|scene| scene.deployment.generation = 3),
             EXPIRED,
         ),
         (
-            "a user released over our restart: their template is not touched",
+            "a user's rollout after the restart is not reverted",
             roll_back(at(600, Scene::starting())).with(|scene| {
                 scene.deployment.revision = Some(3);
                 scene.sets.push(crate::testing::replica_set("user", 3, Some("a")));
             }),
             EXPIRED,
         ),
-        ("it was put back: the release follows", marked(at(600, Scene::reverted())), EXPIRED),
+        ("already rolled back: the release follows", marked(at(600, Scene::reverted())), EXPIRED),
         (
             "RollBack was chosen after the release: too late",
             roll_back(Scene::starting()).with(|scene| scene.holds[0].status.phase = Phase::Released),
@@ -245,23 +245,23 @@ fn a_released_hold_is_completed_when_its_victim_is_gone_and_the_workload_whole()
     const COMPLETED: &[&str] = &["web-7d9f-x-web7d9fx: Completed "];
     let gone = |scene: Scene| released(scene).with(|scene| drop(scene.pods.remove(0)));
     ends(vec![
-        ("the victim is still there", released(Scene::ready_for(0)), &[]),
+        ("the pod still exists", released(Scene::ready_for(0)), &[]),
         (
-            "the victim is terminating",
+            "the pod is terminating",
             released(Scene::ready_for(0)).with(|scene| scene.victim().terminating = true),
             &[],
         ),
-        ("the victim is gone, its successor is available", gone(Scene::ready_for(0)), COMPLETED),
-        ("the victim is gone, its successor starts", gone(Scene::starting()), &[]),
-        ("the victim is gone, nothing is known of a successor", gone(Scene::restarted()), &[]),
-        ("its successor never comes", at(600, gone(Scene::starting())), COMPLETED),
+        ("the pod is gone, its replacement is available", gone(Scene::ready_for(0)), COMPLETED),
+        ("the pod is gone, its replacement is starting", gone(Scene::starting()), &[]),
+        ("the pod is gone, no replacement exists", gone(Scene::restarted()), &[]),
+        ("the replacement never becomes available", at(600, gone(Scene::starting())), COMPLETED),
         (
-            "nobody waits for a paused one",
+            "the Deployment is paused",
             gone(Scene::starting()).with(|scene| scene.deployment.paused = true),
             COMPLETED,
         ),
         (
-            "a pod of the same name and another UID is a successor like any other",
+            "a pod with the same name and a different UID is a replacement",
             released(Scene::asked()).with(|scene| scene.victim().uid = "another-uid".into()),
             COMPLETED,
         ),
@@ -284,9 +284,9 @@ fn history_is_kept_for_its_time_and_no_longer() {
     ends(vec![
         ("an hour is not over", at(3609, completed(Scene::handed_over())), &[]),
         ("an hour is over", at(3610, completed(Scene::handed_over())), &["web-7d9f-x-web7d9fx: delete"]),
-        ("the victim has stayed", at(long, completed(Scene::ready_for(0))), &["web-7d9f-x-web7d9fx: delete"]),
+        ("the pod was not evicted", at(long, completed(Scene::ready_for(0))), &["web-7d9f-x-web7d9fx: delete"]),
         (
-            "a pod of that name is not the victim",
+            "the pod with this name has a different UID",
             at(long, completed(Scene::quiet().with(|scene| scene.holds = vec![hold(VICTIM, OLD)])))
                 .with(|scene| scene.victim().uid = "another-uid".into()),
             &["web-7d9f-x-web7d9fx: delete"],
@@ -315,18 +315,18 @@ fn holds_end_each_for_itself() {
 
 #[test]
 fn an_eviction_that_passed_at_the_deadline_is_not_called_a_handover() {
-    // The drainer came back at the deadline and the webhook let it through before the controller looked.
+    // The client retried at the deadline, and the webhook allowed the eviction before the controller reconciled.
     let evicted = at(600, Scene::starting()).with(|scene| scene.victim().terminating = true);
     let gone = at(601, Scene::starting()).with(|scene| drop(scene.pods.remove(0)));
     let served = at(600, Scene::ready_for(0)).with(|scene| scene.victim().terminating = true);
     ends(vec![
-        ("the victim terminates, nobody serves", evicted, EXPIRED),
-        ("the victim is gone, nobody serves", gone, EXPIRED),
-        ("the victim terminates, its replacement serves", served, HANDED_OVER),
+        ("the pod is terminating, no pod is available", evicted, EXPIRED),
+        ("the pod is gone, no pod is available", gone, EXPIRED),
+        ("the pod is terminating, its replacement is available", served, HANDED_OVER),
     ]);
 }
 
-/// The hold is over, and the replacement has no node.
+/// Returns a scene in which the hold has expired and the replacement pod is unschedulable.
 fn homeless() -> Scene {
     Scene::starting().with(|scene| {
         scene.holds[0].status.phase = Phase::Released;
@@ -342,13 +342,13 @@ fn homeless() -> Scene {
 fn a_restart_that_no_node_takes_is_withdrawn_once_nobody_waits_for_it() {
     const WITHDRAWN: &[&str] = &["web-7d9f-x-web7d9fx: Released Expired", UNDONE, "warning: HandoverRolledBack"];
     ends(vec![
-        ("the victim is still there, and the rollout is stuck", homeless(), WITHDRAWN),
-        ("protection was switched off since", homeless().with(|scene| scene.protection = None), WITHDRAWN),
-        ("it has a node", homeless().with(|scene| scene.replacement().node = Some("node-2".into())), &[]),
-        ("the scheduler has not said no", homeless().with(|scene| scene.replacement().unschedulable = false), &[]),
-        ("a user released over it", homeless().with(|scene| scene.deployment.revision = Some(3)), &[]),
-        ("it was withdrawn", homeless().with(|scene| scene.deployment.records[0].rolled_back = true), &[]),
-        ("Recreate steers nothing away", recreate(homeless()), &[]),
+        ("the pod still exists, and the rollout is stuck", homeless(), WITHDRAWN),
+        ("protection was disabled", homeless().with(|scene| scene.protection = None), WITHDRAWN),
+        ("it is scheduled", homeless().with(|scene| scene.replacement().node = Some("node-2".into())), &[]),
+        ("it is not marked unschedulable", homeless().with(|scene| scene.replacement().unschedulable = false), &[]),
+        ("a user started a rollout", homeless().with(|scene| scene.deployment.revision = Some(3)), &[]),
+        ("already rolled back", homeless().with(|scene| scene.deployment.records[0].rolled_back = true), &[]),
+        ("Recreate adds no node affinity", recreate(homeless()), &[]),
     ]);
 }
 
@@ -372,7 +372,7 @@ fn a_handover_whose_victim_went_at_the_deadline_is_rolled_back_where_the_policy_
     ends(vec![
         ("Release leaves the template", late.clone(), EXPIRED),
         (
-            "RollBack puts it back",
+            "RollBack restores it",
             roll_back(late),
             &["web-7d9f-x-web7d9fx: Active RollingBack", UNDONE, "warning: HandoverRolledBack"],
         ),

@@ -1,4 +1,4 @@
-//! Handovers that begin by themselves.
+//! Proactive handovers.
 
 use jiff::{SignedDuration, Timestamp};
 use proptest::prelude::*;
@@ -13,7 +13,7 @@ use crate::testing::{OLD, START, Scene, VICTIM, after, hold, in_words, pod, runn
 use crate::view::Strategy;
 use crate::view::hold::{HoldTrigger, HoldView, Outcome, Phase};
 
-/// A moment, with what is known of `node-1`.
+/// A scene with the removal state of `node-1`.
 #[derive(Clone)]
 struct Case {
     scene: Scene,
@@ -25,14 +25,14 @@ fn leaving(since: Timestamp) -> NodeRemoval {
     NodeRemoval { by: "cordoned".into(), since, soft: false, notice: None, deadline: None, only_cordoned: false }
 }
 
-/// The victim serves on a node that has been cordoned for a minute, and its policy has handovers begin by that.
+/// Returns a case with `trigger: OnDoom`, in which the pod's node has been cordoned for a minute.
 fn cordoned() -> Case {
     let mut scene = Scene::quiet();
     scene.protection.as_mut().unwrap().settings.trigger = Trigger::OnNodeRemoval;
     Case { scene, node: Some(leaving(after(-60))), rules: HandoverRules::default() }
 }
 
-/// A hold of the victim that began by itself.
+/// Returns a proactive hold for the pod.
 fn begun() -> HoldView {
     let mut hold = hold(VICTIM, OLD);
     hold.spec.trigger = HoldTrigger::NodeRemoval;
@@ -70,7 +70,7 @@ impl Case {
         })
     }
 
-    /// The deadlines of the holds that begin.
+    /// Returns the deadlines of the holds that the plan creates.
     fn deadlines(&self) -> Vec<Timestamp> {
         let plan = self.plan();
         let created = plan.sequences.iter().flatten().filter_map(|action| match action {
@@ -95,9 +95,9 @@ fn a_handover_begins_by_itself_for_a_serving_pod_whose_node_is_about_to_go() {
             &nothing,
         ),
         ("no protection", cordoned().with(|case| case.scene.protection = None), &nothing),
-        ("a node that stays", cordoned().with(|case| case.node = None), &nothing),
+        ("a node that is not being removed", cordoned().with(|case| case.node = None), &nothing),
         ("a soft signal, Restart", cordoned().soft().with(|case| case.rules.soft_signals = true), &nothing),
-        ("a soft signal, Scale, not asked for", cordoned().soft().scaling(), &nothing),
+        ("a soft signal, Scale, not enabled", cordoned().soft().scaling(), &nothing),
         ("a soft signal, Scale", cordoned().soft().scaling().with(|case| case.rules.soft_signals = true), &begins),
         ("a hard signal, Scale", cordoned().scaling(), &begins),
         ("a paused Deployment", cordoned().with(|case| case.scene.deployment.paused = true), &nothing),
@@ -109,11 +109,11 @@ fn a_handover_begins_by_itself_for_a_serving_pod_whose_node_is_about_to_go() {
             &nothing,
         ),
         ("a pod that does not serve", cordoned().with(|case| case.scene.victim().ready_since = None), &nothing),
-        ("a pod that goes", cordoned().with(|case| case.scene.victim().terminating = true), &nothing),
-        ("a pod that works", cordoned().with(|case| case.scene.victim().has_busy_hints = true), &nothing),
+        ("a terminating pod", cordoned().with(|case| case.scene.victim().terminating = true), &nothing),
+        ("a busy pod", cordoned().with(|case| case.scene.victim().has_busy_hints = true), &nothing),
         ("a pod elsewhere", cordoned().with(|case| case.scene.victim().node = Some("node-2".into())), &nothing),
         (
-            "a pod that its release has replaced already",
+            "a pod that a rollout has already replaced",
             cordoned().with(|case| {
                 let settings = case.scene.protection.clone();
                 case.scene = Scene { protection: settings, holds: Vec::new(), ..Scene::ready_for(10) };
@@ -164,8 +164,8 @@ fn a_node_that_goes_at_a_time_of_its_own_is_not_waited_for() {
         let notice = Some(SignedDuration::from_secs(seconds));
         cordoned().with(|case| case.node = Some(NodeRemoval { notice, ..leaving(since) }))
     };
-    assert_eq!(noticed(START, 90).deadlines(), [after(90)], "at once, and no longer than the node lasts");
-    assert_eq!(noticed(START, 3600).deadlines(), [after(600)], "and no longer than the policy says");
+    assert_eq!(noticed(START, 90).deadlines(), [after(90)], "starts immediately, capped by the notice period");
+    assert_eq!(noticed(START, 3600).deadlines(), [after(600)], "capped by the policy");
     assert_eq!(noticed(after(-90), 90).deadlines(), [], "too late for anything");
 }
 
@@ -217,12 +217,12 @@ fn a_signal_that_is_gone_before_anything_began_takes_the_hold_with_it() {
         "only soft now"
     );
     let is_kept = |bend: &dyn Fn(&mut Case)| stays(bend).iter().all(|word| !word.contains("delete"));
-    assert!(is_kept(&|case| case.node = Some(leaving(START))), "it is said again");
-    assert!(is_kept(&|case| case.scene.holds[0].status.last_requested_at = Some(START)), "somebody asked");
+    assert!(is_kept(&|case| case.node = Some(leaving(START))), "the signal is back");
+    assert!(is_kept(&|case| case.scene.holds[0].status.last_requested_at = Some(START)), "eviction was requested");
     assert!(is_kept(&|case| case.scene.holds[0].spec.trigger = HoldTrigger::Eviction), "an eviction");
     assert!(is_kept(&|case| case.scene.holds[0].status.from_revision = Some(1)), "a restart may be written");
-    assert!(is_kept(&|case| case.scene.holds[0].status.phase = Phase::Released), "it may go");
-    assert!(is_kept(&|case| case.scene.victim().terminating = true), "it goes");
+    assert!(is_kept(&|case| case.scene.holds[0].status.phase = Phase::Released), "already released");
+    assert!(is_kept(&|case| case.scene.victim().terminating = true), "the pod is terminating");
     assert!(is_kept(&|case| case.scene.protection = None), "released instead: it is not protected any more");
 }
 
@@ -246,7 +246,7 @@ fn after_one_that_came_to_nothing_no_other_begins_by_itself() {
         case.scene.holds.push(former.clone());
         assert_eq!(!case.deadlines().is_empty(), begins, "{outcome:?}");
         case.scene.holds[0].spec.trigger = HoldTrigger::Eviction;
-        assert_eq!(case.deadlines().len(), 1, "{outcome:?} of an eviction says nothing of the node");
+        assert_eq!(case.deadlines().len(), 1, "{outcome:?} of a requested eviction does not prevent it");
         case.scene.holds[0].spec.victim_node = "node-1".into();
         assert_eq!(
             case.deadlines().is_empty(),
@@ -262,7 +262,7 @@ fn a_pod_that_came_back_to_its_node_is_left_there_until_that_has_stayed_however_
     former.spec.victim_uid = "former-uid".into();
     (former.status.phase, former.status.outcome) = (Phase::Completed, Some(Outcome::HandedOver));
     former.status.completed_at = Some(after(10));
-    // A day later, by a controller that has seen the signal for a minute.
+    // One day later, with a controller that first observed the signal a minute ago.
     let mut case = cordoned().with(|case| (case.scene.now, case.scene.holds) = (after(86_400), vec![former]));
     case.node = Some(leaving(after(86_340)));
     assert_eq!(in_words(&case.plan()), [[""; 0]; 0]);
@@ -273,7 +273,7 @@ fn a_pod_that_came_back_to_its_node_is_left_there_until_that_has_stayed_however_
     assert_eq!(case.deadlines().len(), 1);
 }
 
-/// What the node says for some seconds: nothing, a soft signal or a hard one.
+/// Generates a node's signal (none, soft or hard) and its duration in seconds.
 fn said() -> impl proptest::strategy::Strategy<Value = (Option<bool>, i64)> {
     (proptest::option::of(any::<bool>()), 1..30_i64)
 }
@@ -281,9 +281,9 @@ fn said() -> impl proptest::strategy::Strategy<Value = (Option<bool>, i64)> {
 proptest! {
     #![proptest_config(runner(512))]
 
-    /// Each hard word is shorter than the wait, and something else is said in between.
+    /// Each hard signal is shorter than the stability period, and is followed by a soft signal or none.
     #[test]
-    fn signals_that_come_and_go_sooner_than_they_are_believed_begin_nothing(
+    fn flapping_signals_start_no_handover(
         pattern in proptest::collection::vec(said(), 1..40),
         scales in any::<bool>(),
     ) {
@@ -294,24 +294,24 @@ proptest! {
         case.node = None;
         let mut last = None;
         for (soft, seconds) in pattern {
-            // Two hard words in a row are one.
+            // Two consecutive hard signals would be one long signal.
             let soft = if last == Some(Some(false)) && soft == Some(false) { None } else { soft };
             last = Some(soft);
             let now = case.scene.now;
             let judged = soft.map(|soft| SignalSummary { by: "a signal".into(), soft, notice: None, deadline: None, only_cordoned: false,});
             case.node = judged.map(|judged| NodeRemoval::seen(case.node.as_ref(), judged, now));
             prop_assert_eq!(case.deadlines(), []);
-            // Looked at whenever it likes, last of all just before the next word.
+            // Reconcile again just before the signal changes.
             case.scene.now = now + SignedDuration::from_secs(seconds) - SignedDuration::from_millis(1);
             prop_assert_eq!(case.deadlines(), []);
             case.scene.now = now + SignedDuration::from_secs(seconds);
         }
     }
 
-    /// However signals come and go and however often it is looked, no victim gets two holds nor is restarted twice, and
-    /// Restart never begins by a soft signal.
+    /// For any sequence of signals and reconciles, a pod never gets two holds or two restarts, and a soft signal never
+    /// triggers a restart.
     #[test]
-    fn no_victim_gets_two_holds(
+    fn no_pod_gets_two_holds(
         pattern in proptest::collection::vec((proptest::option::of(any::<bool>()), 1..120_i64), 1..30),
         soft_signals in any::<bool>(),
     ) {
@@ -329,7 +329,7 @@ proptest! {
                 for action in case.plan().sequences.concat() {
                     match action {
                         Action::CreateHold { spec, .. } => {
-                            prop_assert!(is_hard, "a restart cannot be taken back");
+                            prop_assert!(is_hard, "a soft signal triggered a restart");
                             prop_assert!(case.scene.holds.is_empty(), "a second hold");
                             case.scene.holds.push(HoldView { spec, ..begun() });
                         }
@@ -363,15 +363,15 @@ fn a_deadline_that_a_notice_shortens_is_written_down_and_outlives_who_saw_the_no
         let node = NodeRemoval { notice: Some(SignedDuration::from_secs(90)), ..leaving(since) };
         Case { scene, node: Some(node), rules: HandoverRules::default() }
     };
-    assert_eq!(deadlines(&noticed(Scene::asked(), START)), [Some(after(90))], "in the write that takes the hold up");
+    assert_eq!(deadlines(&noticed(Scene::asked(), START)), [Some(after(90))], "in the hold's first status update");
     let mut waiting = Scene::restarted();
     let told = Case { node: None, ..noticed(waiting.clone(), START) }.plan().sequences.concat();
     if let Some(Action::UpdateHold { status, .. }) = told.first() {
         waiting.holds[0].status = status.clone();
     }
-    assert_eq!(deadlines(&Case { node: None, ..noticed(waiting.clone(), START) }), [], "there is no news");
-    assert_eq!(deadlines(&noticed(waiting.clone(), START)), [Some(after(90))], "in a write of its own");
-    // As it is projected from then on. Whoever leads next sees the notice later.
+    assert_eq!(deadlines(&Case { node: None, ..noticed(waiting.clone(), START) }), [], "nothing changed");
+    assert_eq!(deadlines(&noticed(waiting.clone(), START)), [Some(after(90))], "in a separate write");
+    // The hold's view now has the shorter deadline. The next leader observes the notice later.
     waiting.holds[0].status.deadline = Some(after(90));
     waiting.holds[0].spec.deadline = after(90);
     let next = noticed(waiting, after(60));

@@ -1,4 +1,4 @@
-//! From the recorded hold to the restart, and what is waited for.
+//! Restart handovers, from the recorded hold to the rollout.
 
 use crate::action::Action;
 use crate::testing::{NEW, OLD, Scene, VICTIM, after, hold, in_words, pod, record, replica_set};
@@ -6,7 +6,7 @@ use crate::view::handover::HandoverRecord;
 use crate::view::hold::{HoldStatus, Phase};
 use crate::view::{ObjectRef, PodPhase, Strategy};
 
-/// Compares what a scene's step says with lines, sequences being separated by an empty one.
+/// Compares each scene's plan with the expected lines. An empty line separates sequences.
 fn check(table: Vec<(&str, Scene, &[&str])>) {
     for (name, scene, expected) in table {
         let plan = scene.plan();
@@ -33,7 +33,7 @@ fn a_steady_workload_is_restarted_once() {
         ("RollingUpdate", Scene::asked(), RESTART),
         ("Recreate", Scene::asked().with(|scene| scene.deployment.strategy = Strategy::Recreate), RESTART),
         (
-            "the hold was written, the restart was not: it is tried again behind the hold, and nothing is told twice",
+            "the hold was updated but the restart failed: both are retried, without a duplicate Event",
             active(|_| ()),
             &[RESTART[0], RESTART[2], RESTART[3]],
         ),
@@ -51,7 +51,7 @@ fn a_steady_workload_is_restarted_once() {
             ],
         ),
         (
-            "other victims' records are kept",
+            "records of other pods are kept",
             Scene::asked().with(|scene| {
                 scene.deployment.records = vec![HandoverRecord { victim: "earlier".into(), ..record() }];
             }),
@@ -106,23 +106,23 @@ fn the_event_of_a_hold_says_who_asks_and_until_when() {
         let scene = Scene::asked().with(|scene| scene.holds[0].spec.evictor = evictor.into());
         let notes = scene.plan().sequences.concat().into_iter().find_map(|action| match action {
             Action::Event(event) if event.reason == "EvictionHeld" => {
-                Some((event.note, event.related.expect("the victim").uid))
+                Some((event.note, event.related.expect("the held pod").uid))
             }
             _ => None,
         });
-        notes.expect("the hold is told of")
+        notes.expect("an EvictionHeld Event")
     };
     let (text, uid) = note("drainer");
     assert_eq!(
         text,
-        "Eviction of web-7d9f-x from node node-1, asked for by drainer, is held while its Deployment replaces it, \
-         until 14:10:00Z at the latest"
+        "Holding eviction of pod web-7d9f-x from node node-1, requested by drainer, while its Deployment replaces it; \
+         the hold ends by 14:10:00Z at the latest"
     );
     assert_eq!(uid, "web-7d9f-x-uid");
-    assert!(note("").0.contains("asked for by somebody"));
+    assert!(note("").0.contains("requested by an unknown user"));
 }
 
-/// The hold as it stands once what is awaited was written down.
+/// Applies the planned status updates to the scene's hold.
 fn resting(scene: Scene) -> Scene {
     scene.with(|scene| {
         let plan = scene.plan();
@@ -151,9 +151,9 @@ fn what_is_awaited_is_written_down_once() {
             Scene::ready_for(1).with(|scene| scene.deployment.min_ready_seconds = 9),
             "ReplacementNotAvailable",
         ),
-        ("a user's release replaces a victim of an old revision: no restart", release, "ReplacementNotCreated"),
+        ("a user's rollout replaces a pod of an old revision: no restart", release, "ReplacementNotCreated"),
         (
-            "a user's release to the victim's revision is under way: no restart before it is over",
+            "a user's rollout to the pod's revision is in progress: no restart until it completes",
             Scene::asked().with(|scene| scene.deployment.status.replicas = 2),
             "ReleaseUnderWay",
         ),
@@ -170,8 +170,8 @@ fn what_is_awaited_is_written_down_once() {
         assert_eq!(in_words(&scene.plan()), [expected], "{name}");
 
         let resting = resting(scene);
-        assert_eq!(in_words(&resting.plan()), [[""; 0]; 0], "{name}: a second look writes nothing");
-        assert!(resting.plan().wake_at.is_some_and(|at| at > resting.now), "{name}: it will be looked at again");
+        assert_eq!(in_words(&resting.plan()), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
+        assert!(resting.plan().wake_at.is_some_and(|at| at > resting.now), "{name}: the hold is requeued");
     }
 }
 
@@ -179,7 +179,7 @@ fn what_is_awaited_is_written_down_once() {
 fn the_restart_is_noted_in_the_hold_when_it_is_seen() {
     assert_eq!(resting(Scene::rolling()).holds[0].status.restarted_at, Some(after(1)));
     let stripped = Scene::rolling().with(|scene| scene.deployment.records.clear());
-    assert_eq!(resting(stripped).holds[0].status.restarted_at, None, "nobody knows when it was");
+    assert_eq!(resting(stripped).holds[0].status.restarted_at, None, "the time is unknown");
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn one_restart_serves_two_victims() {
         scene.holds.insert(0, second);
     });
     let expected: [&[&str]; 2] = [RESTART, &["web-7d9f-z-web7d9fz: Active AwaitingRestart", "event: EvictionHeld"]];
-    assert_eq!(in_words(&scene.plan()), expected, "the older hold asks for the restart");
+    assert_eq!(in_words(&scene.plan()), expected, "the older hold triggers the restart");
 
     let rolling = Scene::rolling().with(|scene| {
         scene.pods.push(pod(sibling, OLD, "node-1"));
@@ -217,7 +217,7 @@ fn one_restart_serves_two_victims() {
 
 #[test]
 fn a_lingering_victim_and_its_drained_successor_each_get_their_restart() {
-    // The first victim terminates slowly; its replacement's node is drained as well.
+    // The first pod terminates slowly, and its replacement's node is drained too.
     let scene = Scene::handed_over().with(|scene| {
         scene.leaving.push("node-2");
         scene.deployment.status.updated = 1;
@@ -266,7 +266,7 @@ fn a_restart_is_never_made_a_third_time() {
 
 #[test]
 fn a_deployment_older_than_the_hold_is_neither_restarted_nor_called_reverted() {
-    // Another controller restarted and noted it; this one's watch of Deployments is behind.
+    // Another controller restarted the Deployment and updated the hold. This controller's Deployment cache is stale.
     let noted = |from_revision| {
         Scene::restarted().with(|scene| {
             scene.deployment = Scene::quiet().deployment;
@@ -278,7 +278,7 @@ fn a_deployment_older_than_the_hold_is_neither_restarted_nor_called_reverted() {
     check(vec![
         ("it shows the revision before the restart", noted(Some(1)), waits),
         ("it shows an even older revision", noted(Some(5)), waits),
-        ("the hold was made again since, and knows no revision", noted(None), waits),
+        ("the hold was recreated and has no revision", noted(None), waits),
     ]);
 }
 

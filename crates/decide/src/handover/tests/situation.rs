@@ -1,4 +1,4 @@
-//! Where a workload stands with respect to one victim.
+//! The state of a workload relative to one held pod.
 
 use crate::handover::Situation;
 use crate::handover::situation::Replacement;
@@ -26,11 +26,11 @@ fn a_workload_at_rest_is_steady() {
     let bent = |bend: fn(&mut Scene)| Scene::quiet().with(bend);
     check(vec![
         ("one available pod of the newest revision", Scene::quiet(), "Steady"),
-        ("its node may stay: an eviction speaks of the pod", bent(|scene| scene.leaving.clear()), "Steady"),
-        ("the victim is not available yet", bent(|scene| scene.deployment.status.available = 0), "Settling"),
+        ("the node does not have to be marked for removal", bent(|scene| scene.leaving.clear()), "Steady"),
+        ("the pod is not available yet", bent(|scene| scene.deployment.status.available = 0), "Settling"),
         ("a pod of an old revision still runs", bent(|scene| scene.deployment.status.replicas = 2), "Settling"),
         (
-            "no pod is counted as updated, not even the victim: the newest ReplicaSet is not made yet",
+            "no pod is counted as updated, so the newest ReplicaSet does not exist yet",
             bent(|scene| scene.deployment.status.updated = 0),
             "Unobserved",
         ),
@@ -56,12 +56,12 @@ fn the_newest_revision_is_known_only_when_everybody_agrees() {
             "Unobserved",
         ),
         (
-            "somebody took the slot away, and the rollback is not observed",
+            "another client removed the slot, and the rollback is not observed",
             bent(|scene| (scene.deployment.slot, scene.deployment.generation) = (None, 3)),
             "Unobserved",
         ),
         (
-            "the release is the user's own, of the same slot",
+            "a user's rollout with the same slot",
             Scene::quiet().with(|scene| {
                 scene.deployment.revision = Some(2);
                 scene.sets.push(replica_set(NEW, 2, None));
@@ -79,9 +79,9 @@ fn a_victim_is_served_only_by_an_available_pod_of_the_newest_revision_on_a_node_
         ("ready, and no minReadySeconds to wait for", Scene::ready_for(0), "Served by web-58c6-y"),
         ("ready for minReadySeconds", waiting(10), "Served by web-58c6-y"),
         ("a second before", waiting(9), "Rolling: ReplacementNotAvailable"),
-        ("its node is doomed", bent(|scene| scene.leaving.push("node-2")), "Rolling: ReplacementOnDoomedNode"),
+        ("its node is being removed", bent(|scene| scene.leaving.push("node-2")), "Rolling: ReplacementOnDoomedNode"),
         (
-            "its node is the victim's own",
+            "it is on the held pod's node",
             bent(|scene| {
                 scene.leaving.clear();
                 scene.replacement().node = Some("node-1".into());
@@ -102,7 +102,7 @@ fn a_victim_is_served_only_by_an_available_pod_of_the_newest_revision_on_a_node_
             "Unobserved",
         ),
         (
-            "two pods of the newest revision serve: the victim is one of them, the other stays",
+            "two pods of the newest revision are available, and only one is held",
             Scene::quiet().with(|scene| scene.pods.push(pod("web-7d9f-z", OLD, "node-2"))),
             "Served by web-7d9f-z",
         ),
@@ -116,7 +116,7 @@ fn what_is_lacking_is_told_of_the_pod_that_is_nearest_to_serving() {
         bend(&mut candidate);
         candidate
     };
-    // From the nearest to the farthest.
+    // Ordered from closest to being available to farthest.
     let order = [
         candidate("available-soon", |pod| pod.ready_since = Some(after(-1))),
         candidate("not-ready", |pod| pod.ready_since = None),

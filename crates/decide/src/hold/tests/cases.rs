@@ -1,4 +1,4 @@
-//! The cases: requests, by what they must be answered.
+//! Test cases, grouped by the expected response.
 
 use super::*;
 
@@ -7,14 +7,14 @@ pub(super) fn released_hold(phase: Phase) -> HoldView {
     HoldView { status, ..hold(VICTIM, OLD) }
 }
 
-/// Every case that is let through without a trace: no memory, no record.
+/// Returns the cases that are allowed without storing in-memory state or a record.
 pub(super) fn let_through() -> Vec<(&'static str, Case, &'static str)> {
     let quiet = || Case::of(Scene::quiet());
     let bent = |bend: fn(&mut Scene)| Case::of(Scene::quiet().with(bend));
     let lossy = Strategy::RollingUpdate { max_surge: IntOrPercent::Int(0), max_unavailable: IntOrPercent::Int(1) };
     vec![
         (
-            "a namespace that is excluded is nobody's concern",
+            "an excluded namespace",
             quiet().with(|case| case.namespace = "kube-system"),
             "ExcludedNamespace",
         ),
@@ -23,23 +23,23 @@ pub(super) fn let_through() -> Vec<(&'static str, Case, &'static str)> {
             quiet().with(|case| (case.namespace, case.synced) = ("belay-system", false)),
             "ExcludedNamespace",
         ),
-        ("a replica whose caches are not filled fails open", quiet().with(|case| case.synced = false), "NotSynced"),
-        ("a pod that nobody knows", quiet().with(|case| case.known = false), "UnknownPod"),
+        ("a replica whose caches have not synced fails open", quiet().with(|case| case.synced = false), "NotSynced"),
+        ("an unknown pod", quiet().with(|case| case.known = false), "UnknownPod"),
         (
             "the client meant another pod of that name",
             quiet().with(|case| case.uid = Some("another-uid")),
             "UidMismatch",
         ),
         ("a pod that is being deleted", bent(|scene| scene.victim().terminating = true), "Terminating"),
-        ("a pod that ended well", bent(|scene| scene.victim().phase = PodPhase::Succeeded), "Finished"),
-        ("a pod that ended badly", bent(|scene| scene.victim().phase = PodPhase::Failed), "Finished"),
+        ("a pod that succeeded", bent(|scene| scene.victim().phase = PodPhase::Succeeded), "Finished"),
+        ("a pod that failed", bent(|scene| scene.victim().phase = PodPhase::Failed), "Finished"),
         ("a pod that has not started", bent(|scene| scene.victim().phase = PodPhase::Pending), "Pending"),
         ("a pod that is not bound", bent(|scene| scene.victim().node = None), "Pending"),
-        ("a pod that is not ready serves nobody", bent(|scene| scene.victim().ready_since = None), "NotReady"),
-        ("a Deployment that nobody protects", bent(|scene| scene.protection = None), "NotProtected"),
-        ("an evictor that the platform ignores", quiet().with(|case| case.evictor = "vpa"), "IgnoredEvictor"),
+        ("a pod that is not ready", bent(|scene| scene.victim().ready_since = None), "NotReady"),
+        ("an unprotected Deployment", bent(|scene| scene.protection = None), "NotProtected"),
+        ("a client that the configuration ignores", quiet().with(|case| case.evictor = "vpa"), "IgnoredEvictor"),
         (
-            "an evictor that the policy ignores",
+            "a client that the policy ignores",
             bent(|scene| {
                 scene.protection.as_mut().unwrap().settings.ignore_evictors = vec!["drain*".into()];
             }),
@@ -48,19 +48,19 @@ pub(super) fn let_through() -> Vec<(&'static str, Case, &'static str)> {
         ("a paused Deployment cannot roll", bent(|scene| scene.deployment.paused = true), "Paused"),
         ("zero replicas leave nothing to hand over", bent(|scene| scene.deployment.replicas = 0), "ZeroReplicas"),
         (
-            "several replicas are not Restart's business",
+            "Restart does not support several replicas",
             bent(|scene| scene.deployment.replicas = 3),
             "MoreThanOneReplica",
         ),
         (
-            "a strategy that lets the only pod go first gains nothing",
+            "a strategy that deletes the only pod first",
             Case::of(Scene::quiet().with(|scene| scene.deployment.strategy = lossy)),
             "LossyStrategy",
         ),
     ]
 }
 
-/// Every case that releases the victim for ever.
+/// Returns the cases that release the pod for the rest of its drain.
 pub(super) fn released() -> Vec<(&'static str, Case, &'static str)> {
     let twice = || Scene::reverted().with(|scene| scene.deployment.records[0].second_try = true);
     let late = |scene: Scene| Case::of(scene).asked_ago(600);
@@ -126,17 +126,17 @@ pub(super) fn released() -> Vec<(&'static str, Case, &'static str)> {
             })),
             "DeadlinePassed",
         ),
-        ("a hold that nobody could record ends after the grace", Case::of(Scene::quiet()).asked_ago(30), "NotRecorded"),
-        ("the template was put back twice, and the rollout back is over", Case::of(twice()), "Reverted"),
+        ("an unrecorded hold ends after the grace period", Case::of(Scene::quiet()).asked_ago(30), "NotRecorded"),
+        ("the template was reverted twice, and the rollback is complete", Case::of(twice()), "Reverted"),
         (
-            "the template was put back twice, and the rollout back is under way",
+            "the template was reverted twice, and the rollback is in progress",
             Case::of(twice().with(|scene| scene.deployment.status.replicas = 2)),
             "Reverted",
         ),
     ]
 }
 
-/// Every thing that a victim can wait for, with the reason and what the drainer reads.
+/// Returns the cases that hold the pod, each with its reason and message.
 pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
     let recreate = |scene: Scene| scene.with(|scene| scene.deployment.strategy = Strategy::Recreate);
     vec![
@@ -144,37 +144,37 @@ pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
             "nothing was done yet",
             Case::of(Scene::quiet()),
             "AwaitingRestart",
-            "Deployment web is about to be restarted to replace it",
+            "waiting for Belay to restart Deployment web to replace this pod",
         ),
         (
             "nothing was done yet, Recreate",
             Case::of(recreate(Scene::asked())),
             "AwaitingRestart",
-            "Deployment web is about to be restarted (strategy Recreate), which terminates it",
+            "waiting for Belay to restart Deployment web; strategy Recreate stops this pod first",
         ),
         (
             "the restart was written",
             Case::of(Scene::restarted()),
             "RolloutNotObserved",
-            "the newest spec of Deployment web is not yet rolled out",
+            "waiting for Deployment web to start rolling out its latest spec",
         ),
         (
-            "a rollout to the victim's own revision is under way",
+            "a rollout to the held pod's revision is in progress",
             Case::of(Scene::asked().with(|scene| scene.deployment.status.available = 0)),
             "ReleaseUnderWay",
-            "a rollout of Deployment web is under way and must complete first",
+            "waiting for the current rollout of Deployment web to complete",
         ),
         (
             "there is no new pod",
             Case::of(Scene::rolling()),
             "ReplacementNotCreated",
-            "its replacement is not yet created",
+            "the replacement pod has not been created yet",
         ),
         (
             "there is no new pod, Recreate",
             Case::of(recreate(Scene::rolling())),
             "VictimTerminatesFirst",
-            "it terminates before its replacement starts (strategy Recreate)",
+            "the pod must terminate before it is replaced (strategy Recreate)",
         ),
         (
             "the new pod fits nowhere",
@@ -183,19 +183,19 @@ pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
                 (replacement.node, replacement.unschedulable) = (None, true);
             })),
             "ReplacementUnschedulable",
-            "no node fits replacement web-58c6-y yet",
+            "replacement pod web-58c6-y is unschedulable",
         ),
         (
             "the new pod starts",
             Case::of(Scene::starting()),
             "ReplacementStarting",
-            "replacement web-58c6-y is starting",
+            "replacement pod web-58c6-y is starting",
         ),
         (
             "the new pod runs",
             Case::of(Scene::starting().with(|scene| scene.replacement().phase = PodPhase::Running)),
             "ReplacementNotReady",
-            "replacement web-58c6-y is not yet available (0/1)",
+            "replacement pod web-58c6-y is not available yet",
         ),
         (
             "the new pod runs, and must be ready for a while",
@@ -204,28 +204,28 @@ pub(super) fn holds() -> Vec<(&'static str, Case, &'static str, &'static str)> {
                 scene.deployment.min_ready_seconds = 30;
             })),
             "ReplacementNotReady",
-            "replacement web-58c6-y is not yet available (0/1, minReadySeconds 30)",
+            "replacement pod web-58c6-y is not available yet (minReadySeconds: 30)",
         ),
         (
             "the new pod is ready, a second before minReadySeconds are over",
             Case::of(Scene::ready_for(29).with(|scene| scene.deployment.min_ready_seconds = 30)),
             "ReplacementNotAvailable",
-            "replacement web-58c6-y is not yet available (0/1, minReadySeconds 30)",
+            "replacement pod web-58c6-y is not available yet (minReadySeconds: 30)",
         ),
         (
-            "the new pod is available on a node that is doomed too",
+            "the new pod is available on a node that is also being removed",
             Case::of(Scene::ready_for(10).with(|scene| scene.leaving.push("node-2"))),
             "ReplacementOnDoomedNode",
-            "replacement web-58c6-y is on node node-2, which is about to go too",
+            "replacement pod web-58c6-y is on node node-2, which is also being removed",
         ),
         (
-            "the new pod is available on the victim's own node, which was not cordoned",
+            "the new pod is available on the held pod's node, which was not cordoned",
             Case::of(Scene::ready_for(10).with(|scene| {
                 scene.leaving.clear();
                 scene.replacement().node = Some("node-1".into());
             })),
             "ReplacementOnDoomedNode",
-            "replacement web-58c6-y is on node node-1, which is about to go too",
+            "replacement pod web-58c6-y is on node node-1, which is also being removed",
         ),
     ]
 }

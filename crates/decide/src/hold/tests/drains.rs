@@ -1,8 +1,8 @@
-//! Which requests are of one drain.
+//! Which eviction requests belong to the same drain.
 
 use super::*;
 
-/// A hold of a minute ended so, with its restart withdrawn; and the pod is asked for at this second.
+/// Returns a request at `second`, after a one-minute hold ended with `outcome` and its restart was rolled back.
 fn after_it(outcome: Outcome, second: i64) -> Case {
     Case::of(Scene::reverted().with(|scene| {
         let hold = &mut scene.holds[0];
@@ -24,18 +24,18 @@ fn a_request_after_abandon_after_has_a_deadline_of_its_own() {
     for (name, case, deadline) in [
         ("within the time", expired(360), None),
         ("after it", expired(361), Some(961)),
-        ("another replica was asked in between", noted(expired(459)), None),
+        ("another replica received a request in between", noted(expired(459)), None),
         ("and none since", noted(expired(461)), Some(1061)),
-        ("this replica was asked all the while, and no note got through", expired(900).asked_ago(900), None),
+        ("this replica received requests throughout, but none was recorded", expired(900).asked_ago(900), None),
         ("this replica released it in the drain before", released_long_ago, Some(1500)),
         (
             "the hold is not kept any more, the record is",
             expired(5000).with(|case| case.scene.holds.clear()),
             Some(5600),
         ),
-        ("it had begun by itself, and this is the first request", by(HoldTrigger::NodeRemoval, expired(70)), Some(670)),
-        ("it had begun by itself, and was asked for", noted(by(HoldTrigger::NodeRemoval, expired(110))), None),
-        ("an EvictionRequest stood until the release", by(HoldTrigger::EvictionRequest, expired(389)), None),
+        ("the first request after a proactive hold", by(HoldTrigger::NodeRemoval, expired(70)), Some(670)),
+        ("a proactive hold with an earlier request", noted(by(HoldTrigger::NodeRemoval, expired(110))), None),
+        ("an EvictionRequest was active until the release", by(HoldTrigger::EvictionRequest, expired(389)), None),
         ("opted out and in again: what is left of the drain's time", after_it(Outcome::NotNeeded, 40), Some(60)),
         ("nothing is left of it", after_it(Outcome::NotNeeded, 60), None),
     ] {

@@ -1,8 +1,8 @@
-//! What holds of one replica's answers, whatever its cache shows.
+//! Properties of one webhook replica's responses, for any cache contents.
 //!
-//! The histories in `model` only show caches that a cluster could have produced. Here each request meets any cache at
-//! all: objects that contradict each other, records that come and go, a wall clock that reads anything. What is left
-//! to trust is the replica's own memory and its uptime, and these laws need no more.
+//! The histories in `model` only contain caches that a real cluster could produce. Here each request sees an arbitrary
+//! cache, with contradictory objects, records that appear and disappear, and any wall clock time. The invariants rely
+//! only on the replica's memory and uptime.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -12,7 +12,7 @@ use crate::hold::*;
 use crate::testing::{OLD, Scene, VICTIM, after, hold, record, runner};
 use crate::view::hold::Phase;
 
-/// One request, and the world as the cache shows it.
+/// One request, and the cache contents when it arrives.
 #[derive(Clone, Debug)]
 struct Question {
     /// Since the last request, in seconds.
@@ -20,9 +20,9 @@ struct Question {
     /// The wall clock.
     wall: i64,
     scene: u8,
-    /// When the recorded hold says that it was first asked for, and its phase; absent where none is recorded.
+    /// The EvictionHold's request time and phase, or `None` if there is no hold.
     hold: Option<(i64, Phase)>,
-    /// The same for the Deployment's record, and whether it was rolled back.
+    /// The request time in the Deployment's record, and whether the restart was rolled back.
     record: Option<(i64, bool)>,
     limit: u32,
     flags: [bool; 8],
@@ -143,11 +143,13 @@ fn is_final(answer: &Answer) -> bool {
 proptest! {
     #![proptest_config(runner(2000))]
 
-    /// One process, one drain, any caches and any wall clock: the first hold's limit bounds them all, by uptime; no
-    /// hold at or past any deadline that the cache shows, by the wall clock; none without a record beyond the grace;
-    /// none after a release; and a dry run neither remembers nor records.
+    /// Checks one process during one drain, for any cache and wall clock:
+    /// - The first hold's limit, measured in uptime, bounds all later holds.
+    /// - No pod is held at or after any deadline in the cache, measured by the wall clock.
+    /// - No pod is held without a record beyond the grace period, or after a release.
+    /// - A dry run stores nothing.
     #[test]
-    fn a_replicas_holds_end_whatever_its_cache_shows(questions in vec(questions(), 1..30)) {
+    fn holds_end_for_any_cache_contents(questions in vec(questions(), 1..30)) {
         let mut memory: Option<Memory> = None;
         let mut first: Option<(u64, u64)> = None;
         let mut released = false;
@@ -184,17 +186,17 @@ proptest! {
                 for deadline in deadlines.into_iter().flatten() {
                     prop_assert!(now.wall < deadline && held.deadline <= deadline);
                 }
-                prop_assert_eq!(decision.record.is_some(), hold.is_none(), "recorded where none is seen");
+                prop_assert_eq!(decision.record.is_some(), hold.is_none(), "recorded if the cache has no hold");
                 if let Some(spec) = &decision.record {
                     prop_assert_eq!(spec.deadline, held.deadline);
                     prop_assert!(spec.requested_at <= decision.memory.expect("a hold is remembered").first.wall);
                 }
                 prop_assert!(held.message.starts_with("belay: holding web-7d9f-x: "));
             } else {
-                prop_assert_eq!(&decision.record, &None, "what is let through is not recorded");
+                prop_assert_eq!(&decision.record, &None, "an allowed eviction is not recorded");
             }
             if let (Some(old), Some(new)) = (memory, decision.memory) {
-                prop_assert_eq!((old.first, old.limit), (new.first, new.limit), "memory is never started afresh");
+                prop_assert_eq!((old.first, old.limit), (new.first, new.limit), "memory is never reset");
                 prop_assert!(new.released >= old.released);
             }
             memory = decision.memory.or(memory);

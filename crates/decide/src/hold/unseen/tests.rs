@@ -6,7 +6,7 @@ fn at(seconds: u64) -> Moment {
     Moment { wall, uptime: Duration::from_secs(seconds) }
 }
 
-/// A pod that serves.
+/// Returns a ready pod.
 fn serving() -> PodView {
     PodView { ready_since: Some(at(0).wall), ..testing::pod("web-1", "hash", "node-1") }
 }
@@ -34,7 +34,7 @@ fn an_answer_is_doubtful_where_time_would_change_it() {
     }
     let waiting = PodView { phase: PodPhase::Pending, ..serving() };
     assert!(may_be_stale(&Answer::Allow(Allowed::Idle), Some(&waiting), old), "it may have started");
-    assert!(may_be_stale(&Answer::Allow(Allowed::NotProtected), None, old), "what is not known may be young");
+    assert!(may_be_stale(&Answer::Allow(Allowed::NotProtected), None, old), "an unknown pod may be new");
 }
 
 #[test]
@@ -56,21 +56,21 @@ fn a_pod_that_got_further_than_the_cache_is_held_for_half_a_minute_where_somebod
     let resizer = Request { evictor: "system:serviceaccount:kube-system:vpa-updater", ..request() };
     for (name, request, live, concern, seconds, expected) in [
         ("protected", drainer, serving(), policy, 0, true),
-        ("governed", drainer, serving(), rule, 0, true),
-        ("of nobody's concern", drainer, serving(), nobody, 0, false),
-        ("governed and not ready", drainer, unready.clone(), rule, 0, true),
+        ("selected by a busy rule", drainer, serving(), rule, 0, true),
+        ("unprotected", drainer, serving(), nobody, 0, false),
+        ("selected by a busy rule and not ready", drainer, unready.clone(), rule, 0, true),
         ("of Recreate and not ready", drainer, unready.clone(), PodProtection { unready: true, ..policy }, 0, true),
         ("protected and not ready", drainer, unready, policy, 0, false),
         ("not started", drainer, waiting, rule, 0, false),
         ("not bound", drainer, unbound, rule, 0, false),
-        ("going", drainer, going, rule, 0, false),
-        ("ended", drainer, ended, rule, 0, false),
+        ("terminating", drainer, going, rule, 0, false),
+        ("finished", drainer, ended, rule, 0, false),
         ("another pod is meant", another, serving(), rule, 0, false),
         ("the last moment", drainer, serving(), policy, 29, true),
         ("too long", drainer, serving(), policy, 30, false),
-        ("an evictor that is ignored", harmless, serving(), rule, 0, false),
-        ("one that restarts pods, of a protected one", resizer, serving(), policy, 0, false),
-        ("one that restarts pods, of a busy one", resizer, serving(), rule, 0, true),
+        ("an ignored client", harmless, serving(), rule, 0, false),
+        ("a restarter evicts a protected pod", resizer, serving(), policy, 0, false),
+        ("a restarter evicts a busy pod", resizer, serving(), rule, 0, true),
     ] {
         let held = hold(&request, &rules, &live, concern, at(0), at(seconds));
         assert_eq!(held.is_some(), expected, "{name}");

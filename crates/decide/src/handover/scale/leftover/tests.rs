@@ -41,7 +41,7 @@ fn what_is_left_is_put_back_unless_somebody_else_changed_it() {
     let back = ["HorizontalPodAutoscaler: 2, no record", "event: SurgeEnded"];
     assert_eq!(words(&raised(Some(4), Some(1))), back);
     let record_alone = ["HorizontalPodAutoscaler: no record"];
-    assert_eq!(words(&raised(Some(5), Some(1))), record_alone, "5 is somebody else's");
-    assert_eq!(words(&raised(Some(2), Some(0))), record_alone, "it is back already");
+    assert_eq!(words(&raised(Some(5), Some(1))), record_alone, "another client set 5");
+    assert_eq!(words(&raised(Some(2), Some(0))), record_alone, "already restored");
     assert_eq!(leftover(&raised(Some(4), None)), [], "there is no surge");
 }

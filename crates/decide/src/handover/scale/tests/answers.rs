@@ -1,4 +1,4 @@
-//! What a webhook replica answers in the meantime.
+//! The webhook's responses during a surge.
 
 use std::time::Duration;
 
@@ -49,10 +49,10 @@ fn a_replica_lets_go_only_whom_the_controller_let_go() {
     };
     let plenty = Stage::asked(&["a"]).with(|stage| stage.pods.push(pod("d", SET, "node-d")));
     let table = [
-        ("enough others serve, and which victim goes is not said", enough.clone(), "AwaitingTurn"),
-        ("the record says so", let_go("a"), "Released"),
-        ("the record says another, whose stand-in is to come first", let_go("b"), "ReplacementNotCreated"),
-        ("enough others serve without any surge", plenty, "AwaitingSurge"),
+        ("enough pods are available, but none is released", enough.clone(), "AwaitingTurn"),
+        ("the record releases this pod", let_go("a"), "Released"),
+        ("the record releases another pod, which is replaced first", let_go("b"), "ReplacementNotCreated"),
+        ("enough pods are available without a surge", plenty, "AwaitingSurge"),
     ];
     for (name, stage, reason) in table {
         assert_eq!(answer(&stage).reason(), reason, "{name}");
@@ -66,7 +66,7 @@ fn an_answer_says_how_many_serve_beside_the_victim() {
     let held = held.held().expect("it is held");
     assert_eq!(
         held.awaited,
-        "replacement d is not yet available (0/1, minReadySeconds 2); other pods available: 2, needed: 3"
+        "replacement pod d is not available yet (minReadySeconds: 2); 2 of 3 required pods available"
     );
-    assert_eq!(held.retry_after_seconds, Some(1), "it comes within three seconds");
+    assert_eq!(held.retry_after_seconds, Some(1), "available within three seconds");
 }

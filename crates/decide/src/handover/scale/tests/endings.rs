@@ -1,14 +1,14 @@
-//! Other ways for a surge to end, and what somebody else does to its number.
+//! Surges that time out, are abandoned, or have their replica count changed by another client.
 
 use super::*;
 
-/// A stand-in that never gets ready.
+/// Returns a surge whose surge pod never becomes ready.
 fn waiting(victims: &[&'static str]) -> Stage {
     let stage = Stage::surged(victims, 1).standing_in("d", 3);
     stage.with(|stage| stage.find("d").expect("it is there").ready_since = None).rest()
 }
 
-/// The hold was released with this outcome, a second ago.
+/// Marks the hold as released one second ago with this outcome.
 fn released(stage: &mut Stage, at: usize, outcome: &str) {
     let now = stage.now;
     let status = &mut stage.holds[at].status;
@@ -26,12 +26,12 @@ fn a_surge_ends_when_nobody_asks_any_more_and_not_before() {
         &[&["Deployment: 3, no record", "event: SurgeEnded", "a-auid: Released Abandoned", "event: EvictionReleased"]];
     let asked = |seconds| at(360).with(|stage| stage.holds[0].status.last_requested_at = Some(after(seconds)));
     check(vec![
-        ("asked for once, six minutes ago", at(360), abandoned),
-        ("a second before", at(359), &[]),
-        ("asked for again", asked(1), &[]),
+        ("requested once, six minutes ago", at(360), abandoned),
+        ("one second earlier", at(359), &[]),
+        ("requested again", asked(1), &[]),
         ("the cordon ended", at(300).with(|stage| stage.leaving.retain(|node| *node == "node-a")), &[]),
         (
-            "its node is about to go, and nobody need ask",
+            "the node is being removed, so no request is needed",
             at(360).with(|stage| {
                 stage.holds[0].spec.trigger = crate::view::hold::HoldTrigger::NodeRemoval;
                 stage.cordoned.push("node-a");
@@ -54,16 +54,16 @@ fn a_released_victim_keeps_the_surge_until_it_is_gone_or_abandoned() {
     let left = standing.clone().with(|stage| stage.now = after(599 + 360));
     check(vec![
         ("the deadline passes", expired, &[&["a-auid: Released Expired", "warning: HandoverFailed"]]),
-        ("the stand-in would go before it, so it is left to its evictor", standing, &[]),
-        ("it is gone", gone, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
-        ("nobody asks for it any more", left, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
+        ("a scale-down would remove the surge pod, so the client must evict", standing, &[]),
+        ("the pod is gone", gone, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
+        ("eviction requests stopped", left, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
     ]);
 }
 
 #[test]
 fn a_released_victim_goes_with_the_scale_back_where_that_takes_it() {
     let stage = Stage::surged(&["a"], 1).standing_in("d", 4).with(|stage| released(stage, 0, "Expired"));
-    check(vec![("the stand-in serves now", stage, &[&["Deployment: 3, record"]])]);
+    check(vec![("the surge pod is now available", stage, &[&["Deployment: 3, record"]])]);
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_number_that_somebody_else_set_is_raised_once_more_and_then_left_to_them() {
         ("to fewer", set(1), &[&["Deployment: 2, record", "warning: SurgeRenewed"]]),
         ("once more", again, given_up),
         (
-            "nobody needs it any more",
+            "no hold needs the surge",
             set(5).with(|stage| drop(stage.pods.remove(0))),
             &[
                 &["a-auid: Released VictimGone", "event: EvictionReleased"],
@@ -99,7 +99,7 @@ fn a_number_that_somebody_else_set_is_raised_once_more_and_then_left_to_them() {
             ],
         ),
         (
-            "to nothing",
+            "to zero",
             set(0),
             &[
                 &["a-auid: Released NotNeeded", "event: EvictionReleased"],
@@ -107,7 +107,7 @@ fn a_number_that_somebody_else_set_is_raised_once_more_and_then_left_to_them() {
             ],
         ),
         (
-            "the record was taken away, and its copy: the hold forgets it, for another one",
+            "the record and its copy were removed: the hold is reset for a new surge",
             waiting(&["a"]).with(|stage| stage.deployment.surge = None),
             &[&["a: patch"], &["Deployment: no record", "a-auid: Active ReplacementNotReady"]],
         ),
@@ -134,14 +134,14 @@ fn a_surge_without_protection_is_put_back_at_once() {
         stage.with(|stage| stage.protection.as_mut().expect("it is protected").settings.mode = Mode::Restart)
     };
     check(vec![
-        ("protection was switched off", waiting(&["a"]).with(|stage| stage.protection = None), &[back, released]),
+        ("protection was disabled", waiting(&["a"]).with(|stage| stage.protection = None), &[back, released]),
         (
             "the strategy is Recreate now",
             waiting(&["a"]).with(|stage| stage.deployment.strategy = crate::view::Strategy::Recreate),
             &[&["a-auid: Active ReplacementNotReady", "Deployment: 3, no record", "event: SurgeEnded"]],
         ),
         (
-            "the handover is by restart now: the hold forgets the surge first",
+            "switched to Restart: the surge is cleared from the hold first",
             by_restart(waiting(&["a"])),
             &[&["a-auid: Active ReplacementNotReady", "Deployment: 3, no record", "event: SurgeEnded"]],
         ),
@@ -155,8 +155,8 @@ fn a_surge_does_not_end_where_the_hold_that_it_was_made_for_is_not_seen() {
     let unseen = waiting(&["a"]).with(|stage| stage.holds.clear());
     let deleted = unseen.clone().with(|stage| stage.now = after(362));
     check(vec![
-        ("the holds may be old", unseen, &[]),
-        ("it was deleted", deleted, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
+        ("the cache may be stale", unseen, &[]),
+        ("the hold was deleted", deleted, &[&["Deployment: 3, no record", "event: SurgeEnded"]]),
     ]);
 }
 
@@ -166,8 +166,8 @@ fn a_victim_that_goes_by_itself_is_accounted_for() {
     let served = || gone(Stage::surged(&["a"], 1).standing_in("d", 3));
     let alone = || gone(Stage::surged(&["a"], 1));
     let word = |stage: Stage| stage.words()[0][0].clone();
-    assert_eq!(word(served()), "a-auid: Released HandedOver", "as many others serve as did");
-    assert_eq!(word(alone()), "a-auid: Released VictimGone", "somebody else removed it");
+    assert_eq!(word(served()), "a-auid: Released HandedOver", "enough other pods are available");
+    assert_eq!(word(alone()), "a-auid: Released VictimGone", "another client deleted the pod");
     assert_eq!(word(alone().with(|stage| stage.now = after(600))), "a-auid: Released Expired");
     assert_eq!(word(served().with(|stage| stage.now = after(600))), "a-auid: Released HandedOver");
 }

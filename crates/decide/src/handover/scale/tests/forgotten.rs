@@ -1,11 +1,11 @@
-//! Victims that nobody evicts: those of which a drainer gave up, and those that nobody ever asked for.
+//! Held pods that no client evicts, because the client gave up or no eviction was ever requested.
 
 use super::*;
 use crate::action::Action;
 use crate::policy::Trigger;
 use crate::view::hold::{HoldTrigger, Outcome};
 
-/// `c` was asked for an hour ago and given up, and stands; `a` is asked for now.
+/// Returns a state in which the eviction of `c` was abandoned an hour ago, and that of `a` was just requested.
 fn given_up_before() -> Stage {
     Stage::asked(&["c", "a"]).with(|stage| {
         let status = stage.holds[0].status.clone();
@@ -24,7 +24,7 @@ fn surge_of(plan: &Plan) -> Option<SurgeRecord> {
 #[test]
 fn a_victim_that_was_given_up_serves_like_any_other_pod_in_later_surges() {
     let stage = given_up_before();
-    assert_eq!(surge_of(&stage.plan()).map(|record| record.floor), Some(3), "it serves, and is to be spared");
+    assert_eq!(surge_of(&stage.plan()).map(|record| record.floor), Some(3), "pod c counts as available");
 
     let surged = stage.with(|stage| {
         stage.deployment.surge = Some(SurgeRecord { awaited: vec!["a-uid".into()], ..super::record() });
@@ -34,7 +34,7 @@ fn a_victim_that_was_given_up_serves_like_any_other_pod_in_later_surges() {
         stage.mark_for_scale_down("a");
     });
     let waiting = surged.clone().rest();
-    assert_eq!(waiting.words(), [[""; 0]; 0], "one is let go for one stand-in, which is not there yet");
+    assert_eq!(waiting.words(), [[""; 0]; 0], "a release needs a surge pod, which does not exist yet");
     let served = surged.standing_in("d", 3);
     let let_go: Expected<'_> = &[&["Deployment: 3, record", "a-auid: Released HandedOver", "event: EvictionReleased"]];
     let gone = served.clone().with(|stage| {
@@ -46,12 +46,12 @@ fn a_victim_that_was_given_up_serves_like_any_other_pod_in_later_surges() {
         stage.holds[1].status = status.released(Outcome::HandedOver, String::new(), stage.now);
     });
     check(vec![
-        ("the stand-in serves", served, let_go),
-        ("the surge ends with its own victim", gone, &[&["a-auid: Completed HandedOver"], &["Deployment: no record"]]),
+        ("the surge pod is available", served, let_go),
+        ("the surge ends when pod a is gone", gone, &[&["a-auid: Completed HandedOver"], &["Deployment: no record"]]),
     ]);
 }
 
-/// The nodes of these victims are cordoned, and that alone began their handovers, with one replica more.
+/// Returns a surge of one replica that was triggered only by cordoning these pods' nodes.
 fn cordoned(victims: &[&'static str]) -> Stage {
     Stage::surged(victims, 1).with(|stage| {
         stage.protection.as_mut().expect("it is protected").settings.trigger = Trigger::OnNodeRemoval;
@@ -89,18 +89,18 @@ fn victims_that_nobody_asks_for_go_one_after_the_other_with_a_replica_less() {
     let other = first.clone().with(|stage| stage.values.extend([("c", i32::MIN)]));
     check(vec![
         (
-            "a scale-down would take either",
+            "a scale-down could remove either pod",
             both.with(|stage| stage.find("d").expect("it is there").ready_since = None).rest(),
             &[&["b: patch"]],
         ),
-        ("the first", first, let_go),
-        ("it stands", going, &[]),
-        ("its evictor takes it, where there is one", asked, by_evictor),
-        ("it cannot go, where a scale-down would take another pod", other, &[]),
+        ("the first pod", first, let_go),
+        ("the first pod is still running", going, &[]),
+        ("the eviction client evicts the pod, if there is one", asked, by_evictor),
+        ("no release if a scale-down would remove another pod", other, &[]),
     ]);
     let words = gone.words().concat();
-    assert!(words.contains(&"Deployment: 4, record".to_owned()), "a stand-in is added for the next: {words:?}");
-    assert!(!busy.words().concat().iter().any(|word| word.contains("no record")), "it does not end before that");
+    assert!(words.contains(&"Deployment: 4, record".to_owned()), "the next surge pod is added: {words:?}");
+    assert!(!busy.words().concat().iter().any(|word| word.contains("no record")), "the surge does not end earlier");
 }
 
 #[test]
@@ -114,16 +114,16 @@ fn the_hold_of_a_victim_that_nobody_asked_for_is_never_released_for_nothing() {
     });
     check(vec![
         ("its deadline passes", late, &[&["a-auid: delete", "event: HandoverPutOff"]]),
-        ("somebody asked for it", asked, &[&["a-auid: Released Expired", "warning: HandoverFailed"]]),
+        ("eviction was requested", asked, &[&["a-auid: Released Expired", "warning: HandoverFailed"]]),
         (
-            "its node stays",
+            "the node is no longer being removed",
             stays,
             &[&["Deployment: 3, no record", "event: SurgeEnded", "a-auid: delete", "event: NodeStays"]],
         ),
     ]);
     let words = forgotten.words().concat();
-    assert!(words.iter().any(|word| word.contains("a: hold, Doom")), "it begins anew: {words:?}");
-    assert!(!words.iter().any(|word| word.contains("Deployment")), "and the surge goes on: {words:?}");
+    assert!(words.iter().any(|word| word.contains("a: hold, Doom")), "the hold is recreated: {words:?}");
+    assert!(!words.iter().any(|word| word.contains("Deployment")), "the surge continues: {words:?}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Replicas that an autoscaler governs.
+//! Surges of workloads that have an autoscaler.
 
 use super::answers::answer;
 use super::*;
@@ -21,7 +21,7 @@ fn autoscaler(minimum: Option<i32>, maximum: i32) -> AutoscalerView {
     }
 }
 
-/// A surge whose record stands on the autoscaler, of which the Deployment has so many replicas by now.
+/// Returns a surge that is recorded on the autoscaler, with the Deployment currently at `replicas`.
 fn surged(original: Option<i32>, replicas: i32) -> Stage {
     Stage::surged(&["a"], 1).with(|stage| {
         let record = stage.deployment.surge.take().expect("there is a surge");
@@ -44,8 +44,8 @@ fn the_minimum_is_raised_over_the_replicas_that_there_are() {
     let keda = |minimum| AutoscalerView { scaler_kind: ScalerKind::ScaledObject, ..autoscaler(minimum, 9) };
     let table = [
         ("of a HorizontalPodAutoscaler", autoscaler(Some(1), 9), "HorizontalPodAutoscaler: 4, record"),
-        ("that says none", autoscaler(None, 9), "HorizontalPodAutoscaler: 4, record"),
-        ("that is to have more replicas than there are", autoscaler(Some(5), 9), "HorizontalPodAutoscaler: 6, record"),
+        ("unset", autoscaler(None, 9), "HorizontalPodAutoscaler: 4, record"),
+        ("already above the current replicas", autoscaler(Some(5), 9), "HorizontalPodAutoscaler: 6, record"),
         ("of a ScaledObject", keda(None), "ScaledObject: 4, record"),
         ("up to the maximum", autoscaler(Some(1), 4), "HorizontalPodAutoscaler: 4, record"),
     ];
@@ -96,18 +96,18 @@ fn the_minimum_goes_back_with_the_victim_and_then_the_replicas() {
     check(vec![
         ("the minimum was one", served(Some(1)), &[&["HorizontalPodAutoscaler: 1, record"]]),
         ("there was none", served(None), &[&["HorizontalPodAutoscaler: default, record"]]),
-        ("its evictor would be faster than the replicas", served(Some(1)).with(due), follow),
-        ("a scale-down would take another pod", served(Some(1)).with(due).with(another_goes_first), &[released]),
-        ("somebody else was faster", served(Some(1)).with(due).with(|stage| stage.scaled(3)), &[released]),
-        ("the autoscaler would take its time", served(Some(1)).with(lagging), &[&["web: scale to 3"]]),
-        ("the ReplicaSet is at it", down, &[]),
-        ("it goes", gone, &[&["HorizontalPodAutoscaler: no record"]]),
+        ("an eviction would beat the scale-down", served(Some(1)).with(due), follow),
+        ("a scale-down would remove another pod", served(Some(1)).with(due).with(another_goes_first), &[released]),
+        ("already scaled down", served(Some(1)).with(due).with(|stage| stage.scaled(3)), &[released]),
+        ("the autoscaler is lagging", served(Some(1)).with(lagging), &[&["web: scale to 3"]]),
+        ("the ReplicaSet is scaling down", down, &[]),
+        ("the pod is terminating", gone, &[&["HorizontalPodAutoscaler: no record"]]),
     ]);
     let reason = |stage: &Stage| answer(stage).reason();
     assert_eq!(reason(&served(Some(1)).with(due)), "AwaitingTurn", "the webhook waits as well");
     assert_eq!(reason(&served(Some(1)).with(due).with(|stage| stage.scaled(3))), "Released");
     let busy = served(Some(1)).with(due).with(|stage| stage.scaled(5));
-    assert_eq!(busy.words(), [released.map(str::to_owned)], "the load asks for more: its evictor takes it");
+    assert_eq!(busy.words(), [released.map(str::to_owned)], "the load needs more replicas: the client evicts the pod");
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn what_the_autoscaler_scales_up_by_itself_is_left_to_it() {
     assert!(word.contains(&"HorizontalPodAutoscaler: 1, no record".to_owned()), "{word:?}");
     assert!(!word.iter().any(|word| word.contains("scale to")), "{word:?}");
     let quiet = surged(Some(1), 4).with(|stage| drop(stage.pods.remove(0))).standing_in("d", 3);
-    assert!(quiet.words().concat().contains(&"web: scale to 3".to_owned()), "at the raised minimum it goes down");
+    assert!(quiet.words().concat().contains(&"web: scale to 3".to_owned()), "scaled down from the raised minimum");
 }
 
 #[test]
@@ -150,13 +150,13 @@ fn a_surge_on_what_does_not_govern_any_more_is_put_back_first() {
     });
     let begun: Expected<'_> =
         &[&["a-auid: Active AwaitingSurge", "HorizontalPodAutoscaler: 4, record", "event: HandoverStarted"]];
-    check(vec![("it comes in mid-surge", came.clone(), first), ("and is raised for the same victim", then, begun)]);
+    check(vec![("autoscaler added during a surge", came.clone(), first), ("raised for the same pod", then, begun)]);
     let pointed = surged(Some(1), 4).with(|stage| {
         let scaler = stage.autoscaler.as_mut().expect("there is one");
         scaler.surge.as_mut().expect("there is a surge").workload = "another".into();
     });
     let word = |stage: Stage| stage.words().concat().into_iter().find(|word| word.contains("record"));
-    assert_eq!(word(came).as_deref(), Some("Deployment: 3, no record"), "an autoscaler came");
+    assert_eq!(word(came).as_deref(), Some("Deployment: 3, no record"), "an autoscaler was added");
     assert_eq!(word(pointed).as_deref(), Some("HorizontalPodAutoscaler: 1, no record"), "it scaled another Deployment");
 }
 

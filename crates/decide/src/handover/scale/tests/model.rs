@@ -1,10 +1,9 @@
-//! Whole histories of surges, without a cluster.
+//! Model-based tests of surges, without a cluster.
 //!
-//! As in [`crate::model`], but for a Deployment of several replicas and one revision: drains, people and tools that change
-//! the number, an autoscaler, a clock that runs into deadlines, two controllers on caches that lag behind each other,
-//! writes that fail or whose answer is lost, webhook replicas that forget. Kubernetes' part is played here ([`Cluster`]),
-//! down to the order in which a ReplicaSet removes pods; Belay's part is [`belay`], what must hold is [`laws`], and
-//! [`histories`] draws them.
+//! Like [`crate::model`], but for a Deployment with several replicas and one revision. The model covers drains,
+//! external changes to the replica count, an autoscaler, deadlines, two controllers with stale caches, failed writes,
+//! lost responses and webhook restarts. This module simulates Kubernetes ([`Cluster`]), including the order in which a
+//! ReplicaSet removes pods. [`belay`] runs Belay, [`laws`] checks the invariants, and [`histories`] generates the steps.
 
 mod belay;
 mod histories;
@@ -25,10 +24,10 @@ use crate::view::{AutoscalerView, DeploymentView, ObjectRef, PodPhase, PodView, 
 
 const SET: &str = "7d9f";
 const NODES: [&str; 5] = ["node-0", "node-1", "node-2", "node-3", "node-4"];
-/// How many replicas there are to begin with.
+/// The initial replica count.
 const REPLICAS: i32 = 3;
 
-/// What stays the same during one history.
+/// The settings that are fixed for one history.
 #[derive(Clone, Debug)]
 struct Config {
     /// `surgeReplicas`.
@@ -36,13 +35,13 @@ struct Config {
     min_ready: i32,
     /// `readinessDeadlineSeconds`.
     limit: u32,
-    /// The most replicas that the autoscaler allows; absent where there is none.
+    /// The autoscaler's maximum, or `None` if there is no autoscaler.
     maximum: Option<i32>,
-    /// Handovers begin by themselves on cordoned nodes (`trigger: OnDoom`).
+    /// Whether cordoning a node triggers a handover (`trigger: OnDoom`).
     starts_on_node_removal: bool,
 }
 
-/// A pod as the API server has it, and what the kubelet makes of it.
+/// A stored pod, with its simulated kubelet state.
 #[derive(Clone, Debug)]
 struct Pod {
     view: PodView,
@@ -50,17 +49,17 @@ struct Pod {
     record: Record,
     version: u64,
     created: Timestamp,
-    /// When it gets ready; absent for one that never does.
+    /// When the pod becomes ready, or `None` if it never does.
     ready_at: Option<i64>,
     gone_at: Option<i64>,
 }
 
-/// The objects.
+/// The objects stored in the API server.
 #[derive(Clone, Debug)]
 struct Cluster {
     deployment: DeploymentView,
     autoscaler: Option<AutoscalerView>,
-    /// How many replicas the load asks the autoscaler for.
+    /// The replica count that the autoscaler computes from the load.
     load: i32,
     /// `spec.replicas` of the ReplicaSet.
     desired: i32,
@@ -70,17 +69,17 @@ struct Cluster {
     serial: u64,
 }
 
-/// The whole world.
+/// The simulated cluster, Belay's processes and the clock.
 struct World {
     config: Config,
     /// In seconds since [`crate::testing::START`].
     time: i64,
-    /// Protection is switched off.
+    /// Whether protection is disabled.
     unprotected: bool,
-    /// How long a pod that is created now takes to be ready; absent for one that never is.
+    /// How long a new pod takes to become ready, or `None` if it never does.
     startup: Option<i64>,
     cluster: Cluster,
-    /// What a cache may show.
+    /// Past cluster states that a stale cache can show.
     history: Vec<Cluster>,
     replicas: [Replica; 2],
     leaders: [Leader; 2],
@@ -129,7 +128,7 @@ impl Cluster {
         self.deployment.resource_version = self.next().to_string();
     }
 
-    /// The number that people know of: what they set, and what is to be there in the end.
+    /// Returns the field that users set, which must be restored in the end: the replicas or the autoscaler's minimum.
     fn number(&self) -> Option<i32> {
         self.autoscaler.as_ref().map_or(Some(self.deployment.replicas), |autoscaler| autoscaler.minimum)
     }
@@ -167,7 +166,7 @@ impl Cluster {
         self.pods.iter().position(|pod| &*pod.view.uid == uid)
     }
 
-    /// A deletion is accepted.
+    /// Marks the pod as terminating.
     fn delete(&mut self, at: usize, time: i64) {
         let version = self.next();
         let pod = &mut self.pods[at];
@@ -217,7 +216,7 @@ impl Pod {
 }
 
 impl World {
-    /// Three replicas at rest.
+    /// Returns a world with three available replicas.
     fn new(config: Config, startup: Option<i64>) -> Self {
         let mut world = Self {
             cluster: Cluster::new(&config),
@@ -242,13 +241,13 @@ impl World {
         after(self.time)
     }
 
-    /// Keeps what there is for the caches, after a step.
+    /// Checks the invariants and records the cluster state for the caches. Called after each step.
     fn see(&mut self) {
         self.check();
         self.history.push(self.cluster.clone());
     }
 
-    /// One second in which every controller of Kubernetes comes to its turn.
+    /// Runs each Kubernetes controller and advances time by one second.
     fn round(&mut self) {
         self.autoscale();
         self.roll_out();
@@ -258,7 +257,7 @@ impl World {
         self.time += 1;
     }
 
-    /// The HorizontalPodAutoscaler's controller: up at once, down only by [`World::settle`].
+    /// Runs the HorizontalPodAutoscaler controller. It scales up immediately, and down only in [`World::settle`].
     fn autoscale(&mut self) {
         let wanted = self.autoscaled();
         if wanted.is_some_and(|wanted| wanted > self.cluster.deployment.replicas) {
@@ -281,13 +280,13 @@ impl World {
         }
     }
 
-    /// The autoscaler comes down, after its minutes of patience.
+    /// Lets the autoscaler scale down, as it does after its stabilization window.
     fn settle(&mut self) {
         let wanted = self.autoscaled();
         self.scale_to(wanted);
     }
 
-    /// One pass of the Deployment controller.
+    /// Runs the Deployment controller once.
     fn roll_out(&mut self) {
         let now = self.now();
         let cluster = &mut self.cluster;
@@ -303,7 +302,7 @@ impl World {
         self.see();
     }
 
-    /// One pass of the ReplicaSet controller.
+    /// Runs the ReplicaSet controller once.
     fn replicate(&mut self) {
         let now = self.now();
         let active = self.cluster.active();
@@ -339,7 +338,7 @@ impl World {
         self.cluster.pods.push(Pod { view, value, record, version, created, ready_at, gone_at: None });
     }
 
-    /// Scheduler and kubelets.
+    /// Runs the scheduler and the kubelets once.
     fn run_pods(&mut self) {
         let (time, now) = (self.time, self.now());
         self.cluster.pods.retain(|pod| pod.gone_at.is_none_or(|at| at > time));
@@ -367,7 +366,7 @@ impl World {
     }
 }
 
-/// The ReplicaSet, which never changes.
+/// Returns the ReplicaSet, which never changes.
 fn set() -> crate::view::ReplicaSetView {
     replica_set(SET, 1, None)
 }

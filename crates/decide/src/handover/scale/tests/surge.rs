@@ -1,4 +1,4 @@
-//! From the first refusal to the scale-back, all going well.
+//! Successful surges, from the first denial to the scale-down.
 
 use super::*;
 use crate::action::Action;
@@ -7,7 +7,7 @@ use crate::action::Action;
 fn the_replicas_are_raised_for_the_first_victim() {
     let expected: &[&[&str]] =
         &[&["a-auid: Active AwaitingSurge", "event: EvictionHeld", "Deployment: 4, record", "event: HandoverStarted"]];
-    check(vec![("one victim", Stage::asked(&["a"]), expected)]);
+    check(vec![("one held pod", Stage::asked(&["a"]), expected)]);
     let plan = Stage::asked(&["a"]).plan();
     let raised = plan.sequences.concat().into_iter().find_map(|action| match action {
         Action::Surge { record, object, .. } => Some((object.resource_version, record)),
@@ -39,12 +39,12 @@ fn a_number_is_written_as_whom_the_policy_names() {
 
 #[test]
 fn a_refused_surge_is_said_in_the_hold() {
-    let stage = Stage::asked(&["a"]).with(|stage| stage.refused = Some("missing right"));
+    let stage = Stage::asked(&["a"]).with(|stage| stage.refused = Some("missing permission"));
     let told = stage.plan().sequences.concat().into_iter().find_map(|action| match action {
         Action::UpdateHold { status, .. } => Some((status.reason, status.message)),
         _ => None,
     });
-    let message = "no replica can be added to stand in for it, tried again and again: missing right";
+    let message = "cannot add a surge replica, tried again and again: missing permission";
     assert_eq!(told, Some(("AwaitingSurge".to_owned(), message.to_owned())));
 }
 
@@ -65,14 +65,14 @@ fn a_surge_is_as_large_as_there_are_victims_and_the_policy_allows() {
     let grown = Stage::surged(&["a", "b"], 1).with(|stage| {
         stage.protection.as_mut().expect("it is protected").settings.surge_replicas = 2;
     });
-    assert_eq!(raised(grown.clone()), "Deployment: 5, record", "more victims came");
+    assert_eq!(raised(grown.clone()), "Deployment: 5, record", "more pods are held");
     let action = grown.plan_closely().sequences.concat();
     let record_then = action.iter().find_map(|action| match action {
         Action::Surge { record, .. } => record.clone(),
         _ => None,
     });
     let awaited = vec!["a-uid".into(), "b-uid".into()];
-    assert_eq!(record_then, Some(SurgeRecord { surge: 2, awaited, ..record() }), "all else stays");
+    assert_eq!(record_then, Some(SurgeRecord { surge: 2, awaited, ..record() }), "other fields are unchanged");
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn a_surge_begins_only_from_rest() {
         ("the newest spec is not observed", bent(|stage| stage.deployment.generation = 2), "RolloutNotObserved"),
         ("pods of an older revision are left", bent(|stage| stage.deployment.status.replicas = 4), "ReleaseUnderWay"),
         (
-            "the victim is of an older revision, and no newer pod is there",
+            "the held pod belongs to an older revision, and no newer pod exists",
             bent(|stage| {
                 stage.deployment.revision = Some(2);
                 stage.sets.push(replica_set("58c6", 2, None));
@@ -93,7 +93,7 @@ fn a_surge_begins_only_from_rest() {
             "ReplacementNotCreated",
         ),
         (
-            "the victim is of an older revision, and newer ones serve",
+            "the held pod belongs to an older revision, and newer pods are available",
             bent(|stage| {
                 stage.deployment.revision = Some(2);
                 stage.sets.push(replica_set("58c6", 2, None));
@@ -104,7 +104,7 @@ fn a_surge_begins_only_from_rest() {
     ];
     for (name, stage, reason) in table {
         assert_eq!(stage.words(), waits(reason), "{name}");
-        assert_eq!(stage.rest().words(), [[""; 0]; 0], "{name}: a second look writes nothing");
+        assert_eq!(stage.rest().words(), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
     }
     let broken = bent(|stage| {
         stage.deployment.status.available = 2;
@@ -114,7 +114,7 @@ fn a_surge_begins_only_from_rest() {
         Action::Surge { record, .. } => record,
         _ => None,
     });
-    assert_eq!(begun.map(|record| record.floor), Some(2), "a pod that is not well keeps nobody from being handed over");
+    assert_eq!(begun.map(|record| record.floor), Some(2), "an unready pod does not block the handover");
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn the_victim_is_marked_as_soon_as_the_surge_is_seen() {
 fn a_victim_waits_until_as_many_others_are_available_as_were() {
     let bent = |bend: fn(&mut Stage)| Stage::surged(&["a"], 1).standing_in("d", 3).with(bend);
     let table = [
-        ("the stand-in is not there", Stage::surged(&["a"], 1), "ReplacementNotCreated"),
+        ("the surge pod does not exist", Stage::surged(&["a"], 1), "ReplacementNotCreated"),
         (
             "it starts",
             bent(|stage| {
@@ -160,9 +160,9 @@ fn a_victim_waits_until_as_many_others_are_available_as_were() {
             "ReplacementNotReady",
         ),
         ("it is not yet available", bent(|stage| stage.deployment.min_ready_seconds = 60), "ReplacementNotAvailable"),
-        ("it is on a node that is about to go", bent(|stage| stage.leaving.push("node-d")), "ReplacementOnDoomedNode"),
+        ("its node is being removed", bent(|stage| stage.leaving.push("node-d")), "ReplacementOnDoomedNode"),
         (
-            "another pod is not well",
+            "another pod is not ready",
             bent(|stage| stage.find("b").expect("it is there").ready_since = None),
             "ReplacementNotReady",
         ),
@@ -175,11 +175,11 @@ fn a_victim_waits_until_as_many_others_are_available_as_were() {
     for (name, stage, reason) in table {
         let stage = stage.rest();
         assert_eq!(stage.holds[0].status.reason, reason, "{name}");
-        assert_eq!(stage.words(), [[""; 0]; 0], "{name}: a second look writes nothing");
-        assert!(stage.plan().wake_at.is_some_and(|at| at > stage.now), "{name}: it will be looked at again");
+        assert_eq!(stage.words(), [[""; 0]; 0], "{name}: a second reconcile writes nothing");
+        assert!(stage.plan().wake_at.is_some_and(|at| at > stage.now), "{name}: the hold is requeued");
     }
     let minute = bent(|stage| stage.deployment.min_ready_seconds = 60).rest();
-    assert_eq!(minute.plan().wake_at, Some(after(63)), "when the stand-in becomes available");
+    assert_eq!(minute.plan().wake_at, Some(after(63)), "when the surge pod becomes available");
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn the_last_victim_goes_with_the_scale_back() {
     });
     let released = vec!["a-uid".to_owned()];
     let back = SurgeRecord { surge: 0, released, ..record() };
-    assert_eq!(record_then, Some(back.clone()), "the number is put back in the write that lets it go");
+    assert_eq!(record_then, Some(back.clone()), "one write releases the pod and restores the replica count");
 
     let released = stage.clone().with(|stage| {
         stage.deployment.surge = Some(back.clone());
@@ -211,10 +211,10 @@ fn the_last_victim_goes_with_the_scale_back() {
     let going = released.clone().with(|stage| stage.pods[0].terminating = true);
     let gone = released.clone().with(|stage| drop(stage.pods.remove(0)));
     check(vec![
-        ("as many others are available as were", stage, expected),
-        ("nothing more is done while it stands", released, &[]),
+        ("enough other pods are available", stage, expected),
+        ("no action while the pod is running", released, &[]),
         ("the release was lost", lost, &[&["a-auid: Released HandedOver", "event: EvictionReleased"]]),
-        ("it goes", going, &[&["Deployment: no record"]]),
+        ("it is terminating", going, &[&["Deployment: no record"]]),
         ("it is gone", gone, &[&["a-auid: Completed HandedOver"], &["Deployment: no record"]]),
     ]);
 }
@@ -236,9 +236,9 @@ fn of_several_victims_all_but_the_last_go_with_their_evictors() {
         &["Deployment: 3, record", "b-buid: Released HandedOver", "event: EvictionReleased"],
     ];
     check(vec![
-        ("the first, since both need the stand-in", first, released),
+        ("the first, because both need the surge pod", first, released),
         ("the second waits until the first is replaced", waiting, &[]),
-        ("and goes with the scale-back", replaced, last),
+        ("the second is removed by the scale-down", replaced, last),
     ]);
 }
 

@@ -1,4 +1,4 @@
-//! Belay's own processes: webhook replicas that answer, controllers that act.
+//! Belay's processes in the model: webhook replicas and controllers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,10 +25,10 @@ use crate::view::{AutoscalerView, DeploymentView, PodView, ScalerKind};
 /// How long completed holds are kept here.
 pub(super) const HISTORY: SignedDuration = SignedDuration::from_hours(1);
 
-/// How long ago what an actor sees is, in steps of the history: Deployment and autoscaler, pods, holds.
+/// How many history steps an actor's caches lag: for the Deployment and autoscaler, for pods, and for holds.
 pub(super) type Lag = [u8; 3];
 
-/// A webhook replica: what it remembers, and since when it runs.
+/// A webhook replica, with its in-memory state and start time.
 #[derive(Debug, Default)]
 pub(super) struct Replica {
     pub(super) memory: BTreeMap<String, Memory>,
@@ -36,13 +36,13 @@ pub(super) struct Replica {
     pub(super) cache: Cache,
 }
 
-/// A controller that acts; two may at once.
+/// A controller that acts as the leader. Two can run concurrently.
 #[derive(Debug, Default)]
 pub(super) struct Leader {
     pub(super) cache: Cache,
 }
 
-/// How far each watch has come. It never goes back.
+/// The position of each watch in the history. It only moves forward.
 #[derive(Debug, Default)]
 pub(super) struct Cache([usize; 3]);
 
@@ -64,7 +64,7 @@ impl Cache {
     }
 }
 
-/// What an actor sees.
+/// The objects in an actor's caches.
 #[derive(Clone, Debug)]
 pub(super) struct Seen {
     pub(super) deployment: DeploymentView,
@@ -98,12 +98,12 @@ impl Seen {
     }
 }
 
-/// A write that does not go as the writer thinks.
+/// A write that returns an error.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fault {
-    /// The how-manieth write of the step it is.
+    /// The index of the write within the step.
     pub(super) write: usize,
-    /// It was performed, and only the answer is lost.
+    /// Whether the write succeeded and only the response was lost.
     pub(super) performed: bool,
 }
 
@@ -119,7 +119,7 @@ impl World {
         (!self.unprotected).then(|| Protection { source: Source::Policy("web".into()), settings })
     }
 
-    /// A drainer asks to evict a pod; `refused_later`: a PodDisruptionBudget refuses it after Belay allowed.
+    /// Requests a pod's eviction. With `refused_later`, a PodDisruptionBudget denies it after Belay allows it.
     pub(super) fn ask(&mut self, replica: usize, at: usize, lag: Lag, refused_later: bool) {
         let Some(target) = self.cluster.pods.get(at).map(|pod| pod.view.clone()) else { return };
         let protection = self.protection();
@@ -188,7 +188,7 @@ impl World {
         });
     }
 
-    /// A replica is killed; another takes its place and remembers nothing.
+    /// Restarts a webhook replica, which loses its in-memory state.
     pub(super) fn restart(&mut self, replica: usize) {
         self.replicas[replica] = Replica { started: self.time, ..Replica::default() };
     }
@@ -204,8 +204,7 @@ impl World {
         })
     }
 
-    /// A controller takes one step, with a live read where it asks for one, and applies it with what the API server
-    /// grants. Says how many writes it tried.
+    /// Runs one reconcile, with a live read if requested, and applies the plan. Returns the number of attempted writes.
     pub(super) fn lead(&mut self, who: usize, lag: Lag, fault: Option<Fault>) -> usize {
         let seen = self.leaders[who].cache.look(&self.history, lag);
         let mut reversed = seen.clone();
@@ -216,12 +215,12 @@ impl World {
             let live: Vec<_> = self.cluster.pods.iter().map(super::Pod::live).collect();
             plan = self.plan(&seen, Some(&live));
             let live: Vec<_> = live.into_iter().rev().collect();
-            assert_eq!(self.plan(&reversed, Some(&live)), plan, "the same close look gives the same plan");
-            assert!(!plan.needs_live_pods, "a close look is enough");
+            assert_eq!(self.plan(&reversed, Some(&live)), plan, "the same live read gives the same plan");
+            assert!(!plan.needs_live_pods, "one live read is enough");
         }
         let open = |hold: &HoldView| !hold.status.phase.is_released();
         let waits = plan.sequences.is_empty() && seen.holds.iter().any(open);
-        assert!(!waits || plan.wake_at.is_some(), "an open hold is looked at again");
+        assert!(!waits || plan.wake_at.is_some(), "an open hold is requeued");
         let mut writes = 0;
         for sequence in plan.sequences {
             for action in sequence {
@@ -241,7 +240,7 @@ impl World {
         writes
     }
 
-    /// Performs a write as the API server would: not on another object, not on another version.
+    /// Applies a write as the API server would, checking the UID and resourceVersion preconditions.
     fn apply(&mut self, action: Action, fresh: bool) -> bool {
         match action {
             Action::UpdateHold { hold, status } => {
@@ -322,7 +321,7 @@ impl World {
         true
     }
 
-    /// The object governs the replicas, and is of this version.
+    /// Returns whether this object controls the replica count and has the current resourceVersion.
     fn governs(&self, scaler_kind: ScalerKind, object: &crate::view::ObjectRef) -> bool {
         let (kind, present) = match &self.cluster.autoscaler {
             Some(autoscaler) => (autoscaler.scaler_kind, autoscaler.object.clone()),
@@ -339,7 +338,7 @@ impl World {
         }
     }
 
-    /// Until when a victim may be held.
+    /// Returns the latest allowed deadline for a hold that started at second `asked`.
     pub(super) fn limit(&self, asked: i64) -> jiff::Timestamp {
         after(asked + i64::from(self.config.limit))
     }

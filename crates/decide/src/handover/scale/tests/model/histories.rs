@@ -1,4 +1,4 @@
-//! Histories in which anything may happen, and what is proved of all of them.
+//! Randomly generated histories, and the properties that must hold for all of them.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -19,11 +19,11 @@ enum Step {
     RunPods,
     Autoscale,
     Advance(u8),
-    /// Longer than a victim is held, and than it takes to count as abandoned.
+    /// Advances time by `abandonAfter`, so that holds can expire or be abandoned.
     Pause,
-    /// Longer than history is kept.
+    /// Advances time beyond the history TTL.
     Night,
-    /// A pod's eviction is asked for, and a controller acts: what everything here is about.
+    /// Requests a pod's eviction and runs a controller.
     Begin(usize),
     Ask {
         replica: usize,
@@ -31,7 +31,7 @@ enum Step {
         lag: Lag,
         refused_later: bool,
     },
-    /// Every pod of a node is asked for.
+    /// Requests the eviction of every pod on a node.
     Drain(usize),
     Restart(usize),
     Lead {
@@ -40,14 +40,14 @@ enum Step {
         fault: Option<Fault>,
     },
     Cordon(usize, bool),
-    /// Somebody sets the number; an `apply` of what is in Git sets what they last set.
+    /// A user sets the replica count. `Apply` sets the user's last value again, as a GitOps sync does.
     Scale(i32),
     Apply,
     Load(i32),
-    /// Protection is switched on or off.
+    /// Enables or disables protection.
     Protect(bool),
     DeletePod(usize),
-    /// Pods created from now on take this long to be ready; absent for ever.
+    /// Sets how long new pods take to become ready. With `None`, they never do.
     Startup(Option<u8>),
     /// A user gives a pod a deletion cost.
     Cost(usize, i32),
@@ -112,13 +112,12 @@ impl World {
         self.see();
     }
 
-    /// Lets time pass.
     fn advance(&mut self, seconds: i64) {
         self.time += seconds;
         self.watch_time();
     }
 
-    /// Where time runs into deadlines or counts as abandonment, more may happen than handovers.
+    /// Suspends the availability invariants if a hold is about to expire or be abandoned.
     fn watch_time(&mut self) {
         let patience = HandoverRules::default().abandon_after;
         let is_over = |hold: &HoldView| {
@@ -131,7 +130,7 @@ impl World {
     }
 
     fn person_sets(&mut self, number: i32) {
-        // Who sets what stands there changes nothing that anybody could see, nor who comes back to what we wrote.
+        // Setting the current value is not observable. Neither is changing back to the value that Belay wrote.
         if self.cluster.number() != Some(number) {
             let ours = self.record().as_ref().filter(|record| record.number() == Some(number));
             self.laws.wanted = ours.map_or(Some(number), |record| record.original);
@@ -140,7 +139,7 @@ impl World {
         }
     }
 
-    /// From here on drainers ask every second for every victim that was ever held: all of them must be let go in time.
+    /// Requests the eviction of every pod that was ever held, once per second, and asserts that all are allowed in time.
     fn drain_to_the_end(&mut self, led: bool) {
         self.laws.foul = true;
         let until = self.time + i64::from(self.config.limit) + 1;
@@ -153,7 +152,7 @@ impl World {
             if victims.is_empty() {
                 return;
             }
-            assert!(self.time <= until, "still held after everybody asked for {} s", self.config.limit);
+            assert!(self.time <= until, "still held after {} s of eviction requests", self.config.limit);
             for at in victims {
                 self.ask(usize::from(self.time % 2 == 0), at, [0; 3], false);
             }
@@ -164,11 +163,11 @@ impl World {
         }
     }
 
-    /// Comes to rest, after which nothing that happened before is an excuse any more.
+    /// Runs until the cluster is stable, and then enables all invariants again.
     fn start_over(&mut self) {
         self.unprotected = false;
         self.come_to_rest();
-        assert_eq!(self.lead(0, [0; 3], None), 0, "a world at rest costs no write");
+        assert_eq!(self.lead(0, [0; 3], None), 0, "a stable cluster needs no writes");
         self.laws.fair_again();
     }
 
@@ -199,7 +198,7 @@ fn configs() -> impl Strategy<Value = Config> {
     })
 }
 
-/// With time for every handover, and room for a stand-in.
+/// Generates configs with enough time for every handover and enough capacity for a surge pod.
 fn long() -> impl Strategy<Value = Config> {
     configs().prop_map(|config| Config { limit: 3600, maximum: config.maximum.map(|most| most.max(4)), ..config })
 }
@@ -214,7 +213,7 @@ fn faults() -> impl Strategy<Value = Option<Fault>> {
     prop_oneof![3 => Just(None), 1 => fault]
 }
 
-/// What goes on where nobody asks for anything.
+/// Generates controller steps without eviction requests.
 fn leads() -> impl Strategy<Value = Step> {
     prop_oneof![
         2 => Just(Step::Round),
@@ -226,7 +225,7 @@ fn leads() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What goes on where nothing but a drain does: nothing is lost but writes, and pods get ready.
+/// Generates the steps of ordinary drains, in which writes can fail but pods always become ready.
 fn drains() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => Just(Step::Round),
@@ -245,7 +244,7 @@ fn drains() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Anything at all.
+/// Generates any step.
 fn anything() -> impl Strategy<Value = Step> {
     prop_oneof![
         40 => drains(),
@@ -265,17 +264,17 @@ fn anything() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(runner(400))]
 
-    /// Proved of every history, with and without an autoscaler, on stale caches, with two controllers at once, lost writes
-    /// and answers, and people doing what they like (after each step, see [`super::laws`]):
-    /// - no number is written beyond what it is raised from and `surgeReplicas`, nor beyond the autoscaler's maximum; it
-    ///   is put back once for each time it is raised, to what it was; raised anew once at most;
-    /// - no victim is held beyond its deadline, and none is taken back;
-    /// - the order in which caches list objects changes no answer and no plan.
+    /// Checks every history, with and without an autoscaler, and with stale caches, two concurrent controllers, lost
+    /// writes and responses, and arbitrary user changes. After each step (see [`super::laws`]):
+    /// - The replica count never exceeds its base plus `surgeReplicas`, or the autoscaler's maximum. Each surge is
+    ///   restored once, to the original value, and renewed at most once.
+    /// - No pod is held beyond its deadline, and no release is revoked.
+    /// - The order of objects in the caches does not affect any response or plan.
     ///
-    /// And then, with drainers that go on asking and a controller or none: every victim is let go in time. And then, at
-    /// rest: the number is what people last set, nothing is left on any object, nothing is written.
+    /// Then, while clients keep retrying, every hold is released in time, with or without a controller. Finally, in the
+    /// stable cluster, the replica count is the user's last value, no object has leftover state, and nothing is written.
     #[test]
-    fn whatever_happens_the_number_is_put_back_once_and_every_hold_ends(
+    fn replicas_are_restored_once_and_every_hold_ends(
         config in configs(),
         startup in prop_oneof![1 => Just(None), 4 => (0..10_i64).prop_map(Some)],
         history in vec(anything(), 10..90),
@@ -290,19 +289,19 @@ proptest! {
         world.drain_to_the_end(led);
         world.come_to_rest();
         for who in 0..2 {
-            prop_assert_eq!(world.lead(who, [0; 3], None), 0, "a world at rest costs no write");
+            prop_assert_eq!(world.lead(who, [0; 3], None), 0, "a stable cluster needs no writes");
         }
         prop_assert_eq!(world.cluster.number(), world.laws.wanted.or(Some(REPLICAS)), "the number is the user's");
         prop_assert_eq!(&*world.record(), &None);
         prop_assert!(!world.cluster.pods.iter().any(super::Pod::is_marked), "a mark is left");
         let holds = world.cluster.holds.iter().filter(|hold| world.cluster.find(&hold.spec.victim_uid).is_none());
-        prop_assert_eq!(holds.count(), 0, "history is kept for ever");
+        prop_assert_eq!(holds.count(), 0, "completed holds are never deleted");
     }
 
-    /// And where all that happens is drains, of pods that get ready: at no step are fewer pods available than when the
-    /// surge began, and no scale-back takes a pod that nobody asked for while a victim stands.
+    /// Checks histories that contain only drains of pods that become ready. Availability never drops below its level at
+    /// the start of the surge, and a scale-down never removes another pod while a held pod is running.
     #[test]
-    fn drains_never_take_more_than_stand_ins_stand_in_for(
+    fn drains_never_reduce_availability(
         config in long(),
         startup in 0..8_i64,
         history in vec(drains(), 10..120),
@@ -315,13 +314,13 @@ proptest! {
 }
 
 proptest! {
-    // Fewer: each comes to rest twice, or goes through many rounds.
+    // Fewer cases, because each stabilizes twice or runs many rounds.
     #![proptest_config(runner(80))]
 
-    /// Drains take no more than stand-ins stand in for after anything at all, once that has come to rest: what was given up then is forgotten, even where its
-    /// victims stay.
+    /// Checks that drains preserve availability after any earlier history, once the cluster is stable. Abandoned holds
+    /// must have no effect, even if their pods are still running.
     #[test]
-    fn what_came_to_nothing_spoils_no_later_surge(
+    fn abandoned_drain_does_not_affect_later_surge(
         config in long(),
         startup in prop_oneof![1 => Just(None), 1 => (0..10_i64).prop_map(Some)],
         before in vec(anything(), 5..30),
@@ -329,7 +328,7 @@ proptest! {
     ) {
         let mut world = World::new(config, startup);
         world.laws.foul = true;
-        // What nobody asks for any more, as Cluster Autoscaler does.
+        // End with an eviction that is requested once and abandoned, as Cluster Autoscaler does.
         for step in before.into_iter().chain([Step::Begin(1), Step::Round, Step::Lead { who: 0, lag: [0; 3], fault: None }]) {
             world.step(step);
         }
@@ -339,8 +338,8 @@ proptest! {
         }
     }
 
-    /// Where nodes are cordoned and handovers begin by that, every pod on them moves without any evictor, and all the
-    /// while as many are available as were.
+    /// Checks that proactive handovers move every pod off the cordoned nodes, without evictions and without reducing
+    /// availability.
     #[test]
     fn cordons_alone_move_every_pod(
         config in long().prop_map(|config| Config { starts_on_node_removal: true, ..config }),
@@ -366,7 +365,7 @@ proptest! {
     }
 }
 
-/// A law that no history ever puts to the test proves nothing.
+/// Guards against invariants that pass only because no history exercises them.
 #[test]
 fn histories_get_to_every_outcome_and_every_answer() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
@@ -405,5 +404,5 @@ fn histories_get_to_every_outcome_and_every_answer() {
     ];
     let missing: Vec<_> = expected.iter().filter(|reason| !reasons.contains(**reason)).collect();
     assert_eq!(missing, [&""; 0], "reached: {reasons:?}");
-    assert!(counts.iter().all(|count| *count > 20), "raised, put back, renewed: {counts:?}");
+    assert!(counts.iter().all(|count| *count > 20), "raised, restored, renewed: {counts:?}");
 }

@@ -1,4 +1,4 @@
-//! What must hold after every step, whatever the step was.
+//! Invariants that are checked after every step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,51 +8,51 @@ use crate::answer::{Allowed, Answer};
 use crate::view::hold::HoldStatus;
 use crate::view::surge::SurgeRecord;
 
-/// What was seen so far.
+/// The observations needed to check the invariants.
 #[derive(Debug, Default)]
 pub(super) struct Laws {
-    /// Something happened that takes pods away or makes holds end without a stand-in: a pod was deleted or never gets
-    /// ready, a deadline passed, protection was switched off, a victim was abandoned, somebody else set the number.
+    /// Whether something removed pods or ended holds without a surge pod: a pod was deleted or never becomes ready, a
+    /// deadline passed, protection was disabled, a hold was abandoned, or another client set the replica count.
     pub(super) foul: bool,
-    /// Users set deletion costs.
+    /// Whether users have set deletion costs.
     pub(super) costs: bool,
-    /// What is to be available, by the last surge.
+    /// The number of available pods that the last surge requires.
     floor: i32,
-    /// The number as somebody last set it, or as it was to begin with; absent before the world is at rest.
+    /// The replica count that a user last set, or `None` if no user has changed it.
     pub(super) wanted: Option<i32>,
-    /// The number is raised, by us.
+    /// Whether Belay has raised the replica count.
     raised: bool,
-    /// How often it was raised, put back, raised anew.
+    /// How often the replica count was raised, restored and renewed.
     pub(super) counts: [u32; 3],
     /// The pods that were ever held.
     pub(super) held: BTreeSet<String>,
-    /// When each was first held in its last drain.
+    /// When each pod was first held in its latest drain.
     drain_began: BTreeMap<String, i64>,
-    /// When each pod was last asked for.
+    /// When each pod's eviction was last requested.
     last_asked: BTreeMap<String, i64>,
-    /// Pods that a scale-back of ours may take, where that is certain: until one of them goes otherwise.
+    /// The pods that Belay's scale-down may remove, if known. Ignored once one of them is removed in another way.
     takes: Option<BTreeSet<String>>,
-    /// Every reason that was answered or written.
+    /// Every reason seen in a response or a hold.
     pub(super) reasons: BTreeSet<String>,
 }
 
 impl Laws {
-    /// The world is at rest, and pods that are created get ready: nobody has an excuse any more.
+    /// Enables all invariants again. The cluster must be stable, and new pods must become ready.
     pub(super) fn fair_again(&mut self) {
         (self.foul, self.floor, self.takes) = (false, 0, None);
     }
 }
 
-/// A hold's status was written.
+/// Checks an update of a hold's status.
 pub(super) fn watch_hold(before: &HoldStatus, now: &HoldStatus) {
     assert!(before.phase <= now.phase, "a hold went back from {:?} to {:?}", before.phase, now.phase);
     if before.phase.is_released() {
-        assert_eq!((before.outcome, before.released_at), (now.outcome, now.released_at), "the end was rewritten");
+        assert_eq!((before.outcome, before.released_at), (now.outcome, now.released_at), "the outcome was rewritten");
     }
 }
 
 impl World {
-    /// The number was written.
+    /// Checks a write of the replica count.
     pub(super) fn watch_number(
         &mut self,
         number: Option<i32>,
@@ -61,24 +61,24 @@ impl World {
         fresh: bool,
     ) {
         let present = self.cluster.number();
-        assert_ne!(number, present, "a number is written that stands there");
+        assert_ne!(number, present, "the write does not change the replica count");
         self.watch_record(before, record);
         let surge = record.map_or(0, |record| record.surge);
         assert!((0..=self.config.most).contains(&surge), "{surge} added");
         if let Some(record) = record.filter(|record| record.surge > 0) {
-            assert_eq!(number, Some(record.raised()), "the record says what was written");
+            assert_eq!(number, Some(record.raised()), "the record matches the written value");
             let maximum = self.config.maximum.unwrap_or(i32::MAX);
             assert!(record.raised() <= maximum, "{} beyond the maximum", record.raised());
         } else {
-            assert_eq!(number, before.and_then(|before| before.original), "put back as it was");
-            assert!(self.laws.raised, "put back twice");
+            assert_eq!(number, before.and_then(|before| before.original), "restored to the original value");
+            assert!(self.laws.raised, "restored twice");
             self.laws.raised = false;
             self.laws.counts[1] += 1;
         }
         let begins = record.is_some_and(|record| before.is_none_or(|before| before.since != record.since));
         if let Some(record) = record.filter(|_| begins && fresh && !self.laws.foul) {
             let available = self.cluster.available(self.now());
-            assert_eq!(record.floor, available.min(record.base).max(1), "the surge spares all that serve");
+            assert_eq!(record.floor, available.min(record.base).max(1), "the floor covers all available pods");
         }
         if surge > 0 && !self.laws.raised {
             self.laws.raised = true;
@@ -93,7 +93,7 @@ impl World {
         }
     }
 
-    /// The record was written.
+    /// Checks a write of the surge record.
     pub(super) fn watch_record(&mut self, before: Option<&SurgeRecord>, record: Option<&SurgeRecord>) {
         if let Some(record) = record {
             self.laws.floor = record.floor;
@@ -112,7 +112,7 @@ impl World {
         }
     }
 
-    /// The ReplicaSet is about to remove these pods.
+    /// Checks the pods that the ReplicaSet is about to remove.
     pub(super) fn watch_removal(&mut self, gone: &[usize]) {
         let stands = |uid: &String| self.cluster.find(uid).is_some_and(|at| self.cluster.is_active(at));
         let takes = self.laws.takes.take().filter(|takes| takes.iter().all(stands));
@@ -120,15 +120,15 @@ impl World {
         for &at in gone {
             let pod = &self.cluster.pods[at];
             let is_victim = takes.as_ref().is_none_or(|takes| takes.contains(&*pod.view.uid));
-            assert!(is_victim, "a scale-back takes {} while a victim stands", pod.view.name);
+            assert!(is_victim, "a scale-down removes {} while a held pod is running", pod.view.name);
         }
     }
 
-    /// An eviction was answered.
+    /// Checks the response to an eviction request.
     pub(super) fn watch_answer(&mut self, at: usize, answer: &Answer, lag: Lag) {
         self.laws.reasons.insert(answer.reason().to_owned());
         let victim = &self.cluster.pods[at].view;
-        // To a cache that is behind, a pod that has just got ready serves nobody yet.
+        // A stale cache can show a pod that just became ready as not serving.
         let serves_nobody = matches!(answer, Answer::Allow(Allowed::UnknownPod | Allowed::Pending | Allowed::NotReady));
         self.laws.foul |= serves_nobody && victim.ready_since.is_some();
         let last = self.laws.last_asked.insert(victim.uid.to_string(), self.time);
@@ -144,8 +144,8 @@ impl World {
         }
     }
 
-    /// An eviction passes. Of a victim that was released before this surge began, it takes a pod without a stand-in: what
-    /// is released is so for its whole drain.
+    /// Records an allowed eviction. A release lasts for the whole drain, so a pod that was released before this surge
+    /// started is evicted without a surge pod.
     pub(super) fn watch_passing(&mut self, uid: &str) {
         let hold = self.cluster.holds.iter().find(|hold| hold.spec.victim_uid == uid);
         let Some(released_at) = hold.and_then(|hold| hold.status.released_at) else { return };
@@ -155,7 +155,7 @@ impl World {
         self.laws.foul |= !is_of_surge;
     }
 
-    /// After each step.
+    /// Checks availability. Called after each step.
     pub(super) fn check(&mut self) {
         let outcomes = self.cluster.holds.iter().filter_map(|hold| hold.status.outcome);
         self.laws.reasons.extend(outcomes.map(|outcome| outcome.as_str().to_owned()));
