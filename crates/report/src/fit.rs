@@ -1,4 +1,4 @@
-//! Where pods would run, for people: the answer first, and like pods with like answers together.
+//! Text output of `belay fit`. The verdict comes first, and similar pods with the same result are grouped.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -8,10 +8,10 @@ use belay_simulate::fit::{Because, FitReport, FreshNodes, PodFit};
 use crate::page::{HumanReadable, Page, Row, Tone};
 use crate::words::{self, ROWS, counted, few, first_of, grouped, more, without_name};
 
-/// So many groups of pods are told with their reasons, each of which takes some lines.
+/// The maximum number of pod groups whose reasons are shown. Each group takes several lines.
 const GROUPS: usize = 8;
 
-/// The pools of fresh nodes, by the names that these have in `on`.
+/// The pool of each new node, keyed by the node's name in `on`.
 type Pools<'a> = HashMap<&'a str, &'a str>;
 
 impl HumanReadable for FitReport {
@@ -24,12 +24,12 @@ impl HumanReadable for FitReport {
         verdict(page, self, &pools);
         let (placed, left): (Vec<&PodFit>, Vec<&PodFit>) = self.pods.iter().partition(|pod| pod.fits);
         let is_alone = self.pods.len() == 1;
-        reasons(page, "No place for", &left, is_alone, |pod| &pod.because);
+        reasons(page, "Cannot schedule", &left, is_alone, |pod| &pod.because);
         fresh_nodes(page, &self.fresh_nodes);
         if !is_alone {
             places(page, &placed, &pools);
         }
-        reasons(page, "The nodes that exist refuse", &placed, is_alone, |pod| &pod.pending_because);
+        reasons(page, "Existing nodes reject", &placed, is_alone, |pod| &pod.pending_because);
         words::unpredictable(page, &self.unpredictable);
         words::unread(page, &self.unread);
     }
@@ -42,17 +42,17 @@ fn pool_of<'a>(pod: &PodFit, pools: &Pools<'a>) -> Option<&'a str> {
 fn verdict(page: &mut Page, report: &FitReport, pools: &Pools<'_>) {
     let (all, placed) = (report.pods.len(), report.pods.iter().filter(|pod| pod.fits).count());
     let on_fresh = report.pods.iter().filter(|pod| pool_of(pod, pools).is_some()).count();
-    let fresh = counted(report.fresh_nodes.iter().map(|fresh| fresh.count).sum(), "fresh node");
+    let fresh = counted(report.fresh_nodes.iter().map(|fresh| fresh.count).sum(), "new node");
     let tone = match (placed < all, on_fresh) {
         (true, _) => Tone::Bad,
         (false, 0) => Tone::Good,
         (false, _) => Tone::Waiting,
     };
     match report.pods.as_slice() {
-        [] => page.heading("No pod needs a place", ""),
+        [] => page.heading("No pods to schedule", ""),
         [pod] => {
             let place = match (pool_of(pod, pools), &pod.on) {
-                (Some(pool), _) => format!(" on a fresh node of {pool}"),
+                (Some(pool), _) => format!(" on a new node in pool {pool}"),
                 (None, Some(node)) => format!(" on {node}"),
                 (None, None) => String::new(),
             };
@@ -70,16 +70,16 @@ fn verdict(page: &mut Page, report: &FitReport, pools: &Pools<'_>) {
         _ => {
             let how_many = if placed == all { format!("All {all} pods") } else { format!("{placed} of {all} pods") };
             let on_what = match (placed - on_fresh, on_fresh) {
-                (_, 0) => " on nodes that exist".to_owned(),
+                (_, 0) => " on existing nodes".to_owned(),
                 (0, _) => format!(" on {fresh}"),
-                (existing, _) => format!(": {existing} on nodes that exist, {on_fresh} on {fresh}"),
+                (existing, _) => format!(": {existing} on existing nodes, {on_fresh} on {fresh}"),
             };
             page.verdict(&how_many, if placed == 1 { "fits" } else { "fit" }, tone, &on_what);
         }
     }
 }
 
-/// What keeps pods off nodes, for the largest groups of those for which that is the same.
+/// Writes why nodes reject pods, for the largest groups of pods that have the same reasons.
 fn reasons(page: &mut Page, title: &str, pods: &[&PodFit], is_alone: bool, of: fn(&PodFit) -> &[Because]) {
     let alike = |pod: &&PodFit| -> Vec<_> {
         let words = |one: &Because| (one.reason, one.node_pool.clone(), without_name(&one.message, &pod.pod));
@@ -90,20 +90,20 @@ fn reasons(page: &mut Page, title: &str, pods: &[&PodFit], is_alone: bool, of: f
     for (_, group) in groups.iter().take(GROUPS) {
         let Some(first) = group.first() else { continue };
         page.gap();
-        let whom = if is_alone { "it".to_owned() } else { first_of(&first.pod, group.len()) };
+        let whom = if is_alone { "the pod".to_owned() } else { first_of(&first.pod, group.len()) };
         page.heading(&format!("{title} {whom}"), "");
         let rows = of(first).iter().map(|one| {
             let nodes = match (&one.node_pool, one.nodes, &one.example) {
-                (Some(pool), ..) => format!("fresh ones of {pool}"),
+                (Some(pool), ..) => format!("new nodes in {pool}"),
                 (None, Some(count), Some(example)) => first_of(example, count),
                 (None, Some(count), None) => count.to_string(),
                 (None, None, _) => "all".to_owned(),
             };
             Row::of([one.reason.as_str(), &nodes]).note(&one.message)
         });
-        page.table(&["REASON", "NODES"], "BECAUSE", &rows.collect::<Vec<_>>());
+        page.table(&["REASON", "NODES"], "MESSAGE", &rows.collect::<Vec<_>>());
         if of(first).is_empty() {
-            page.line(2, "there is no node, and no pool of which it can be told that a fresh one would do");
+            page.line(2, "The input has no nodes, and no pool that is known to launch a suitable node.");
         }
     }
     let left_out: usize = groups.iter().skip(GROUPS).map(|(_, group)| group.len()).sum();
@@ -118,7 +118,7 @@ fn fresh_nodes(page: &mut Page, all: &[FreshNodes]) {
         return;
     }
     page.gap();
-    page.heading("Fresh nodes", "");
+    page.heading("New nodes", "");
     let listed = |names: &[String]| match names {
         [] => "-".to_owned(),
         _ => few(names.iter().map(String::as_str).collect()),
@@ -130,16 +130,16 @@ fn fresh_nodes(page: &mut Page, all: &[FreshNodes]) {
     page.table(&["POOL", "NODES", "ZONES"], "INSTANCE TYPES", &rows.collect::<Vec<_>>());
 }
 
-/// Where pods go: each by itself while they are few, else workload by workload.
+/// Writes each pod's node, or one row per workload if there are many pods.
 fn places(page: &mut Page, pods: &[&PodFit], pools: &Pools<'_>) {
     if pods.is_empty() {
         return;
     }
     page.gap();
-    page.heading("Places", "");
+    page.heading("Placements", "");
     if pods.len() <= ROWS {
         let rows = pods.iter().map(|pod| {
-            let on = format!("{}{}", pod.on.as_deref().unwrap_or("-"), if pod.bound { " (already)" } else { "" });
+            let on = format!("{}{}", pod.on.as_deref().unwrap_or("-"), if pod.bound { " (bound)" } else { "" });
             Row::of([&pod.pod, &on]).note(words::devices(&pod.devices))
         });
         let has_devices = pods.iter().any(|pod| !pod.devices.is_empty());
@@ -152,7 +152,7 @@ fn places(page: &mut Page, pods: &[&PodFit], pools: &Pools<'_>) {
         let first = group.first()?;
         let nodes = grouped(group, |pod| &pod.on).len();
         let on = match pool {
-            Some(pool) => format!("{} of {pool}", counted(nodes, "fresh node")),
+            Some(pool) => format!("{} in {pool}", counted(nodes, "new node")),
             None => first_of(first.on.as_deref()?, nodes),
         };
         Some(Row::of([first_of(&first.pod, group.len()), on]))
@@ -161,8 +161,8 @@ fn places(page: &mut Page, pods: &[&PodFit], pools: &Pools<'_>) {
     more(page, groups.iter().skip(ROWS).map(|(_, group)| group.len()).sum(), "pod");
 }
 
-/// What the names of one workload's pods have in common: all before their last part, and before the index that the pods of
-/// some Jobs have there.
+/// Returns the name prefix that a workload's pods share: the name without its last segment, and without the completion
+/// index of an indexed Job.
 fn workload(pod: &str) -> &str {
     let stem = pod.rsplit_once('-').filter(|(_, last)| !last.contains('/')).map_or(pod, |(stem, _)| stem);
     stem.rsplit_once('-').filter(|(_, index)| index.parse::<u32>().is_ok()).map_or(stem, |(stem, _)| stem)

@@ -1,8 +1,8 @@
-//! A plan as one page that needs no network: what can go and what that saves, the nodes as bars of their pods, and why the
-//! others stay.
+//! Renders a plan as a self-contained HTML page: the removable nodes and savings, each node as a bar of its pods, and
+//! what blocks the other nodes.
 //!
-//! The page has no script: what unfolds are `details`, and between CPU and memory the style sheet switches. Its policy
-//! forbids everything but that style sheet, so that even a text that was not escaped could load and run nothing.
+//! The page has no scripts. It uses `details` elements to collapse sections, and CSS to switch between CPU and memory.
+//! Its Content Security Policy allows only the style sheet, so even unescaped text could not load or run anything.
 
 mod bar;
 mod stage;
@@ -57,7 +57,7 @@ pub fn page(plan: &Plan, nodes: &[NodePicture]) -> askama::Result<String> {
         steps,
         unchanged: unchanged::Unchanged::new(&stage, &plan.excluded),
         lanes: why::Lanes::new(&plan.lanes),
-        excluded_title: text::counted(plan.excluded.len(), "node that is no candidate", "nodes that are no candidates"),
+        excluded_title: text::counted(plan.excluded.len(), "excluded node", "excluded nodes"),
         excluded: why::by_reason(&plan.excluded),
     };
     page.render()

@@ -1,27 +1,25 @@
-//! Text for people: headings, lines and tables, as wide as the terminal, in colour where there may be.
+//! Terminal output: headings, lines and tables, with optional color.
 //!
-//! On a terminal, what does not fit is wrapped, and the last column of a table, where the long reasons stand, moves to
-//! lines of its own. Anywhere else each row is one line, for grep. Widths are counted in characters, which for names of
-//! Kubernetes are the columns.
+//! On a terminal, long lines are wrapped, and a table's last column moves to separate lines if it does not fit.
+//! Otherwise each row is one line, for grep. Widths are counted in characters, which equals columns for Kubernetes names.
 
 use anstyle::{AnsiColor, Style};
 
-/// Something that is told to people.
+/// A result that can be written as text.
 pub trait HumanReadable {
-    /// Writes it.
     fn write(&self, page: &mut Page);
 }
 
-/// What a text is about, by which it has its colour.
+/// The meaning of a text, which determines its color.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tone {
-    /// What begins a part.
+    /// A heading.
     Head,
-    /// It may go.
+    /// A positive result, such as an allowed removal.
     Good,
-    /// It waits.
+    /// A pending or inconclusive result.
     Waiting,
-    /// Something is wrong.
+    /// A problem.
     Bad,
 }
 
@@ -45,28 +43,27 @@ pub struct Row {
 }
 
 impl Row {
-    /// With these in its columns.
     pub fn of(cells: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self { cells: cells.into_iter().map(|cell| plain(&cell.into())).collect(), ..Self::default() }
     }
 
-    /// With this in the last column, which may be long.
+    /// Sets the last column, which can be long.
     #[must_use]
     pub fn note(self, note: impl Into<String>) -> Self {
         Self { note: plain(&note.into()), ..self }
     }
 
-    /// With the column of this number in a tone.
+    /// Colors the cell at index `column`.
     #[must_use]
     pub fn toned(self, column: usize, tone: Tone) -> Self {
         Self { tone: Some((column, tone)), ..self }
     }
 }
 
-/// What is written so far.
+/// A buffer of formatted output.
 #[derive(Debug)]
 pub struct Page {
-    /// Of the terminal; absent where there is none.
+    /// The terminal width, or `None` if the output is not a terminal.
     width: Option<usize>,
     is_coloured: bool,
     text: String,
@@ -83,35 +80,35 @@ impl Page {
         &self.text
     }
 
-    /// An empty line, before another part.
+    /// Writes an empty line.
     pub fn gap(&mut self) {
         self.text.push('\n');
     }
 
-    /// A title, and what stands behind it.
+    /// Writes a bold title, followed by `rest`.
     pub fn heading(&mut self, title: &str, rest: &str) {
         let title = self.painted(&plain(title), Some(Tone::Head));
         self.push(&format!("{title}{}", plain(rest)));
     }
 
-    /// A title, and what stands behind it in a tone.
+    /// Writes a bold title and a colored verdict, followed by `rest`.
     pub fn verdict(&mut self, title: &str, verdict: &str, tone: Tone, rest: &str) {
         let title = self.painted(&plain(title), Some(Tone::Head));
         let verdict = self.painted(&plain(verdict), Some(tone));
         self.push(&format!("{title} {verdict}{}", plain(rest)));
     }
 
-    /// A line, this far from the left.
+    /// Writes an indented line.
     pub fn line(&mut self, indent: usize, text: &str) {
         self.wrapped(indent, text, None);
     }
 
-    /// A line about what is wrong.
+    /// Writes a line in the error color.
     pub fn problem(&mut self, text: &str) {
         self.wrapped(0, text, Some(Tone::Bad));
     }
 
-    /// A table, two columns from the left. `note` is the head of the last column.
+    /// Writes a table, indented by two spaces. `note` is the header of the last column.
     pub fn table(&mut self, head: &[&str], note: &str, rows: &[Row]) {
         const INDENT: usize = 2;
         if rows.is_empty() {
@@ -140,7 +137,7 @@ impl Page {
         }
     }
 
-    /// The first cell on a line, and the others below.
+    /// Writes the first cell on one line and the other cells below it.
     fn stacked(&mut self, indent: usize, row: &Row) {
         let Some((first, rest)) = row.cells.split_first() else { return };
         self.line(indent, first);
@@ -178,8 +175,8 @@ impl Page {
     }
 }
 
-/// A text whose control characters are shown instead of obeyed: values of annotations and the like are their owners',
-/// and the terminal is an administrator's (kubectl had CVE-2021-25743 for it).
+/// Escapes control and invisible characters. Values such as annotations are untrusted, and the terminal belongs to an
+/// administrator (see kubectl's CVE-2021-25743).
 pub fn plain(text: &str) -> String {
     let shown = |letter: char| match letter {
         _ if is_invisible(letter) => letter.escape_default().collect(),
@@ -188,8 +185,8 @@ pub fn plain(text: &str) -> String {
     text.chars().map(shown).collect()
 }
 
-/// Control characters, line separators, and those of Unicode's format characters that reorder text or take no room
-/// (`DerivedCoreProperties.txt`, `Default_Ignorable_Code_Point`, without the selectors of variants).
+/// Returns whether this is a control character, a line separator, or a Unicode format character that reorders text or
+/// has no width (`DerivedCoreProperties.txt`, `Default_Ignorable_Code_Point`, except variation selectors).
 pub fn is_invisible(letter: char) -> bool {
     letter.is_control()
         || matches!(letter,
@@ -198,12 +195,12 @@ pub fn is_invisible(letter: char) -> bool {
             | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}')
 }
 
-/// How many columns a text takes.
+/// Returns the display width of the text.
 fn columns(text: &str) -> usize {
     text.chars().count()
 }
 
-/// Lines of at most so many columns, broken between words; a word that is longer has a line of its own.
+/// Wraps text between words into lines of at most `room` columns. A longer word gets its own line.
 fn wrap(text: &str, room: Option<usize>) -> Vec<String> {
     let Some(room) = room.filter(|room| columns(text) > *room) else { return vec![text.to_owned()] };
     let mut lines = Vec::new();

@@ -1,4 +1,4 @@
-//! A plan for people.
+//! Text output of `belay plan`.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,14 @@ use belay_simulate::plan::{CommandReport, Excluded, LaneReport, LaneResult, Plan
 use crate::page::{Page, Row, Tone};
 use crate::words::{counted, few, unread};
 
-/// So many obstacles of a lane are told; the first are those of the smallest sets.
+/// The maximum number of obstacles shown for a lane, smallest sets first.
 const OBSTACLES: usize = 5;
 
 /// Writes the verdict and the diagnosis.
 pub fn write_summary(page: &mut Page, plan: &Plan) {
     match &plan.command {
         Some(command) => winner(page, command, &plan.further),
-        None => page.verdict("Nothing can go", "now", Tone::Waiting, ""),
+        None => page.verdict("No nodes can be removed", "now", Tone::Waiting, ""),
     }
     for line in &plan.diagnosis {
         page.line(2, line);
@@ -38,8 +38,8 @@ fn nodes(count: usize) -> String {
 
 fn savings(command: &CommandReport) -> String {
     match &command.savings_per_hour {
-        Some(savings) => format!(", which saves {savings} an hour"),
-        None => "; what that saves is not known".to_owned(),
+        Some(savings) => format!(", saving {savings} per hour"),
+        None => ", savings unknown".to_owned(),
     }
 }
 
@@ -47,12 +47,12 @@ fn winner(page: &mut Page, command: &CommandReport, further: &[CommandReport]) {
     let what = match &command.replacement {
         Some(replacement) => {
             let types = replacement.instance_types.first().map_or("", |name| name);
-            format!(", replaced by one {types} of {}", replacement.node_pool)
+            format!(" and replaced by one {types} in pool {}", replacement.node_pool)
         }
         None => String::new(),
     };
     page.verdict(
-        &format!("{} can go", nodes(command.nodes.len())),
+        &format!("{} can be removed", nodes(command.nodes.len())),
         "now",
         Tone::Good,
         &format!("{what}{}", savings(command)),
@@ -61,8 +61,8 @@ fn winner(page: &mut Page, command: &CommandReport, further: &[CommandReport]) {
     if more > 0 {
         let saved: Option<f64> =
             further.iter().map(|command| command.savings_per_hour.as_ref()?.parse::<f64>().ok()).sum();
-        let saved = saved.map_or(String::new(), |saved| format!(", which saves {saved:.4} an hour more"));
-        page.line(2, &format!("After that, {} more can go{saved}.", nodes(more)));
+        let saved = saved.map_or(String::new(), |saved| format!(", saving another {saved:.4} per hour"));
+        page.line(2, &format!("After that, {} can be removed{saved}.", counted(more, "more node")));
     }
 }
 
@@ -90,8 +90,8 @@ fn moves(page: &mut Page, step: &str, command: &CommandReport) {
 
 fn lanes(page: &mut Page, plan: &Plan) {
     page.gap();
-    let end = if plan.exhausted { " (all searched to their end)" } else { "" };
-    page.heading("Lanes", end);
+    let end = if plan.exhausted { ", all fully searched" } else { "" };
+    page.heading("Lanes", &format!(" (groups of nodes that are searched separately{end})"));
     let rows: Vec<Row> = plan
         .lanes
         .iter()
@@ -113,7 +113,7 @@ fn lanes(page: &mut Page, plan: &Plan) {
             Row::of(cells).note(because).toned(4, tone)
         })
         .collect();
-    page.table(&["LANE", "CANDIDATES", "BUDGET", "SETS", "RESULT"], "", &rows);
+    page.table(&["LANE", "CANDIDATES", "BUDGET", "SIMULATIONS", "RESULT"], "", &rows);
     for lane in plan.lanes.iter().filter(|lane| !lane.obstacles.is_empty()) {
         obstacles(page, lane);
     }
@@ -121,7 +121,7 @@ fn lanes(page: &mut Page, plan: &Plan) {
 
 fn obstacles(page: &mut Page, lane: &LaneReport) {
     page.gap();
-    page.heading(&format!("What stood in the way in {}", lane.name), "");
+    page.heading(&format!("Blocked removals in {}", lane.name), "");
     let rows: Vec<Row> = lane
         .obstacles
         .iter()
@@ -132,7 +132,7 @@ fn obstacles(page: &mut Page, lane: &LaneReport) {
             Row::of([&*few(names), pod, obstacle.reason.as_str()]).note(&obstacle.message)
         })
         .collect();
-    page.table(&["NODES", "POD", "REASON"], "BECAUSE", &rows);
+    page.table(&["NODES", "POD", "REASON"], "MESSAGE", &rows);
     if let Some(more @ 1..) = (lane.obstacles.len() + lane.obstacles_left_out).checked_sub(OBSTACLES) {
         page.line(2, &format!("and {more} more (see -o json)"));
     }
@@ -143,7 +143,7 @@ fn excluded(page: &mut Page, excluded: &[Excluded]) {
         return;
     }
     page.gap();
-    page.heading("Nodes that may not go", "");
+    page.heading("Excluded nodes", "");
     let mut reasons: BTreeMap<Reason, Vec<&Excluded>> = BTreeMap::new();
     for one in excluded {
         reasons.entry(one.reason).or_default().push(one);
@@ -158,5 +158,5 @@ fn excluded(page: &mut Page, excluded: &[Excluded]) {
             Row::of([reason.as_str(), &nodes.len().to_string(), &names]).note(because)
         })
         .collect();
-    page.table(&["REASON", "NODES", "SUCH AS"], "BECAUSE", &rows);
+    page.table(&["REASON", "NODES", "EXAMPLES"], "MESSAGE", &rows);
 }

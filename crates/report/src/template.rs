@@ -1,4 +1,4 @@
-//! Fresh nodes for people: what each leaves for others first, then what takes the rest.
+//! Text output of `belay template`. The free capacity of each new node comes first, then the pods that use the rest.
 
 use belay_simulate::template::{NodeTemplate, PodSource, TemplateDevice, TemplatePod, TemplateReport, TemplateTaint};
 
@@ -8,8 +8,8 @@ use crate::words::{self, ROWS, counted, few, grouped, more};
 impl HumanReadable for TemplateReport {
     fn write(&self, page: &mut Page) {
         if self.templates.is_empty() {
-            page.heading("There is no NodePool and no node group", "");
-            page.line(2, "Name a node, or with --group-label the label that names the groups of yours.");
+            page.heading("No NodePools or node groups found", "");
+            page.line(2, "Specify a node name, or set --group-label to the label that identifies your node groups.");
         }
         for (number, one) in self.templates.iter().enumerate() {
             if number > 0 {
@@ -23,16 +23,16 @@ impl HumanReadable for TemplateReport {
 }
 
 fn template(page: &mut Page, node: &NodeTemplate) {
-    let of = node.node_pool.as_ref().map(|pool| format!(" of {pool}")).unwrap_or_default();
+    let of = node.node_pool.as_ref().map(|pool| format!(" in pool {pool}")).unwrap_or_default();
     let type_ = node.instance_type.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-    page.heading(&format!("A fresh node{of}"), &type_);
+    page.heading(&format!("New node{of}"), &type_);
     let mut free = vec![amounts(&node.free)];
     if !node.devices.is_empty() {
         let count = node.devices.iter().filter(|device| device.free).count();
         free.push(format!("{count} of {}", counted(node.devices.len(), "device")));
     }
     free.retain(|words| !words.is_empty());
-    page.line(2, &format!("Free:   {}", if free.is_empty() { "not known".to_owned() } else { free.join(", ") }));
+    page.line(2, &format!("Free:   {}", if free.is_empty() { "unknown".to_owned() } else { free.join(", ") }));
     page.line(2, &format!("From:   {}", node.from));
     if !node.taints.is_empty() {
         page.line(2, &format!("Taints: {}", taints(&node.taints)));
@@ -41,7 +41,7 @@ fn template(page: &mut Page, node: &NodeTemplate) {
     devices(page, &node.devices);
     if !node.differences.is_empty() {
         page.gap();
-        page.line(2, "Its live nodes differ:");
+        page.line(2, "Differences between existing nodes:");
         node.differences.iter().take(ROWS).for_each(|difference| page.line(4, difference));
         more(page, node.differences.len().saturating_sub(ROWS), "difference");
     }
@@ -57,7 +57,7 @@ fn amounts<'a>(all: impl IntoIterator<Item = (&'a String, &'a String)>) -> Strin
     all.into_iter().map(|(name, amount)| format!("{name} {amount}")).collect::<Vec<_>>().join(", ")
 }
 
-/// As `kubectl taint` takes them.
+/// Formats taints in the syntax of `kubectl taint`.
 fn taints(all: &[TemplateTaint]) -> String {
     let written = all.iter().map(|TemplateTaint { key, value, effect }| match &**value {
         "" => format!("{key}:{effect}"),
@@ -69,7 +69,7 @@ fn taints(all: &[TemplateTaint]) -> String {
 fn pods(page: &mut Page, pods: &[TemplatePod]) {
     page.gap();
     if pods.is_empty() {
-        page.line(2, "No DaemonSet or static pod comes with it.");
+        page.line(2, "No DaemonSet pods or static pods will run on this node.");
     }
     let rows = pods.iter().map(|pod| {
         let asked = |name: &str| pod.requests.get(name).map_or("-", String::as_str);
@@ -80,16 +80,17 @@ fn pods(page: &mut Page, pods: &[TemplatePod]) {
         };
         let row = Row::of([&pod.pod, source, asked("cpu"), asked("memory")]);
         if let Some(no_room) = &pod.because {
-            return row.note(format!("no room ({}): {}", no_room.reason.as_str(), no_room.message)).toned(0, Tone::Bad);
+            let note = format!("does not fit ({}): {}", no_room.reason.as_str(), no_room.message);
+            return row.note(note).toned(0, Tone::Bad);
         }
         let others = pod.requests.iter().filter(|(name, _)| !matches!(name.as_str(), "cpu" | "memory" | "pods"));
         let besides = [amounts(others), words::devices(&pod.devices)];
         row.note(besides.into_iter().filter(|words| !words.is_empty()).collect::<Vec<_>>().join("; "))
     });
-    page.table(&["POD", "SOURCE", "CPU", "MEMORY"], "BESIDES", &rows.collect::<Vec<_>>());
+    page.table(&["POD", "SOURCE", "CPU", "MEMORY"], "DETAILS", &rows.collect::<Vec<_>>());
 }
 
-/// Devices of which the same is to be said stand in one row.
+/// Writes the device table. Devices with the same driver and state share a row.
 fn devices(page: &mut Page, devices: &[TemplateDevice]) {
     if devices.is_empty() {
         return;
@@ -107,8 +108,8 @@ fn devices(page: &mut Page, devices: &[TemplateDevice]) {
 
 fn state(device: &TemplateDevice) -> String {
     let parts = [
-        ("taken by", few(device.taken_by.iter().map(String::as_str).collect())),
-        ("left:", amounts(&device.left)),
+        ("used by", few(device.taken_by.iter().map(String::as_str).collect())),
+        ("remaining:", amounts(&device.left)),
         ("tainted", taints(&device.taints)),
         ("inferred", if device.inferred { "from an allocation".to_owned() } else { String::new() }),
     ];

@@ -1,4 +1,4 @@
-//! What the texts of `plan`, `fit` and `template` have in common.
+//! Formatting helpers shared by `plan`, `fit` and `template`.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -8,21 +8,21 @@ use belay_simulate::template::{AllocatedDevice, Unpredictable};
 
 use super::page::{Page, Row, Tone};
 
-/// Of a longer list of names so many are named.
+/// The maximum number of names shown from a list.
 const NAMED: usize = 3;
 
-/// And fewer where they are longer than this together: a node of EKS has 40 letters.
+/// Fewer names are shown if together they would exceed this width. An EKS node name has about 40 characters.
 const NAMES_WIDTH: usize = 48;
 
-/// Of a longer list so many rows are shown: about what one screen holds.
+/// The maximum number of rows shown from a list, which is about one screen.
 pub const ROWS: usize = 20;
 
-/// `1 node`, `2 nodes`.
+/// Formats a count, such as `1 node` or `2 nodes`.
 pub fn counted(count: usize, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
-/// The first names, and how many more there are.
+/// Lists the first few names and counts the rest.
 pub fn few(mut names: Vec<&str>) -> String {
     let shown = (NAMES_WIDTH / names.first().map_or(1, |name| name.len().max(1))).clamp(1, NAMED);
     let more = names.len().saturating_sub(shown);
@@ -31,7 +31,7 @@ pub fn few(mut names: Vec<&str>) -> String {
     if more == 0 { names } else { format!("{names} and {more} more") }
 }
 
-/// Things that have the same key together, with that key, in the order of each group's first.
+/// Groups items by key, in order of first appearance.
 pub fn grouped<T, K: Clone + Eq + Hash>(all: impl IntoIterator<Item = T>, key: impl Fn(&T) -> K) -> Vec<(K, Vec<T>)> {
     let (mut groups, mut places) = (Vec::new(), HashMap::new());
     for one in all {
@@ -46,8 +46,7 @@ pub fn grouped<T, K: Clone + Eq + Hash>(all: impl IntoIterator<Item = T>, key: i
     groups
 }
 
-/// A message about a pod, in which it cannot be told from others like it: without its name, and without the ordinals in
-/// those of its claims.
+/// Removes the pod's name and the ordinals in claim names from a message, so that the messages of similar pods are equal.
 pub fn without_name(message: &str, pod: &str) -> String {
     let name = pod.rsplit('/').next().unwrap_or(pod);
     let is_digit = |letter: char| letter.is_ascii_digit();
@@ -59,14 +58,14 @@ pub fn without_name(message: &str, pod: &str) -> String {
     without_ordinals(message).replace(&without_ordinals(name), "")
 }
 
-/// Says that there are so many more of something, if there are any.
+/// Writes how many items were omitted, if any.
 pub fn more(page: &mut Page, count: usize, what: &str) {
     if count > 0 {
         page.line(2, &format!("and {} (see -o json)", counted(count, &format!("more {what}"))));
     }
 }
 
-/// The devices of a pod, claim by claim.
+/// Formats a pod's devices, grouped by claim.
 pub fn devices(all: &[AllocatedDevice]) -> String {
     let claims = grouped(all, |one| (&one.claim, one.admin_access)).into_iter().map(|((claim, is_admin), devices)| {
         let names = few(devices.iter().map(|one| &*one.device).collect());
@@ -75,13 +74,13 @@ pub fn devices(all: &[AllocatedDevice]) -> String {
     claims.collect::<Vec<_>>().join("; ")
 }
 
-/// What cannot be told of fresh nodes.
+/// Writes what cannot be predicted about new nodes.
 pub fn unpredictable(page: &mut Page, all: &[Unpredictable]) {
     if all.is_empty() {
         return;
     }
     page.gap();
-    page.heading("Cannot be told of fresh nodes", "");
+    page.heading("Cannot be predicted for new nodes", "");
     let groups = grouped(all, |one| {
         (one.reason, &one.node_pool, &one.claim, without_name(&one.message, one.pod.as_deref().unwrap_or_default()))
     });
@@ -93,21 +92,21 @@ pub fn unpredictable(page: &mut Page, all: &[Unpredictable]) {
         let row = Row::of([&*pods, first.node_pool.as_deref().unwrap_or("-"), first.reason.as_str()]);
         Some(row.note(format!("{claim}{}", first.message)).toned(2, Tone::Waiting))
     });
-    page.table(&["POD", "POOL", "REASON"], "BECAUSE", &rows.collect::<Vec<_>>());
+    page.table(&["POD", "POOL", "REASON"], "MESSAGE", &rows.collect::<Vec<_>>());
     more(page, groups.iter().skip(ROWS).map(|(_, group)| group.len()).sum(), "case");
 }
 
-/// The first of so many names.
+/// Formats the first of `count` names, such as `web-1 and 2 more`.
 pub fn first_of(name: &str, count: usize) -> String {
     if count > 1 { format!("{name} and {} more", count - 1) } else { name.to_owned() }
 }
 
-/// What is not in the input.
+/// Writes the kinds that are missing from the input.
 pub fn unread(page: &mut Page, unread: &[Unread]) {
     if !unread.is_empty() {
         page.gap();
-        page.heading("Not in the input", "");
+        page.heading("Missing from the input", "");
         let rows: Vec<Row> = unread.iter().map(|one| Row::of([&one.kind]).note(&one.message)).collect();
-        page.table(&["KIND"], "WHAT CANNOT BE TOLD", &rows);
+        page.table(&["KIND"], "EFFECT", &rows);
     }
 }

@@ -1,4 +1,4 @@
-//! Would these pods fit: on which nodes that exist, on how many fresh ones, and what keeps them off the others.
+//! Simulates scheduling pods on existing and new nodes, and explains why the other nodes reject them.
 
 mod describe;
 mod report;
@@ -22,22 +22,22 @@ use crate::cluster::{Cluster, FitTarget, Options};
 use crate::ids::{PodId, PoolId};
 use crate::simulation::{Placement, PlacementKey, PoolRefusal, Scheduler};
 
-/// What was found for one pod.
+/// The scheduling result for one pod.
 #[derive(Clone, Debug, Default)]
 struct PodResult {
     seat: Option<Placement>,
-    /// What keeps it off the nodes that exist, or off all.
+    /// Why the existing nodes reject the pod, or why it cannot be scheduled at all.
     node_refusals: Rc<[Because]>,
     pool_refusals: Rc<[(PoolId, PoolRefusal)]>,
 }
 
-/// Where the pods would run, in the cluster as it is at that time.
+/// Simulates where the queried pods would be scheduled at time `now`.
 pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: FitQuery) -> Result<FitReport, NotFound> {
     builder.ask(question)?;
     let (cluster, _) = builder.finish_for(Purpose::Fit, now, options);
     let queue = queue(&cluster);
     let mut run = Run { cluster: &cluster, scheduler: Scheduler::new(&cluster), known: HashMap::new() };
-    // The pods of DaemonSets have their room kept, whatever their priority.
+    // DaemonSet pods are placed first, regardless of priority, to reserve their capacity.
     let (mut waiting, others): (Vec<PodId>, Vec<PodId>) = queue.iter().partition(|pod| cluster.pods[**pod].is_daemon());
     waiting.extend(others);
     let mut answers = HashMap::new();
@@ -49,7 +49,7 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: Fit
             answers.insert(*pod, answer);
             !has_seat
         });
-        // kube-scheduler tries a pod again when others have come that it waits for.
+        // kube-scheduler retries a pod after the pods that it depends on are scheduled.
         let has_placed = waiting.len() < before;
         waiting.retain(|pod| run.scheduler.may_fit_later(*pod));
         if !has_placed || waiting.is_empty() {
@@ -59,8 +59,8 @@ pub fn fit(mut builder: Builder, now: Timestamp, options: Options, question: Fit
     Ok(describe::describe(&cluster, &run.scheduler, &queue, &answers))
 }
 
-/// The pods in the order in which kube-scheduler takes them: higher priority first, then older, then by name, in which numbers
-/// count as such. Those that do not exist yet are the youngest.
+/// Returns the pods in kube-scheduler's queue order: highest priority, then oldest, then by name. Pods that do not
+/// exist yet are the newest, and their numeric suffixes are compared as numbers.
 fn queue(cluster: &Cluster) -> Vec<PodId> {
     let asked = cluster.pods.iter_enumerated().filter(|(_, pod)| pod.asked != FitTarget::No);
     let mut queue: Vec<PodId> = asked.map(|(number, _)| number).collect();
@@ -83,8 +83,8 @@ fn queue(cluster: &Cluster) -> Vec<PodId> {
 struct Run<'a> {
     cluster: &'a Cluster,
     scheduler: Scheduler<'a>,
-    /// The last answer for pods of each kind that no node took. Nodes only fill up, so that none takes the next such pod, unless
-    /// it waits for others.
+    /// The last result for each group of equivalent pods that no existing node accepted. Nodes only fill up, so they
+    /// also reject the next equivalent pod, unless it depends on other pods.
     known: HashMap<PlacementKey, PodResult>,
 }
 

@@ -1,8 +1,7 @@
-//! Kubernetes objects, as far as the planner reads them.
+//! The subset of each Kubernetes object that the planner reads.
 //!
-//! These types are the list of what is read: of a dump or an answer of the API server everything else is passed over, and a
-//! snapshot writes nothing else. Each is named and written as in the API, and what is left out there, or `null`, has its
-//! default.
+//! All other fields in a dump or an API response are ignored, and a snapshot contains only these fields. Fields are
+//! named and serialized as in the API. A missing or `null` field has its default value.
 
 mod admission;
 mod devices;
@@ -57,12 +56,12 @@ pub use storage::{
 
 use crate::quantity::Quantity;
 
-/// `null` is what is left out.
+/// Deserializes `null` as the default value.
 fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(deserializer: D) -> Result<T, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// It says nothing that its absence would not.
+/// Returns whether the field can be omitted when serializing.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -80,7 +79,7 @@ impl<'de> Deserialize<'de> for Quantity {
             type Value = Quantity;
 
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("an amount of a resource, like 500m, 2 or 1Gi")
+                f.write_str("a resource quantity, such as 500m, 2 or 1Gi")
             }
 
             fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Quantity, E> {

@@ -1,8 +1,8 @@
-//! Which nodes could go now, pool by pool, and why not the others.
+//! Finds the nodes that can be removed now, and explains what blocks the others.
 //!
-//! Candidates are grouped into lanes, each lane is searched for sets of nodes that could go together, and of all that was
-//! found the best is the plan. The lanes take turns, so that none uses up another's time; whoever asks says after each set
-//! whether there is time for another.
+//! Candidates are grouped into lanes. Each lane is searched for sets of nodes that can be removed together, and the
+//! best set becomes the plan's command. Lanes take turns, so that one lane cannot use up the time of the others. The
+//! caller decides before each set whether there is time for it.
 
 mod balanced;
 mod budget;
@@ -51,13 +51,13 @@ use command::Command;
 use lanes::Lane;
 use room::Room;
 
-/// What is known before any set is simulated.
+/// The inputs of the search, computed before any set is simulated.
 pub(crate) struct PlanContext<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) options: &'a PlanOptions,
     pub(crate) candidates: &'a [Candidate],
     pub(crate) budgets: Budgets,
-    /// For each candidate the numbers of the limits that it meets.
+    /// For each candidate, the indices of the budget limits that apply to it.
     pub(crate) limits: Vec<Box<[usize]>>,
     pub(crate) totals: BTreeMap<PoolId, Totals>,
     pub(crate) room: Room,
@@ -71,31 +71,31 @@ impl<'a> PlanContext<'a> {
         Self { cluster, options, candidates, budgets, limits, totals, room }
     }
 
-    /// The names of these candidates, in ascending order.
+    /// Returns the sorted node names of these candidates.
     fn names(&self, set: &[usize]) -> Vec<&'a str> {
         let mut names: Vec<&str> = set.iter().map(|one| self.cluster.node_name(self.candidates[*one].node)).collect();
         names.sort_unstable();
         names
     }
 
-    /// What these candidates cost an hour together; absent where that of one is not known.
+    /// Returns the total hourly price of these candidates, or `None` if any price is unknown.
     fn price(&self, set: &[usize]) -> Option<f64> {
         set.iter().map(|candidate| self.candidates[*candidate].price).sum()
     }
 }
 
-/// Plans. `has_time` is asked before each set whether there is time for it.
+/// Computes a consolidation plan. Calls `has_time` before each set, and stops searching when it returns false.
 pub fn plan(cluster: &Cluster, options: &PlanOptions, has_time: &mut dyn FnMut() -> bool) -> Plan {
     let Candidates { eligible, excluded } = candidates::find(cluster, options);
     let context = PlanContext::new(cluster, options, &eligible);
     let mut lanes = lanes::lanes(&context);
-    // Where time was up the last time, those come first that had none.
+    // If the previous search timed out, start with the lanes that it did not reach.
     let first = lanes.iter().position(|lane| Some(&lane.name) == options.begin_with.as_ref()).unwrap_or_default();
     lanes.rotate_left(first);
     let mut simulator = Simulator::new(cluster);
     simulator.limit(options.placement_limits());
     search(&context, &mut lanes, &mut simulator, has_time);
-    // Of those that had fewest sets the first in this plan's order, so that plan after plan comes round to all.
+    // The next plan starts with the first lane that had the fewest sets, so that successive plans reach every lane.
     let open = lanes.iter().filter(|lane| !lane.is_over());
     let next_lane = open.min_by_key(|lane| lane.sets).map(|lane| lane.name.clone());
     lanes.sort_by_key(|lane| lane.place);
@@ -103,7 +103,7 @@ pub fn plan(cluster: &Cluster, options: &PlanOptions, has_time: &mut dyn FnMut()
     describe::describe(&context, lanes, &commands, &excluded, next_lane, &mut simulator)
 }
 
-/// Each lane in turn: first what Karpenter tries, then one more set at a time.
+/// Searches each lane for the sets that Karpenter would try, then continues round-robin with one set per lane.
 fn search(
     context: &PlanContext<'_>,
     lanes: &mut [Lane],
@@ -133,7 +133,7 @@ fn search(
     }
 }
 
-/// The best command, and those that stay valid after it.
+/// Returns the best command, followed by the commands that remain valid after it.
 fn choose(context: &PlanContext<'_>, lanes: &[Lane], simulator: &mut Simulator<'_>) -> Vec<Command> {
     let mut found: Vec<&Command> = lanes.iter().flat_map(|lane| &lane.found).collect();
     found.sort_by(|one, other| one.compare(other, context));
@@ -146,7 +146,7 @@ fn choose(context: &PlanContext<'_>, lanes: &[Lane], simulator: &mut Simulator<'
             chosen.push(command.clone());
             continue;
         }
-        // A node that is gone, or that got pods, stays out of it.
+        // Skip the command if an earlier command removes one of its nodes or moves pods to it.
         let is_touched = |node: NodeId| chosen.iter().any(|earlier| earlier.touches(context, node));
         if command.nodes(context).into_iter().any(is_touched) || !left.clone().take_all(context, &command.set) {
             continue;

@@ -1,4 +1,4 @@
-//! What a fresh node of a pool will carry: labels, taints, DaemonSet and static pods with their devices, and what is left.
+//! Predicts a pool's new node: its labels, taints, DaemonSet and static pods, devices and free capacity.
 
 mod describe;
 mod differences;
@@ -29,29 +29,29 @@ use crate::names::{Name, Names};
 use crate::not_found::NotFound;
 use crate::unread::{self, Needs};
 
-/// So many pools an error names.
+/// The maximum number of pools that an error message lists.
 const NAMED_POOLS: usize = 20;
 
-/// What a template is asked for.
+/// The pool or node for which a template is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Subject {
     Pool(PoolId),
     Node(NodeId),
 }
 
-/// A fresh node in numbers.
+/// A predicted new node, with interned names.
 struct Predicted {
     pool: Option<PoolId>,
-    /// Absent where it is made of its NodePool and a type.
+    /// The reference node. `None` if the prediction is based on the NodePool and an instance type.
     model: Option<Model>,
     instance_type: Option<Name>,
     likeness: FreshNodeSpec,
-    /// Absent where no type is known.
+    /// `None` if no instance type is known.
     allocatable: Option<Box<[i64]>>,
     carried: DaemonOverhead,
 }
 
-/// What fresh nodes of these pools, or like these nodes, will carry; without names, those of all pools.
+/// Predicts a new node for each named pool or reference node. Without names, it predicts one for every pool.
 pub fn templates(
     builder: Builder,
     now: Timestamp,
@@ -78,20 +78,20 @@ pub fn templates(
     Ok(TemplateReport { templates, unpredictable: unpredictable.into_iter().collect(), unread })
 }
 
-/// The pool of this name, else the node.
+/// Resolves a name to a pool or, if no pool has that name, to a node.
 fn subject(cluster: &Cluster, name: &str) -> Result<Subject, NotFound> {
     let pools = cluster.pool_names();
     let pool = cluster.pools.position(|pool| cluster.text(pool.name) == name).map(Subject::Pool);
     let node = || cluster.nodes.position(|node| node.is_there && cluster.text(node.name) == name);
     pool.or_else(|| node().map(Subject::Node)).ok_or_else(|| {
         let known = match pools.len() {
-            0 => "there are no pools (see --group-label)".to_owned(),
-            1..=NAMED_POOLS => format!("the pools are {}", pools.join(", ")),
-            _ => format!("among the pools are {}", pools[..NAMED_POOLS].join(", ")),
+            0 => "no pools were found (see --group-label)".to_owned(),
+            1..=NAMED_POOLS => format!("known pools: {}", pools.join(", ")),
+            _ => format!("known pools include: {}", pools[..NAMED_POOLS].join(", ")),
         };
         NotFound(format!(
-            "there is no pool and no node {name}; {known}. A node group that has no node at the moment is known only from an \
-             earlier dump or snapshot: name one with --from"
+            "pool or node {name} not found; {known}. For a node group that is scaled to zero, pass an earlier dump or \
+             snapshot with --from"
         ))
     })
 }
@@ -134,15 +134,15 @@ fn predict(cluster: &mut Cluster, rest: &PredictorInput, subjects: &[Subject]) -
     predicted.flatten().collect()
 }
 
-/// What a template is made of.
+/// The inputs from which a template is predicted.
 struct Source {
     pool: Option<PoolId>,
     model: Option<Model>,
-    /// Where the NodePool says more than any node.
+    /// Set if the NodePool is a better source than any of its nodes.
     of_pool: Option<OfPool>,
 }
 
-/// What a NodePool would launch first.
+/// The node that a NodePool would launch first.
 struct OfPool {
     labels: Labels,
     instance_type: Option<Name>,
@@ -171,7 +171,7 @@ fn source(cluster: &Cluster, subject: Subject) -> Option<Source> {
     (model.is_some() || of_pool.is_some()).then_some(Source { pool: Some(number), model, of_pool })
 }
 
-/// The cheapest type that has room for all that comes with it, where it is cheapest.
+/// Chooses the cheapest instance type that fits the DaemonSet and static pods, and its cheapest offering.
 fn first_launched(cluster: &Cluster, template: &Template) -> OfPool {
     let one = |number: u32| &cluster.offers.types[number as usize];
     let mut types: Vec<u32> = template.types.iter().map(|(number, _)| *number).collect();
@@ -196,7 +196,7 @@ fn first_launched(cluster: &Cluster, template: &Template) -> OfPool {
     let first = |values: &[Name]| values.iter().copied().min_by_key(|value| cluster.text(*value));
     let mut labels: Vec<_> =
         listed.filter_map(|(key, requirement)| Some((key, first(requirement.values())?))).collect();
-    // Every kubelet says its system, and DaemonSets select by it; that of a pool that is silent is the usual one.
+    // Every kubelet sets the OS label, and DaemonSets select on it. Assume Linux if the pool does not specify an OS.
     let os = cluster.names.find("kubernetes.io/os").zip(cluster.names.find("linux"));
     labels.extend(os.filter(|(key, _)| all.get(*key).is_none()));
     OfPool {

@@ -19,7 +19,7 @@ fn left(pod: &str, message: &str) -> PodFit {
     PodFit { pod: pod.into(), because: because(message), ..PodFit::default() }
 }
 
-/// On a terminal of 80 columns.
+/// Renders the report for an 80-column terminal.
 fn text(pods: Vec<PodFit>) -> String {
     let names = pods.iter().filter_map(|pod| pod.on.clone()).filter(|on| on.contains("new"));
     let nodes: Vec<_> = names.map(|name| FreshNode { name, ..FreshNode::default() }).collect();
@@ -36,15 +36,15 @@ fn the_first_line_is_the_answer() {
     let (here, new, not) = (placed("ml/a", "node-a"), placed("ml/b", "gpu (new 1)"), left("ml/c", "no"));
     let bound = PodFit { bound: true, ..here.clone() };
     let table: [(&[&PodFit], &str); 9] = [
-        (&[], "No pod needs a place"),
+        (&[], "No pods to schedule"),
         (&[&here], "ml/a fits on node-a"),
         (&[&bound], "ml/a is already on node-a"),
-        (&[&new], "ml/b fits on a fresh node of gpu"),
+        (&[&new], "ml/b fits on a new node in pool gpu"),
         (&[&not], "ml/c does not fit"),
         (&[&not, &not], "None of 2 pods fits"),
-        (&[&here, &here], "All 2 pods fit on nodes that exist"),
-        (&[&new, &not], "1 of 2 pods fits on 1 fresh node"),
-        (&[&here, &new], "All 2 pods fit: 1 on nodes that exist, 1 on 1 fresh node"),
+        (&[&here, &here], "All 2 pods fit on existing nodes"),
+        (&[&new, &not], "1 of 2 pods fits on 1 new node"),
+        (&[&here, &new], "All 2 pods fit: 1 on existing nodes, 1 on 1 new node"),
     ];
     for (pods, expected) in table {
         assert_eq!(text(pods.iter().copied().cloned().collect()).lines().next(), Some(expected));
@@ -58,23 +58,23 @@ fn ten_thousand_pods_are_told_on_one_screen() {
         1..4 => placed(&format!("ml/train-{number}-x7k2p"), &format!("gpu (new {number})")),
         _ => placed(&format!("shop/web-6bc5c68dcb-{number:05}"), &format!("node-{}", number % 100)),
     };
-    let expected = "9000 of 10000 pods fit: 6000 on nodes that exist, 3000 on 3000 fresh nodes
+    let expected = "9000 of 10000 pods fit: 6000 on existing nodes, 3000 on 3000 new nodes
 
-No place for ml/huge-0 and 999 more
-  REASON   NODES              BECAUSE
+Cannot schedule ml/huge-0 and 999 more
+  REASON   NODES              MESSAGE
   Devices  node-b and 2 more  volume huge-0-data is not there
 
-Fresh nodes
+New nodes
   POOL  NODES  ZONES       INSTANCE TYPES
   gpu   3000   eu-west-1a  g5.xlarge
 
-Places
+Placements
   PODS                                     NODES
   shop/web-6bc5c68dcb-00004 and 5999 more  node-4 and 59 more
-  ml/train-1-x7k2p and 2999 more           3000 fresh nodes of gpu
+  ml/train-1-x7k2p and 2999 more           3000 new nodes in gpu
 
-The nodes that exist refuse ml/train-1-x7k2p and 2999 more
-  REASON   NODES              BECAUSE
+Existing nodes reject ml/train-1-x7k2p and 2999 more
+  REASON   NODES              MESSAGE
   Devices  node-b and 2 more  claim gpu: no device is free
 ";
     assert_eq!(text((0..10_000).map(pod).collect()), expected);
@@ -89,7 +89,7 @@ fn pods_whose_reasons_differ_only_in_the_names_of_their_own_claims_stand_togethe
     ];
     for (one, other, groups) in table {
         let text = text([one, other].map(|(pod, message)| left(&format!("ml/{pod}"), message)).into());
-        assert_eq!(text.matches("No place for").count(), groups, "{text}");
+        assert_eq!(text.matches("Cannot schedule").count(), groups, "{text}");
     }
 }
 
@@ -101,5 +101,5 @@ fn of_pods_that_are_all_different_the_rest_is_counted() {
     };
     let text = text((0..10_000).map(pod).collect());
     assert!(text.lines().count() < 70, "{text}");
-    assert!(text.contains("No place for 4992 more pods") && text.contains("and 4980 more pods"), "{text}");
+    assert!(text.contains("Cannot schedule 4992 more pods") && text.contains("and 4980 more pods"), "{text}");
 }

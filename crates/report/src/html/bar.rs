@@ -1,7 +1,7 @@
-//! A node as a bar of its pods.
+//! Draws a node as a bar of its pods.
 //!
-//! Each piece carries its width by CPU and by memory as two classes, of which the style sheet takes the chosen one: the
-//! page's policy allows no `style` attributes.
+//! Each segment has one class for its CPU width and one for its memory width, and the style sheet applies the selected
+//! one. The Content Security Policy does not allow `style` attributes.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -10,16 +10,16 @@ use belay_simulate::{Amounts, Quantity};
 
 use super::text::{amounts, cores, counted, memory, sum};
 
-/// So many parts a bar has.
+/// The width of a bar, in the units of the width classes.
 const PARTS: f64 = 200.0;
 
-/// From so many parts on a piece has room for some letters of a name.
+/// The minimum width at which a segment shows a label.
 const ROOM_FOR_NAME: i64 = 18;
 
-/// The classes of all widths.
+/// Generates the CSS classes for all widths.
 pub(super) fn widths() -> String {
     (1..=PARTS as i64).fold(String::new(), |mut style, parts| {
-        // A string takes everything.
+        // Writing to a `String` cannot fail.
         let _ = write!(style, ".c{parts}{{--c:{parts}}}.m{parts}{{--m:{parts}}}");
         style
     })
@@ -28,20 +28,20 @@ pub(super) fn widths() -> String {
 /// A pod that moves.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moved<'a> {
-    /// In the table of its step.
+    /// The pod's number in the step's table of moves.
     pub(super) number: usize,
     /// `NAMESPACE/NAME`.
     pub(super) name: &'a str,
     pub(super) takes: Amounts,
 }
 
-/// A pod that is on its node before and after, or as long as that is there.
+/// A pod that does not move to another node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StayingPod<'a> {
     /// `NAMESPACE/NAME`.
     pub(super) name: &'a str,
     pub(super) takes: Amounts,
-    /// It goes with the node.
+    /// Whether this is a DaemonSet or static pod, which is deleted with its node.
     pub(super) is_of_node: bool,
 }
 
@@ -55,27 +55,27 @@ struct Piece<'a> {
 enum Kind<'a> {
     Moved(Moved<'a>),
     Pod(&'a str),
-    /// So many pods that are too small to be told apart.
+    /// The number of pods that are too small to draw separately.
     Small(usize),
-    /// So many pods of DaemonSets, or static ones.
+    /// The number of DaemonSet and static pods.
     OfNode(usize),
 }
 
-/// A bar that is to be drawn.
+/// The pods of one node, ready to be drawn.
 #[derive(Debug)]
 pub(super) struct Bar<'a> {
-    /// What pods can have of the node; absent where nobody knows it.
+    /// The node's allocatable resources, if known.
     has: Option<Amounts>,
     pieces: Vec<Piece<'a>>,
 }
 
 impl<'a> Bar<'a> {
-    /// An empty node that has so much for pods. Where that is not known, its pods fill it.
+    /// Creates an empty bar with these allocatable resources. If they are unknown, the pods fill the whole bar.
     pub(super) fn new(has: Option<Amounts>) -> Self {
         Self { has, pieces: Vec::new() }
     }
 
-    /// With pods that stand there. Those that take less than this share of the node are drawn as one.
+    /// Adds pods that do not move. Pods that request less than the fraction `smallest` of the node are drawn as one.
     pub(super) fn with(mut self, pods: &[StayingPod<'a>], smallest: f64) -> Self {
         let is_small = |pod: &StayingPod<'_>| {
             let has = self.has.unwrap_or_default();
@@ -93,7 +93,7 @@ impl<'a> Bar<'a> {
         self
     }
 
-    /// With pods that move.
+    /// Adds pods that move.
     pub(super) fn moving(mut self, pods: &[Moved<'a>]) -> Self {
         self.pieces.extend(pods.iter().map(|pod| Piece { kind: Kind::Moved(*pod), takes: pod.takes }));
         self

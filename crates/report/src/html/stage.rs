@@ -1,4 +1,4 @@
-//! What stands on the nodes while the commands of a plan are carried out, one after the other.
+//! Tracks the pods on each node while a plan's commands are applied in order.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,7 +7,7 @@ use belay_simulate::{Amounts, NodePicture};
 
 use super::bar::{Moved, StayingPod};
 
-/// The nodes, and what came to them so far.
+/// The nodes, and the pods that have moved to them so far.
 #[derive(Debug)]
 pub(super) struct Stage<'a> {
     nodes: BTreeMap<&'a str, Place<'a>>,
@@ -20,20 +20,20 @@ struct Place<'a> {
     is_changed: bool,
 }
 
-/// What a command changes.
+/// The effects of one command.
 #[derive(Debug)]
 pub(super) struct Change<'a> {
-    /// Its pods that move, in the order of their numbers.
+    /// The pods that move, ordered by number.
     pub(super) moves: Vec<Move<'a>>,
-    /// The nodes that go.
+    /// The nodes that are removed.
     pub(super) going: Vec<Changed<'a>>,
-    /// What comes to the new node, where there is one.
+    /// The pods that move to the replacement node.
     pub(super) to_new: Vec<Moved<'a>>,
-    /// The nodes that take pods, those that take most first.
+    /// The existing nodes that receive pods, those with the most pods first.
     pub(super) taking: Vec<Changed<'a>>,
 }
 
-/// A pod that moves, and its way.
+/// A pod that moves, with its source and destination nodes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Move<'a> {
     pub(super) pod: Moved<'a>,
@@ -41,13 +41,13 @@ pub(super) struct Move<'a> {
     pub(super) to: &'a str,
 }
 
-/// A node that changes.
+/// A node that a command removes or moves pods to.
 #[derive(Debug)]
 pub(super) struct Changed<'a> {
     pub(super) node: &'a NodePicture,
     /// Pods that do not move.
     pub(super) standing: Vec<StayingPod<'a>>,
-    /// Pods that leave it, or come.
+    /// Pods that move from or to the node.
     pub(super) moved: Vec<Moved<'a>>,
 }
 
@@ -57,7 +57,7 @@ impl<'a> Stage<'a> {
         Self { nodes: nodes.iter().map(place).collect() }
     }
 
-    /// Carries a command out.
+    /// Applies a command and returns its effects.
     pub(super) fn carry_out(&mut self, command: &'a CommandReport) -> Change<'a> {
         let moves = self.moves(command);
         let mut by_source: BTreeMap<&str, Vec<Moved<'a>>> = BTreeMap::new();
@@ -85,12 +85,12 @@ impl<'a> Stage<'a> {
         Change { moves, going, to_new, taking }
     }
 
-    /// The nodes that no command touched.
+    /// Returns the nodes that no command has changed.
     pub(super) fn unchanged(&self) -> impl Iterator<Item = &'a NodePicture> {
         self.nodes.values().filter(|place| !place.is_changed).map(|place| place.node)
     }
 
-    /// What pods can have of a node of this type, where there is one.
+    /// Returns the allocatable resources of an existing node with this instance type.
     pub(super) fn size_of(&self, instance_type: &str) -> Option<Amounts> {
         let is_one = |node: &&NodePicture| node.instance_type.as_deref() == Some(instance_type);
         self.nodes.values().map(|place| place.node).find(is_one).map(|node| node.has)
@@ -110,7 +110,7 @@ impl<'a> Stage<'a> {
         moves.collect()
     }
 
-    /// A node that changes by these pods; absent for one that is not there yet.
+    /// Marks a node as changed by these moves. Returns `None` for a node that does not exist yet.
     fn change(&mut self, name: &str, moved: Vec<Moved<'a>>) -> Option<Changed<'a>> {
         let place = self.nodes.get_mut(name)?;
         place.is_changed = true;

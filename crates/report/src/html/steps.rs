@@ -1,4 +1,4 @@
-//! The nodes before and after: those that go, the new one, those that take pods, and the way of each pod.
+//! The before and after view of each command: removed nodes, the new node, destination nodes and pod moves.
 
 use belay_simulate::NodePicture;
 use belay_simulate::plan::{CommandReport, ReplacementReport};
@@ -7,16 +7,16 @@ use super::bar::{Bar, Moved};
 use super::stage::{Changed, Move, Stage};
 use super::text::{counted, some_of};
 
-/// So many nodes that go, and so many that take pods, are drawn at once; the others unfold.
+/// The number of removed nodes, and of destination nodes, that are initially visible. The rest are collapsed.
 const DRAWN: usize = 12;
 
-/// Up to so many pods that move are listed at once; a longer list unfolds.
+/// A list with more pod moves than this is initially collapsed.
 pub(super) const LISTED: usize = 12;
 
-/// So many pools of a step are named, and so many types of a new node.
+/// The maximum number of pools listed for a step, and of instance types listed for a new node.
 const NAMED: usize = 5;
 
-/// Pods that take less than this share of their node are drawn as one.
+/// Pods that request less than this fraction of their node are drawn as one.
 const SMALLEST: f64 = 0.02;
 
 /// One command of the plan.
@@ -59,8 +59,8 @@ pub(super) fn steps<'a>(commands: &[&'a CommandReport], stage: &mut Stage<'a>) -
         Step {
             title: title(command, (commands.len() > 1).then_some(number)),
             savings: match &command.savings_per_hour {
-                Some(savings) => format!("saves {savings} an hour"),
-                None => "what it saves is not known, since a price is missing".to_owned(),
+                Some(savings) => format!("saves {savings} per hour"),
+                None => "savings unknown because a price is missing".to_owned(),
             },
             is_open,
             removed: change.going.iter().map(removed).collect(),
@@ -90,15 +90,15 @@ fn title(command: &CommandReport, step: Option<usize>) -> String {
     let step = step.map_or(String::new(), |step| format!("{step}. "));
     let nodes = counted(command.nodes.len(), "node", "nodes");
     let pools = some_of(&command.node_pools, NAMED, "pools");
-    let by = if command.replacement.is_some() { " by a new one" } else { "" };
-    format!("{step}{} {nodes} of {pools}{by}", command.decision)
+    let by = if command.replacement.is_some() { " with a new node" } else { "" };
+    format!("{step}{} {nodes} in {pools}{by}", command.decision)
 }
 
 fn removed<'a>(Changed { node, standing, moved }: &Changed<'a>) -> Node<'a> {
     Node {
         class: "goes",
         name: node.name.clone(),
-        tag: "goes".to_owned(),
+        tag: "removed".to_owned(),
         about: about(node),
         before: Some(Bar::new(Some(node.has)).moving(moved).with(standing, SMALLEST)),
         after: None,
@@ -110,7 +110,7 @@ fn destination<'a>(Changed { node, standing, moved }: &Changed<'a>) -> Node<'a> 
     Node {
         class: "takes",
         name: node.name.clone(),
-        tag: format!("takes {}", counted(moved.len(), "pod", "pods")),
+        tag: format!("receives {}", counted(moved.len(), "pod", "pods")),
         about: about(node),
         before: Some(before()),
         after: Some(before().moving(moved)),
@@ -119,12 +119,12 @@ fn destination<'a>(Changed { node, standing, moved }: &Changed<'a>) -> Node<'a> 
 
 fn added<'a>(replacement: &ReplacementReport, pods: &[Moved<'a>], stage: &Stage<'_>) -> Node<'a> {
     let types = some_of(&replacement.instance_types, NAMED, "types");
-    // A node of its first type shows how large it will be.
+    // Estimate the size from an existing node of the cheapest instance type.
     let has = replacement.instance_types.first().and_then(|first| stage.size_of(first));
     Node {
         class: "comes",
         name: format!("{} (new 1)", replacement.node_pool),
-        tag: "comes".to_owned(),
+        tag: "new".to_owned(),
         about: [types, replacement.zones.join(" or "), replacement.capacity_types.join(" or ")].join(", "),
         before: None,
         after: Some(Bar::new(has).moving(pods)),

@@ -1,4 +1,4 @@
-//! What somebody wants to know first: how many nodes can go, what that saves, and how far it can be trusted.
+//! The headline figures: how many nodes can be removed, the savings and the resulting utilization.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use belay_simulate::{Amounts, NodePicture, Quantity};
 
 use super::text::{counted, number, percent};
 
-/// The hours of a month, as price lists have them: those of a year, divided by twelve.
+/// The hours per month that cloud price lists use: one twelfth of a year.
 const HOURS_OF_A_MONTH: f64 = 730.0;
 
 /// The top of the page.
@@ -22,11 +22,10 @@ impl Summary {
     }
 }
 
-/// The answer in a few words.
 fn title(commands: &[&CommandReport]) -> String {
     match commands.iter().map(|command| command.nodes.len()).sum() {
-        0 => "No node can go now".to_owned(),
-        count => format!("{} can go", counted(count, "node", "nodes")),
+        0 => "No nodes can be removed now".to_owned(),
+        count => format!("{} can be removed", counted(count, "node", "nodes")),
     }
 }
 
@@ -42,15 +41,15 @@ fn facts(commands: &[&CommandReport], nodes: &[NodePicture]) -> Vec<(String, Str
     }
     let new = commands.iter().filter(|command| command.replacement.is_some()).count();
     if new > 0 {
-        fact(&number(new), if new == 1 { "new node comes" } else { "new nodes come" });
+        fact(&number(new), if new == 1 { "new node" } else { "new nodes" });
     }
     let gone: BTreeSet<&str> = commands.iter().flat_map(|command| &command.nodes).map(String::as_str).collect();
     let stay = nodes.len().saturating_sub(gone.len());
-    fact(&number(stay), if stay == 1 { "node stays" } else { "nodes stay" });
-    // How large a new node will be is not known here.
+    fact(&number(stay), if stay == 1 { "node remains" } else { "nodes remain" });
+    // Utilization is omitted if there is a new node, because its size is unknown here.
     if new == 0 {
-        fact(&use_of(nodes, &gone, |amounts| amounts.cpu), "of the CPU is asked for");
-        fact(&use_of(nodes, &gone, |amounts| amounts.memory), "of the memory is asked for");
+        fact(&use_of(nodes, &gone, |amounts| amounts.cpu), "of CPU requested");
+        fact(&use_of(nodes, &gone, |amounts| amounts.memory), "of memory requested");
     }
     facts
 }
@@ -61,15 +60,15 @@ fn savings(commands: &[&CommandReport]) -> (String, String) {
     let sum: f64 = known.iter().sum();
     let figure = if sum < 0.1 { format!("{sum:.4}") } else { format!("{sum:.2}") };
     if known.is_empty() {
-        ("?".to_owned(), "saved an hour: prices are not known".to_owned())
+        ("?".to_owned(), "saved per hour (prices are unknown)".to_owned())
     } else if known.len() < commands.len() {
-        (figure, "saved an hour at least: not all prices are known".to_owned())
+        (figure, "or more saved per hour (some prices are unknown)".to_owned())
     } else {
-        (figure, format!("saved an hour, {} a month", number((sum * HOURS_OF_A_MONTH) as usize)))
+        (figure, format!("saved per hour, {} per month", number((sum * HOURS_OF_A_MONTH) as usize)))
     }
 }
 
-/// What pods ask for of all that nodes have: now, and without those that go.
+/// Formats requests as a percentage of allocatable, before and after the nodes are removed.
 fn use_of(nodes: &[NodePicture], gone: &BTreeSet<&str>, of: fn(Amounts) -> Quantity) -> String {
     let (mut asked, mut has, mut asked_then, mut has_then) = (0.0, 0.0, 0.0, 0.0);
     for node in nodes {

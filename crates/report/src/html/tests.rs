@@ -6,8 +6,8 @@ use proptest::prelude::*;
 use super::*;
 use sample::Sample;
 
-/// What would break out of an element, an attribute, a style sheet, a script or a comment if it were no text, load or run
-/// something, or hide what follows.
+/// Text that, if unescaped, would break out of an element, attribute, style sheet, script or comment, load or run
+/// something, or hide the text after it.
 const HOSTILE: &str = "</td></style></title><img src=x onerror=alert(1)><script>alert(1)</script>\" onfocus='alert(2)' <!-- \
                        ]]> &lt;{main} \u{202e}\u{2028}\u{0}\u{1b}[31m";
 
@@ -25,12 +25,12 @@ fn escape(value: &str) -> String {
     Plain { value }.render().unwrap()
 }
 
-/// How often each letter of markup stands in a text.
+/// Counts each HTML special character in the text.
 fn markup(page: &str) -> [usize; 4] {
     ['<', '>', '"', '\''].map(|letter| page.matches(letter).count())
 }
 
-/// The browser's tests show these (`tests/suites/page`), and everybody can.
+/// The browser tests (`tests/suites/page`) load these files. They also serve as examples.
 #[test]
 fn the_pages_that_the_browser_shows_are_as_they_would_be_written_now() {
     for (name, before) in [("usual", ""), ("hostile", HOSTILE)] {
@@ -49,7 +49,7 @@ proptest! {
     fn no_text_of_anybody_is_markup(text in "[<>\"'&/!= a-z\\PC]{0,20}") {
         let escaped = escape(&text);
         prop_assert_eq!(markup(&escaped), [0; 4]);
-        // Some letters are written otherwise, since nobody would see them.
+        // Invisible characters become escape sequences, which do not round-trip.
         prop_assume!(!escaped.contains(r"\u{"));
         let read = ["&lt;<", "&gt;>", "&quot;\"", "&#39;'"].iter().fold(escaped, |read, pair| {
             let (entity, letter) = pair.split_at(pair.len() - 1);
@@ -75,7 +75,7 @@ fn where_nothing_can_go_the_diagnosis_comes_first() {
     let plan = Plan { command: None, further: Vec::new(), ..Sample("").plan() };
     let page = page(&plan, &Sample("").nodes()).unwrap();
     let place = |text: &str| page.find(text).unwrap();
-    assert!(place("<h1>No node can go now</h1>") < place("id=\"diagnosis\""));
+    assert!(place("<h1>No nodes can be removed now</h1>") < place("id=\"diagnosis\""));
     assert!(place("id=\"diagnosis\"") < place("id=\"nodes\""));
     assert!(!page.contains("→"), "nothing changes");
 }
@@ -91,7 +91,7 @@ fn a_plan_without_nodes_is_a_page_too() {
         unread: Vec::new(),
         ..Sample("").plan()
     };
-    assert!(page(&plan, &[]).unwrap().contains("<strong>0</strong> nodes stay"));
+    assert!(page(&plan, &[]).unwrap().contains("<strong>0</strong> nodes remain"));
 }
 
 #[test]

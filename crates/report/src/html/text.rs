@@ -26,12 +26,12 @@ impl Escaper for HtmlEscaper {
     }
 }
 
-/// `1 node`, `2 nodes`, `10,000 nodes`.
+/// Formats a count, such as `1 node` or `10,000 nodes`.
 pub(super) fn counted(count: usize, one: &str, several: &str) -> String {
     format!("{} {}", number(count), if count == 1 { one } else { several })
 }
 
-/// With commas between thousands.
+/// Formats a number with thousands separators.
 pub(super) fn number(count: usize) -> String {
     let digits = count.to_string();
     let mut text = String::new();
@@ -44,7 +44,7 @@ pub(super) fn number(count: usize) -> String {
     text
 }
 
-/// The first of them, and how many more there are.
+/// Lists the first `most` names and counts the rest.
 pub(super) fn some_of(names: &[String], most: usize, what: &str) -> String {
     match names.len().saturating_sub(most) {
         0 => names.join(", "),
@@ -52,31 +52,30 @@ pub(super) fn some_of(names: &[String], most: usize, what: &str) -> String {
     }
 }
 
-/// A number of cores, without the word: `0.25`, `4`.
+/// Formats CPU cores without a unit, such as `0.25` or `4`.
 pub(super) fn cores(amount: Quantity) -> String {
     let text = format!("{:.3}", amount.milli() as f64 / 1000.0);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// `512 MiB`, `3.5 GiB`.
+/// Formats memory, such as `512 MiB` or `3.5 GiB`.
 pub(super) fn memory(amount: Quantity) -> String {
     const MEBIBYTE: f64 = 1_048_576.0;
     let mebibytes = amount.milli() as f64 / 1000.0 / MEBIBYTE;
     if mebibytes < 1024.0 { format!("{mebibytes:.0} MiB") } else { format!("{:.1} GiB", mebibytes / 1024.0) }
 }
 
-/// Both, for people: `0.25 CPU, 512 MiB`.
+/// Formats CPU and memory, such as `0.25 CPU, 512 MiB`.
 pub(super) fn amounts(amounts: Amounts) -> String {
     format!("{} CPU, {}", cores(amounts.cpu), memory(amounts.memory))
 }
 
-/// Together.
 pub(super) fn sum(all: impl IntoIterator<Item = Amounts>) -> Amounts {
     all.into_iter()
         .fold(Amounts::default(), |sum, one| Amounts { cpu: sum.cpu + one.cpu, memory: sum.memory + one.memory })
 }
 
-/// How much of a whole it is, rounded.
+/// Returns `part` as a rounded percentage of `whole`.
 pub(super) fn percent(part: f64, whole: f64) -> u64 {
     if whole > 0.0 { (part * 100.0 / whole).round() as u64 } else { 0 }
 }

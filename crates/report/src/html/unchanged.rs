@@ -1,4 +1,4 @@
-//! The nodes that stay as they are, folded by pool: thousands of them, where a cluster has as many.
+//! The nodes that the plan does not change. There can be thousands, so they are collapsed by pool.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,10 +8,10 @@ use belay_simulate::{NodePicture, Reason};
 use super::bar::{Bar, StayingPod};
 use super::stage::Stage;
 
-/// Pods that take less than this share of their node are drawn as one: here the large ones are enough.
+/// Pods that request less than this fraction of their node are drawn as one. This view only needs the large pods.
 const SMALLEST: f64 = 0.1;
 
-/// Up to so many are unfolded to begin with.
+/// The pools are initially expanded if they have at most this many nodes in total.
 const UNFOLDED: usize = 12;
 
 /// The nodes that no step changes.

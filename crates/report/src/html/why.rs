@@ -7,13 +7,13 @@ use belay_simulate::plan::{Excluded, LaneReport, LaneResult, Obstacle};
 
 use super::text::{number, some_of};
 
-/// So many obstacles of a lane are told, those of the smallest sets; of the others the reasons are counted.
+/// The maximum number of obstacles shown for a lane, smallest sets first. The rest are counted by reason.
 const MAX_SHOWN: usize = 20;
 
-/// So many nodes of a set are named.
+/// The maximum number of nodes listed for a set.
 const NAMED: usize = 5;
 
-/// Up to so many lanes are unfolded to begin with.
+/// The lanes are initially expanded if there are at most this many.
 const UNFOLDED: usize = 3;
 
 /// The lanes of the search.
@@ -50,12 +50,12 @@ impl<'a> Lanes<'a> {
 impl Lane<'_> {
     pub(super) fn result(&self) -> &'static str {
         match self.report.result {
-            LaneResult::Found => "nodes can go",
-            LaneResult::NothingFound => "nothing can go",
-            LaneResult::Unfinished => "time was up, nothing found so far",
-            LaneResult::TooFewCandidates => "no node may go",
-            LaneResult::NoBudget => "the budgets let no node go",
-            LaneResult::NotVisited => "time was up before",
+            LaneResult::Found => "nodes can be removed",
+            LaneResult::NothingFound => "no nodes can be removed",
+            LaneResult::Unfinished => "timed out with no result",
+            LaneResult::TooFewCandidates => "no candidates",
+            LaneResult::NoBudget => "blocked by disruption budgets",
+            LaneResult::NotVisited => "not searched within the time limit",
         }
     }
 

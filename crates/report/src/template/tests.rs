@@ -53,30 +53,30 @@ fn a_template_says_first_what_is_free_and_has_like_devices_in_one_row() {
         claim: Some("nic".into()),
         node_pool: Some("gpu".into()),
         reason: Reason::NonLocalDevice,
-        message: "no node brings it".into(),
+        message: "not a node-local device".into(),
     };
-    let expected = r"A fresh node of gpu (p5.48xlarge)
+    let expected = r"New node in pool gpu (p5.48xlarge)
   Free:   cpu 3410m, pods 51, 7 of 8 devices
   From:   node-a
   Taints: gpu:NoSchedule
 
-  POD             SOURCE              CPU   MEMORY  BESIDES
+  POD             SOURCE              CPU   MEMORY  DETAILS
   nvidia/monitor  DaemonSet, missing  590m  -       claim gpu: gpu-0
-  edge/proxy      DaemonSet           590m  -       no room (HostPorts): 80
+  edge/proxy      DaemonSet           590m  -       does not fit (HostPorts): 80
 
   DRIVER           DEVICES                         FREE
-  gpu.example.com  gpu-0                           no    taken by nvidia/monitor
+  gpu.example.com  gpu-0                           no    used by nvidia/monitor
   gpu.example.com  gpu-1, gpu-2, gpu-3 and 4 more  yes
 
-  Its live nodes differ:
+  Differences between existing nodes:
     node-b has 7 devices
 
   Labels:
     team=\u{1b}[2J
 
-Cannot be told of fresh nodes
-  POD        POOL  REASON          BECAUSE
-  net/agent  gpu   NonLocalDevice  claim nic: no node brings it
+Cannot be predicted for new nodes
+  POD        POOL  REASON          MESSAGE
+  net/agent  gpu   NonLocalDevice  claim nic: not a node-local device
 ";
     let report = TemplateReport { templates: vec![template], unpredictable: vec![unknown], unread: Vec::new() };
     assert_eq!(text(&report), expected);
@@ -84,5 +84,5 @@ Cannot be told of fresh nodes
 
 #[test]
 fn who_has_no_pools_is_told_what_to_ask_instead() {
-    assert!(text(&TemplateReport::default()).contains("Name a node, or with --group-label"));
+    assert!(text(&TemplateReport::default()).contains("Specify a node name, or set --group-label"));
 }

@@ -1,4 +1,4 @@
-//! Puts what was found into the words of a [`FitReport`].
+//! Converts scheduling results into a [`FitReport`].
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -15,11 +15,11 @@ use crate::reason::{Because, Reason};
 use crate::simulation::{Grant, Placement, PoolRefusal, Scheduler};
 use crate::unread::{self, Needs};
 
-/// A fresh node as it is told.
+/// A new node and its entry in the report.
 struct Named<'a> {
     node: &'a NewNode,
     pool: &'a str,
-    /// The cheapest of its types, for which devices are named.
+    /// The cheapest instance type. The report lists the devices of this type.
     kind: Option<(u32, u32)>,
     told: FreshNode,
 }
@@ -48,7 +48,7 @@ pub(super) fn describe(
                 PoolRefusal::Sure(why) => (why.reason, why.message.clone()),
                 PoolRefusal::Unpredictable(uncertainty) => {
                     unpredictable.insert(words::unpredictable(&cluster.names, pod.clone(), Some(pool), uncertainty));
-                    (Reason::Devices, format!("cannot be told: {}", uncertainty.why.message))
+                    (Reason::Devices, format!("cannot be predicted: {}", uncertainty.why.message))
                 }
             };
             because.push(Because { reason, nodes: None, example: None, node_pool: Some(pool.to_owned()), message });
@@ -89,7 +89,7 @@ fn name<'a>(cluster: &'a Cluster, node: &'a NewNode, counts: &mut HashMap<PoolId
             possible.filter(|zone| allowed.has(&cluster.names, **zone)).map(|zone| cluster.text(*zone).to_owned()),
         );
     }
-    // A node group has one for each zone, and that has no name where its nodes do not tell it.
+    // A node group has one type per zone. The type has no name if the nodes have no instance type label.
     instance_types.dedup();
     instance_types.retain(|name| !name.is_empty());
     let kind = node.types.iter().copied().find(|(number, _)| Some(number) == types.first());
@@ -116,8 +116,8 @@ fn by_pool(fresh: Vec<Named<'_>>) -> Vec<FreshNodes> {
     pools.into_iter().map(summed).collect()
 }
 
-/// What cannot be told of the pods and devices that come with fresh nodes: with those that are launched, and with those of pools
-/// that lack devices for a pod.
+/// Collects what cannot be predicted about the DaemonSet pods and devices of new nodes. It covers the nodes that are
+/// launched, and the pools that lack devices for a pod.
 fn of_daemons(
     cluster: &Cluster,
     scheduler: &Scheduler<'_>,
@@ -148,14 +148,14 @@ fn of_daemons(
         node_pool: Some(pool(*template).to_owned()),
         reason: Reason::SharedClaim,
         message: format!(
-            "claim {}: its {MOST_RESERVATIONS} reservations are too few for a pod on each fresh node",
+            "claim {}: the limit of {MOST_RESERVATIONS} reservations is too low for one pod on each new node",
             cluster.text(*claim)
         ),
     }));
     all
 }
 
-/// The devices that a pod was given.
+/// Returns the devices that the simulation allocated to a pod.
 fn granted(
     cluster: &Cluster,
     pod: PodId,
@@ -176,7 +176,7 @@ fn granted(
     of_claims.flatten().collect()
 }
 
-/// The devices of a pod that is bound.
+/// Returns the devices that are allocated to a bound pod.
 fn held(cluster: &Cluster, pod: PodId) -> Vec<AllocatedDevice> {
     let (pod, devices) = (&cluster.pods[pod], &cluster.devices);
     let of_claims = pod.holds.iter().filter_map(|number| {

@@ -1,4 +1,4 @@
-//! What `fit` says.
+//! The output of `belay fit`.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -7,69 +7,69 @@ use crate::fresh::words::{AllocatedDevice, Unpredictable};
 use crate::reason::Because;
 use crate::unread::Unread;
 
-/// Where pods would run.
+/// Result of simulating where pods would be scheduled.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FitReport {
-    /// In the order in which kube-scheduler takes them.
+    /// Result for each pod, in the order in which kube-scheduler would schedule them.
     pub pods: Vec<PodFit>,
-    /// The nodes that would have to come, one entry for each pool.
+    /// New nodes that would have to be launched, with one entry per pool.
     pub fresh_nodes: Vec<FreshNodes>,
-    /// What cannot be told of fresh nodes.
+    /// Pods and devices whose behavior on new nodes cannot be predicted.
     pub unpredictable: Vec<Unpredictable>,
-    /// Kinds that the answer hangs on and of which nothing was read.
+    /// Kinds that affect the result but are missing from the input.
     pub unread: Vec<Unread>,
 }
 
-/// Where one pod would run, or why nowhere.
+/// Where one pod would be scheduled, or why it cannot be scheduled.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PodFit {
-    /// `NAMESPACE/NAME`.
+    /// Pod, as `NAMESPACE/NAME`.
     pub pod: String,
-    /// It has a place.
+    /// Whether the pod fits on an existing or new node.
     pub fits: bool,
-    /// The node, or a fresh one as `POOL (new 1)`.
+    /// Node that the pod fits on. A new node is written as `POOL (new 1)`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on: Option<String>,
-    /// It is bound to that node already.
+    /// Whether the pod is already bound to that node.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub bound: bool,
-    /// The devices of its claims.
+    /// Devices allocated to the pod's ResourceClaims.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub devices: Vec<AllocatedDevice>,
-    /// Where it has no place: what keeps it off the nodes, commonest first, then what keeps it off each pool's fresh ones.
+    /// Why the pod does not fit: the reasons for existing nodes, most common first, then one for each pool's new nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub because: Vec<Because>,
-    /// Where its place is a fresh node: what keeps it off those that exist, commonest first.
+    /// Why existing nodes reject the pod, most common reason first. Set only if the pod fits on a new node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pending_because: Vec<Because>,
 }
 
-/// The fresh nodes of one pool.
+/// New nodes of one pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FreshNodes {
-    /// The NodePool or node group.
+    /// Name of the NodePool or node group.
     pub node_pool: String,
-    /// How many.
+    /// Number of new nodes.
     pub count: usize,
-    /// The zones in which one of them could be.
+    /// Zones in which at least one of the new nodes can be launched.
     pub zones: Vec<String>,
-    /// The types that would do for each of them, cheapest first; where there is none, those that would do for one.
+    /// Instance types that suit all of the new nodes, cheapest first. If there are none, the types that suit any of them.
     pub instance_types: Vec<String>,
-    /// Each by itself.
+    /// Details of each new node.
     pub nodes: Vec<FreshNode>,
 }
 
-/// A node that would have to come.
+/// A node that would have to be launched.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct FreshNode {
-    /// As pods name it in `on`.
+    /// Placeholder name of the node, as used in a pod's `on` field.
     pub name: String,
-    /// The zones in which it could be.
+    /// Zones in which the node can be launched.
     pub zones: Vec<String>,
-    /// All types that would do, cheapest first.
+    /// Suitable instance types, cheapest first.
     pub instance_types: Vec<String>,
 }

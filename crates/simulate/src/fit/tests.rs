@@ -10,17 +10,17 @@ use crate::reason::Reason;
 use crate::testing::devices::spec;
 use crate::testing::{Scene, now};
 
-/// Where each pod goes: `-` for nowhere.
+/// Returns each pod's node, or `-` if the pod does not fit.
 fn places(report: &FitReport) -> Vec<&str> {
     report.pods.iter().map(|pod| pod.on.as_deref().unwrap_or("-")).collect()
 }
 
-/// How many fresh nodes of each pool.
+/// Returns the number of new nodes in each pool.
 fn fresh(report: &FitReport) -> Vec<(&str, usize)> {
     report.fresh_nodes.iter().map(|nodes| (&*nodes.node_pool, nodes.count)).collect()
 }
 
-/// What keeps the last pod off: the reason, with how many nodes or which pool.
+/// Returns why the last pod does not fit: each reason with its node count or pool.
 fn because(report: &FitReport) -> Vec<String> {
     let word = |one: &Because| match (&one.node_pool, one.nodes) {
         (Some(pool), _) => format!("{} {pool}", one.reason.as_str()),
@@ -30,7 +30,7 @@ fn because(report: &FitReport) -> Vec<String> {
     report.pods.last().unwrap().because.iter().map(word).collect()
 }
 
-/// Nodes of no pool, so that none comes.
+/// Creates nodes without a pool, so that no new node can be launched.
 fn fixed(names: &[&str]) -> Scene {
     names.iter().fold(Scene::default(), |scene, name| scene.group_node(name, "", &json!({})))
 }

@@ -1,4 +1,4 @@
-//! The objects of `resource.k8s.io`. v1, v1beta2, v1beta1 and the DeviceTaintRule of v1alpha3 are read; v1 is written.
+//! The `resource.k8s.io` objects. Reads v1, v1beta2, v1beta1 and the v1alpha3 DeviceTaintRule, and writes v1.
 
 mod claim;
 mod class;

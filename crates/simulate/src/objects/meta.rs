@@ -1,4 +1,4 @@
-//! What all objects have.
+//! Object metadata and conditions.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,52 +10,44 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{is_default, or_default};
 
-/// `metadata`.
+/// `metadata` of an object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Meta {
-    /// `name`.
     #[serde(default)]
     pub name: String,
-    /// `namespace`; empty where the kind has none.
+    /// Empty for cluster-scoped objects.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub namespace: String,
-    /// `uid`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub uid: String,
-    /// `resourceVersion`: which of two states of an object is the newer one. That is asked when objects are read, not when
-    /// a snapshot is, so that it is not written.
+    /// Decides which of two copies of an object is newer. It is not serialized, because it is not needed when a
+    /// snapshot is read back.
     #[serde(default, deserialize_with = "or_default", skip_serializing)]
     pub resource_version: String,
-    /// `labels`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub labels: BTreeMap<String, String>,
-    /// `annotations`, of which [`Annotations::KEPT`] are read.
+    /// Only the keys in [`Annotations::RETAINED_KEYS`].
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub annotations: Annotations,
-    /// `creationTimestamp`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub creation_timestamp: Option<Timestamp>,
-    /// `deletionTimestamp`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub deletion_timestamp: Option<Timestamp>,
-    /// `ownerReferences`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub owner_references: Vec<Owner>,
 }
 
 impl Meta {
-    /// An annotation's value.
     pub fn annotation(&self, key: &str) -> Option<&str> {
         self.annotations.0.get(key).map(String::as_str)
     }
 
-    /// A label's value.
     pub fn label(&self, key: &str) -> Option<&str> {
         self.labels.get(key).map(String::as_str)
     }
 
-    /// One of its owners is of that kind.
+    /// Returns whether any owner has this API version and kind.
     pub fn is_owned_by(&self, api_version: &str, kind: &str) -> bool {
         self.owner_references.iter().any(|owner| owner.api_version == api_version && owner.kind == kind)
     }
@@ -65,27 +57,21 @@ impl Meta {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Owner {
-    /// `apiVersion`.
     pub api_version: String,
-    /// `kind`.
     pub kind: String,
-    /// `name`.
     pub name: String,
-    /// `uid`.
     #[serde(default)]
     pub uid: String,
-    /// `controller`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub controller: bool,
 }
 
-/// Those annotations that are read. Others may hold anything, and a snapshot is handed on.
+/// The annotations that the planner reads. Others are dropped: they can contain anything, and snapshots are shared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub struct Annotations(pub BTreeMap<String, String>);
 
 impl Annotations {
-    /// Their keys.
     pub const KEPT: [&str; 11] = [
         "karpenter.sh/do-not-disrupt",
         "karpenter.sh/disruption-cost",
@@ -100,7 +86,7 @@ impl Annotations {
         Self::TEMPLATE_GENERATION,
     ];
 
-    /// By this the API server counts the changes of a DaemonSet's template (`pkg/apis/apps/v1/conversion.go`).
+    /// The API server's count of changes to a DaemonSet's template (`pkg/apis/apps/v1/conversion.go`).
     pub const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 }
 
@@ -134,21 +120,18 @@ impl<'de> Deserialize<'de> for Annotations {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Condition {
-    /// `type`.
     #[serde(rename = "type")]
     pub type_: String,
-    /// `status`: `True`, `False` or `Unknown`.
+    /// `True`, `False` or `Unknown`.
     pub status: String,
-    /// `reason`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub reason: String,
-    /// `lastTransitionTime`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_transition_time: Option<Timestamp>,
 }
 
 impl Condition {
-    /// The condition of this type, if it is true.
+    /// Returns the condition of this type if its status is `True`.
     pub fn true_one<'a>(conditions: &'a [Self], type_: &str) -> Option<&'a Self> {
         conditions.iter().find(|condition| condition.type_ == type_ && condition.status == "True")
     }

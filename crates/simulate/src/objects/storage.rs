@@ -1,87 +1,67 @@
-//! Volumes, and where they can be had.
+//! Volumes and their topology.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Expression, Meta, NodeSelector, Resources, is_default, or_default};
 
-/// A PersistentVolumeClaim.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistentVolumeClaim {
-    /// `metadata`.
     pub metadata: Meta,
-    /// `spec`.
     #[serde(default, deserialize_with = "or_default")]
     pub spec: PersistentVolumeClaimSpec,
-    /// `status`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub status: PersistentVolumeClaimStatus,
 }
 
-/// `spec` of a PersistentVolumeClaim.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PersistentVolumeClaimSpec {
-    /// `volumeName`; empty until it is bound.
+    /// Empty until the claim is bound.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub volume_name: String,
-    /// `storageClassName`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub storage_class_name: String,
-    /// `accessModes`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub access_modes: Vec<String>,
-    /// `resources`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub resources: super::ContainerResources,
 }
 
-/// `status` of a PersistentVolumeClaim.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistentVolumeClaimStatus {
-    /// `phase`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub phase: String,
 }
 
-/// A PersistentVolume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersistentVolume {
-    /// `metadata`.
     pub metadata: Meta,
-    /// `spec`.
     #[serde(default, deserialize_with = "or_default")]
     pub spec: PersistentVolumeSpec,
 }
 
-/// `spec` of a PersistentVolume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PersistentVolumeSpec {
-    /// `capacity`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub capacity: Resources,
-    /// `accessModes`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub access_modes: Vec<String>,
-    /// `storageClassName`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub storage_class_name: String,
-    /// `nodeAffinity`: the nodes from which it can be reached.
+    /// The nodes that can access the volume.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub node_affinity: VolumeNodeAffinity,
-    /// `csi`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub csi: Option<CsiVolume>,
-    /// `awsElasticBlockStore`, which its CSI driver serves today.
+    /// An in-tree EBS volume, which the EBS CSI driver serves.
     #[serde(default, skip_serializing_if = "is_default")]
     pub aws_elastic_block_store: Option<Driverless>,
-    /// `local`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub local: Option<Driverless>,
-    /// `hostPath`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub host_path: Option<Driverless>,
-    /// `claimRef`: the claim that has it.
+    /// The PersistentVolumeClaim that the volume is bound to.
     #[serde(default, skip_serializing_if = "is_default")]
     pub claim_ref: Option<ClaimRef>,
 }
@@ -89,7 +69,6 @@ pub struct PersistentVolumeSpec {
 /// `nodeAffinity` of a PersistentVolume.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeNodeAffinity {
-    /// `required`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub required: Option<NodeSelector>,
 }
@@ -98,41 +77,34 @@ pub struct VolumeNodeAffinity {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CsiVolume {
-    /// `driver`.
     pub driver: String,
-    /// `volumeHandle`.
     #[serde(default, deserialize_with = "or_default")]
     pub volume_handle: String,
 }
 
-/// A source of volumes of which only counts that it is there.
+/// A volume source whose fields are not read. Only its presence matters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Driverless {}
 
-/// The claim that has a volume.
+/// A reference to the PersistentVolumeClaim that a volume is bound to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimRef {
-    /// `namespace`.
     #[serde(default, deserialize_with = "or_default")]
     pub namespace: String,
-    /// `name`.
     #[serde(default, deserialize_with = "or_default")]
     pub name: String,
 }
 
-/// A StorageClass.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StorageClass {
-    /// `metadata`.
     pub metadata: Meta,
-    /// `provisioner`.
     #[serde(default, deserialize_with = "or_default")]
     pub provisioner: String,
-    /// `volumeBindingMode`; empty for `Immediate`.
+    /// Empty means `Immediate`.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub volume_binding_mode: String,
-    /// `allowedTopologies`, of which one has to match.
+    /// At least one term must match.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub allowed_topologies: Vec<TopologyTerm>,
 }
@@ -141,17 +113,15 @@ pub struct StorageClass {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopologyTerm {
-    /// `matchLabelExpressions`: a key and its values, all of which have to match.
+    /// All expressions must match.
     #[serde(default, deserialize_with = "or_default")]
     pub match_label_expressions: Vec<TopologyExpression>,
 }
 
-/// A key and the values that it may have.
+/// A label key and its allowed values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopologyExpression {
-    /// `key`.
     pub key: String,
-    /// `values`.
     #[serde(default, deserialize_with = "or_default")]
     pub values: Vec<String>,
 }
@@ -162,20 +132,16 @@ impl From<&TopologyExpression> for Expression {
     }
 }
 
-/// A CSINode: how many volumes of which driver a node can have.
+/// A CSINode, which lists a node's volume limit for each driver.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CsiNode {
-    /// `metadata`.
     pub metadata: Meta,
-    /// `spec`.
     #[serde(default, deserialize_with = "or_default")]
     pub spec: CsiNodeSpec,
 }
 
-/// `spec` of a CSINode.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CsiNodeSpec {
-    /// `drivers`.
     #[serde(default, deserialize_with = "or_default")]
     pub drivers: Vec<CsiNodeDriver>,
 }
@@ -183,9 +149,7 @@ pub struct CsiNodeSpec {
 /// A driver on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CsiNodeDriver {
-    /// `name`.
     pub name: String,
-    /// `allocatable`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub allocatable: Option<CsiNodeAllocatable>,
 }
@@ -193,51 +157,41 @@ pub struct CsiNodeDriver {
 /// `allocatable` of a driver on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CsiNodeAllocatable {
-    /// `count`; without one there is no limit.
+    /// `None` means no limit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub count: Option<i32>,
 }
 
-/// A CSIDriver.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CsiDriver {
-    /// `metadata`.
     pub metadata: Meta,
-    /// `spec`.
     #[serde(default, deserialize_with = "or_default")]
     pub spec: CsiDriverSpec,
 }
 
-/// `spec` of a CSIDriver.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CsiDriverSpec {
-    /// `preventPodSchedulingIfMissing`: its volumes are only for nodes on which it runs.
+    /// If true, the driver's volumes can only be used on nodes that run the driver.
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "is_default")]
     pub prevent_pod_scheduling_if_missing: bool,
 }
 
-/// A VolumeAttachment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeAttachment {
-    /// `metadata`.
     pub metadata: Meta,
-    /// `spec`.
     #[serde(default, deserialize_with = "or_default")]
     pub spec: VolumeAttachmentSpec,
 }
 
-/// `spec` of a VolumeAttachment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct VolumeAttachmentSpec {
-    /// `attacher`: the driver.
+    /// The name of the CSI driver.
     #[serde(default, deserialize_with = "or_default")]
     pub attacher: String,
-    /// `nodeName`.
     #[serde(default, deserialize_with = "or_default")]
     pub node_name: String,
-    /// `source`.
     #[serde(default, deserialize_with = "or_default")]
     pub source: VolumeAttachmentSource,
 }
@@ -246,7 +200,6 @@ pub struct VolumeAttachmentSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct VolumeAttachmentSource {
-    /// `persistentVolumeName`.
     #[serde(default, deserialize_with = "or_default")]
     pub persistent_volume_name: String,
 }

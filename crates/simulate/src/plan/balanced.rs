@@ -1,4 +1,4 @@
-//! `consolidationPolicy: Balanced`: a pool's nodes go only where that saves more than the unrest is worth
+//! `consolidationPolicy: Balanced`: nodes are removed only if the savings outweigh the disruption
 //! (Karpenter, `pkg/controllers/disruption/balanced.go`).
 
 use std::collections::BTreeMap;
@@ -7,18 +7,17 @@ use super::{Candidate, PlanContext};
 use crate::cluster::{Cluster, Node, Policy};
 use crate::ids::PoolId;
 
-/// A share of the pool's cost that is saved has to be at least this part of the share of its pods that are disturbed
-/// (`BalancedK` is 2).
+/// The minimum ratio of the saved share of a pool's cost to the disrupted share of its pods (`BalancedK` is 2).
 const THRESHOLD: f64 = 0.5;
 
-/// What a pool costs, and what it would cost to disturb all of it.
+/// The hourly price and the disruption cost of all nodes in a pool.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Totals {
     cost: f64,
     disruption: f64,
 }
 
-/// The totals of the pools that are consolidated so.
+/// Returns the totals of each pool with the `Balanced` policy.
 pub(crate) fn totals(cluster: &Cluster) -> BTreeMap<PoolId, Totals> {
     let mut totals: BTreeMap<PoolId, Totals> = BTreeMap::new();
     for node in cluster.nodes.iter().filter(|node| node.is_there) {
@@ -32,7 +31,7 @@ pub(crate) fn totals(cluster: &Cluster) -> BTreeMap<PoolId, Totals> {
     totals
 }
 
-/// Of a node that cannot go, pods count that would not move either.
+/// Returns the node's disruption cost. If the node cannot be disrupted, pods that would not move are included.
 fn disruption(cluster: &Cluster, node: &Node) -> f64 {
     let pods = || node.pods.iter().map(|pod| &cluster.pods[*pod]);
     let can_go = node.is_managed && node.is_initialized && !node.is_deleting && node.nominated_for.is_none();
@@ -42,7 +41,7 @@ fn disruption(cluster: &Cluster, node: &Node) -> f64 {
     1.0 + pods().filter(|pod| !pod.is_daemon()).map(|pod| pod.cost.max(0.0)).sum::<f64>()
 }
 
-/// Every pool that is consolidated so agrees that this is worth it.
+/// Returns whether the savings justify the disruption in every `Balanced` pool of the set.
 pub(crate) fn approves(context: &PlanContext<'_>, set: &[usize], savings: f64) -> bool {
     let mut pools: BTreeMap<PoolId, Vec<&Candidate>> = BTreeMap::new();
     for candidate in set.iter().map(|candidate| &context.candidates[*candidate]) {
@@ -52,13 +51,13 @@ pub(crate) fn approves(context: &PlanContext<'_>, set: &[usize], savings: f64) -
     let total: f64 = pools.values().map(|its| cost(its)).sum();
     pools.iter().all(|(pool, its)| {
         let Some(totals) = context.totals.get(pool) else { return true };
-        // What is saved belongs to the pools by what their nodes cost.
+        // Savings are split among the pools in proportion to the price of their nodes.
         let share = if total > 0.0 && pools.len() > 1 { cost(its) / total } else { 1.0 };
         totals.approve(savings * share, its.iter().map(|one| one.disruption).sum())
     })
 }
 
-/// Even if it were replaced by nothing, its pool would say whether it is worth it.
+/// Returns whether the candidate's pool would approve its removal in the best case, with no replacement.
 pub(crate) fn could_approve(context: &PlanContext<'_>, candidate: usize) -> bool {
     let candidate = &context.candidates[candidate];
     let totals = context.totals.get(&candidate.pool).filter(|totals| totals.cost > 0.0);

@@ -1,4 +1,4 @@
-//! How many nodes may go at once (Karpenter, `pkg/apis/v1/nodepool.go`, `pkg/controllers/disruption/helpers.go`).
+//! NodePool disruption budgets (Karpenter, `pkg/apis/v1/nodepool.go`, `pkg/controllers/disruption/helpers.go`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,30 +13,30 @@ use crate::names::Name;
 use crate::objects::{Budget, IntOrText};
 use crate::schedule::Schedule;
 
-/// Karpenter's own where a NodePool has none (`pkg/apis/v1/nodepool.go`).
+/// Karpenter's default for a NodePool without budgets (`pkg/apis/v1/nodepool.go`).
 const DEFAULT: &str = "10%";
 
-/// For this reason nodes are consolidated.
+/// The disruption reason for consolidation.
 pub(super) const UNDERUTILIZED: &str = "Underutilized";
 
-/// For this reason Karpenter removes nodes without a plan.
+/// The disruption reason for empty nodes, which Karpenter removes independently of any plan.
 pub(super) const EMPTY: &str = "Empty";
 
-/// One limit: so many nodes of a pool, or of a zone of it.
+/// The number of nodes that can still be disrupted in a pool, or in one zone of a pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Limit {
     pub(crate) pool: PoolId,
-    /// Absent for all zones.
+    /// `None` if the limit applies to the whole pool.
     zone: Option<Name>,
     pub(crate) left: u32,
     pub(crate) because: String,
 }
 
-/// All limits.
+/// The limits of all pools and zones.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Budgets(Vec<Limit>);
 
-/// The nodes of a pool, or of a zone of it.
+/// Node counts of a pool, or of one zone of a pool.
 #[derive(Clone, Copy, Default)]
 struct Count {
     nodes: u32,
@@ -44,12 +44,12 @@ struct Count {
 }
 
 impl Budgets {
-    /// Those for disruptions of this reason.
+    /// Computes the limits for this disruption reason.
     pub(crate) fn new(cluster: &Cluster, reason: &str, options: &PlanOptions) -> Self {
         let mut of_pools: BTreeMap<PoolId, Count> = BTreeMap::new();
         let mut of_zones: BTreeMap<(PoolId, Name), Count> = BTreeMap::new();
         for node in &cluster.nodes {
-            // Who is not there yet, or is gone but for its object, does not make a share larger.
+            // Uninitialized and terminated nodes do not count toward a percentage.
             let is_group = |pool: &PoolId| cluster.pools[*pool].kind == PoolKind::NodeGroup;
             let counts =
                 |pool: &PoolId| (node.is_managed || is_group(pool)) && node.is_initialized && !node.is_terminated;
@@ -85,7 +85,7 @@ impl Budgets {
         Self(limits)
     }
 
-    /// For each candidate the numbers of the limits that it meets.
+    /// Returns, for each candidate, the indices of the limits that apply to it.
     pub(crate) fn met_by(&self, cluster: &Cluster, candidates: &[Candidate]) -> Vec<Box<[usize]>> {
         let meets = |limit: &Limit, candidate: &Candidate| {
             let zone = cluster.nodes[candidate.node].zone;
@@ -95,34 +95,33 @@ impl Budgets {
         candidates.iter().map(|candidate| its(candidate).map(|(number, _)| number).collect()).collect()
     }
 
-    /// By their numbers.
     pub(crate) fn limits(&self) -> &[Limit] {
         &self.0
     }
 
-    /// What is left of each limit.
+    /// Returns the remaining allowance of each limit.
     pub(crate) fn left(&self) -> Left {
         Left(self.0.iter().map(|limit| limit.left).collect())
     }
 
-    /// The limits that any of these meets.
+    /// Returns the limits that apply to any of these candidates.
     pub(crate) fn of(&self, context: &PlanContext<'_>, candidates: &[usize]) -> Vec<&Limit> {
         let met: BTreeSet<usize> = candidates.iter().flat_map(|one| context.limits[*one].iter().copied()).collect();
         met.into_iter().map(|number| &self.0[number]).collect()
     }
 }
 
-/// What is left of each limit while nodes are chosen.
+/// The remaining allowance of each limit while nodes are being chosen.
 #[derive(Clone, Debug)]
 pub(crate) struct Left(Vec<u32>);
 
 impl Left {
-    /// One more may go.
+    /// Returns whether the budgets allow removing this candidate too.
     pub(crate) fn allows(&self, context: &PlanContext<'_>, candidate: usize) -> bool {
         context.limits[candidate].iter().all(|limit| self.0[*limit] > 0)
     }
 
-    /// One more goes, if it may.
+    /// Charges the candidate to its budgets. Returns false and changes nothing if they do not allow it.
     pub(crate) fn take(&mut self, context: &PlanContext<'_>, candidate: usize) -> bool {
         let is_allowed = self.allows(context, candidate);
         if is_allowed {
@@ -131,7 +130,7 @@ impl Left {
         is_allowed
     }
 
-    /// All of these go, if they may.
+    /// Charges all candidates to their budgets. Returns false and changes nothing if they do not allow all of them.
     pub(crate) fn take_all(&mut self, context: &PlanContext<'_>, set: &[usize]) -> bool {
         let mut left = self.clone();
         let is_allowed = set.iter().all(|candidate| left.take(context, *candidate));
@@ -141,7 +140,7 @@ impl Left {
         is_allowed
     }
 
-    /// The first of these that may go together, in their order.
+    /// Selects candidates in order, skipping those that the budgets no longer allow.
     pub(crate) fn first_of(
         mut self,
         context: &PlanContext<'_>,
@@ -151,7 +150,8 @@ impl Left {
     }
 }
 
-/// What the budgets of a NodePool leave; absent where none is in force. One that is handed over (`is_ours`) always has one.
+/// Returns the strictest active budget of a NodePool, or `None` if no budget is active. A NodePool in Execute mode
+/// (`is_ours`) always has a limit.
 fn limit(cluster: &Cluster, reason: &str, number: PoolId, pool: &Pool, count: Count, is_ours: bool) -> Option<Limit> {
     let object = pool.object.as_ref().filter(|_| pool.kind == PoolKind::NodePool)?;
     let default = [Budget { nodes: Some(IntOrText::Text(DEFAULT.to_owned())), ..Budget::default() }];
@@ -159,9 +159,9 @@ fn limit(cluster: &Cluster, reason: &str, number: PoolId, pool: &Pool, count: Co
     let mut least: Option<(u32, String)> = None;
     for budget in budgets.iter().filter(|budget| !(is_ours && hands_over(budget))) {
         let Some(is_open) = is_in_force(cluster, budget) else {
-            // Of a pool with a budget that cannot be read no node goes, for whatever reason that budget is.
+            // An invalid budget blocks the whole pool, regardless of the reasons that it lists.
             let words = format!(
-                "a budget of the NodePool {} has a schedule or duration that cannot be read, which closes it",
+                "NodePool {} has a disruption budget with an invalid schedule or duration, which blocks all removals",
                 cluster.text(pool.name)
             );
             return Some(Limit { pool: number, zone: None, left: 0, because: words });
@@ -185,14 +185,10 @@ fn limit(cluster: &Cluster, reason: &str, number: PoolId, pool: &Pool, count: Co
 
 fn left(pool: PoolId, allowed: u32, words: &str, count: Count) -> Limit {
     let left = allowed.saturating_sub(count.disrupted);
-    let disrupted = match count.disrupted {
-        1 => "1 is being disrupted".to_owned(),
-        disrupted => format!("{disrupted} are being disrupted"),
-    };
-    Limit { pool, zone: None, left, because: format!("{words}, {disrupted}") }
+    Limit { pool, zone: None, left, because: format!("{words}, {} being removed or NotReady", count.disrupted) }
 }
 
-/// Absent where it cannot be read.
+/// Returns whether the budget is active now, or `None` if its schedule or duration is invalid.
 fn is_in_force(cluster: &Cluster, budget: &Budget) -> Option<bool> {
     let (None, None) = (&budget.schedule, &budget.duration) else {
         let schedule = Schedule::parse(budget.schedule.as_deref().unwrap_or_default())?;
@@ -205,15 +201,15 @@ fn is_in_force(cluster: &Cluster, budget: &Budget) -> Option<bool> {
     Some(true)
 }
 
-/// A number, or a share of the nodes rounded up; what is neither allows nothing.
+/// Resolves a budget's `nodes` to a count and an explanation. A percentage is rounded up. An invalid value allows 0.
 fn allowed(nodes: &str, of: u32, place: &str) -> (u32, String) {
     let share = nodes.strip_suffix('%').and_then(|share| share.parse::<u32>().ok());
     match (share, nodes.parse::<u32>()) {
         (Some(share), _) => {
             let allowed = (u64::from(share) * u64::from(of)).div_ceil(100) as u32;
-            (allowed, format!("{nodes} of {of} nodes{place} is {allowed}"))
+            (allowed, format!("{allowed} of {of} nodes{place} allowed at a time ({nodes})"))
         }
-        (None, Ok(allowed)) => (allowed, format!("{allowed} of {of} nodes{place} may go at once")),
-        (None, Err(_)) => (0, format!("{nodes:?} is no number of nodes, which allows none")),
+        (None, Ok(allowed)) => (allowed, format!("{allowed} of {of} nodes{place} allowed at a time")),
+        (None, Err(_)) => (0, format!("no nodes allowed because {nodes:?} is not a number or a percentage")),
     }
 }

@@ -1,4 +1,4 @@
-//! Which nodes may go at all, by Karpenter's own rules, and why the others may not.
+//! Selects the candidates for removal by Karpenter's rules, and explains why other nodes are excluded.
 //!
 //! `pkg/controllers/disruption/consolidation.go` (`ShouldDisrupt`), `types.go` (`NewCandidate`), and
 //! `pkg/controllers/state/statenode.go` (`ValidateNodeDisruptable`, `ValidatePodsDisruptable`).
@@ -15,29 +15,29 @@ use crate::ids::{NodeId, PodId, PoolId};
 use crate::names::Name;
 use crate::reason::Reason;
 
-/// A node that may go.
+/// A node that is eligible for removal.
 #[derive(Clone, Debug)]
 pub(crate) struct Candidate {
     pub(crate) node: NodeId,
     pub(crate) pool: PoolId,
-    /// For an hour; absent where it is not known.
+    /// The hourly price, if known.
     pub(crate) price: Option<f64>,
-    /// What it costs to disturb its pods: 1, and about 1 for each that has to move.
+    /// The disruption cost: 1, plus about 1 for each pod that has to move.
     pub(crate) disruption: f64,
 }
 
 impl Candidate {
-    /// By this Karpenter sorts: what the node saves for each pod that is disturbed.
+    /// Returns the savings per unit of disruption cost, which is Karpenter's sort key.
     pub(crate) fn savings_ratio(&self) -> f64 {
         self.price.unwrap_or(0.0) / self.disruption
     }
 }
 
-/// All nodes, told apart.
+/// All nodes, split into candidates and excluded nodes.
 pub(crate) struct Candidates {
-    /// In Karpenter's order: those that save most for each pod first.
+    /// In Karpenter's order: highest savings ratio first.
     pub(crate) eligible: Vec<Candidate>,
-    /// The numbers of the others, by name.
+    /// Sorted by node name.
     pub(crate) excluded: Vec<(NodeId, ExclusionReason)>,
 }
 
@@ -75,11 +75,11 @@ pub(crate) fn find(cluster: &Cluster, options: &PlanOptions) -> Candidates {
     Candidates { eligible, excluded }
 }
 
-/// Why a node is no candidate.
+/// The reason why a node is not a candidate.
 pub(crate) struct ExclusionReason {
     pub(crate) reason: Reason,
     pub(crate) message: String,
-    /// What somebody could change, where it does not pass by itself and nothing else keeps the node.
+    /// The object that a user could change to unblock the node. Set only if it is the sole blocker and does not expire.
     pub(crate) by: Option<String>,
 }
 
@@ -95,106 +95,108 @@ impl ExclusionReason {
 
 type Exclusion = Option<ExclusionReason>;
 
-/// What speaks against a node before its pods are asked.
+/// Checks the node's state, labels and pool for a reason to exclude it.
 fn exclusion(cluster: &Cluster, node: &Node, pool: Option<&Pool>, disruption: f64, search: Search) -> Exclusion {
     let is = |reason: Reason, message: &str| Some(ExclusionReason::new(reason, message));
     let group = pool.filter(|pool| pool.kind == PoolKind::NodeGroup);
     if node.is_consolidating {
-        return is(Reason::Deleting, "Belay has tainted it for a command; if none is under way, run belay cleanup");
+        let message = "Belay tainted the node for consolidation; if no consolidation is in progress, run belay cleanup";
+        return is(Reason::Deleting, message);
     }
     if node.is_deleting {
-        return is(Reason::Deleting, "it is being removed");
+        return is(Reason::Deleting, "the node is already being removed");
     }
     if !node.is_initialized {
-        return is(Reason::Uninitialized, "it has not started yet");
+        return is(Reason::Uninitialized, "the node is not initialized");
     }
     if let Some(pod) = node.nominated_for {
-        return is(Reason::Nominated, &format!("Karpenter has promised it to the pod {}", cluster.text(pod)));
+        return is(Reason::Nominated, &format!("Karpenter nominated the node for pending pod {}", cluster.text(pod)));
     }
     let Some(pool) = pool else {
-        return is(Reason::NoNodePool, "no label names its NodePool or node group (see --group-label)");
+        return is(Reason::NoNodePool, "the node has no known NodePool or node group label (see --group-label)");
     };
     let name = cluster.text(pool.name);
     if group.is_none() {
         if !node.is_managed {
-            return is(Reason::NoNodePool, &format!("it names the NodePool {name}, but has no NodeClaim"));
+            return is(Reason::NoNodePool, &format!("the node is labeled for NodePool {name} but has no NodeClaim"));
         }
         if pool.object.is_none() && cluster.seen.contains(&crate::objects::Kind::NodePool) {
-            return is(Reason::NoNodePool, &format!("its NodePool {name} is gone"));
+            return is(Reason::NoNodePool, &format!("the node's NodePool {name} does not exist"));
         }
     }
     if pool.is_static() {
-        return is(Reason::StaticPool, &format!("the NodePool {name} has a fixed number of nodes (replicas)"));
+        return is(Reason::StaticPool, &format!("NodePool {name} has a fixed number of nodes (spec.replicas)"));
     }
     let has = |key: &&str| cluster.names.find(key).is_some_and(|key| node.label(key).is_some());
     if group.is_some() && CONTROL_PLANE.iter().any(has) {
-        return is(Reason::StaticPool, "it carries the control plane");
+        return is(Reason::StaticPool, "the node is a control plane node");
     }
     if group.is_none() {
         let labels = [(node.instance_type, INSTANCE_TYPE), (node.zone, ZONE), (node.capacity_type, CAPACITY_TYPE)];
         if let Some((_, label)) = labels.iter().find(|(value, _)| value.is_none()) {
-            return is(Reason::UnknownInstanceType, &format!("it has no label {label}"));
+            return is(Reason::UnknownInstanceType, &format!("the node has no {label} label"));
         }
-        // Karpenter leaves alone what it could not launch; to remove it takes no more than to know its pods.
+        // Karpenter skips nodes of unknown instance types. The full search does not, because it only needs their pods.
         let is_of = |name| cluster.offers.types.iter().any(|known| known.name == name);
         if let Some(name) = node.instance_type.filter(|name| search == Search::Prefixes && !is_of(*name)) {
-            let message = format!("Karpenter knows no instance type {}", cluster.text(name));
+            let message = format!("instance type {} is unknown to Karpenter", cluster.text(name));
             return is(Reason::UnknownInstanceType, &message);
         }
     }
     if !node.pods.iter().any(|pod| cluster.pods[*pod].is_movable) {
-        return is(Reason::Empty, "no pod of it would have to run elsewhere");
+        return is(Reason::Empty, "the node is empty: it has no pods that would need to move");
     }
     if group.is_none() && disruption <= 1.0 {
-        return is(Reason::Empty, "Karpenter takes it for empty, so low are its pods' deletion costs or priorities");
+        let message = "Karpenter treats the node as empty because its pods have very low deletion costs or priorities";
+        return is(Reason::Empty, message);
     }
     if pool.policy() == Policy::WhenEmpty {
-        let message = format!("the NodePool {name} gives up empty nodes only (consolidationPolicy: WhenEmpty)");
+        let message = format!("NodePool {name} only removes empty nodes (consolidationPolicy: WhenEmpty)");
         return Some(ExclusionReason::new(Reason::Policy, message).by(format!("the NodePool {name}")));
     }
     waits(cluster, node, pool)
 }
 
-/// `consolidateAfter` keeps it, for a while or for good.
+/// Excludes the node if `consolidateAfter` blocks it, temporarily or permanently.
 pub(super) fn waits(cluster: &Cluster, node: &Node, pool: &Pool) -> Exclusion {
     let name = cluster.text(pool.name);
     match pool.consolidate_after() {
         None => {
             let after = pool.object.as_ref().map_or("Never", |pool| &*pool.spec.disruption.consolidate_after);
             let message = match after {
-                "Never" => format!("the NodePool {name} is never consolidated (consolidateAfter: Never)"),
-                _ => format!("the consolidateAfter of the NodePool {name} is no duration: {after:?}"),
+                "Never" => format!("NodePool {name} has consolidation disabled (consolidateAfter: Never)"),
+                _ => format!("NodePool {name} has an invalid consolidateAfter duration {after:?}"),
             };
             Some(ExclusionReason::new(Reason::ConsolidateAfter, message).by(format!("the NodePool {name}")))
         }
         Some(_) if node.is_consolidatable => None,
         Some(after) if after.is_zero() => Some(ExclusionReason::new(
             Reason::ConsolidateAfter,
-            "its NodeClaim does not have the condition Consolidatable",
+            "the node's NodeClaim does not have the Consolidatable condition",
         )),
         Some(after) => {
-            let message = format!("pods came to it or went from it less than {after:#} ago (consolidateAfter)");
+            let message = format!("pods were added to or removed from the node in the last {after:#} (consolidateAfter)");
             Some(ExclusionReason::new(Reason::ConsolidateAfter, message))
         }
     }
 }
 
-/// What keeps a node: an annotation of it or of a pod, or a budget.
+/// Excludes the node if a node annotation, a pod annotation or a PodDisruptionBudget blocks its removal.
 pub(super) fn keeps(cluster: &Cluster, node: &Node) -> Exclusion {
     let is_group = node.pool.is_some_and(|pool| cluster.pools[pool].kind == PoolKind::NodeGroup);
     let own = node.kept_by.filter(|key| is_group || key.starts_with("karpenter.sh/")).map(|key| {
         let by = format!("the annotation of {}", cluster.text(node.name));
-        ExclusionReason::new(Reason::DoNotDisrupt, format!("it has the annotation {key}")).by(by)
+        ExclusionReason::new(Reason::DoNotDisrupt, format!("the node has the annotation {key}")).by(by)
     });
     let annotated = |pod: PodId, key: &str, value: &str| {
         let pod = format!("the pod {}", cluster.pod_name(pod));
-        ExclusionReason::new(Reason::DoNotDisrupt, format!("{pod} has {key}{value}")).by(pod)
+        ExclusionReason::new(Reason::DoNotDisrupt, format!("{pod} has the annotation {key}{value}")).by(pod)
     };
     let pods = || node.pods.iter().copied().map(|number| (number, &cluster.pods[number]));
     let annotation = |(number, pod): (PodId, &Pod)| match pod.do_not_disrupt.map(|value| cluster.text(value)) {
         Some("true") => Some(annotated(number, DO_NOT_DISRUPT, "")),
         Some(value) => Some(annotated(number, DO_NOT_DISRUPT, &format!(": {value}"))),
-        // Whoever scales node groups down reads this one.
+        // Cluster Autoscaler, which scales down node groups, reads this annotation.
         None => pod
             .not_safe_to_evict
             .filter(|_| is_group)
@@ -207,31 +209,31 @@ pub(super) fn keeps(cluster: &Cluster, node: &Node) -> Exclusion {
         let names: Vec<String> = names.iter().map(|name| format!("{namespace}/{}", cluster.text(*name))).collect();
         Some(if let [name] = &names[..] {
             let budget = format!("the PodDisruptionBudget {name}");
-            ExclusionReason::new(Reason::PodDisruptionBudget, format!("{budget} does not let the pod {pod} go now"))
-                .by(budget)
+            let message = format!("PodDisruptionBudget {name} currently blocks eviction of pod {pod}");
+            ExclusionReason::new(Reason::PodDisruptionBudget, message).by(budget)
         } else {
-            let words = format!("several PodDisruptionBudgets ({})", names.join(", "));
-            let message = format!("the pod {pod} has {words}, and cannot be evicted until only one selects it");
+            let words = format!("multiple PodDisruptionBudgets ({})", names.join(", "));
+            let message = format!("pod {pod} is selected by {words} and cannot be evicted until only one selects it");
             ExclusionReason::new(Reason::PodDisruptionBudget, message)
         })
     };
     let mut of_pods: Vec<ExclusionReason> = pods().filter_map(annotation).chain(pods().filter_map(budget)).collect();
-    // The same whatever order the pods come in.
+    // Sort, so that the result does not depend on the order of the pods.
     of_pods.sort_by(|one, other| (one.reason, &one.message).cmp(&(other.reason, &other.message)));
     first(own.into_iter().chain(of_pods))
 }
 
-/// A busy pod keeps its node, also where its rule writes no hint that Karpenter reads.
+/// Excludes the node if it has a busy pod, even if the busy rule sets no annotation that Karpenter reads.
 fn busy(cluster: &Cluster, node: &Node, busy_pods: &BTreeSet<(Name, Name)>) -> Exclusion {
     let is_busy = |pod: &&PodId| {
         let pod = &cluster.pods[**pod];
         !pod.is_terminating && busy_pods.contains(&(pod.namespace, pod.name))
     };
     let pod = node.pods.iter().filter(is_busy).map(|pod| cluster.pod_name(*pod)).min()?;
-    Some(ExclusionReason::new(Reason::DoNotDisrupt, format!("the pod {pod} is busy")))
+    Some(ExclusionReason::new(Reason::DoNotDisrupt, format!("pod {pod} is busy according to a Belay busy rule")))
 }
 
-/// The first reason. Where there are several, to change one thing is not enough.
+/// Returns the first reason. Clears `by` if there are other blockers, because one change would not be enough.
 fn first(mut reasons: impl Iterator<Item = ExclusionReason>) -> Exclusion {
     let first = reasons.next()?;
     let is_alone = reasons.all(|other| other.by == first.by);

@@ -1,4 +1,4 @@
-//! Nodes that can go together, and what replaces them.
+//! Commands: nodes to remove together, and their replacement.
 
 use std::cmp::{Ordering, Reverse};
 
@@ -8,34 +8,34 @@ use crate::fresh::price::{self, NoReplacement, Replacement};
 use crate::ids::NodeId;
 use crate::simulation::{Failure, Fit, Place, Simulator};
 
-/// Nodes that can go together.
+/// A set of nodes that can be removed together, with at most one replacement node.
 #[derive(Clone, Debug)]
 pub(crate) struct Command {
     /// The lane that found it.
     pub(crate) lane: String,
-    /// The numbers of the candidates, in the order in which they were tried.
+    /// Candidate indices, in the order in which they were tried.
     pub(crate) set: Vec<usize>,
     pub(crate) fit: Fit,
     pub(crate) replacement: Option<Replacement>,
-    /// For an hour; absent where a price is not known.
+    /// The hourly savings, or `None` if a price is unknown.
     pub(crate) savings: Option<f64>,
 }
 
-/// Why nodes cannot go together, or ought not to.
+/// The reason why a set of nodes cannot or should not be removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// A pod has no place.
+    /// A pod cannot be rescheduled.
     Pod(Failure),
-    /// All pods have a place, but on a new node that is not worth it.
+    /// All pods fit, but they need a new node that fails the price checks.
     Price(NoReplacement),
-    /// It would save too little for the pods that it disturbs.
+    /// The savings are too small for the disruption.
     NotWorthDisruption,
-    /// Karpenter takes no node away while it could launch none (`provisioner.go`, `ErrNodePoolsNotFound`).
+    /// Karpenter removes no nodes while it cannot launch any (`provisioner.go`, `ErrNodePoolsNotFound`).
     NoPoolIsReady,
 }
 
 impl Command {
-    /// Simulates that these candidates go.
+    /// Simulates removing these candidates.
     pub(crate) fn find(
         context: &PlanContext<'_>,
         simulator: &mut Simulator<'_>,
@@ -65,12 +65,12 @@ impl Command {
         self.set.iter().map(|candidate| context.candidates[*candidate].node).collect()
     }
 
-    /// The node goes by this, or gets pods.
+    /// Returns whether the command removes this node or moves pods to it.
     pub(crate) fn touches(&self, context: &PlanContext<'_>, node: NodeId) -> bool {
         self.nodes(context).contains(&node) || self.fit.moves.iter().any(|(_, place)| *place == Place::Node(node))
     }
 
-    /// Both launch a node of the same pool, whose limits are not reckoned for two.
+    /// Returns whether both commands launch a node in the same pool with limits. Limits are only checked for one node.
     pub(crate) fn shares_limits(&self, other: &Self, cluster: &Cluster) -> bool {
         let template = |command: &Self| command.replacement.as_ref().map(|replacement| replacement.template);
         template(self) == template(other)
@@ -81,7 +81,7 @@ impl Command {
         Score::new(context, &self.set, self.savings)
     }
 
-    /// The better one first: by merit, then by the lane's name, then by those of the nodes.
+    /// Orders commands best first: by score, then by lane name, then by node names.
     pub(crate) fn compare(&self, other: &Self, context: &PlanContext<'_>) -> Ordering {
         (self.score(context).cmp(&other.score(context)))
             .then_with(|| self.lane.cmp(&other.lane))
@@ -89,13 +89,13 @@ impl Command {
     }
 }
 
-/// Sums are compared in billionths: as floating-point numbers they differ by the order of what was added.
+/// Sums are rounded to billionths for comparison, because floating-point sums depend on the order of addition.
 const PRECISION: f64 = 1e9;
 
-/// How good a command is; the better one sorts first.
+/// The sort key of a command. Better commands sort first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Score {
-    /// Unknown ones last.
+    /// Unknown savings sort last.
     savings: Reverse<Option<i64>>,
     nodes: Reverse<usize>,
     disruption: i64,
@@ -108,7 +108,7 @@ impl Score {
         Self { savings: Reverse(savings.map(exact)), nodes: Reverse(set.len()), disruption }
     }
 
-    /// What a set would come to if nothing had to replace it.
+    /// Returns the best possible score of a set, which assumes that it needs no replacement.
     pub(crate) fn at_best(context: &PlanContext<'_>, set: &[usize]) -> Self {
         Self::new(context, set, context.price(set))
     }

@@ -1,4 +1,4 @@
-//! Puts what was found into names and sentences.
+//! Converts search results into a [`Plan`].
 
 use std::collections::BTreeMap;
 
@@ -117,10 +117,11 @@ pub(super) fn replacement_report(context: &PlanContext<'_>, replacement: &Replac
     }
 }
 
-/// So many obstacles of a plan are explained: each takes a simulation and a look at all nodes, after the deadline.
+/// The maximum number of obstacles that a plan explains. Each needs a simulation and a scan of all nodes, and runs
+/// after the deadline.
 const EXPLAINED: usize = 500;
 
-/// And so many of each lane at least.
+/// The minimum number of obstacles that are explained for each lane. It takes precedence over the maximum.
 const EXPLAINED_OF_EACH: usize = 10;
 
 fn lane_report(context: &PlanContext<'_>, lane: Lane, explained: usize, simulator: &mut Simulator<'_>) -> LaneReport {
@@ -166,7 +167,7 @@ fn lane_report(context: &PlanContext<'_>, lane: Lane, explained: usize, simulato
 }
 
 impl Lane {
-    /// How many of its candidates may go together; absent where no budget says anything.
+    /// Returns how many of the lane's candidates can be removed together, or `None` if no budget applies.
     fn budget(&self, context: &PlanContext<'_>) -> Option<LaneBudget> {
         let limits = context.budgets.of(context, &self.candidates);
         if limits.is_empty() {
@@ -181,7 +182,7 @@ impl Lane {
         Some(LaneBudget { left, because: limits.iter().map(words).collect::<Vec<_>>().join("; ") })
     }
 
-    /// A budget keeps some of its candidates.
+    /// Returns whether a budget prevents removing all of the lane's candidates together.
     fn is_cut(&self, context: &PlanContext<'_>) -> bool {
         self.budget(context).is_some_and(|budget| budget.left < self.candidates.len())
     }
@@ -196,14 +197,14 @@ pub(super) fn obstacle(
     let cluster = context.cluster;
     let nodes: Vec<NodeId> = set.iter().map(|candidate| context.candidates[*candidate].node).collect();
     let names = context.names(set).into_iter().map(str::to_owned).collect();
-    // Where new nodes would hold all pods, what keeps the first of them off the nodes that stay.
+    // If all pods fit with new nodes, explain why the first pod on a new node does not fit on the remaining nodes.
     let mut needs_new_node = |words: &str| match simulator.first_on_new_node(&nodes) {
         Some((pod, why)) => {
-            format!("{words}: the pod {} needs a new node, since {}", cluster.pod_name(pod), why.message)
+            format!("{words}; pod {} needs a new node because {}", cluster.pod_name(pod), why.message)
         }
         None => words.to_owned(),
     };
-    let them = if nodes.len() == 1 { "it" } else { "them" };
+    let them = if nodes.len() == 1 { "the node" } else { "the nodes" };
     let (pod, reason, message) = match refusal {
         Refusal::Pod(failure) => match failure.cause {
             Cause::NoPlace => {
@@ -211,37 +212,40 @@ pub(super) fn obstacle(
                 (Some(failure.pod), why.reason, why.message)
             }
             Cause::NotStarted(node) => {
-                let words = format!("only {} would take it, which has not started yet", cluster.node_name(node));
+                let words = format!("the pod only fits on node {}, which is not initialized", cluster.node_name(node));
                 (Some(failure.pod), Reason::Resources, words)
             }
-            Cause::SecondNode => (None, Reason::SeveralNewNodes, needs_new_node("one new node is not enough")),
+            Cause::SecondNode => {
+                (None, Reason::SeveralNewNodes, needs_new_node("more than one replacement node would be needed"))
+            }
         },
         Refusal::Price(NoReplacement::NotCheaper) => {
-            (None, Reason::NotCheaper, needs_new_node(&format!("the node that would replace {them} is not cheaper")))
+            let words = format!("the replacement would not be cheaper than {them} being removed");
+            (None, Reason::NotCheaper, needs_new_node(&words))
         }
         Refusal::Price(NoReplacement::OwnType) => {
-            let words = "the node that would replace them is no cheaper than the one of them that has its type";
+            let words = "the replacement would not be cheaper than a removed node of the same instance type";
             (None, Reason::NotCheaper, needs_new_node(words))
         }
         Refusal::Price(NoReplacement::UnknownPrice) => (
             None,
             Reason::NotCheaper,
-            needs_new_node(&format!("nobody knows whether the node that would replace {them} is cheaper")),
+            needs_new_node(&format!("the price of the replacement or of {them} being removed is unknown")),
         ),
         Refusal::Price(NoReplacement::SpotToSpot) => {
-            let words = "Karpenter replaces no spot node by another (feature gate SpotToSpotConsolidation)";
+            let words = "replacing a spot node with another needs Karpenter's SpotToSpotConsolidation feature gate";
             (None, Reason::NotCheaper, needs_new_node(words))
         }
         Refusal::Price(NoReplacement::FewSpotTypes) => {
-            let words = "fewer than 15 cheaper types of spot nodes would do, so that it would soon be replaced again";
+            let words = "spot-to-spot consolidation needs at least 15 cheaper instance types, and fewer are suitable";
             (None, Reason::NotCheaper, needs_new_node(words))
         }
         Refusal::NotWorthDisruption => {
-            let words = "it saves too little for the pods that it disturbs (consolidationPolicy: Balanced)";
+            let words = "the savings are too small for the pods that would be disrupted (consolidationPolicy: Balanced)";
             (None, Reason::Policy, words.to_owned())
         }
         Refusal::NoPoolIsReady => {
-            let words = "no NodePool is ready, and Karpenter takes no node away while it could launch none";
+            let words = "no NodePool is Ready, and Karpenter does not remove nodes while it cannot launch any";
             (None, Reason::NoInstanceType, words.to_owned())
         }
     };

@@ -1,4 +1,4 @@
-//! What to change first if more should go, in sentences.
+//! Builds the plan's diagnosis: warnings, and what to change so that more nodes can be removed.
 
 mod caveats;
 mod excluded;
@@ -11,10 +11,10 @@ use crate::karpenter_metrics::KarpenterFailures;
 use crate::objects::Kind;
 use crate::simulation::Simulator;
 
-/// Of one kind of sentence so many are told, and of a list so many names: the plan's own lists have all.
+/// The maximum number of sentences of one kind, and of names in one list. The plan's other fields are complete.
 const MAX_SHOWN: usize = 3;
 
-/// How the sentence begins that says how far a search came.
+/// The prefix of the sentence that reports how far a timed-out search got.
 pub const TIME_WAS_UP: &str = "Time was up";
 
 pub(super) fn diagnosis(
@@ -27,10 +27,10 @@ pub(super) fn diagnosis(
     let cluster = context.cluster;
     if cluster.nodes.is_empty() {
         let is_known = cluster.seen.contains(&Kind::Node) || cluster.seen.is_empty();
-        return vec![if is_known { "There is no node." } else { "No nodes were read." }.to_owned()];
+        return vec![if is_known { "The cluster has no nodes." } else { "The input contains no nodes." }.to_owned()];
     }
     if !cluster.seen.contains(&Kind::Pod) {
-        return vec!["No pods were read, so that nothing can be said of any node.".to_owned()];
+        return vec!["The input contains no pods, so no node can be evaluated.".to_owned()];
     }
     let mut sentences = caveats::partial_input(cluster, commands);
     sentences.extend(caveats::lost(context, commands));
@@ -49,40 +49,41 @@ pub(super) fn diagnosis(
     sentences
 }
 
-/// Why Karpenter has not done by itself what could be done.
+/// Explains from Karpenter's metrics why Karpenter has not consolidated the nodes itself.
 fn of_karpenter(failures: KarpenterFailures) -> impl Iterator<Item = String> {
     let table = [
         (
             failures.timeouts,
-            "ran out of time in",
+            "timed out in",
             "consolidation attempt",
-            "it does not come to all candidates; more CPU for it, or fewer instance types in the NodePools, shortens its search",
+            "It does not reach all candidates. Give it more CPU, or allow fewer instance types in the NodePools",
         ),
         (
             failures.failed_validations,
-            "withdrew its commands for",
+            "abandoned consolidation of",
             "node",
-            "pods or budgets changed in the 15 seconds that it waits; a longer consolidateAfter keeps restless nodes out of its sets",
+            "Pods or budgets changed during its 15-second validation. Increase consolidateAfter to skip nodes whose \
+             pods change often",
         ),
-        (failures.failed_launches, "gave up waiting for", "replacement", "its log says why they did not start"),
+        (failures.failed_launches, "gave up waiting for", "replacement node", "Check Karpenter's log for the cause"),
     ];
     table.into_iter().filter(|(count, ..)| *count > 0).map(|(count, did, noun, advice)| {
-        format!("Since it started, Karpenter {did} {}: {advice}.", counted(count as usize, noun))
+        format!("Since it started, Karpenter {did} {}. {advice}.", counted(count as usize, noun))
     })
 }
 
-/// `1 node`, `2 nodes`.
+/// Formats a count, such as `1 node` or `2 nodes`.
 fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// `a, b, c and 2 more`.
+/// Formats a list, such as `a, b, c and 2 more`.
 fn few(names: &[&str]) -> String {
     let (first, more) = names.split_at(names.len().min(MAX_SHOWN));
     if more.is_empty() { first.join(", ") } else { format!("{} and {} more", first.join(", "), more.len()) }
 }
 
-/// ` (0.1920 an hour)`, where that is known.
+/// Formats a price as ` (0.1920 per hour)`, or returns an empty string if it is unknown.
 fn an_hour(price: Option<f64>) -> String {
-    price.map_or(String::new(), |price| format!(" ({price:.4} an hour)"))
+    price.map_or(String::new(), |price| format!(" ({price:.4} per hour)"))
 }

@@ -1,4 +1,4 @@
-//! Plans for whoever carries them out: which command comes next, and whether one that is under way still holds.
+//! Planning for Execute mode: chooses the next command, and checks that a running command is still valid.
 
 use super::candidates::{self, Candidates};
 use super::command::{Command, Refusal};
@@ -12,39 +12,38 @@ use crate::reason::Reason;
 use crate::simulation::{Place, Simulator};
 use crate::unread::{Needs, Unread, unread};
 
-/// So many nodes go at once, as with Karpenter; the record of more would not fit into the ConsolidationPlan beside a large plan.
+/// The maximum number of nodes in a command, as in Karpenter. A larger record would not fit in the ConsolidationPlan
+/// alongside a large plan.
 const LARGEST_COMMAND: usize = 100;
 
-/// What replaces the nodes of a command.
+/// The replacement that a command expects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Replaced {
-    /// The nodes that are there take all pods. A replacement that has started is one of them.
+    /// All pods fit on existing nodes, including a replacement that is already initialized.
     ByNothingNew,
-    /// A node of this NodePool, which is yet to be launched.
+    /// A node in this NodePool that has not been launched yet.
     ByNodeOf(String),
 }
 
-/// A command does not hold any more.
+/// The error for a command that is no longer valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invalid {
-    /// Why.
     pub reason: ValidationFailure,
-    /// The same in a sentence.
     pub message: String,
 }
 
-/// Why a command does not hold.
+/// The reason why a command is no longer valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValidationFailure {
-    /// A node's pool is not named for `Execute`, or not handed over.
+    /// A node's pool is not in `executeNodePools`, or lacks the budget entry that disables Karpenter's consolidation.
     NotHandedOver,
-    /// A node may not go.
+    /// A node is no longer a candidate.
     NoCandidate,
-    /// The budgets do not let all go.
+    /// The disruption budgets do not allow removing all of the nodes.
     NoBudget,
-    /// A pod has no place.
+    /// A pod cannot be rescheduled.
     NoPlace,
-    /// The replacement would be another one, none, or not worth it.
+    /// The replacement would be different, unnecessary or not worth its price.
     ReplacementChanged,
     /// The limits of the replacement's pool are reached.
     PoolLimits,
@@ -56,8 +55,9 @@ impl ValidationFailure {
     }
 }
 
-/// The best command for the nodes of these pools alone that can be carried out, and that `is_wanted`. `has_time` is told
-/// whether the search is the last one, so that the first can leave it some.
+/// Returns the best executable command that removes only nodes of `pools` and satisfies `is_wanted`.
+///
+/// There can be two searches. `has_time` receives whether this is the last one, so that the first can leave time for it.
 pub fn choose_command(
     cluster: &Cluster,
     options: &PlanOptions,
@@ -65,7 +65,7 @@ pub fn choose_command(
     is_wanted: &dyn Fn(&CommandReport) -> bool,
     has_time: &mut dyn FnMut(bool) -> bool,
 ) -> Option<CommandReport> {
-    // No pool would mean all of them.
+    // In `PlanOptions`, an empty list would mean all pools.
     if pools.is_empty() {
         return None;
     }
@@ -83,13 +83,13 @@ pub fn choose_command(
         (is_found, chosen)
     };
     match first(false) {
-        // A replacement that cannot be launched may have used up the budget of nodes that need none.
+        // A command whose replacement cannot be launched may have used the budget of nodes that need no replacement.
         (true, None) => first(true).1,
         (_, chosen) => chosen,
     }
 }
 
-/// Takes Belay's taint off an object that is one of these nodes: with it they would count as gone already.
+/// Removes Belay's taint if the object is one of these nodes. Otherwise the node would be treated as already removed.
 pub fn disregard_taint(object: &mut Object, nodes: &[String]) {
     if let Object::Node(node) = object
         && nodes.contains(&node.metadata.name)
@@ -98,16 +98,17 @@ pub fn disregard_taint(object: &mut Object, nodes: &[String]) {
     }
 }
 
-/// Why no command is to be carried out: a plan may pass over what was not read, but who deletes nodes may not.
+/// Returns an error message if a required kind was not read. A plan can tolerate missing kinds, but deleting nodes cannot.
 pub fn unread_for_commands(cluster: &Cluster) -> Option<String> {
     let Unread { kind, message } = unread(cluster, Needs::Plan).into_iter().next()?;
     Some(format!(
-        "Belay removes no node while it cannot read the kind {kind} ({message}); grant it in the chart's RBAC"
+        "Belay will not remove nodes until it can read {kind} objects ({message}); grant access in the chart's RBAC"
     ))
 }
 
-/// Whether these nodes can go together, in a cluster that was told with [`disregard_taint`]; with what the node needs that
-/// is to be launched.
+/// Checks that these nodes can be removed together, and returns the requirements of the node to launch, if any.
+///
+/// The cluster must be built from objects that were passed through [`disregard_taint`].
 pub fn validate(
     cluster: &Cluster,
     options: &PlanOptions,
@@ -125,7 +126,8 @@ pub fn validate(
         let limits = context.budgets.of(&context, &set);
         let words: Vec<String> =
             limits.iter().map(|limit| format!("{}: {}", cluster.pool_name(limit.pool), limit.because)).collect();
-        return Err(ValidationFailure::NoBudget.because(format!("the budgets have no room ({})", words.join("; "))));
+        let message = format!("the disruption budgets do not allow removing these nodes ({})", words.join("; "));
+        return Err(ValidationFailure::NoBudget.because(message));
     }
     let mut simulator = Simulator::new(cluster);
     simulator.limit(options.placement_limits());
@@ -136,16 +138,16 @@ pub fn validate(
     }
 }
 
-/// The number of a node among the candidates.
+/// Returns the node's candidate index, or an error if Belay must not remove the node.
 fn candidate(cluster: &Cluster, options: &PlanOptions, all: &Candidates, name: &str) -> Result<usize, Invalid> {
     let Some(number) = all.eligible.iter().position(|one| cluster.node_name(one.node) == name) else {
         let kept = all.excluded.iter().find(|(node, _)| cluster.node_name(*node) == name);
-        let why = kept.map_or("it is gone", |(_, kept)| &kept.message);
-        return Err(ValidationFailure::NoCandidate.because(format!("{name} is no candidate any more: {why}")));
+        let why = kept.map_or("the node no longer exists", |(_, kept)| &kept.message);
+        return Err(ValidationFailure::NoCandidate.because(format!("node {name} can no longer be removed: {why}")));
     };
     let pool = [cluster.pool_name(all.eligible[number].pool).to_owned()];
     if !options.execute_node_pools.contains(&pool[0]) {
-        let message = format!("the pool {} is not in consolidation.executeNodePools", pool[0]);
+        let message = format!("pool {} is not listed in consolidation.executeNodePools", pool[0]);
         return Err(ValidationFailure::NotHandedOver.because(message));
     }
     match refused_pools(cluster, &pool).pop() {
@@ -164,7 +166,7 @@ fn without_a_new_node(
     match fit.moves.iter().find(|(_, place)| *place == Place::NewNode) {
         Some((pod, _)) => {
             let pod = context.cluster.pod_name(*pod);
-            Err(ValidationFailure::NoPlace.because(format!("the pod {pod} has no place on the nodes that stay")))
+            Err(ValidationFailure::NoPlace.because(format!("pod {pod} does not fit on the remaining nodes")))
         }
         None => Ok(()),
     }
@@ -179,18 +181,18 @@ fn with_a_new_node(
     let command =
         Command::find(context, simulator, set).map_err(|refusal| refused(context, simulator, set, refusal))?;
     let Some((node, replacement)) = command.fit.new_node.as_ref().zip(command.replacement.as_ref()) else {
-        return Err(ValidationFailure::ReplacementChanged.because("the pods need no new node any more".to_owned()));
+        return Err(ValidationFailure::ReplacementChanged.because("a replacement node is no longer needed".to_owned()));
     };
     let template = &context.cluster.offers.templates[replacement.template as usize];
     let other = context.cluster.pool_name(template.pool);
     if other != pool {
-        let message = format!("the new node would be of the NodePool {other} now, not of {pool}");
+        let message = format!("the replacement node would now be in NodePool {other} instead of {pool}");
         return Err(ValidationFailure::ReplacementChanged.because(message));
     }
-    // The types are those that fit once the nodes are gone. Beyond that, Karpenter creates no NodeClaim for a pool that is
-    // above its limits (`provisioner.go`, `Create`), and asks that of nobody else.
+    // The instance types fit the limits after the nodes are removed. In addition, Karpenter creates no NodeClaim for a
+    // pool that already exceeds its limits (`provisioner.go`, `Create`), but does not enforce that for other clients.
     if template.limits.iter().map(|(_, left)| left).chain(&template.nodes_left).any(|left| *left < 0) {
-        return Err(ValidationFailure::PoolLimits.because(format!("the NodePool {pool} is above its limits")));
+        return Err(ValidationFailure::PoolLimits.because(format!("NodePool {pool} exceeds its spec.limits")));
     }
     Ok(node_claim::needs(context, node, replacement))
 }
@@ -205,7 +207,7 @@ fn refused(context: &PlanContext<'_>, simulator: &mut Simulator<'_>, set: &[usiz
         }
     };
     reason.because(match obstacle.pod {
-        Some(pod) => format!("the pod {pod} has no place: {}", obstacle.message),
+        Some(pod) => format!("pod {pod} cannot be rescheduled: {}", obstacle.message),
         None => obstacle.message,
     })
 }

@@ -1,4 +1,4 @@
-//! Lanes: candidates that are simulated together.
+//! Lanes: groups of candidates that are searched separately.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,28 +9,28 @@ use crate::cluster::PoolKind;
 use crate::ids::PoolId;
 use crate::simulation::Simulator;
 
-/// So many of the best commands of a lane are kept, for those that stay valid after the winner.
+/// The number of best commands that a lane retains, because some may remain valid after the overall best command.
 const KEPT: usize = 50;
 
-/// Candidates that are simulated together, and what came of it.
+/// A group of candidates, and the state of its search.
 #[derive(Debug)]
 pub(crate) struct Lane {
     pub(crate) name: String,
-    /// Its place among the lanes.
+    /// The lane's position in the report.
     pub(crate) place: usize,
-    /// The numbers of the candidates, in Karpenter's order.
+    /// Candidate indices, in Karpenter's order.
     pub(crate) candidates: Vec<usize>,
     search: Sets,
-    /// The set that is simulated next; absent where the lane is searched to its end.
+    /// The next set to simulate, or `None` if the search is complete.
     upcoming: Option<Vec<usize>>,
     pub(crate) found: Vec<Command>,
-    /// How many sets were simulated.
+    /// The number of sets simulated.
     pub(crate) sets: usize,
-    /// What made sets fail, the smallest set for each cause.
+    /// The smallest failed set for each cause.
     pub(crate) refused: Vec<(Vec<usize>, Refusal)>,
 }
 
-/// All lanes, in the order of their names, the whole cluster first.
+/// Creates the lanes: the whole cluster first, then each pool by name.
 pub(crate) fn lanes(context: &PlanContext<'_>) -> Vec<Lane> {
     let cluster = context.cluster;
     let coverage = context.options.coverage;
@@ -87,7 +87,7 @@ impl Lane {
         self.upcoming.is_none()
     }
 
-    /// It has not had what every lane gets first: its prefixes, or one set where it has none.
+    /// Returns whether the lane still needs its first round: its prefixes, or one set if it has no prefixes.
     pub(crate) fn is_in_first_round(&self) -> bool {
         !self.is_over() && (self.sets == 0 || self.search.is_first_part())
     }
@@ -116,7 +116,7 @@ impl Lane {
 
     fn keep(&mut self, context: &PlanContext<'_>, command: Command) {
         if context.options.search == Search::Prefixes {
-            // Karpenter takes the last set that its search confirmed, whatever others save.
+            // Karpenter uses the last valid set of its search, even if another set saves more.
             self.found.clear();
         }
         let place = self.found.partition_point(|other| other.compare(&command, context).is_lt());
@@ -125,7 +125,7 @@ impl Lane {
     }
 
     fn refuse(&mut self, set: Vec<usize>, refusal: Refusal) {
-        // Each node that stays has its own answer, also where no pod is to blame.
+        // Record every single-node failure, even if no pod caused it.
         if set.len() == 1 && !matches!(refusal, Refusal::Pod(_)) {
             return self.refused.push((set, refusal));
         }

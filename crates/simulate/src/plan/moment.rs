@@ -1,4 +1,4 @@
-//! When a plan may become another one though no object changes.
+//! Computes when a plan can change without any object changing.
 
 use belay_core::duration;
 use jiff::Timestamp;
@@ -7,8 +7,8 @@ use crate::cluster::{Cluster, NOMINATED_FOR};
 use crate::objects::Budget;
 use crate::schedule::Schedule;
 
-/// The next moment at which a budget's window opens or closes, or a `consolidateAfter`, a pod's `do-not-disrupt` duration
-/// or a nomination is over; absent where there is none.
+/// Returns the next time at which a budget window opens or closes, or at which a `consolidateAfter`, a pod's
+/// `do-not-disrupt` duration or a nomination expires.
 pub fn next_moment(cluster: &Cluster) -> Option<Timestamp> {
     let now = cluster.now;
     let pools = cluster.pools.iter().filter_map(|pool| pool.object.as_ref());
@@ -20,7 +20,7 @@ pub fn next_moment(cluster: &Cluster) -> Option<Timestamp> {
     windows.chain(settled).chain(nominated).chain(kept).filter(|moment| *moment > now).min()
 }
 
-/// When the window that is open closes, else when the next one opens.
+/// Returns when the budget's open window closes, or otherwise when its next window opens.
 fn window(budget: &Budget, now: Timestamp) -> Option<Timestamp> {
     let schedule = Schedule::parse(budget.schedule.as_deref()?)?;
     let length = duration::parse(budget.duration.as_deref()?)?;

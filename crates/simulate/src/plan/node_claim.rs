@@ -1,4 +1,5 @@
-//! What the NodeClaim of a replacement has to ask for (Karpenter, `pkg/controllers/provisioning/scheduling/nodeclaimtemplate.go`).
+//! Builds the requirements of a replacement's NodeClaim
+//! (Karpenter, `pkg/controllers/provisioning/scheduling/nodeclaimtemplate.go`).
 
 use std::collections::BTreeMap;
 
@@ -12,23 +13,23 @@ use crate::fresh::price::Replacement;
 use crate::objects::Requirement;
 use crate::quantity::exactly;
 
-/// These count while pods are placed, and the API server refuses them in a NodeClaim.
+/// Labels that are used in the simulation, but that the API server rejects in a NodeClaim.
 const ONLY_SIMULATED: [&str; 3] = [HOSTNAME, "karpenter.sh/registered", "karpenter.sh/initialized"];
 
-/// Labels of these domains come with the machine: a value that Belay chose would stand in place of the true one.
+/// Domains of labels that the cloud provider sets. A value chosen by Belay would override the real one.
 const OF_PROVIDERS: [&str; 5] = ["kubernetes.io", "k8s.io", "k8s.aws", "azure.com", "karpenter.sh"];
 
-/// But this one is there for administrators' own labels (Kubernetes, admission plugin `NodeRestriction`).
+/// The subdomain that is reserved for administrators' labels (Kubernetes, admission plugin `NodeRestriction`).
 const OF_ADMINISTRATORS: &str = "node-restriction.kubernetes.io";
 
-/// What a NodeClaim needs beyond its NodePool's template.
+/// The fields that a NodeClaim needs in addition to its NodePool's template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeClaimNeeds {
-    /// `spec.requirements`: those of the pool and of the pods, and only the types, zones and capacity types that were priced.
+    /// The requirements of the pool and the pods, limited to the priced instance types, zones and capacity types.
     pub requirements: Vec<Requirement>,
     /// `spec.resources.requests`.
     pub requests: BTreeMap<String, String>,
-    /// A value for each label that is required and that no provider sets.
+    /// A value for each required label that the provider does not set.
     pub labels: BTreeMap<String, String>,
 }
 
@@ -67,11 +68,11 @@ fn is_of_a_provider(key: &str) -> bool {
     !is_below(&OF_ADMINISTRATORS) && (domain.starts_with("karpenter.") || OF_PROVIDERS.iter().any(is_below))
 }
 
-/// What its pods ask for, with the least that DaemonSets take of any of its types.
+/// Returns the pods' requests, plus the smallest DaemonSet overhead of any of the instance types.
 fn requests(cluster: &Cluster, node: &NewNode, replacement: &Replacement) -> BTreeMap<String, String> {
     let carried = &cluster.offers.templates[node.template as usize].carried;
     let amount = |(resource, asked): (usize, &i64)| {
-        // Karpenter waits until the node reports each of these, which it never does of one that a DeviceClass backs.
+        // Karpenter waits until the node reports each requested resource. A node never reports one that a DeviceClass backs.
         let is_reported = !cluster.devices.by_class.contains(&Resource(resource as u16));
         let types = node.types.iter().filter(|(number, _)| replacement.types.contains(number));
         let daemons = types.map(|(_, place)| carried[*place as usize].requests[resource]).min();

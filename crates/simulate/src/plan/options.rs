@@ -1,33 +1,33 @@
-//! What a plan is asked for.
+//! Planner options.
 
 use crate::simulation::{Destinations, Isolation, PlacementLimits};
 
-/// How a plan is to be made. The defaults are those of the configuration.
+/// Planner options. The defaults match the configuration file's defaults.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlanOptions {
-    /// What is searched.
+    /// Which lanes are searched.
     pub coverage: Coverage,
-    /// Where the node that replaces others may come from.
+    /// Which pools can supply a replacement node.
     pub isolation: Isolation,
-    /// Where pods may move to.
+    /// Which nodes pods can move to.
     pub destinations: Destinations,
-    /// How far each lane is searched.
+    /// How thoroughly each lane is searched.
     pub search: Search,
-    /// Only nodes of these pools may go; empty for all.
+    /// Only nodes in these pools are candidates. Empty means all pools.
     pub node_pools: Vec<String>,
-    /// More limits than Karpenter's.
+    /// Per-zone limits in addition to the NodePool disruption budgets.
     pub zone_budgets: Vec<ZoneBudget>,
-    /// The NodePools whose commands Belay is to carry out. The budget that hands one over does not count.
+    /// The NodePools in Execute mode. The budget entry that disables Karpenter's consolidation is ignored for them.
     pub execute_node_pools: Vec<String>,
-    /// Pods that are busy by a busy rule, as namespace and name: each keeps its node.
+    /// The namespace and name of each pod that a busy rule reports as busy. Each blocks removal of its node.
     pub busy_pods: Vec<(String, String)>,
-    /// Nodes that are passed over without a word.
+    /// Nodes that are skipped and not reported.
     pub except_nodes: Vec<String>,
-    /// Pods move to no empty node that Karpenter may be about to remove.
+    /// Whether pods must avoid empty nodes that Karpenter may be about to remove.
     pub avoids_empty_nodes: bool,
-    /// No node is launched.
+    /// Whether replacement nodes are disallowed.
     pub only_deletes: bool,
-    /// The lane that was to be searched next when time was up.
+    /// The lane to search first, because the previous search timed out.
     pub begin_with: Option<String>,
 }
 
@@ -44,37 +44,36 @@ impl PlanOptions {
     }
 }
 
-/// Which candidates are simulated together.
+/// The way candidates are grouped into lanes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Coverage {
-    /// All of Karpenter's nodes.
+    /// One lane with all Karpenter nodes.
     #[default]
     Cluster,
-    /// Those of one pool.
+    /// One lane per pool.
     NodePool,
-    /// Those of one pool, and those of it in one zone.
+    /// One lane per pool, and one per zone of each pool.
     NodePoolAz,
-    /// All of these side by side.
+    /// All of the above.
     Hybrid,
 }
 
-/// How far a lane is searched.
+/// The search strategy for a lane.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Search {
-    /// To the end of all sets that the search makes.
+    /// Tries every set that the search generates.
     #[default]
     Full,
-    /// What Karpenter tries, and nothing else.
+    /// Tries only the sets that Karpenter would try.
     Prefixes,
 }
 
-/// At most so many nodes of a pool and zone away at once.
+/// A limit on the nodes that can be disrupted concurrently in one zone of a pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ZoneBudget {
-    /// The pool.
     pub node_pool: String,
-    /// The zone; absent for each.
+    /// `None` applies the limit to each zone.
     pub zone: Option<String>,
-    /// A number or a share.
+    /// A number or a percentage.
     pub nodes: String,
 }

@@ -1,4 +1,4 @@
-//! A plan pool by pool: what could go, what keeps the rest, and whether that is one thing that somebody could change.
+//! Summarizes a plan by pool: which nodes can be removed, what blocks the rest, and whether there is a single blocker.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -13,32 +13,32 @@ use crate::ids::{NodeId, PoolId};
 use crate::reason::Reason;
 use crate::simulation::{Fit, Simulator};
 
-/// What a plan says of one pool.
+/// The plan's result for one pool.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PoolSummary {
-    /// Its nodes, by what comes of them.
+    /// The pool's nodes, grouped by outcome.
     pub nodes: BTreeMap<Outcome, Tally>,
-    /// Its share of what the commands save, as far as that is known.
+    /// The pool's share of the known savings.
     pub savings_per_hour: f64,
-    /// Absent unless nothing of it can go, for one pod or one budget.
+    /// Set if a single pod or budget blocks removal of every node in the pool.
     pub kept_by: Option<KeptBy>,
 }
 
-/// What comes of a node.
+/// The plan's result for one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
-    /// A command removes it.
+    /// A command removes the node.
     Goes,
-    /// It is no candidate, or could not go by itself.
+    /// The node is not a candidate, or cannot be removed even on its own.
     Stays(Reason),
-    /// The budgets leave no room for it beside the commands.
+    /// The disruption budgets do not allow removing the node in addition to the plan's commands.
     NoBudget,
-    /// It takes the pods of others, or the search has not told.
+    /// The node receives pods from other nodes, or the search has no result for it.
     Other,
 }
 
 impl Outcome {
-    /// What keeps the node, in one word.
+    /// Returns the one-word reason why the node is not removed.
     pub const fn obstacle(self) -> &'static str {
         match self {
             Self::Goes => "None",
@@ -49,28 +49,27 @@ impl Outcome {
     }
 }
 
-/// Some nodes.
+/// The number and cost of a group of nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Tally {
-    /// How many.
     pub count: usize,
-    /// What those cost whose price is known.
+    /// Excludes nodes whose price is unknown.
     pub cost_per_hour: f64,
 }
 
-/// The one pod or budget for which nothing of a pool can go.
+/// A single pod, annotation or budget that blocks all node removals in a pool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct KeptBy {
-    /// The pool.
+    /// Name of the NodePool or node group.
     pub node_pool: String,
-    /// What keeps it, such as `the pod ci/build-7`.
+    /// Object that blocks the removals, such as `the pod ci/build-7`.
     pub by: String,
-    /// How.
+    /// Human-readable explanation of how the object blocks the removals.
     pub message: String,
 }
 
-/// The pools that have nodes, by name. `plan` is one of this cluster with these options.
+/// Summarizes each pool that has nodes, keyed by name. `plan` must come from the same cluster and options.
 pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMap<String, PoolSummary> {
     let Candidates { eligible, excluded } = candidates::find(cluster, options);
     let context = PlanContext::new(cluster, options, &eligible);
@@ -101,7 +100,7 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
     for (pool, savings) in commands.iter().flat_map(|command| shares(&context, command)) {
         pools.entry(pool).or_default().savings_per_hour += savings;
     }
-    // Where time was up, nobody knows that nothing can go.
+    // After a timeout, it is unknown whether a pool has removable nodes.
     if plan.next_lane.is_none() {
         let mut simulator = Simulator::new(cluster);
         simulator.limit(options.placement_limits());
@@ -114,7 +113,7 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
     }
     let mut named: BTreeMap<String, PoolSummary> = BTreeMap::new();
     for (pool, summary) in pools {
-        // A NodePool and a node group may have one name.
+        // A NodePool and a node group can have the same name.
         let name = cluster.pool_name(pool);
         let name = if named.contains_key(name) { format!("{name} (node group)") } else { name.to_owned() };
         named.insert(name, summary);
@@ -122,7 +121,7 @@ pub fn by_pool(cluster: &Cluster, options: &PlanOptions, plan: &Plan) -> BTreeMa
     named
 }
 
-/// What a command saves, shared among the pools of its nodes by their prices.
+/// Splits a command's savings among the pools of its nodes, in proportion to node prices.
 fn shares(context: &PlanContext<'_>, command: &CommandReport) -> Vec<(PoolId, f64)> {
     let is_its = |name: &str| command.nodes.binary_search_by(|node| node.as_str().cmp(name)).is_ok();
     let its = context.candidates.iter().filter(|candidate| is_its(context.cluster.node_name(candidate.node)));
@@ -133,7 +132,7 @@ fn shares(context: &PlanContext<'_>, command: &CommandReport) -> Vec<(PoolId, f6
     prices.into_iter().map(|(pool, price)| (pool, savings * price / all)).collect()
 }
 
-/// A budget lets none of the pool's candidates go.
+/// Returns the blocker and message if disruption budgets block all of the pool's candidates.
 fn closed_budget(context: &PlanContext<'_>, pool: PoolId) -> Option<(String, String)> {
     let its: Vec<usize> = (0..context.candidates.len()).filter(|one| context.candidates[*one].pool == pool).collect();
     let left = context.budgets.left();
@@ -142,7 +141,7 @@ fn closed_budget(context: &PlanContext<'_>, pool: PoolId) -> Option<(String, Str
     its.iter().all(|one| !left.allows(context, *one)).then(|| (by, limit.because.clone()))
 }
 
-/// The only annotation or PodDisruptionBudget without which a node of the pool could go.
+/// Returns the annotation or PodDisruptionBudget that blocks an otherwise removable node, if the pool has only one.
 fn single_blocker(
     simulator: &mut Simulator<'_>,
     excluded: &[(NodeId, ExclusionReason)],
@@ -162,7 +161,7 @@ fn single_blocker(
     found.map(|(by, message)| (by.clone(), message.clone()))
 }
 
-/// All sets of the pool's nodes failed for the same pod.
+/// Returns the pod that caused every set of the pool's nodes to fail, if there is one.
 fn one_pod(context: &PlanContext<'_>, plan: &Plan, pool: PoolId) -> Option<(String, String)> {
     let its = context.candidates.iter().filter(|candidate| candidate.pool == pool);
     let its: BTreeSet<&str> = its.map(|candidate| context.cluster.node_name(candidate.node)).collect();

@@ -1,4 +1,4 @@
-//! What a plan says.
+//! The output of `belay plan`.
 
 use jiff::Timestamp;
 use schemars::JsonSchema;
@@ -7,156 +7,156 @@ use serde::Serialize;
 use crate::reason::Reason;
 use crate::unread::Unread;
 
-/// `status` of a ConsolidationPlan.
+/// Consolidation plan: which nodes can be removed, and what blocks the others.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Plan {
-    /// The moment for which it was made.
+    /// Time for which the plan was computed.
     #[schemars(with = "String")]
     pub planned_for: Timestamp,
-    /// The winner; left out where nothing can go.
+    /// Best command: a set of nodes to remove, with at most one replacement node. Omitted if no node can be removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<CommandReport>,
-    /// Commands that stay valid after it, in order.
+    /// Additional commands that remain valid after the best command, in execution order.
     pub further: Vec<CommandReport>,
-    /// What was searched.
+    /// Search results for each lane. A lane is a group of candidate nodes that is searched separately.
     pub lanes: Vec<LaneReport>,
-    /// Every node that is no candidate, with the first reason.
+    /// Nodes that are not candidates for removal, each with the first reason found.
     pub excluded: Vec<Excluded>,
-    /// Every lane was searched to its end, and no budget cut it.
+    /// Whether the search finished in every lane and no disruption budget limited it.
     pub exhausted: bool,
-    /// What to change first if more should go.
+    /// Warnings about the plan, and suggested changes that would allow more nodes to be removed.
     pub diagnosis: Vec<String>,
-    /// Kinds that the answer hangs on and of which nothing was read.
+    /// Kinds that affect the plan but were not read.
     pub unread: Vec<Unread>,
-    /// The lane with which the next plan begins, where time was up.
+    /// The lane that the next search should start with. Set only if this search timed out.
     #[serde(skip)]
     pub next_lane: Option<String>,
 }
 
-/// Nodes that can go together.
+/// A set of nodes that can be removed together, with at most one replacement node.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct CommandReport {
-    /// `Delete` or `Replace`.
+    /// `Delete` if the nodes are removed without a replacement, or `Replace` if a new node is launched first.
     pub decision: &'static str,
-    /// The lane that found it.
+    /// Name of the lane (group of candidate nodes) in which the command was found.
     pub lane: String,
-    /// By name.
+    /// Sorted names of the nodes to remove.
     pub nodes: Vec<String>,
-    /// The pools of these nodes.
+    /// NodePools or node groups of the nodes to remove.
     pub node_pools: Vec<String>,
-    /// Left out where a price is not known.
+    /// Hourly savings, as a decimal number in the currency of the prices. Omitted if a price is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub savings_per_hour: Option<String>,
-    /// What replaces them.
+    /// Node to launch as a replacement. Omitted if the pods fit on existing nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replacement: Option<ReplacementReport>,
-    /// Where their pods go.
+    /// Pods on the removed nodes, and where the simulation placed them.
     pub moves: Vec<Move>,
 }
 
-/// The node that replaces others.
+/// A new node that replaces the removed nodes.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ReplacementReport {
-    /// Its pool.
+    /// Pool in which the replacement node is launched.
     pub node_pool: String,
-    /// All types that would do, the cheapest first.
+    /// Instance types the replacement node can use, cheapest first.
     pub instance_types: Vec<String>,
-    /// Where it can be.
+    /// Zones in which the replacement node can be launched.
     pub zones: Vec<String>,
-    /// As what it can be had.
+    /// Capacity types the replacement node can use, such as `spot` or `on-demand`.
     pub capacity_types: Vec<String>,
 }
 
-/// A pod that moves.
+/// A pod that has to move to another node.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Move {
-    /// `NAMESPACE/NAME`.
+    /// Pod, as `NAMESPACE/NAME`.
     pub pod: String,
-    /// Its node.
+    /// Node that the pod currently runs on.
     pub from: String,
-    /// The node that takes it, or `POOL (new 1)`.
+    /// Node on which the simulation placed the pod. The replacement node is written as `POOL (new 1)`.
     pub to: String,
 }
 
-/// A lane.
+/// Search result for one lane, which is a group of candidate nodes that is searched separately.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct LaneReport {
-    /// Such as `NodePool/general`.
+    /// Name of the lane, such as `Cluster` or `NodePool/general`.
     pub name: String,
-    /// How many nodes may go at all.
+    /// Number of nodes in the lane that are candidates for removal.
     pub candidates: usize,
-    /// How many of them the budgets let go together.
+    /// Limit that the disruption budgets set for the lane. Omitted if no budget applies.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub budget: Option<LaneBudget>,
-    /// What came of it.
+    /// Outcome of the search in this lane.
     pub result: LaneResult,
-    /// How many sets were simulated.
+    /// Number of node sets whose removal was simulated.
     pub sets: usize,
-    /// No set was left when time was up.
+    /// Whether the search of this lane finished within the time limit.
     pub searched_to_end: bool,
-    /// What made sets fail, the smallest sets first.
+    /// Reasons why sets of nodes cannot be removed, smallest sets first.
     pub obstacles: Vec<Obstacle>,
-    /// How many more there were, of which nothing is told.
+    /// Number of additional obstacles that are not listed.
     pub obstacles_left_out: usize,
 }
 
-/// How many of a lane's candidates may go together.
+/// Limit that the disruption budgets set for a lane.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct LaneBudget {
-    /// So many.
+    /// Number of candidate nodes that the disruption budgets allow to be removed together.
     pub left: usize,
-    /// The arithmetic.
+    /// Human-readable explanation of how the limit was computed.
     pub because: String,
 }
 
-/// What came of a lane.
+/// Outcome of the search in one lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub enum LaneResult {
-    /// Nodes that can go.
+    /// At least one node can be removed.
     Found,
-    /// It was searched to its end, and nothing can go.
+    /// The search finished, and no node can be removed.
     NothingFound,
-    /// Time was up, and nothing was found so far.
+    /// The search timed out before it found a removable node.
     Unfinished,
-    /// No node of it may go.
+    /// The lane has no candidate nodes.
     TooFewCandidates,
-    /// The budgets let none go.
+    /// The disruption budgets allow no removals.
     NoBudget,
-    /// Time was up before.
+    /// The search timed out before it reached this lane.
     NotVisited,
 }
 
-/// What made a set fail.
+/// Reason why a set of nodes cannot be removed.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Obstacle {
-    /// The set.
+    /// Names of the nodes whose removal was simulated.
     pub nodes: Vec<String>,
-    /// The first pod that had no place; left out where all had one.
+    /// First pod that could not be rescheduled, as `NAMESPACE/NAME`. Omitted if no single pod is the cause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pod: Option<String>,
-    /// Why.
+    /// Machine-readable reason, such as `Resources` or `NotCheaper`.
     #[schemars(with = "String")]
     pub reason: Reason,
-    /// The same in a sentence.
+    /// Human-readable explanation of the reason.
     pub message: String,
 }
 
-/// A node that is no candidate.
+/// A node that is not a candidate for removal.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Excluded {
-    /// Its name.
+    /// Name of the node.
     pub node: String,
-    /// Its pool.
+    /// NodePool or node group of the node. Omitted if it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_pool: Option<String>,
-    /// The first reason.
+    /// First reason found for excluding the node, such as `DoNotDisrupt`.
     #[schemars(with = "String")]
     pub reason: Reason,
-    /// The same in a sentence.
+    /// Human-readable explanation of the reason.
     pub message: String,
 }

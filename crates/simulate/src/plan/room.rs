@@ -1,24 +1,25 @@
-//! Which nodes cannot go together whatever is tried: their pods need more than all others have left.
+//! Rules out sets of nodes whose pods request more than the total free capacity of all other nodes.
 //!
-//! As if pods were a liquid, so that no simulation is needed. What passes may still find no place.
+//! The check only compares sums, so it needs no simulation. A set that passes can still fail to schedule.
 
 use super::Candidate;
 use crate::cluster::Cluster;
 use crate::ids::NodeId;
 
-/// Amounts of each resource: bytes are kept in thousandths, and those of many nodes together are more than 64 bits hold.
+/// Totals of each resource. They are `i128` because bytes are stored in thousandths, and cluster-wide sums overflow
+/// 64 bits.
 #[derive(Debug)]
 pub(crate) struct Room {
-    /// What all nodes have left, and a new one would have.
+    /// The free capacity of all nodes, plus that of one new node.
     left: Vec<i128>,
-    /// What is lost when a candidate goes: what it has left, and what its pods take elsewhere.
+    /// The capacity lost by removing each candidate: its free capacity, plus the requests of its pods that move.
     lost: Vec<Box<[i128]>>,
 }
 
 impl Room {
     pub(crate) fn new(cluster: &Cluster, candidates: &[Candidate]) -> Self {
         let width = cluster.resources.len();
-        // A new node may have so much of one resource and another one so much of another: more than there is, never less.
+        // Each resource's maximum can come from a different instance type. This can overestimate, but never underestimates.
         let most = |resource: usize| cluster.offers.types.iter().map(|one| one.allocatable[resource]).max();
         let mut left: Vec<i128> = (0..width).map(|resource| i128::from(most(resource).unwrap_or_default())).collect();
         let free = |node: NodeId| cluster.free_of(node).iter().map(|amount| i128::from((*amount).max(0)));
@@ -39,7 +40,7 @@ impl Room {
         Self { left, lost: candidates.iter().map(lost).collect() }
     }
 
-    /// What is left when these go.
+    /// Returns the capacity that remains after removing these candidates.
     pub(crate) fn beside(&self, set: &[usize]) -> RemainingRoom<'_> {
         let mut beside = RemainingRoom { room: self, left: self.left.clone() };
         for candidate in set {
@@ -49,7 +50,7 @@ impl Room {
     }
 }
 
-/// Room, less that of some candidates.
+/// The spare capacity after removing some candidates.
 #[derive(Clone, Debug)]
 pub(crate) struct RemainingRoom<'a> {
     room: &'a Room,
@@ -57,12 +58,12 @@ pub(crate) struct RemainingRoom<'a> {
 }
 
 impl RemainingRoom<'_> {
-    /// One more may go.
+    /// Returns whether there is enough capacity to remove this candidate too.
     pub(crate) fn allows(&self, candidate: usize) -> bool {
         self.left.iter().zip(&self.room.lost[candidate]).all(|(left, lost)| left >= lost)
     }
 
-    /// One more goes, if it may.
+    /// Subtracts the candidate. Returns false and changes nothing if there is not enough capacity.
     pub(crate) fn take(&mut self, candidate: usize) -> bool {
         let is_allowed = self.allows(candidate);
         if is_allowed {

@@ -1,10 +1,12 @@
-//! Which sets of a lane's candidates are simulated: a finite list, the same for the same input.
+//! Generates the sets of a lane's candidates to simulate. The sequence is finite and deterministic.
 //!
-//! First what Karpenter tries: the first candidates of its order, as many as go, by halving
-//! (`multinodeconsolidation.go`), and single ones. That finds no set where an obstacle stands between. So then:
-//! - in a lane of few candidates every set that could beat what is already found;
-//! - else, in the orders by savings for each pod, by savings and by pods: as many as the budgets allow, less those whose pods
-//!   find no place; and sets that grow as long as all pods have a place, from the beginning of each order and from anchors.
+//! The search starts with what Karpenter tries: a binary search for the longest removable prefix of its candidate order
+//! (`multinodeconsolidation.go`), and single nodes. One blocked node in the prefix hides all larger sets, so the
+//! search continues:
+//! - In a small lane, it tries every set that could beat the best command so far.
+//! - Otherwise it sorts the candidates by savings ratio, by price and by disruption cost. For each order, it shrinks
+//!   the largest set that the budgets allow by dropping nodes whose pods do not fit. It also grows sets while all pods
+//!   fit, starting from each of the first few candidates (the anchors).
 
 use std::collections::{HashMap, VecDeque};
 
@@ -13,74 +15,74 @@ use super::command::{Command, Score};
 use super::{PlanContext, Search, balanced};
 use crate::ids::{NodeId, PoolId};
 
-/// In a lane of so many candidates all sets are tried: there are a thousand of them.
+/// Lanes with up to this many candidates are searched exhaustively, which takes about 1,000 sets.
 const FEW: usize = 10;
 
-/// Karpenter's largest prefix: it looks at 100 more than the first.
+/// Karpenter's largest prefix: the first candidate and 100 more.
 const LARGEST_PREFIX: usize = 101;
 
-/// From so many candidates of each order a set grows.
+/// The number of candidates in each order from which a set is grown.
 const ANCHORS: usize = 4;
 
-/// When so many candidates in turn find no place beside it, a set has grown.
+/// A set stops growing after this many consecutive failures.
 const MAX_FAILURES_IN_A_ROW: usize = 32;
 
-/// For each so many candidates of a lane more, both are divided by one more: there a simulation takes longer, and one node more
-/// or less matters less.
+/// [`ANCHORS`] and [`MAX_FAILURES_IN_A_ROW`] are divided by `1 + candidates / LARGE_LANE_STEP`. In a large lane, each
+/// simulation is slower and a single node matters less.
 const MANY: usize = 500;
 
-/// Of a large set each so many nodes give up one more when a pod has no place.
+/// After a failure, a shrinking set drops one extra node for every this many nodes.
 const SHARE: usize = 64;
 
-/// What came of a set.
+/// The result of simulating a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SetResult {
-    /// It can go.
+    /// The nodes can be removed.
     Valid,
-    /// All pods have a place, but it is not worth it.
+    /// All pods fit, but the removal is not worthwhile.
     NotWorthIt,
-    /// A pod of this node has no place.
+    /// A pod from this node does not fit anywhere.
     Stuck(Option<NodeId>),
 }
 
-/// The sets of one lane.
+/// The generator of one lane's sets.
 #[derive(Debug)]
 pub(crate) struct Sets {
     parts: VecDeque<Part>,
-    /// The first part is not over.
+    /// Whether the first strategy is still running.
     is_first: bool,
-    /// What came of the sets that were simulated, each in ascending order.
+    /// The results of simulated sets, keyed by sorted candidate indices.
     known: HashMap<Vec<usize>, SetResult>,
 }
 
-/// Sets that follow from each other.
+/// A way to generate a sequence of sets.
 #[derive(Debug)]
 enum Part {
-    /// The longest beginning of a list that can go, by halving.
+    /// A binary search for the longest removable prefix of a list.
     Prefixes { of: Vec<usize>, least: usize, most: usize },
-    /// Each alone.
+    /// Each candidate on its own.
     Singles { of: VecDeque<usize>, until_found: bool },
-    /// All sets of a few candidates, those that could save most first.
+    /// All subsets of a few candidates, highest possible savings first.
     All { sets: VecDeque<(Score, Vec<usize>)> },
-    /// As many as the budgets allow, less those that are stuck.
+    /// The largest set that the budgets allow, from which blocked nodes are dropped.
     Shrinking { set: Vec<usize> },
-    /// One more at a time, or several.
+    /// A set to which one or more candidates are added at a time.
     Growing(Growing),
 }
 
-/// A set that grows as long as all pods have a place.
+/// A set that grows while all pods fit.
 #[derive(Debug)]
 struct Growing {
     set: Vec<usize>,
-    /// What the budgets leave beside it.
+    /// The budgets that remain after removing the set.
     left: Left,
-    /// Those that were not tried with it yet, in their order.
+    /// The candidates that have not been tried with the set yet, in order.
     rest: Vec<usize>,
-    /// How many are tried at once.
+    /// The number of candidates to add in the next attempt.
     step: usize,
-    /// Which.
+    /// The candidates added in the current attempt.
     tried: Vec<usize>,
-    /// How many found no place since it grew, and when it is enough.
+    /// The number of failures since the set last grew. The search stops when it reaches `patience`.
     in_vain: usize,
     patience: usize,
 }
@@ -96,7 +98,7 @@ impl Growing {
 
     fn next(&mut self, context: &PlanContext<'_>) -> Option<Vec<usize>> {
         let (mut left, mut beside) = (self.left.clone(), context.room.beside(&self.set));
-        // What cannot go any more is not asked about again.
+        // Permanently drop candidates that exceed the remaining budget or capacity.
         self.rest.retain(|candidate| left.allows(context, *candidate) && beside.allows(*candidate));
         let mut goes =
             |candidate: &usize| beside.allows(*candidate) && left.take(context, *candidate) && beside.take(*candidate);
@@ -133,7 +135,7 @@ impl Sets {
         let open = left.clone().first_of(context, candidates.iter().copied());
         let mut parts = VecDeque::from([Part::prefixes(open)]);
         let only_prefixes = context.options.search == Search::Prefixes;
-        // Of those no budget of which allows any, none is tried.
+        // Skip candidates whose budget is exhausted.
         let mut allowed: Vec<usize> =
             candidates.iter().copied().filter(|candidate| left.allows(context, *candidate)).collect();
         if only_prefixes {
@@ -160,7 +162,7 @@ impl Sets {
         self.is_first
     }
 
-    /// The next set that was not simulated yet, if it could be better than what is found.
+    /// Returns the next set that has not been simulated and could beat `best`.
     pub(crate) fn next(&mut self, context: &PlanContext<'_>, best: Option<&Command>) -> Option<Vec<usize>> {
         loop {
             let part = self.parts.front_mut()?;
@@ -185,7 +187,7 @@ impl Sets {
         if let Some(part) = self.parts.front_mut() {
             part.record(context, answer);
         }
-        // Karpenter looks at single nodes only where it found no several.
+        // Karpenter only tries single nodes if it finds no multi-node command.
         if answer == SetResult::Valid && context.options.search == Search::Prefixes {
             self.parts.retain(|part| !matches!(part, Part::Singles { .. }));
         }
@@ -214,13 +216,13 @@ impl Part {
     fn next(&mut self, context: &PlanContext<'_>, best: Option<&Command>) -> Option<Vec<usize>> {
         match self {
             Self::Prefixes { of, least, most } => {
-                // As Karpenter halves: of two lengths in the middle the shorter one.
+                // Like Karpenter's binary search, round the midpoint down.
                 (*least <= *most).then(|| of[..=usize::midpoint(*least - 1, *most - 1)].to_vec())
             }
             Self::Singles { of, .. } => of.front().map(|candidate| vec![*candidate]),
             Self::All { sets } => {
                 let (bound, set) = sets.front()?;
-                // Where this one could not win, no later one could.
+                // The sets are sorted by their best possible score, so if this one cannot win, no later one can.
                 let could_beat =
                     |best: &Command| (*bound, context.names(set)) < (best.score(context), context.names(&best.set));
                 best.is_none_or(could_beat).then(|| set.clone())
@@ -260,12 +262,12 @@ impl Part {
     }
 }
 
-/// What is tried in a lane of many candidates.
+/// Returns the shrinking and growing strategies for a lane that is too large to search exhaustively.
 fn further(context: &PlanContext<'_>, candidates: &mut [usize]) -> Vec<Part> {
     let mut orders = vec![candidates.to_vec()];
     let of = |candidate: &usize| &context.candidates[*candidate];
     let price = |candidate: &usize| of(candidate).price.unwrap_or(0.0);
-    // Both sorts keep Karpenter's order among equals.
+    // Both sorts are stable, so ties keep Karpenter's order.
     candidates.sort_by(|one, other| price(other).total_cmp(&price(one)));
     orders.push(candidates.to_vec());
     candidates.sort_by(|one, other| of(one).disruption.total_cmp(&of(other).disruption));
@@ -284,7 +286,7 @@ fn further(context: &PlanContext<'_>, candidates: &mut [usize]) -> Vec<Part> {
     shrinking.chain(growing).collect()
 }
 
-/// The candidates of each pool, by the pools' numbers, which follow their names.
+/// Groups candidates by pool. Pools are ordered by ID, which is also name order.
 fn by_pool(context: &PlanContext<'_>, candidates: &[usize]) -> Vec<(PoolId, Vec<usize>)> {
     let mut pools: std::collections::BTreeMap<PoolId, Vec<usize>> = std::collections::BTreeMap::new();
     for candidate in candidates {
@@ -293,7 +295,7 @@ fn by_pool(context: &PlanContext<'_>, candidates: &[usize]) -> Vec<(PoolId, Vec<
     pools.into_iter().collect()
 }
 
-/// One of each pool in turn (`singlenodeconsolidation.go`, `shuffleCandidates`).
+/// Interleaves the candidates of all pools (`singlenodeconsolidation.go`, `shuffleCandidates`).
 fn in_turn(context: &PlanContext<'_>, candidates: &[usize]) -> Vec<usize> {
     let pools = by_pool(context, candidates);
     let longest = pools.iter().map(|(_, its)| its.len()).max().unwrap_or_default();

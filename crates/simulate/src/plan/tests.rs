@@ -17,7 +17,7 @@ use super::*;
 use crate::reason::Reason;
 use crate::testing::Scene;
 
-/// Two pools of two nodes each, in the order a1, b1, a2, b2. The pod of b1 has no place but its own node.
+/// Creates two pools of two nodes each, in candidate order a1, b1, a2, b2. The pod on b1 is pinned to its node.
 fn between_pools() -> Scene {
     let stays = json!({"spec": {"nodeSelector": {"kubernetes.io/hostname": "b1"}}});
     Scene::default()
@@ -33,7 +33,7 @@ fn between_pools() -> Scene {
         .pod("x-4", "b2", "1", &json!({}))
 }
 
-/// Three nodes of one pool, each with a pod of the app `web`.
+/// Creates three nodes in one pool, each with one `web` pod.
 fn three_nodes() -> Scene {
     let namespace = json!({"kind": "Namespace", "metadata": {"name": "shop"}});
     let budget = json!({"kind": "PodDisruptionBudget", "metadata": {"name": "none", "namespace": "shop"}});
@@ -76,13 +76,13 @@ fn lane<'a>(plan: &'a Plan, name: &str) -> &'a LaneReport {
 fn a_lane_finds_what_an_obstacle_of_another_pool_hides() {
     let scene = between_pools();
     let prefixes = PlanOptions { search: Search::Prefixes, ..PlanOptions::default() };
-    // Karpenter tries a1 with b1, which cannot go, and then single nodes.
+    // Karpenter tries a1 with b1, which cannot be removed, and then single nodes.
     assert_eq!(nodes(&scene.plan(&prefixes)), ["a1"]);
     let by_pool = PlanOptions { coverage: Coverage::NodePool, ..prefixes };
     let plan = scene.plan(&by_pool);
     assert_eq!(nodes(&plan), ["a1", "a2"]);
     assert_eq!(plan.command.as_ref().unwrap().lane, "NodePool/a");
-    // And so does the search that goes on, which leaves only the node that has to stay.
+    // The full search also finds the set, and leaves only the pinned node.
     assert_eq!(nodes(&scene.plan(&PlanOptions::default())), ["a1", "a2", "b2"]);
 }
 
@@ -104,7 +104,7 @@ fn the_last_nodes_stay_when_the_others_are_full() {
             &json!({}),
         );
     }
-    // Two pods of a core and a half fit on four cores, so that two nodes can go.
+    // Two 1.5-core pods fit on a 4-core node, so two nodes can be removed.
     let plan = scene.plan(&PlanOptions::default());
     assert_eq!(nodes(&plan).len(), 2, "{plan:?}");
     assert_eq!(plan.command.as_ref().unwrap().savings_per_hour.as_deref(), Some("0.2000"));
@@ -127,7 +127,7 @@ fn a_set_never_holds_more_nodes_than_the_budget_leaves() {
         for search in [Search::Full, Search::Prefixes] {
             let plan = scene.plan(&PlanOptions { search, ..PlanOptions::default() });
             assert_eq!(nodes(&plan).len(), budget, "{candidates} candidates: {plan:?}");
-            assert!(!plan.exhausted, "the budget cut it");
+            assert!(!plan.exhausted, "the budget limited the search");
         }
     }
 }

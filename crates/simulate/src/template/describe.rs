@@ -1,4 +1,4 @@
-//! Puts a fresh node into the words of a [`NodeTemplate`].
+//! Converts a predicted node into a [`NodeTemplate`].
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -65,7 +65,7 @@ fn pod(cluster: &Cluster, one: &Predicted, daemon: &Daemon, outcome: &Outcome) -
     }
 }
 
-/// A live node has such a pod.
+/// Returns whether an existing node runs a pod of this DaemonSet, or this static pod.
 pub(super) fn runs_on(cluster: &Cluster, daemon: &Daemon, node: NodeId) -> bool {
     let node = &cluster.nodes[node];
     node.pods.iter().map(|pod| &cluster.pods[*pod]).any(|pod| match daemon.source {
@@ -78,7 +78,7 @@ pub(super) fn runs_on(cluster: &Cluster, daemon: &Daemon, node: NodeId) -> bool 
     })
 }
 
-/// The devices of a pod's own claims, and of those that it shares.
+/// Returns the devices of a pod's own and shared ResourceClaims.
 fn of_claims(cluster: &Cluster, one: &Predicted, daemon: &Daemon, own: &[(usize, Allocation)]) -> Vec<AllocatedDevice> {
     let Some(claims) = daemon.claims.map(|number| &cluster.devices.of_pods[number as usize]) else { return Vec::new() };
     let on = Some((&*one.carried.machine, cluster.text(one.likeness.name)));
@@ -131,7 +131,7 @@ fn devices(cluster: &Cluster, rest: &PredictorInput, one: &Predicted, pods: &[Te
     told.collect()
 }
 
-/// The taints that rules give such a device in whichever pool it is.
+/// Returns the taints that DeviceTaintRules apply to this device regardless of its pool.
 fn by_rules<'a>(
     cluster: &Cluster,
     rest: &'a PredictorInput,

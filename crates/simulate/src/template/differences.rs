@@ -1,4 +1,4 @@
-//! Where the live nodes of a pool disagree with its model.
+//! Compares a pool's existing nodes with its reference node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,19 +14,19 @@ use crate::ids::NodeId;
 use crate::objects::DeviceAttribute;
 use crate::quantity::humanize;
 
-/// So many other values a sentence names.
+/// The maximum number of differing values that one sentence lists.
 const NAMED_VALUES: usize = 3;
 
-/// So many sentences there are at most: the rest is counted.
+/// The maximum number of sentences. The rest are only counted.
 const MOST: usize = 40;
 
-/// Stands for what a node does not have.
+/// The value shown for a property that a node does not have.
 const NONE: &str = "none";
 
-/// What is said of a node, by the order of the topics and the topic.
+/// The properties of a node, keyed by display order and name.
 type Facts = BTreeMap<(u8, String), String>;
 
-/// One sentence for each thing in which some node differs.
+/// Returns one sentence for each property in which a node differs from the reference node.
 pub(super) fn differences(cluster: &Cluster, published: &Published<'_>, one: &Predicted) -> Vec<String> {
     let Some(model) = &one.model else { return Vec::new() };
     let own = facts(cluster, published, one, model.node, true);
@@ -34,7 +34,7 @@ pub(super) fn differences(cluster: &Cluster, published: &Published<'_>, one: &Pr
     let of_pool = cluster.nodes.iter_enumerated().filter(|(_, node)| node.pool.is_some() && node.pool == one.pool);
     for (number, node) in of_pool.filter(|(number, node)| *number != model.node && node.is_there && node.is_initialized)
     {
-        // Machines of another type differ in all that comes with it, which says nothing more.
+        // Nodes of another instance type are expected to differ in all properties that depend on the type.
         let is_alike = node.instance_type == one.instance_type;
         let its = facts(cluster, published, one, number, is_alike);
         let topics = its.keys().chain(own.keys().filter(|(order, _)| is_alike || *order < OF_TYPE));
@@ -59,7 +59,7 @@ pub(super) fn differences(cluster: &Cluster, published: &Published<'_>, one: &Pr
     sentences
 }
 
-/// Topics from this one on come with a machine's type.
+/// Properties with this display order or higher depend on the instance type.
 const OF_TYPE: u8 = 3;
 
 fn facts(cluster: &Cluster, published: &Published<'_>, one: &Predicted, number: NodeId, is_alike: bool) -> Facts {
@@ -72,10 +72,10 @@ fn facts(cluster: &Cluster, published: &Published<'_>, one: &Predicted, number: 
     for pod in node.pods.iter().map(|pod| &cluster.pods[*pod]) {
         let namespace = cluster.text(pod.namespace);
         if pod.is_static() {
-            facts.insert((2, format!("static pod {namespace}/{}", static_name(names, pod, node))), "one".to_owned());
+            let topic = format!("static pod {namespace}/{}", static_name(names, pod, node));
+            facts.insert((2, topic), "present".to_owned());
         } else if pod.is_daemon() && is_alike {
-            facts
-                .insert((6, format!("pod of the DaemonSet {namespace}/{}", cluster.text(pod.owner))), "one".to_owned());
+            facts.insert((6, format!("DaemonSet pod {namespace}/{}", cluster.text(pod.owner))), "present".to_owned());
         }
     }
     if !is_alike {
@@ -90,7 +90,7 @@ fn facts(cluster: &Cluster, published: &Published<'_>, one: &Predicted, number: 
     }
     for (key, value) in node.labels.iter().filter(|(_, value)| *value != node.name) {
         let key = cluster.text(*key);
-        // A pool spans zones, and that is no news.
+        // Pools normally span zones, so zonal labels are not reported.
         if key != HOSTNAME && id(key) != id(INSTANCE_TYPE) && !is_zonal(key) {
             facts.insert((7, format!("label {key}")), format!("{:?}", cluster.text(*value)));
         }

@@ -1,4 +1,4 @@
-//! What `template` says.
+//! The output of `belay template`.
 
 use std::collections::BTreeMap;
 
@@ -10,107 +10,107 @@ use crate::fresh::words::{AllocatedDevice, Unpredictable};
 use crate::reason::Reason;
 use crate::unread::Unread;
 
-/// What fresh nodes will carry.
+/// Predictions of what new nodes will look like.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TemplateReport {
-    /// One for each pool or node that was named, else for each pool by name.
+    /// One template for each requested pool or node. If none was requested, one for each pool, sorted by name.
     pub templates: Vec<NodeTemplate>,
-    /// What cannot be told of them.
+    /// Pods and devices whose behavior on new nodes cannot be predicted.
     pub unpredictable: Vec<Unpredictable>,
-    /// Kinds that the answer hangs on and of which nothing was read.
+    /// Kinds that affect the result but are missing from the input.
     pub unread: Vec<Unread>,
 }
 
-/// A fresh node that is healthy and has started.
+/// Prediction of a new node after it is initialized and healthy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeTemplate {
-    /// Its NodePool or node group; left out for the likeness of a node that has none.
+    /// NodePool or node group of the new node. Omitted if the reference node belongs to neither.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_pool: Option<String>,
-    /// The node whose likeness it is, or `NodePool NAME` where there is none.
+    /// Reference node that the prediction is based on, or `NodePool NAME` if it is based on the NodePool.
     pub from: String,
-    /// Left out where it is not known.
+    /// Instance type of the new node. Omitted if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instance_type: Option<String>,
-    /// Its labels.
+    /// Labels of the new node.
     pub labels: BTreeMap<String, String>,
-    /// Its taints.
+    /// Taints of the new node.
     pub taints: Vec<TemplateTaint>,
-    /// Its DaemonSet and static pods.
+    /// DaemonSet pods and static pods of the new node.
     pub pods: Vec<TemplatePod>,
-    /// What they leave of each resource.
+    /// Amount of each allocatable resource that remains after the DaemonSet pods and static pods.
     pub free: BTreeMap<String, String>,
-    /// Its own devices.
+    /// Devices that are local to the new node.
     pub devices: Vec<TemplateDevice>,
-    /// Where the pool's live nodes disagree, in sentences.
+    /// Human-readable differences between the reference node and the pool's other nodes.
     pub differences: Vec<String>,
 }
 
 /// A taint of a node or a device.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct TemplateTaint {
-    /// `key`.
+    /// Taint key.
     pub key: String,
-    /// `value`.
+    /// Taint value. Omitted if empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub value: String,
-    /// `effect`.
+    /// Taint effect, such as `NoSchedule`.
     pub effect: String,
 }
 
-/// A pod that comes with the node.
+/// A DaemonSet pod or static pod on a new node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TemplatePod {
-    /// `NAMESPACE/NAME` of its DaemonSet, or of the static pod without its node's name.
+    /// `NAMESPACE/NAME` of the DaemonSet, or of the static pod without the node name suffix.
     pub pod: String,
-    /// Who puts it there.
+    /// Whether the pod is a DaemonSet pod or a static pod.
     pub source: PodSource,
-    /// It should run on the model, and does not yet.
+    /// Whether the pod is expected on the new node but does not run on the reference node.
     pub missing: bool,
-    /// What it asks for.
+    /// Resource requests of the pod.
     pub requests: BTreeMap<String, String>,
-    /// The devices of its claims; left out where it has none, or they cannot be told.
+    /// Devices allocated to the pod's ResourceClaims. Omitted if there are none or they cannot be predicted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub devices: Vec<AllocatedDevice>,
-    /// Why the node has no room for it; then it takes nothing.
+    /// Why the pod does not fit on the node. If set, the pod uses no resources.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub because: Option<NoRoom>,
 }
 
-/// Why a pod that comes with the node stays pending.
+/// Reason why a DaemonSet pod or static pod does not fit on a new node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct NoRoom {
-    /// The word for it.
+    /// Machine-readable reason, such as `Resources` or `HostPorts`.
     #[schemars(with = "String")]
     pub reason: Reason,
-    /// The same for people.
+    /// Human-readable explanation of the reason.
     pub message: String,
 }
 
-/// A device that a fresh node brings.
+/// A device on a new node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct TemplateDevice {
-    /// The driver.
+    /// Name of the DRA driver.
     pub driver: String,
-    /// The driver's pool.
+    /// Name of the driver's resource pool.
     pub pool: String,
-    /// The device.
+    /// Name of the device.
     pub device: String,
-    /// Another pod could have it, or a share of it.
+    /// Whether the device, or a share of it, is available to other pods.
     pub free: bool,
-    /// The pods that have it, or a share of it.
+    /// Pods to which the device, or a share of it, is allocated.
     pub taken_by: Vec<String>,
-    /// Of a device that is shared: what is left of each capacity.
+    /// Remaining amount of each capacity. Set only for a shared device.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub left: BTreeMap<String, String>,
-    /// Its taints.
+    /// Taints of the device.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub taints: Vec<TemplateTaint>,
-    /// Only an allocation tells of it.
+    /// Whether the device is known only from an allocation, and not from a ResourceSlice.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inferred: bool,
 }

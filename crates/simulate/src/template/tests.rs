@@ -15,7 +15,7 @@ fn template(scene: &Scene) -> NodeTemplate {
     scene.templates().templates.remove(0)
 }
 
-/// Each pod with whether it is missing, and why it has no room.
+/// Returns each pod's name, whether it is missing, and why it does not fit.
 fn pods(template: &NodeTemplate) -> Vec<(&str, bool, Option<Reason>)> {
     template.pods.iter().map(|pod| (&*pod.pod, pod.missing, pod.because.as_ref().map(|why| why.reason))).collect()
 }
@@ -142,5 +142,5 @@ fn a_node_can_be_named_for_the_model_and_an_unknown_name_says_what_to_do() {
     assert_eq!((&*template.from, &*template.free["cpu"]), ("b", "3"));
     assert_eq!(template.differences, ["allocatable cpu: 3 on b, 4 on a"]);
     let unknown = of("gpu").unwrap_err().0;
-    assert!(unknown.contains("the pools are general") && unknown.contains("earlier dump"), "{unknown}");
+    assert!(unknown.contains("known pools: general") && unknown.contains("earlier dump"), "{unknown}");
 }

@@ -1,4 +1,4 @@
-//! A small cluster and its plan, in which there is one of everything that a page can show.
+//! A small cluster and plan that use every feature of the page.
 
 use belay_simulate::plan::{
     CommandReport, Excluded, LaneBudget, LaneReport, LaneResult, Move, Obstacle, Plan, ReplacementReport, Unread,
@@ -8,7 +8,7 @@ use belay_simulate::{Amounts, NodePicture, PodPicture, Quantity, Reason};
 /// A pod's name, its millicores and its MiB.
 type Takes = (&'static str, i64, i64);
 
-/// The sample, in which this stands before every text of somebody else's.
+/// The sample. The string is prepended to every untrusted text.
 pub(super) struct Sample(pub(super) &'static str);
 
 impl Sample {
@@ -81,10 +81,10 @@ impl Sample {
             lanes: self.lanes(),
             excluded: self.excluded(),
             exhausted: false,
-            diagnosis: self.texts(&["NodePool/general: its budgets let 2 nodes go at a time (50% of 4 nodes is 2)."]),
+            diagnosis: self.texts(&["The disruption budgets of pool general allow 2 removals at a time."]),
             unread: vec![Unread {
                 kind: self.text("PodDisruptionBudget"),
-                message: self.text("whether pods may be evicted is not known"),
+                message: self.text("cannot check whether pods can be evicted"),
             }],
             next_lane: None,
         }
@@ -94,7 +94,7 @@ impl Sample {
         let lane = |name: &str, candidates, left: Option<usize>, result, sets| LaneReport {
             name: self.text(name),
             candidates,
-            budget: left.map(|left| LaneBudget { left, because: self.text("50% of 4 nodes is 2") }),
+            budget: left.map(|left| LaneBudget { left, because: self.text("2 of 4 nodes allowed at a time (50%)") }),
             result,
             sets,
             searched_to_end: true,
@@ -109,8 +109,8 @@ impl Sample {
         };
         let mut found = lane("NodePool/general", 4, Some(2), LaneResult::Found, 7);
         found.obstacles = vec![
-            obstacle(Some("shop/checkout-1"), Reason::Resources, "it asks for 2 cores, and 1.9 are left"),
-            obstacle(None, Reason::NotCheaper, "the node that would replace them is not cheaper"),
+            obstacle(Some("shop/checkout-1"), Reason::Resources, "the pod requests 2 CPU, but only 1.9 is free"),
+            obstacle(None, Reason::NotCheaper, "the replacement would not be cheaper than the nodes being removed"),
         ];
         vec![
             found,
@@ -131,8 +131,8 @@ impl Sample {
             message: self.text(message),
         };
         vec![
-            one("node-h", Reason::DoNotDisrupt, "the pod shop/db-0 has karpenter.sh/do-not-disrupt"),
-            one("node-i", Reason::Empty, "it has no pods but those that every node has"),
+            one("node-h", Reason::DoNotDisrupt, "the pod shop/db-0 has the annotation karpenter.sh/do-not-disrupt"),
+            one("node-i", Reason::Empty, "the node is empty: it has no pods that would need to move"),
         ]
     }
 

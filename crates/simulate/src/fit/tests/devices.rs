@@ -1,9 +1,9 @@
-//! Pods with claims.
+//! Pods with ResourceClaims.
 
 use super::*;
 use crate::testing::devices::{gpus, own, request, selecting, shared};
 
-/// A group whose one node has no GPU left.
+/// Creates a node group whose only node has no free GPU.
 fn used_up(count: usize) -> Scene {
     Scene::with_classes().gpu_node("a", count).taken("a", count)
 }
@@ -52,7 +52,7 @@ fn a_claim_for_a_local_and_a_global_device_leaves_only_its_pod_unpredictable() {
     assert_eq!(places(&report), ["-", "gpu (new 1)"]);
     assert_eq!(doubts(&report), [("shop/mixed-1", Reason::NonLocalDevice)]);
     assert_eq!(report.unpredictable[0].claim.as_deref(), Some("mixed"));
-    // On a node that exists it is given both.
+    // On an existing node, the pod gets both devices.
     let report = mixed(Scene::with_classes().gpu_node("a", 2)).fit();
     assert_eq!(devices(&report.pods[0]), ["mixed gpu a/gpu-0", "mixed nic fabric/nic-0"]);
     assert_eq!(doubts(&report), []);

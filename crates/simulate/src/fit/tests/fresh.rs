@@ -1,11 +1,11 @@
-//! How many fresh nodes of which pool.
+//! The number and pool of new nodes.
 
 use super::*;
 
 const HOST: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// A group whose one node is full.
+/// Creates a node group whose only node is full.
 fn full_group() -> Scene {
     Scene::default().group_node("a", "general", &json!({})).pod("full-1", "a", "4", &json!({}))
 }

@@ -1,4 +1,4 @@
-//! What holds for any cluster.
+//! Properties that hold for any cluster.
 
 use std::collections::{HashMap, HashSet};
 
@@ -9,7 +9,7 @@ use super::*;
 use crate::testing::devices::{own, request};
 use crate::testing::runner;
 
-/// Nodes by their GPUs and how many of them are taken, the GPUs of a DaemonSet, and pods by their cores and GPUs.
+/// The total and allocated GPUs of each node, the GPUs of a DaemonSet, and the cores and GPUs of each pod.
 type Case = (Vec<(usize, usize)>, usize, Vec<(usize, usize)>);
 
 fn cases() -> impl Strategy<Value = Case> {

@@ -1,4 +1,4 @@
-//! What somebody has to know who relies on a plan.
+//! Warnings about the accuracy and side effects of a plan.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::objects::Kind;
 use crate::plan::{Command, PlanContext, ZoneBudget};
 use crate::version::KubernetesVersion;
 
-/// Pods that no plan moves: nobody makes them anew.
+/// Warns about evicted pods that no controller would recreate.
 pub(super) fn lost(context: &PlanContext<'_>, commands: &[Command]) -> Option<String> {
     let pods = commands.iter().flat_map(|command| &command.fit.moves).map(|(pod, _)| *pod);
     let mut names: Vec<String> = pods
@@ -20,14 +20,14 @@ pub(super) fn lost(context: &PlanContext<'_>, commands: &[Command]) -> Option<St
     names.sort_unstable();
     let first = names.first()?;
     Some(match names.len() {
-        1 => format!("The pod {first} is lost when its node goes: it has no owner that would make it anew."),
+        1 => format!("Pod {first} has no owner, so it will not be recreated when its node is removed."),
         count => {
-            format!("{count} pods are lost when their nodes go, {first} among them: no owner would make them anew.")
+            format!("{count} pods, including {first}, have no owner and will not be recreated after node removal.")
         }
     })
 }
 
-/// Pools, zones and labels that somebody named, and that are not there.
+/// Warns about pools, zones and labels in the options that match no node.
 pub(super) fn misnamed(context: &PlanContext<'_>) -> Vec<String> {
     let cluster = context.cluster;
     let has_nodes = |budget: &&ZoneBudget| {
@@ -37,8 +37,8 @@ pub(super) fn misnamed(context: &PlanContext<'_>) -> Vec<String> {
         cluster.nodes.iter().any(|node| is_its(node) && (budget.zone.is_none() || zone(node) == budget.zone.as_deref()))
     };
     let idle = context.options.zone_budgets.iter().filter(|budget| !has_nodes(budget)).map(|budget| {
-        let zone = budget.zone.as_ref().map_or(String::new(), |zone| format!(" in the zone {zone}"));
-        format!("A zone budget limits nothing: the pool {} has no node{zone}.", budget.node_pool)
+        let zone = budget.zone.as_ref().map_or(String::new(), |zone| format!(" in zone {zone}"));
+        format!("The zone budget for pool {} has no effect, because the pool has no nodes{zone}.", budget.node_pool)
     });
     let has_label = |key: &str| {
         cluster.names.find(key).is_some_and(|key| cluster.nodes.iter().any(|node| node.label(key).is_some()))
@@ -47,25 +47,27 @@ pub(super) fn misnamed(context: &PlanContext<'_>) -> Vec<String> {
     idle.chain(label.map(|key| format!("No node has the label {key} (--group-label)."))).collect()
 }
 
-/// Signs that the input is only a part of a cluster, in which nodes look freer than they are.
+/// Warns if the input seems to cover only part of the cluster, which makes nodes look emptier than they are.
 pub(super) fn partial_input(cluster: &Cluster, commands: &[Command]) -> Vec<String> {
     let mut sentences = Vec::new();
     let namespaces: BTreeSet<&str> = cluster.pods.iter().map(|pod| cluster.text(pod.namespace)).collect();
-    // `kubectl get` writes one namespace unless it is told otherwise, `cluster-info dump` that and kube-system.
+    // By default, `kubectl get` lists one namespace, and `cluster-info dump` lists that one and kube-system.
     let is_one = !namespaces.is_empty() && namespaces.iter().filter(|name| **name != "kube-system").count() <= 1;
     if is_one && !cluster.seen.contains(&Kind::Namespace) {
         let namespaces = Vec::from_iter(namespaces).join(" and ");
         sentences.push(format!(
-            "Only pods of {namespaces} were read. If there are others (kubectl needs -A), this plan is wrong."
+            "The input only contains pods from {namespaces}. If other namespaces have pods, this plan is wrong; run \
+             kubectl with -A."
         ));
     }
     if !commands.is_empty() && !cluster.seen.contains(&Kind::PodDisruptionBudget) {
-        sentences.push("No PodDisruptionBudget was read: if there are any, they may keep these nodes.".to_owned());
+        let sentence = "The input contains no PodDisruptionBudgets. If the cluster has any, they may block these removals.";
+        sentences.push(sentence.to_owned());
     }
     if cluster.pods_of_unknown_nodes > 0 {
         let pods = counted(cluster.pods_of_unknown_nodes, "pod");
         sentences.push(format!(
-            "The nodes of {pods} are not in the input: they are gone, or it is only a part of the cluster."
+            "The input is missing the nodes of {pods}. Either those nodes were deleted, or the input is incomplete."
         ));
     }
     sentences
@@ -74,7 +76,7 @@ pub(super) fn partial_input(cluster: &Cluster, commands: &[Command]) -> Vec<Stri
 pub(super) fn pending(cluster: &Cluster) -> Option<String> {
     let waiting = cluster.pods.iter().filter(|pod| pod.is_waiting).count();
     let pods = counted(waiting, "pending pod");
-    (waiting > 0).then(|| format!("Every plan makes room for {pods} too, which is then not there for others."))
+    (waiting > 0).then(|| format!("The plan reserves capacity for {pods}, which leaves less for evicted pods."))
 }
 
 pub(super) fn unknown_prices(context: &PlanContext<'_>) -> Option<String> {
@@ -83,19 +85,19 @@ pub(super) fn unknown_prices(context: &PlanContext<'_>) -> Option<String> {
     let remedy =
         match [first.instance_type, first.zone, first.capacity_type].map(|name| Some(context.cluster.text(name?))) {
             [Some(of_type), Some(zone), Some(paid)] => {
-                format!("--instance-types with an offering like {of_type}, {paid}, in {zone}")
+                format!("Pass --instance-types with a price for {of_type} ({paid}, {zone})")
             }
-            _ => format!("the labels {INSTANCE_TYPE} and {ZONE}, and --instance-types"),
+            _ => format!("Label the nodes with {INSTANCE_TYPE} and {ZONE}, and pass --instance-types"),
         };
     let is_balanced = unknown.iter().any(|one| context.totals.contains_key(&context.candidates[*one].pool));
     Some(format!(
-        "The price of {} is not known: such nodes are removed, never replaced{}. It takes {remedy}.",
+        "No price is known for {}, so cheaper replacements were not considered{}. {remedy}.",
         few(&context.names(&unknown)),
-        if is_balanced { ", and consolidationPolicy: Balanced is not asked" } else { "" },
+        if is_balanced { " and consolidationPolicy: Balanced was not applied" } else { "" },
     ))
 }
 
-/// What is not known for sure of the cheapest type of each replacement.
+/// Warns about estimated or unknown properties of each replacement's cheapest instance type.
 pub(super) fn replacements(cluster: &Cluster, commands: &[Command]) -> BTreeSet<String> {
     let mut sentences = BTreeSet::new();
     for replacement in commands.iter().filter_map(|command| command.replacement.as_ref()) {
@@ -104,7 +106,8 @@ pub(super) fn replacements(cluster: &Cluster, commands: &[Command]) -> BTreeSet<
         let name = cluster.text(cheapest.name);
         if cluster.estimated_types.contains(name) {
             sentences.insert(format!(
-                "What pods can have of {name} is estimated from a node of its family; --instance-types tells it exactly."
+                "Allocatable resources of {name} are estimated from a node of the same family. Pass --instance-types \
+                 for exact values."
             ));
         }
         let untold = replacement.requirements.iter().filter(|(key, _)| cheapest.requirements.get(*key).is_none());
@@ -112,7 +115,8 @@ pub(super) fn replacements(cluster: &Cluster, commands: &[Command]) -> BTreeSet<
             untold.map(|(key, _)| cluster.text(key)).filter(|key| provider_labels::is_instance_type_label(key));
         sentences.extend(untold.map(|key| {
             format!(
-                "Whether {name} has the label {key} as asked is not known: add it to its offerings in --instance-types."
+                "Cannot check whether instance type {name} meets the requirement on label {key}. Add the label to its \
+                 offerings in --instance-types."
             )
         }));
     }
@@ -123,6 +127,6 @@ pub(super) fn newer_version(cluster: &Cluster) -> Option<String> {
     let known = KubernetesVersion::NEWEST_KNOWN;
     let version = cluster.options.kubernetes_version.filter(|version| *version > known)?;
     Some(format!(
-        "Pods are placed by the rules of Kubernetes {known}; what {version} adds to them is not reckoned with."
+        "The simulation uses the scheduling rules of Kubernetes {known} and ignores any changes in {version}."
     ))
 }

@@ -1,4 +1,4 @@
-//! Sentences about nodes that are no candidates.
+//! Diagnosis of nodes that are not candidates.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,27 +13,31 @@ use crate::plan::{Command, PlanContext};
 use crate::reason::Reason;
 use crate::simulation::{Fit, Place, Simulator};
 
-/// Where there is no candidate or a single one, the rule that keeps most of the others.
+/// Reports the most common exclusion reason if there is at most one candidate.
 pub(super) fn few_candidates(context: &PlanContext<'_>, excluded: &[(NodeId, ExclusionReason)]) -> Option<String> {
     let who = match context.candidates {
         [] => "No node".to_owned(),
-        [one] => format!("Only {}", context.cluster.node_name(one.node)),
+        [one] => format!("Only node {}", context.cluster.node_name(one.node)),
         _ => return None,
     };
-    let mut reasons: BTreeMap<Reason, Vec<&ExclusionReason>> = BTreeMap::new();
-    for (_, kept) in excluded.iter().filter(|(_, kept)| kept.reason != Reason::Empty) {
-        reasons.entry(kept.reason).or_default().push(kept);
+    let mut reasons: BTreeMap<Reason, Vec<(NodeId, &ExclusionReason)>> = BTreeMap::new();
+    for (node, kept) in excluded.iter().filter(|(_, kept)| kept.reason != Reason::Empty) {
+        reasons.entry(kept.reason).or_default().push((*node, kept));
     }
     let (reason, kept) = reasons.iter().max_by_key(|(reason, kept)| (kept.len(), Reverse(**reason)))?;
-    let (count, all, reason) = (kept.len(), counted(excluded.len(), "node"), reason.as_str());
-    Some(format!("{who} is a candidate. The commonest reason, for {count} of {all}, is {reason}: {}.", kept[0].message))
+    let (count, all, reason) = (kept.len(), counted(excluded.len(), "excluded node"), reason.as_str());
+    let (example, message) = (context.cluster.node_name(kept[0].0), &kept[0].1.message);
+    Some(format!(
+        "{who} is a candidate for removal. The most common reason is {reason} ({count} of {all}), for example on \
+         {example}: {message}."
+    ))
 }
 
-/// What somebody could change, so that a node could go; what keeps most money first.
+/// Reports single changes that would allow removing a node, most expensive nodes first.
 pub(super) fn blockers(simulator: &mut Simulator<'_>, excluded: &[(NodeId, ExclusionReason)]) -> Vec<String> {
     let cluster = simulator.cluster;
     let mut blockers: BTreeMap<(Reason, &str), Vec<&Node>> = BTreeMap::new();
-    // Those without which at least one of their nodes could go.
+    // Blockers without which at least one of their nodes could be removed.
     let mut worth_it = BTreeSet::new();
     for (node, kept) in excluded {
         let Some(key) = kept.by.as_deref().map(|by| (kept.reason, by)) else { continue };
@@ -50,17 +54,16 @@ pub(super) fn blockers(simulator: &mut Simulator<'_>, excluded: &[(NodeId, Exclu
         by_price.then_with(|| other.len().cmp(&one.len()))
     });
     let sentence = |((reason, by), nodes): ((Reason, &str), Vec<&Node>)| {
-        let costs = if nodes.len() > 1 { "together cost" } else { "costs" };
-        let cost = price(&nodes).map_or(String::new(), |price| format!(", which {costs} {price:.4} an hour"));
+        let blocker = excluded.iter().find(|(_, kept)| kept.reason == reason && kept.by.as_deref() == Some(by));
+        let cause = blocker.map_or(by, |(_, kept)| kept.message.as_str());
+        let cost = an_hour(price(&nodes));
         let advice = match reason {
-            Reason::PodDisruptionBudget => "let it allow a disruption, by more replicas or by maxUnavailable: 1",
-            Reason::DoNotDisrupt => "take the annotation off if its work can be disturbed",
-            Reason::Policy => "consolidationPolicy: WhenEmptyOrUnderutilized lets nodes go that are little used",
-            _ => "give consolidateAfter a duration",
+            Reason::PodDisruptionBudget => "Check that its pods are Ready, then add replicas or relax the budget",
+            Reason::DoNotDisrupt => "Remove the annotation if the workload can be disrupted",
+            Reason::Policy => "To remove underutilized nodes too, set consolidationPolicy: WhenEmptyOrUnderutilized",
+            _ => "Set consolidateAfter to a valid duration",
         };
-        let mut by = by.to_owned();
-        by.get_mut(..1).unwrap_or_default().make_ascii_uppercase();
-        format!("{by} alone keeps {}{cost}: {advice}.", which(cluster, &nodes))
+        format!("Only one thing blocks removal of {}{cost}: {cause}. {advice}.", which(cluster, &nodes))
     };
     blockers.into_iter().take(MAX_SHOWN).map(sentence).collect()
 }
@@ -69,56 +72,59 @@ fn price(nodes: &[&Node]) -> Option<f64> {
     nodes.iter().map(|node| node.price).sum()
 }
 
-/// The node, or how many of which pool.
+/// Names a single node, or counts several nodes and names their pool.
 fn which(cluster: &Cluster, nodes: &[&Node]) -> String {
     if let [one] = nodes {
-        return cluster.text(one.name).to_owned();
+        return format!("node {}", cluster.text(one.name));
     }
     let Some(pool) = nodes[0].pool.filter(|pool| nodes.iter().all(|node| node.pool == Some(*pool))) else {
         return format!("{} nodes", nodes.len());
     };
     let size = cluster.nodes.iter().filter(|node| node.is_there && node.pool == Some(pool)).count();
-    format!("{}{} nodes of {}", if size == nodes.len() { "all " } else { "" }, nodes.len(), cluster.pool_name(pool))
+    let all = if size == nodes.len() { "all " } else { "" };
+    format!("{all}{} nodes in pool {}", nodes.len(), cluster.pool_name(pool))
 }
 
-/// What empty nodes cost, and whether anything removes them.
+/// Reports the cost of empty nodes, and whether an autoscaler will remove them.
 pub(super) fn empty_nodes(
     cluster: &Cluster,
     commands: &[Command],
     excluded: &[(NodeId, ExclusionReason)],
 ) -> Vec<String> {
-    // Those that a plan moves pods to are empty no more.
+    // A node that receives pods in this plan is no longer empty.
     let filled: BTreeSet<Place> = commands.iter().flat_map(|one| &one.fit.moves).map(|(_, to)| *to).collect();
     let budgets = Budgets::new(cluster, EMPTY, &crate::plan::PlanOptions::default());
-    // By who removes them; each with the words for the first.
+    // Grouped by the kind of autoscaler that removes them. Each group has the explanation for its first node.
     let mut fates: BTreeMap<Option<PoolKind>, (String, Vec<&Node>)> = BTreeMap::new();
     for (number, _) in excluded.iter().filter(|(_, kept)| kept.reason == Reason::Empty) {
         let node = &cluster.nodes[*number];
         let Some(pool) = node.pool.filter(|_| !filled.contains(&Place::Node(*number))) else { continue };
         let kind = cluster.pools[pool].kind;
         let (remover, words) = match (stays_empty(cluster, &budgets, node, pool), kind) {
-            (Some(why), _) => (None, format!("nothing removes {} now, since {why}", cluster.text(node.name))),
-            (None, PoolKind::NodePool) => (Some(kind), "Karpenter removes such nodes without a plan".to_owned()),
+            (Some(why), _) => (None, format!("{} cannot be removed now because {why}", cluster.text(node.name))),
+            (None, PoolKind::NodePool) => (Some(kind), "Karpenter removes empty nodes automatically".to_owned()),
             (None, PoolKind::NodeGroup) => {
-                (Some(kind), "such nodes stay unless their group has an autoscaler and is above its minimum".to_owned())
+                let words = "empty nodes remain unless their node group has an autoscaler and is above its minimum size";
+                (Some(kind), words.to_owned())
             }
         };
         fates.entry(remover).or_insert((words, Vec::new())).1.push(node);
     }
     let sentence = |(words, nodes): (String, Vec<&Node>)| {
         let names: Vec<&str> = nodes.iter().map(|node| cluster.text(node.name)).collect();
-        let is = if names.len() == 1 { "is" } else { "are" };
-        format!("{} {is} empty{}: {words}.", few(&names), an_hour(price(&nodes)))
+        let (noun, is) = if names.len() == 1 { ("Node", "is") } else { ("Nodes", "are") };
+        format!("{noun} {} {is} empty{}: {words}.", few(&names), an_hour(price(&nodes)))
     };
     fates.into_values().map(sentence).collect()
 }
 
-/// Why an empty node is not removed (Karpenter, `pkg/controllers/disruption/emptiness.go`).
+/// Returns what blocks removal of an empty node (Karpenter, `pkg/controllers/disruption/emptiness.go`).
 fn stays_empty(cluster: &Cluster, budgets: &Budgets, node: &Node, pool: PoolId) -> Option<String> {
     let kept = candidates::keeps(cluster, node);
     let kept = kept.or_else(|| candidates::waits(cluster, node, &cluster.pools[pool]));
     kept.map(|kept| kept.message).or_else(|| {
         let closed = budgets.limits().iter().find(|limit| limit.pool == pool && limit.left == 0)?;
-        Some(format!("the budgets of {} let no empty node go ({})", cluster.pool_name(pool), closed.because))
+        let pool = cluster.pool_name(pool);
+        Some(format!("the disruption budgets of NodePool {pool} block removal of empty nodes ({})", closed.because))
     })
 }

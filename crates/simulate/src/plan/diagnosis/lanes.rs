@@ -1,4 +1,4 @@
-//! Sentences about candidates that stay: for a budget, for an obstacle, or for lack of time.
+//! Diagnosis of candidates that are not removed because of a budget, an obstacle or the time limit.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -7,7 +7,7 @@ use super::{MAX_SHOWN, TIME_WAS_UP, an_hour, counted, few};
 use crate::plan::budget::Limit;
 use crate::plan::{Command, LaneReport, LaneResult, Obstacle, PlanContext};
 
-/// Budgets below two, with which no nodes can be merged; those first that hold most candidates.
+/// Reports budgets that allow fewer than two nodes and so prevent merging, those with the most candidates first.
 pub(super) fn small_budgets(context: &PlanContext<'_>) -> Vec<String> {
     let mut held: Vec<(&Limit, Vec<usize>)> =
         context.budgets.limits().iter().map(|limit| (limit, Vec::new())).collect();
@@ -18,20 +18,21 @@ pub(super) fn small_budgets(context: &PlanContext<'_>) -> Vec<String> {
     held.sort_by_key(|(_, candidates)| Reverse(candidates.len()));
     let sentence = |(limit, candidates): (&Limit, Vec<usize>)| {
         format!(
-            "The budgets of {} let {} ({}), of {}{}: to merge nodes takes a budget of two or more.",
+            "The disruption budgets of pool {} allow {}: {}. This affects {}{}. Nodes can only be merged while the \
+             budgets allow at least 2 removals.",
             context.cluster.pool_name(limit.pool),
-            if limit.left == 0 { "no node go now" } else { "only one node go at a time" },
+            if limit.left == 0 { "no removals now" } else { "only one removal at a time" },
             limit.because,
-            counted(candidates.len(), "candidate"),
+            counted(candidates.len(), "candidate node"),
             an_hour(context.price(&candidates)),
         )
     };
     held.into_iter().take(MAX_SHOWN).map(sentence).collect()
 }
 
-/// Of each lane the commonest obstacle to single nodes that stay; lanes in which nothing can go first.
+/// Reports each lane's most common obstacle to removing a single node. Lanes without a command come first.
 pub(super) fn obstacles(context: &PlanContext<'_>, lanes: &[LaneReport], commands: &[Command]) -> Vec<String> {
-    // Nodes that go, and those of which another lane has told.
+    // Nodes that are removed, or that were already reported for another lane.
     let mut settled: BTreeSet<&str> = commands.iter().flat_map(|command| context.names(&command.set)).collect();
     let of = |result| lanes.iter().filter(move |lane| lane.result == result);
     let sentences = of(LaneResult::NothingFound).chain(of(LaneResult::Found)).filter_map(|lane| {
@@ -41,9 +42,12 @@ pub(super) fn obstacles(context: &PlanContext<'_>, lanes: &[LaneReport], command
         let obstacle = single.iter().copied().rev().max_by_key(count)?;
         let node = &obstacle.nodes[0];
         settled.insert(node);
-        let what = obstacle.pod.as_ref().map_or(format!("{node} stays"), |pod| format!("the pod {pod} keeps {node}"));
-        let result = if lane.result == LaneResult::Found { "not all" } else { "nothing" };
-        Some(format!("{}: {result} can go. First of all {what}: {}.", lane.name, obstacle.message))
+        let what = match &obstacle.pod {
+            Some(pod) => format!("pod {pod} blocks removal of node {node}"),
+            None => format!("node {node} must remain"),
+        };
+        let result = if lane.result == LaneResult::Found { "Not all nodes" } else { "No nodes" };
+        Some(format!("{result} in {} can be removed. For example, {what}: {}.", lane.name, obstacle.message))
     });
     sentences.take(MAX_SHOWN).collect()
 }
@@ -56,10 +60,10 @@ pub(super) fn time_was_up(lanes: &[LaneReport]) -> Option<String> {
             cut.iter().filter(|lane| (lane.sets > 0) == was_reached).map(|lane| &*lane.name).collect();
         if names.is_empty() { String::new() } else { format!(" {title}: {}.", few(&names)) }
     };
-    let sets = counted(lanes.iter().map(|lane| lane.sets).sum(), "set");
+    let sets = counted(lanes.iter().map(|lane| lane.sets).sum(), "simulation");
     Some(format!(
-        "{TIME_WAS_UP} after {sets}, and more may be possible.{}{}",
-        list("Unfinished", true),
-        list("Not reached", false)
+        "{TIME_WAS_UP} after {sets}, so more nodes may be removable.{}{}",
+        list("Partly searched", true),
+        list("Not searched", false)
     ))
 }

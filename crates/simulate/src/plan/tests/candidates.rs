@@ -1,4 +1,4 @@
-//! Which nodes may go, where the input is a part of a cluster or of another time.
+//! Candidate selection with partial or stale input.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Plans for which time is up. Sets are counted instead of seconds.
+//! Searches that time out. The tests count sets instead of seconds.
 
 use super::*;
 
@@ -7,7 +7,7 @@ fn plan_with(scene: &Scene, options: &PlanOptions, sets: usize) -> Plan {
     plan(&scene.cluster(), options, &mut || left.next().is_some())
 }
 
-/// Pools of so many nodes, each with a pod of that size.
+/// Creates pools with these node counts. Each node has one pod that requests `cpu`.
 fn pools(sizes: [usize; 3], cpu: &str) -> Scene {
     let mut scene = Scene::default();
     for (pool, size) in ["a", "b", "c"].into_iter().zip(sizes) {
@@ -26,7 +26,7 @@ fn where_time_is_up_after_the_first_lane_the_second_is_not_visited_found_or_not(
         let results: Vec<LaneResult> = plan.lanes.iter().map(|lane| lane.result).collect();
         assert_eq!(results, [first, LaneResult::NotVisited]);
         assert_eq!((plan.exhausted, plan.next_lane.as_deref()), (false, Some("NodePool/b")));
-        assert_says(&plan, "Not reached: NodePool/b.");
+        assert_says(&plan, "Not searched: NodePool/b.");
     }
 }
 

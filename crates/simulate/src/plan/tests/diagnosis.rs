@@ -1,4 +1,4 @@
-//! What a tired person reads first.
+//! The sentences in a plan's diagnosis.
 
 use serde_json::Value;
 
@@ -24,27 +24,31 @@ fn what_to_change_first_is_said_with_what_it_holds() {
     let table = [
         (
             three_nodes().with(exhausted_budget()),
-            "The PodDisruptionBudget shop/web alone keeps all 3 nodes of a, which together cost 0.3000 an hour: let it allow",
+            "Only one thing blocks removal of all 3 nodes in pool a (0.3000 per hour): PodDisruptionBudget shop/web \
+             currently blocks eviction of pod shop/web-1. Check that",
         ),
-        (three_nodes().pool("a", &never()), "The NodePool a alone keeps all 3 nodes of a, which together cost 0.3000"),
+        (
+            three_nodes().pool("a", &never()),
+            "Only one thing blocks removal of all 3 nodes in pool a (0.3000 per hour): NodePool a has consolidation",
+        ),
         (
             three_nodes().change("web-1", &do_not_disrupt()),
-            "The pod shop/web-1 alone keeps n1, which costs 0.1000 an hour",
+            "Only one thing blocks removal of node n1 (0.1000 per hour): the pod shop/web-1 has the annotation",
         ),
         (
             three_nodes().pool("a", &budget(&json!({"nodes": "0"}))),
-            "The budgets of a let no node go now (0 of 3 nodes may go at once, 0 are being disrupted)",
+            "budgets of pool a allow no removals now: 0 of 3 nodes allowed at a time, 0 being removed or NotReady.",
         ),
         (
             three_nodes().pool("a", &budget(&json!({"nodes": "10%"}))),
-            "The budgets of a let only one node go at a time (10% of 3 nodes is 1, 0 are being disrupted)",
+            "budgets of pool a allow only one removal at a time: 1 of 3 nodes allowed at a time (10%), 0 being removed",
         ),
-        (between_pools().pool("b", &budget(&json!({"nodes": "0"}))), "The budgets of b let no node go now"),
-        (between_pools(), "the pod shop/x-2 keeps b1: its node selector"),
-        (three_nodes().change("n1", &priced("")), "The price of n1 is not known"),
-        (three_nodes().without(&["Namespace"]), "Only pods of shop were read."),
-        (three_nodes().without(&["PodDisruptionBudget"]), "No PodDisruptionBudget was read"),
-        (three_nodes().pod("x-1", "elsewhere", "1", &json!({})), "The nodes of 1 pod are not in the input"),
+        (between_pools().pool("b", &budget(&json!({"nodes": "0"}))), "budgets of pool b allow no removals now"),
+        (between_pools(), "pod shop/x-2 blocks removal of node b1: its node selector"),
+        (three_nodes().change("n1", &priced("")), "No price is known for n1,"),
+        (three_nodes().without(&["Namespace"]), "The input only contains pods from shop."),
+        (three_nodes().without(&["PodDisruptionBudget"]), "The input contains no PodDisruptionBudgets"),
+        (three_nodes().pod("x-1", "elsewhere", "1", &json!({})), "The input is missing the nodes of 1 pod."),
         (
             Scene {
                 options: crate::cluster::Options { group_label: Some("team".to_owned()), ..<_>::default() },
@@ -52,7 +56,7 @@ fn what_to_change_first_is_said_with_what_it_holds() {
             },
             "No node has the label team",
         ),
-        (Scene::default(), "There is no node."),
+        (Scene::default(), "The cluster has no nodes."),
     ];
     for (scene, words) in table {
         assert_says(&scene.plan(&PlanOptions::default()), words);
@@ -63,10 +67,10 @@ fn what_to_change_first_is_said_with_what_it_holds() {
 fn nothing_is_said_to_keep_a_node_alone_that_something_else_keeps_too() {
     let kept = || three_nodes().with(exhausted_budget());
     let table = [
-        (kept().change("web-1", &do_not_disrupt()), "alone keeps n1"),
-        (kept().change("n1", &do_not_disrupt()), "alone keeps n1"),
-        (three_nodes().pod("web-1", "n1", "4", &do_not_disrupt()), "alone keeps"),
-        (kept().pool("a", &never()), "alone keeps"),
+        (kept().change("web-1", &do_not_disrupt()), "Only one thing blocks removal of node n1"),
+        (kept().change("n1", &do_not_disrupt()), "Only one thing blocks removal of node n1"),
+        (three_nodes().pod("web-1", "n1", "4", &do_not_disrupt()), "Only one thing blocks"),
+        (kept().pool("a", &never()), "Only one thing blocks"),
     ];
     for (scene, words) in table {
         let diagnosis = scene.plan(&PlanOptions::default()).diagnosis;
@@ -78,25 +82,26 @@ fn nothing_is_said_to_keep_a_node_alone_that_something_else_keeps_too() {
 fn a_single_candidate_is_named_with_what_keeps_the_others() {
     let scene = three_nodes().change("web-1", &do_not_disrupt()).change("web-2", &do_not_disrupt());
     let plan = scene.plan(&PlanOptions::default());
-    assert!(plan.diagnosis[0].starts_with("Only n3 is a candidate. The commonest reason, for 2 of 2"), "{plan:?}");
+    let expected = "Only node n3 is a candidate for removal. The most common reason is DoNotDisrupt (2 of 2";
+    assert!(plan.diagnosis[0].starts_with(expected), "{plan:?}");
 }
 
 #[test]
 fn of_an_empty_node_is_said_what_it_costs_and_whether_anything_removes_it() {
     let table = [
-        (json!({}), json!({}), "Karpenter removes such nodes"),
-        (budget(&json!({"nodes": "0", "reasons": ["Underutilized"]})), json!({}), "Karpenter removes such nodes"),
+        (json!({}), json!({}), "Karpenter removes empty nodes"),
+        (budget(&json!({"nodes": "0", "reasons": ["Underutilized"]})), json!({}), "Karpenter removes empty nodes"),
         (
             budget(&json!({"nodes": "0", "reasons": ["Empty"]})),
             json!({}),
-            "nothing removes idle now, since the budgets",
+            "idle cannot be removed now because the disruption budgets",
         ),
-        (never(), json!({}), "nothing removes idle now, since the NodePool b is never consolidated"),
-        (json!({}), do_not_disrupt(), "nothing removes idle now, since it has the annotation"),
+        (never(), json!({}), "idle cannot be removed now because NodePool b has consolidation disabled"),
+        (json!({}), do_not_disrupt(), "idle cannot be removed now because the node has the annotation"),
     ];
     for (pool, node, words) in table {
         let scene = three_nodes().with(exhausted_budget()).pool("b", &pool).node("idle", "b", &node);
-        assert_says(&scene.plan(&PlanOptions::default()), &format!("idle is empty (0.1000 an hour): {words}"));
+        assert_says(&scene.plan(&PlanOptions::default()), &format!("idle is empty (0.1000 per hour): {words}"));
     }
 }
 
@@ -104,7 +109,7 @@ fn of_an_empty_node_is_said_what_it_costs_and_whether_anything_removes_it() {
 fn a_node_that_karpenter_only_takes_for_empty_is_not_said_to_have_no_pods() {
     let free = json!({"metadata": {"annotations": {"controller.kubernetes.io/pod-deletion-cost": "-2000000000"}}});
     let plan = three_nodes().change("web-1", &free).plan(&PlanOptions::default());
-    assert!(plan.excluded[0].message.starts_with("Karpenter takes it for empty"), "{:?}", plan.excluded);
+    assert!(plan.excluded[0].message.starts_with("Karpenter treats the node as empty"), "{:?}", plan.excluded);
 }
 
 #[test]
@@ -113,8 +118,7 @@ fn where_karpenter_itself_came_to_nothing_is_said() {
     assert_eq!(scene.plan(&PlanOptions::default()).diagnosis, [""; 0]);
     scene.metrics.failures =
         crate::karpenter_metrics::KarpenterFailures { timeouts: 7, failed_validations: 1, failed_launches: 2 };
-    for words in ["ran out of time in 7 consolidation attempts", "withdrew its commands for 1 node:", "2 replacements"]
-    {
+    for words in ["timed out in 7 consolidation attempts", "abandoned consolidation of 1 node.", "2 replacement nodes"] {
         assert_says(&scene.plan(&PlanOptions::default()), words);
     }
 }
@@ -122,7 +126,7 @@ fn where_karpenter_itself_came_to_nothing_is_said() {
 #[test]
 fn a_kubernetes_whose_rules_are_not_known_is_named() {
     let mut scene = three_nodes().change("n2", &json!({"status": {"nodeInfo": {"kubeletVersion": "v1.99.1-eks-a1"}}}));
-    assert_says(&scene.plan(&PlanOptions::default()), "what 1.99 adds");
+    assert_says(&scene.plan(&PlanOptions::default()), "ignores any changes in 1.99");
     scene.options.kubernetes_version = Some("1.36".parse().unwrap());
     assert_eq!(scene.plan(&PlanOptions::default()).diagnosis, [""; 0]);
 }

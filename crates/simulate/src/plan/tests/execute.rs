@@ -24,7 +24,7 @@ fn handed_over(scene: Scene) -> Scene {
     scene.change("a", &budgets(&json!([handing_over(), {"nodes": "100%"}])))
 }
 
-/// One node of four cores whose pod would do with two.
+/// Creates one 4-core node whose pod would fit on a 2-core node.
 fn too_large() -> Scene {
     let scene = Scene::default().pool("a", &json!({})).offer("m4", 4, 0.1, &["a"]).offer("m2", 2, 0.05, &["a"]);
     handed_over(scene).node("n1", "a", &tainted()).pod("web-1", "n1", "1500m", &json!({}))
@@ -61,14 +61,14 @@ fn the_budget_that_hands_a_pool_over_does_not_count_and_a_freeze_does() {
         assert_eq!(refused.iter().any(|pool| pool.message.ends_with(line)), is_refused, "{entries}");
     }
     let unnamed = handed_over(three_nodes()).plan(&PlanOptions::default());
-    assert_eq!(lane(&unnamed, "Cluster").result, LaneResult::NoBudget, "a pool that is not named stays closed");
+    assert_eq!(lane(&unnamed, "Cluster").result, LaneResult::NoBudget, "the budget applies to an unlisted pool");
 }
 
 #[test]
 fn a_node_group_and_a_name_of_nothing_are_refused() {
     let cluster = three_nodes().group_node("g1", "g", &json!({})).cluster();
     let refused = refused_pools(&cluster, &["g".to_owned(), "typo".to_owned()]);
-    assert!(refused[0].message.contains("node group") && refused[1].message.contains("no NodePool typo"));
+    assert!(refused[0].message.contains("node group") && refused[1].message.contains("NodePool typo does not exist"));
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_node_with_belays_taint_takes_no_pod_and_a_busy_pod_keeps_its_node() {
     let plan = scene.plan(&PlanOptions { busy_pods: vec![("shop".into(), "web-3".into())], ..PlanOptions::default() });
     assert_eq!(plan.command.unwrap().moves.iter().map(|one| &*one.to).collect::<Vec<_>>(), ["n3"]);
     assert_eq!(plan.excluded[0].reason, Reason::Deleting);
-    assert_eq!(plan.excluded[1].message, "the pod shop/web-3 is busy");
+    assert_eq!(plan.excluded[1].message, "pod shop/web-3 is busy according to a Belay busy rule");
 }
 
 #[test]

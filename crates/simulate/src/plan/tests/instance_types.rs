@@ -1,4 +1,4 @@
-//! What may replace a node, by what is known of instance types.
+//! Choosing a replacement from the known instance types.
 
 use serde_json::Value;
 
@@ -9,7 +9,7 @@ fn replacement(scene: &Scene) -> Vec<String> {
     command.and_then(|command| command.replacement).map(|one| one.instance_types).unwrap_or_default()
 }
 
-/// One m5.xlarge with a small pod, of a pool with these requirements.
+/// Creates one m5.xlarge with a small pod, in a NodePool with these requirements.
 fn too_large(requirements: &Value) -> Scene {
     Scene::default()
         .pool("a", &json!({"spec": {"template": {"spec": {"requirements": requirements}}}}))
@@ -46,7 +46,8 @@ fn a_pool_that_chooses_types_by_its_providers_labels_gets_no_other() {
 fn a_label_that_nothing_tells_of_the_replacement_is_named() {
     let key = "karpenter.k8s.aws/instance-hypervisor";
     let scene = with_types(too_large(&json!([{"key": key, "operator": "In", "values": ["nitro"]}])));
-    assert_says(&scene.plan(&PlanOptions::default()), &format!("Whether t3.small has the label {key} as asked"));
+    let expected = format!("whether instance type t3.small meets the requirement on label {key}.");
+    assert_says(&scene.plan(&PlanOptions::default()), &expected);
 }
 
 #[test]
@@ -75,9 +76,9 @@ fn by_karpenters_metrics_a_node_is_replaced_by_another_size_of_its_family_and_th
     let scene = with_metrics(too_large(&json!([])), true);
     assert_eq!(replacement(&scene), ["m5.large"]);
     let plan = scene.plan(&PlanOptions::default());
-    assert_says(&plan, "What pods can have of m5.large is estimated");
+    assert_says(&plan, "Allocatable resources of m5.large are estimated");
     assert_eq!(plan.command.unwrap().savings_per_hour.as_deref(), Some("0.0960"));
-    assert_eq!(replacement(&with_types(scene)), ["t3.small", "m5.large"], "given types count before metrics");
+    assert_eq!(replacement(&with_types(scene)), ["t3.small", "m5.large"], "explicit types override metrics");
 }
 
 #[test]
@@ -110,7 +111,7 @@ fn without_prices_a_balanced_pool_is_not_said_to_save_too_little() {
     let scene = three_nodes().pool("a", &json!({"spec": {"disruption": {"consolidationPolicy": "Balanced"}}}));
     let plan = scene.offer("other", 1, 0.1, &["a"]).plan(&PlanOptions::default());
     assert_eq!(nodes(&plan), ["n1", "n2"]);
-    assert_says(&plan, "Balanced is not asked");
+    assert_says(&plan, "Balanced was not applied");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Lanes side by side, and which command wins.
+//! Multiple lanes, and the choice of the best command.
 
 use super::*;
 
@@ -23,7 +23,7 @@ fn a_pool_that_is_held_by_a_volume_or_by_spread_leaves_the_next_one_its_command(
     }
 }
 
-/// Nodes with their price and their one pod, and room for three cores on one that stays.
+/// Creates nodes from `(name, price, pod CPU)`, plus a node with three free cores that cannot be removed.
 fn beside_three_free_cores(nodes: &[(&str, &str, &str)]) -> Scene {
     let scene = Scene::default().pool("a", &json!({"spec": {"limits": {"cpu": "0"}}}));
     let scene = scene.node("stays", "a", &json!({})).pod("db-1", "stays", "1", &do_not_disrupt());
@@ -35,7 +35,7 @@ fn beside_three_free_cores(nodes: &[(&str, &str, &str)]) -> Scene {
 
 #[test]
 fn of_commands_that_save_the_same_the_one_wins_that_removes_most_nodes() {
-    // As floating-point numbers, 0.7 and 0.1 are less than 0.8.
+    // In floating point, 0.7 + 0.1 is less than 0.8.
     for [large, one, other] in [["0.5", "0.25", "0.25"], ["0.8", "0.7", "0.1"]] {
         let scene = beside_three_free_cores(&[("large", large, "3"), ("one", one, "2"), ("other", other, "1")]);
         assert_eq!(nodes(&scene.plan(&PlanOptions::default())), ["one", "other"], "{large}");

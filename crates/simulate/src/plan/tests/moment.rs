@@ -1,4 +1,4 @@
-//! When a plan is made again though nothing changes.
+//! Times at which a plan must be recomputed even though no object changed.
 
 use super::*;
 

@@ -1,10 +1,10 @@
-//! Node groups beside Karpenter, whose rules and new nodes are not theirs.
+//! Node groups in a cluster with Karpenter. Karpenter's rules and new nodes do not apply to them.
 
 use serde_json::Value;
 
 use super::*;
 
-/// Two nodes of a group with a small pod each, and a NodePool that could launch nodes in two zones.
+/// Creates a node group of two nodes with one small pod each, and a NodePool that can launch nodes in two zones.
 fn group(node: &Value, pod: &Value) -> Scene {
     let scene = Scene::default().pool("k", &json!({})).offer("m4", 4, 0.1, &["a", "b"]).offer("m8", 8, 0.2, &["a"]);
     ["g1", "g2"]
@@ -34,9 +34,9 @@ fn a_node_of_a_group_is_deleted_where_kube_scheduler_would_place_its_pods() {
         ("a zone that only Karpenter has", group(&none, &spread("topology.kubernetes.io/zone")), true),
         ("a soft taint", group(&tainted("DeletionCandidateOfClusterAutoscaler", "PreferNoSchedule"), &none), true),
         ("a pod that waits for Karpenter", group(&none, &none).pod("big-1", "", "6", &pending()), true),
-        ("a cheaper node of Karpenter's", group(&none, &none).offer("m2", 2, 0.01, &["a"]), true),
-        ("a drained pod without any place", leaving().pod("big-1", "x", "4", &none), true),
-        ("a drained pod that needs the room", leaving().pod("big-1", "x", "3", &none), false),
+        ("a cheaper Karpenter instance type", group(&none, &none).offer("m2", 2, 0.01, &["a"]), true),
+        ("a drained pod that fits nowhere", leaving().pod("big-1", "x", "4", &none), true),
+        ("a drained pod that needs the capacity", leaving().pod("big-1", "x", "3", &none), false),
     ];
     for (what, scene, goes) in table {
         let command = scene.plan(&PlanOptions::default()).command.map(|one| (one.decision, one.nodes.join(" ")));

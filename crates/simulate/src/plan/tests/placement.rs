@@ -1,8 +1,8 @@
-//! Where pods may go, and which nodes: rules of kube-scheduler's that are easily overlooked, and nodes that are leaving.
+//! Pod placement: easily missed kube-scheduler rules, and nodes that are being removed.
 
 use super::*;
 
-/// Two nodes with a pod each, of which one can go; the pod of `n1` is the smaller one.
+/// Creates two nodes with one pod each, so that one node can be removed. The pod on `n1` is smaller.
 fn two_nodes(pod: &serde_json::Value, other: &serde_json::Value) -> Scene {
     Scene::default()
         .pool("a", &json!({}))
@@ -42,7 +42,7 @@ fn a_pod_is_not_put_where_kube_scheduler_would_not_have_it() {
                 "csi": {"driver": "x", "volumeHandle": "pv"}},
                 "metadata": {"name": "pv", "labels": {"topology.kubernetes.io/zone": "a"}}}))
     };
-    // The other pod cannot move, and leaves no room where that is all that speaks for a new node.
+    // The other pod cannot move. It fills its node in the cases that must require a new node.
     let stays = |pod: &str| {
         json!({"metadata": {"annotations": {"karpenter.sh/do-not-disrupt": "true"}}, "spec": {"containers":
         [{"name": "main", "resources": {"requests": {"cpu": pod}}}]}})

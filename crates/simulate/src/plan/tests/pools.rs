@@ -1,4 +1,4 @@
-//! A plan pool by pool.
+//! Per-pool summaries of a plan.
 
 use super::*;
 

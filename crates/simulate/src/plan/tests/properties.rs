@@ -1,4 +1,4 @@
-//! What holds for any cluster.
+//! Properties that hold for any cluster.
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -8,7 +8,7 @@ use crate::plan::{PlanContext, candidates, command::Command};
 use crate::simulation::Simulator;
 use crate::testing::{Scene, runner};
 
-/// How a pod stands to others.
+/// Returns one of several scheduling constraints for a pod.
 fn manner(number: u8, name: &str) -> Value {
     let selector = json!({"matchLabels": {"app": name.split('-').next()}});
     let term = |key: &str| json!({"topologyKey": key, "labelSelector": selector});
@@ -29,7 +29,7 @@ fn manner(number: u8, name: &str) -> Value {
 }
 
 prop_compose! {
-    /// Up to ten nodes of up to three pools, with up to four pods each.
+    /// Generates up to ten nodes in up to three pools, with up to four pods each.
     fn scene()(
         pods in prop::collection::vec(prop::collection::vec((1_u32..20, 0_u8..12, 0_u8..4), 0..5), 1..11),
         pools in 1_usize..4,
@@ -66,7 +66,7 @@ fn savings(plan: &Plan) -> f64 {
         .map_or(0.0, |text| text.parse().unwrap())
 }
 
-/// The nodes of the best of all sets.
+/// Returns the nodes of the best set, found by brute force.
 fn best_of_all(scene: &Scene) -> Vec<String> {
     let cluster = scene.cluster();
     let options = PlanOptions::default();

@@ -1,9 +1,9 @@
-//! The devices of fresh nodes.
+//! Devices on new nodes.
 
 use super::*;
 use crate::testing::devices::{gpus, own, request, shared};
 
-/// Each device, with who has it.
+/// Returns each device with the pods that use it.
 fn devices(template: &NodeTemplate) -> Vec<String> {
     let told = |one: &TemplateDevice| {
         format!("{} {}", one.device, if one.free { "free".to_owned() } else { one.taken_by.join(" ") })
