@@ -1,9 +1,11 @@
-//! Busy pods stay, idle pods let go.
+//! Busy rules, which protect a pod from removal while it runs a job.
 //!
-//! A [`Rule`] says which objects tell what a pod is doing; [`evaluate_state`] reads the state. From it follow the pod's
-//! [`hints`] (what other systems read), kept true by [`reconcile`](reconcile::reconcile) and set for the first time in
-//! the pod's own create by [`create::first_hints`], and the answer to its eviction, [`eviction::decide`], for those
-//! that read no hints.
+//! A [`Rule`] specifies which objects show what a pod is doing, and [`evaluate_state`] computes the pod's state from
+//! them. The state determines two things:
+//!
+//! - The pod's [`hints`], which are labels and annotations that other systems read. [`create::first_hints`] sets them
+//!   when the pod is created, and [`reconcile`](reconcile::reconcile) keeps them up to date.
+//! - The response to an eviction request ([`eviction::decide`]), for eviction clients that do not read hints.
 
 pub mod create;
 pub mod eviction;

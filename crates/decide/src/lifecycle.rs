@@ -1,14 +1,14 @@
-//! Belay as a responder of `lifecycle.k8s.io` (KEP-4563, alpha in Kubernetes 1.37).
+//! Belay as a `lifecycle.k8s.io` eviction responder (KEP-4563, alpha in Kubernetes 1.37).
 //!
-//! There a pod names the responders that may prepare its eviction, from its creation on; whoever wants the pod gone
-//! makes an EvictionRequest, of which the evictionrequest-controller makes one Eviction a pod, and it activates the
-//! pod's responders one after the other, the highest priority first. The last one is `imperative-eviction.k8s.io/evictor`,
-//! which calls `pods/eviction` as drainers always did.
+//! A pod lists its responders when it is created. A client that wants the pod removed creates an EvictionRequest. The
+//! evictionrequest-controller creates one Eviction per pod and activates the pod's responders in order of descending
+//! priority. The last responder, `imperative-eviction.k8s.io/evictor`, calls `pods/eviction` like any eviction client.
 //!
-//! For Belay this is another way to be asked what its webhook is asked: [`respond`] has the same holds made, by the
-//! same decisions, and reports how far they are; when a hold is released it reports completion, and the last
-//! responder's call meets a released hold. What the API server demands of a report is in
-//! `pkg/apis/lifecycle/validation/validation.go` (Kubernetes 1.37), what is asked of a responder in the types' comments.
+//! [`respond`] creates the same holds as the webhook, using the same decisions, and reports their progress. It reports
+//! completion when a hold is released, so the webhook then allows the last responder's eviction.
+//!
+//! The API server validates reports in `pkg/apis/lifecycle/validation/validation.go` (Kubernetes 1.37). The comments on
+//! the API types describe what is expected of a responder.
 
 mod entry;
 mod respond;
@@ -24,52 +24,51 @@ pub use crate::handover::has_begun;
 
 use crate::view::{GroupKind, ObjectRef};
 
-/// The version whose meaning is known here. An alpha API may change all of it.
+/// The only supported API version. Another version of an alpha API can have entirely different semantics.
 pub const VERSION: &str = "v1alpha1";
 
-/// The kind that responders read and report to.
+/// Returns the kind that responders read and report to.
 pub fn eviction() -> GroupKind {
     GroupKind::new("lifecycle.k8s.io", "Eviction")
 }
 
-/// The name of Belay as a responder, of pods in handover and of busy ones alike.
+/// Belay's responder name, for both handovers and busy pods.
 pub const RESPONDER: &str = "belay.dev/hold";
 
-/// The priority of Belay among a pod's responders.
+/// Belay's priority among a pod's responders.
 ///
-/// Above 10000, where the pod's managing controller stands, which may end the pod: a replacement has to serve before
-/// that. The KEP has what knows an application better than its controller at 11000 in its examples; whatever is to run
-/// before a handover, such as a warning to users, has all numbers above.
+/// It is above 10000, the priority of the pod's managing controller, because a replacement must serve before that
+/// controller terminates the pod. The KEP's examples use 11000 for application-specific responders. A responder that
+/// must run before a handover, such as a warning to users, can use any higher value.
 pub const PRIORITY: i32 = 11_000;
 
-/// An Eviction, as far as its responder cares.
+/// The fields of an Eviction that the responder reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EvictionView {
-    /// The object, for a write.
+    /// The reference for writes.
     pub object: ObjectRef,
-    /// Name of the pod, in its namespace; empty where it has another target.
+    /// The name of the target pod, or empty if the target is not a pod.
     pub pod: String,
-    /// UID of the pod.
     pub pod_uid: String,
-    /// Who asks for the eviction: the names of those whose intent is not withdrawn, with commas.
+    /// The comma-separated names of the requesters that have not withdrawn.
     pub requesters: String,
-    /// The state that the evictionrequest-controller gave Belay; absent where Belay is no responder of it.
+    /// The state that the evictionrequest-controller assigned to Belay, or `None` if Belay is not a responder.
     pub state: Option<State>,
-    /// What Belay reported.
+    /// Belay's last report.
     pub reported: Reported,
-    /// The condition `Failed` is true: it was cancelled, or nobody could evict the pod.
+    /// Whether the `Failed` condition is true: the eviction was canceled, or no responder could evict the pod.
     pub failed: bool,
-    /// The condition `TargetEvicted` is true.
+    /// Whether the `TargetEvicted` condition is true.
     pub evicted: bool,
 }
 
 impl EvictionView {
-    /// Somebody still wants the pod gone.
+    /// Returns whether the eviction is still requested.
     fn is_requested(&self) -> bool {
         !self.failed && self.state != Some(State::Canceled)
     }
 
-    /// It is Belay's turn.
+    /// Returns whether Belay is the active responder.
     pub fn is_active(&self) -> bool {
         self.state == Some(State::Active) && self.reported.completed.is_none() && !self.failed && !self.evicted
     }
@@ -78,20 +77,20 @@ impl EvictionView {
 /// The state of a responder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// It is not its turn yet.
+    /// The responder has not been activated yet.
     Inactive,
-    /// It is to act.
+    /// The responder must act.
     Active,
-    /// It did not report in time, and others were turned to.
+    /// The responder did not report in time, and the next one was activated.
     Interrupted,
-    /// Nobody wants the eviction any more.
+    /// The eviction is no longer requested.
     Canceled,
-    /// It has reported completion.
+    /// The responder has reported completion.
     Completed,
 }
 
 impl State {
-    /// Reads `status.targetResponders[].state`; what is unheard of is no turn of ours.
+    /// Parses `status.targetResponders[].state`. An unknown value is treated as `Inactive`.
     pub fn parse(state: &str) -> Self {
         match state {
             "Active" => Self::Active,
@@ -103,10 +102,10 @@ impl State {
     }
 }
 
-/// What Belay has reported of an Eviction: its entry of `status.responders`.
+/// Belay's entry in an Eviction's `status.responders`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reported {
-    /// `startTime`, which the evictionrequest-controller sets when it makes a responder active.
+    /// `startTime`, which the evictionrequest-controller sets when it activates a responder.
     pub started: Option<Timestamp>,
     /// `heartbeatTime`.
     pub heartbeat: Option<Timestamp>,

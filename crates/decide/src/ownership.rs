@@ -1,12 +1,12 @@
-//! Who owns a label or annotation that Belay writes on a pod.
+//! Ownership of the labels and annotations that Belay writes on pods.
 //!
-//! What Belay writes it also records on the pod itself, in `belay.dev/managed`: key and last value. The record tells
-//! whose a value is, for any replica, after any restart and at an uninstall:
+//! Belay records each key that it writes, with its last value, in the pod's `belay.dev/managed` annotation. The record
+//! identifies the owner of a value across replicas, after restarts and during an uninstall:
 //!
-//! - present and not recorded: somebody else's, never touched;
-//! - recorded and changed: theirs from then on, the record is dropped;
-//! - recorded and gone: put back, since a stripped value is more often an accident than a decision; stripped again and
-//!   again it counts as a decision, and is recorded as given up (`null`), so that nothing ever fights.
+//! - Present but not recorded: another client owns the key, and Belay never modifies it.
+//! - Recorded but changed: another client has taken the key over, and Belay drops it from the record.
+//! - Recorded but missing: Belay restores the value, because a removal is usually accidental. After repeated removals,
+//!   Belay records the key as given up (`null`), so that it never fights with another controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,39 +16,37 @@ use jiff::{SignedDuration, Timestamp};
 #[cfg(test)]
 mod tests;
 
-/// The annotation that holds the record.
+/// The annotation that stores the record.
 pub const MANAGED_ANNOTATION: &str = "belay.dev/managed";
 
-/// A label's key in the record begins with this, since a pod may have a label and an annotation of one name.
+/// The prefix of label keys in the record, because a pod can have a label and an annotation with the same name.
 const LABEL_PREFIX: &str = "label:";
 
-/// So many removals within [`REMOVED_WITHIN`] are a decision.
+/// Number of removals within [`REMOVAL_WINDOW`] at which Belay gives a key up.
 const REMOVALS: usize = 3;
 
-/// See [`REMOVALS`].
+/// The window for [`REMOVAL_LIMIT`].
 const REMOVED_WITHIN: SignedDuration = SignedDuration::from_hours(1);
 
-/// A label or annotation.
+/// A label or annotation key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Key {
-    /// An annotation.
     Annotation(Box<str>),
-    /// A label.
     Label(Box<str>),
 }
 
 impl Key {
-    /// The annotation of this name.
+    /// Creates an annotation key.
     pub fn annotation(name: &str) -> Self {
         Self::Annotation(name.into())
     }
 
-    /// The label of this name.
+    /// Creates a label key.
     pub fn label(name: &str) -> Self {
         Self::Label(name.into())
     }
 
-    /// Its name, without what it is.
+    /// Returns the name without the `label:` prefix.
     pub fn name(&self) -> &str {
         match self {
             Self::Annotation(name) | Self::Label(name) => name,
@@ -69,51 +67,50 @@ impl fmt::Display for Key {
     }
 }
 
-/// What Belay wrote on a pod: key and last value, or nothing where it gave the key up.
+/// The keys that Belay wrote on a pod, each with its last value, or `None` if Belay gave the key up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record(BTreeMap<Key, Option<String>>);
 
 impl Record {
-    /// Reads the annotation. What is not a record of ours counts as none: then every value there is somebody else's.
+    /// Parses the annotation. An invalid record is treated as empty, so all present values belong to other clients.
     pub fn parse(annotation: Option<&str>) -> Self {
         let read: Option<BTreeMap<String, Option<String>>> =
             annotation.and_then(|text| serde_json::from_str(text).ok());
         Self(read.into_iter().flatten().map(|(key, value)| (Key::parse(&key), value)).collect())
     }
 
-    /// The annotation's value; absent where there is nothing to record.
+    /// Returns the annotation's value, or `None` if the record is empty.
     pub fn render(&self) -> Option<String> {
         let plain: BTreeMap<String, &Option<String>> =
             self.0.iter().map(|(key, value)| (key.to_string(), value)).collect();
         (!plain.is_empty()).then(|| serde_json::to_string(&plain).unwrap_or_default())
     }
 
-    /// Notes what is written.
+    /// Records a written value.
     pub fn insert(&mut self, key: Key, value: String) {
         self.0.insert(key, Some(value));
     }
 
-    /// The last value that Belay wrote.
+    /// Returns the last value that Belay wrote.
     pub fn written(&self, key: &Key) -> Option<&str> {
         self.0.get(key)?.as_deref()
     }
 
-    /// Belay gave this key up.
+    /// Returns whether Belay gave this key up.
     pub fn is_given_up(&self, key: &Key) -> bool {
         self.0.get(key).is_some_and(Option::is_none)
     }
 
-    /// The keys in it.
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
         self.0.keys()
     }
 
-    /// Forgets that these keys were given up: nobody writes them any more.
+    /// Removes the given-up entries for `keys`, which Belay no longer writes.
     pub fn drop_given_up<V>(&mut self, keys: &BTreeMap<Key, V>) {
         self.0.retain(|key, value| value.is_some() || !keys.contains_key(key));
     }
 
-    /// Takes out what it says of some keys, by key and value, as a record of its own.
+    /// Moves the entries that match `is_taken` into a new record.
     #[must_use]
     pub fn split_off(&mut self, is_taken: impl Fn(&Key, Option<&str>) -> bool) -> Self {
         let all = std::mem::take(&mut self.0).into_iter();
@@ -122,24 +119,22 @@ impl Record {
         Self(taken)
     }
 
-    /// There is nothing in it.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-/// Whose a key is.
+/// The owner of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
-    /// Nobody's: it is absent.
+    /// The key is absent and unclaimed.
     Nobody,
-    /// Belay's.
     Belay,
-    /// Somebody else's.
+    /// Another client.
     Other,
 }
 
-/// Whose a key is, that stands so on the pod.
+/// Returns the owner of a key whose current value on the pod is `present`.
 pub fn holder(record: &Record, key: &Key, present: Option<&str>) -> Holder {
     match (record.written(key), present) {
         (Some(written), Some(present)) if written == present => Holder::Belay,
@@ -150,15 +145,15 @@ pub fn holder(record: &Record, key: &Key, present: Option<&str>) -> Holder {
     }
 }
 
-/// Times at which keys were found removed, within the last hour. Lost with the process, which costs at most three more
-/// attempts.
+/// The times at which keys were observed removed within the last hour. A restart loses them, which costs at most three
+/// more attempts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Removals {
     found: BTreeMap<Key, Vec<Found>>,
     version: Box<str>,
 }
 
-/// A key was found removed at this time, on the object of this version.
+/// The time and resource version at which a key was observed removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Found {
     at: Timestamp,
@@ -166,8 +161,8 @@ struct Found {
 }
 
 impl Removals {
-    /// The object is looked at as it is in this version. What is missing from it is one removal, however often it is
-    /// looked at.
+    /// Sets the resource version being reconciled. A key that is missing from one version counts as one removal,
+    /// however often that version is reconciled.
     pub fn observe(&mut self, version: &str) {
         self.version = version.into();
     }
@@ -181,27 +176,27 @@ impl Removals {
         found.len()
     }
 
-    /// Nothing was removed.
+    /// Returns whether no removal was observed.
     pub fn is_empty(&self) -> bool {
         self.found.is_empty()
     }
 }
 
-/// What to write.
+/// The result of [`reconcile`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// New values; nothing takes the key away.
+    /// The new values. `None` removes the key.
     pub changes: BTreeMap<Key, Option<String>>,
-    /// The record from then on.
+    /// The updated record.
     pub record: Record,
-    /// Keys that somebody changed, or removed too often: theirs from then on.
+    /// Keys that another client changed or removed too often, and now owns.
     pub yielded: BTreeSet<Key>,
-    /// Keys that somebody removed and that are put back.
+    /// Keys that another client removed and that Belay restores.
     pub restored: BTreeSet<Key>,
 }
 
-/// Brings keys to what they ought to be, as far as they are ours. Keys that `desired` does not name are left alone,
-/// recorded or not: another part of Belay looks after those.
+/// Computes the changes that set the keys in `desired`, except those that another client owns. Keys outside `desired`
+/// are not modified even if they are recorded, because another part of Belay manages them.
 pub fn reconcile(
     record: &Record,
     present: &BTreeMap<Key, String>,
@@ -214,7 +209,7 @@ pub fn reconcile(
         let present = present.get(key).map(String::as_str);
         match (holder(record, key, present), present, wanted) {
             (Holder::Other, _, _) => {
-                // Recorded and changed, rather than never ours.
+                // Another client changed a value that Belay wrote.
                 if record.written(key).is_some() {
                     outcome.record.0.remove(key);
                     outcome.yielded.insert(key.clone());
@@ -248,7 +243,7 @@ pub fn reconcile(
     outcome
 }
 
-/// Takes away everything that is ours and as we wrote it, and the record with it.
+/// Returns the changes that remove every key that still has the value Belay wrote.
 pub fn release(record: &Record, present: &BTreeMap<Key, String>) -> BTreeMap<Key, Option<String>> {
     let ours = record.keys().filter(|key| {
         let present = present.get(*key).map(String::as_str);
@@ -258,8 +253,8 @@ pub fn release(record: &Record, present: &BTreeMap<Key, String>) -> BTreeMap<Key
 }
 
 impl Outcome {
-    /// The one write of a pod that had the record `before`: the changes, together with the record of them. Neither is ever
-    /// written without the other, or a value would be nobody's.
+    /// Returns one patch with both the changes and the updated record, for a pod whose record was `before`. Writing one
+    /// without the other would lose track of who owns a value.
     pub fn write_of_pod(&self, before: &Record) -> BTreeMap<Key, Option<String>> {
         let record = (self.record != *before).then(|| (Key::annotation(MANAGED_ANNOTATION), self.record.render()));
         self.changes.clone().into_iter().chain(record).collect()

@@ -1,10 +1,9 @@
-//! What everything that removes pods would do with one pod now.
+//! Predicts what each tool that removes pods would do with one pod now. `belay explain pod` prints the result.
 //!
-//! "Why is this node still here?" and "may this pod be killed?" have as many answers as a cluster has removers, since
-//! each reads other hints, in another order, and takes another spelling for nothing. This is each one's own rule, as
-//! its source has it, applied to one pod: what `belay explain pod` prints. It knows the pod and whether Belay would
-//! refuse its eviction; it does not know the other pods of the node, or how a remover is configured, so every
-//! answer is for the remover's defaults, and says which setting would change it.
+//! Each tool reads different hints, in a different order, and ignores different spellings. This module reproduces the
+//! rules in each tool's source. It knows the pod and whether Belay would deny its eviction, but not the node's other
+//! pods or the tool's configuration. Each prediction therefore assumes the tool's defaults, and mentions the setting
+//! that would change it.
 
 mod cluster_autoscaler;
 mod drainers;
@@ -23,9 +22,9 @@ use crate::evictors::Evictor;
 pub use cluster_autoscaler::looks_for_controller;
 pub use stay::{Stay, must_stay};
 
-/// What is known of the pod.
+/// The properties of a pod that the predictions use.
 #[derive(Clone, Copy, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "facts that have nothing to do with each other")]
+#[expect(clippy::struct_excessive_bools, reason = "each field is an independent fact")]
 pub struct PodFacts<'a> {
     /// `metadata.namespace`.
     pub namespace: &'a str,
@@ -33,64 +32,61 @@ pub struct PodFacts<'a> {
     pub labels: &'a BTreeMap<String, String>,
     /// `metadata.annotations`.
     pub annotations: &'a BTreeMap<String, String>,
-    /// Kind of the owner reference with `controller: true`; absent for a bare pod.
+    /// The kind of the owner reference with `controller: true`, or `None` for a bare pod.
     pub controller_kind: Option<&'a str>,
-    /// There is no such object where Cluster Autoscaler [looks for it](looks_for_controller).
+    /// Whether the controller is missing from the API group that Cluster Autoscaler [checks](controller_lookup_group).
     pub controller_is_missing: bool,
-    /// How far its life has come.
     pub stage: Stage,
-    /// It has the annotation `kubernetes.io/config.mirror`: the kubelet's picture of a static pod.
+    /// Whether the pod has the `kubernetes.io/config.mirror` annotation, which marks the mirror of a static pod.
     pub is_mirror: bool,
-    /// It tolerates the taint by which Karpenter removes a node.
+    /// Whether the pod tolerates the taint that Karpenter sets before it removes a node.
     pub tolerates_disruption: bool,
-    /// Its volumes that live on the node.
     pub local_volumes: &'a [LocalVolume<'a>],
-    /// The PodDisruptionBudgets that select it.
+    /// The PodDisruptionBudgets that select the pod.
     pub budgets: Budgets<'a>,
     /// `spec.priority`.
     pub priority: i32,
     /// `metadata.creationTimestamp`.
     pub created: Timestamp,
-    /// `metadata.deletionTimestamp`, and its grace period once more.
+    /// `metadata.deletionTimestamp` plus a second grace period.
     pub overdue_at: Option<Timestamp>,
     /// `status.startTime`.
     pub started: Option<Timestamp>,
-    /// Belay would refuse its eviction now.
+    /// Whether Belay would deny the pod's eviction now.
     pub held: bool,
 }
 
-/// What the PodDisruptionBudgets of a pod say.
+/// The combined state of a pod's PodDisruptionBudgets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Budgets<'a> {
-    /// None selects it.
+    /// No PodDisruptionBudget selects the pod.
     None,
-    /// Each allows a disruption.
+    /// Each PodDisruptionBudget allows a disruption.
     Allow,
-    /// The one of this name allows none.
+    /// The named PodDisruptionBudget allows no disruption.
     Exhausted(&'a str),
 }
 
-/// How far a pod's life has come.
+/// The lifecycle stage of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// Pending or running.
     Active,
     /// Phase `Succeeded` or `Failed`.
     Finished,
-    /// `metadata.deletionTimestamp` is set, and it has not finished.
+    /// `metadata.deletionTimestamp` is set, and the pod has not finished.
     Terminating,
 }
 
-/// A volume that lives on the pod's node.
+/// A volume stored on the pod's node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LocalVolume<'a> {
-    /// Its name in `spec.volumes`.
+    /// The name in `spec.volumes`.
     pub name: &'a str,
-    /// What it is.
     pub kind: LocalVolumeKind,
 }
 
-/// What a local volume is.
+/// The type of a local volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LocalVolumeKind {
     /// `hostPath`.
@@ -101,31 +97,30 @@ pub enum LocalVolumeKind {
     EmptyDirInMemory,
 }
 
-/// What one remover would do.
+/// What a tool would do with the pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Verdict {
-    /// It leaves the pod where it is, and with it the node.
+    /// The tool removes neither the pod nor its node.
     Stays,
-    /// It asks for the pod's eviction, is refused, and waits, at least for a while.
+    /// The tool requests the eviction, is denied, and waits for at least some time.
     Waits,
-    /// It removes the pod.
+    /// The tool removes the pod.
     Goes,
-    /// The pod does not count for it: it keeps no node and is not waited for.
+    /// The tool ignores the pod, which neither blocks node removal nor is waited for.
     Ignored,
 }
 
-/// What one remover would do, and why.
+/// What one tool would do with the pod, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Prediction {
-    /// Who.
+    /// The tool's name.
     pub remover: &'static str,
-    /// What.
     pub verdict: Verdict,
-    /// Why, for people.
+    /// A human-readable explanation.
     pub because: String,
 }
 
-/// What each remover would do with the pod, always in the same order.
+/// Returns what each tool would do with the pod, in a fixed order.
 pub fn predictions(pod: &PodFacts<'_>, now: Timestamp) -> Vec<Prediction> {
     let mut predictions =
         vec![cluster_autoscaler::prediction(pod, now), karpenter::prediction(pod, now), others::descheduler(pod)];
@@ -149,19 +144,19 @@ impl PodFacts<'_> {
         self.controller_kind == Some("DaemonSet")
     }
 
-    /// Why no remover has to do with the pod any more, or ever had.
+    /// Returns the reason why no tool can remove the pod, if there is one.
     fn out_of_reach(&self) -> Option<&'static str> {
         if self.is_mirror {
-            Some("a static pod: the API server shows it, but only the node's kubelet can remove it")
+            Some("the pod is a static pod, which only the node's kubelet can remove")
         } else if self.overdue_at.is_some() {
-            Some("it is being deleted already")
+            Some("the pod is already terminating")
         } else {
             None
         }
     }
 }
 
-/// An answer in the making: a verdict and its reasons in order.
+/// A prediction under construction: a verdict and its ordered reasons.
 struct Draft {
     verdict: Verdict,
     reasons: Vec<String>,
@@ -172,20 +167,20 @@ impl Draft {
         Self { verdict, reasons: vec![reason.into()] }
     }
 
-    /// It asks for the eviction: what comes of it is Belay's answer.
+    /// Predicts the result of an eviction request, which depends on whether Belay holds the pod.
     fn eviction(pod: &PodFacts<'_>, evictor: &Evictor) -> Self {
         if pod.held {
             Self::new(
                 Verdict::Waits,
                 format!(
-                    "Belay refuses its eviction; {} {}: {}",
+                    "Belay denies the eviction; {} {}: {}",
                     evictor.name,
                     evictor.patience(),
                     evictor.when_refused
                 ),
             )
         } else {
-            Self::new(Verdict::Goes, "nothing that is known of it keeps it from being evicted")
+            Self::new(Verdict::Goes, "Belay allows the eviction")
         }
     }
 

@@ -1,7 +1,7 @@
-//! The first hints of a pod, put into its own create.
+//! The initial hints of a pod, added to its create request.
 //!
-//! They cost no write, and no reader ever sees the pod without them. What is not known yet counts as starting, whose
-//! hints are those of an idle pod: a runner that never gets a job is never written to again.
+//! This costs no extra write, and no client ever sees the pod without hints. A pod whose state is not known yet is
+//! treated as starting and gets the hints of an idle pod, so a runner that never gets a job is never patched.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use super::rule::{Rule, State};
 use super::state::{StateInputs, StateReason, evaluate_state};
 use crate::ownership::{self, Key, Record, Removals};
 
-/// The labels and annotations to add to a new pod, the record included; none where all are somebody's already.
+/// Returns the labels and annotations to add to a new pod, including the ownership record.
 ///
-/// A value that stands in the create is its author's choice: the key is not managed.
+/// Belay does not manage a key that is already set in the create request. The result is empty if all keys are set.
 pub fn first_hints(rule: &Rule, seen: &StateInputs<'_>, now: Timestamp) -> BTreeMap<Key, String> {
     let pod = seen.pod;
     if pod.mirror || pod.managed.is_some() {
@@ -22,7 +22,7 @@ pub fn first_hints(rule: &Rule, seen: &StateInputs<'_>, now: Timestamp) -> BTree
     }
     let verdict = evaluate_state(rule, seen, now);
     let hint_state = match verdict {
-        // A field that is not there yet is not a fault, in a pod that is being made.
+        // A missing field is expected while the pod is being created.
         _ if verdict.because.is_unknown() && !matches!(verdict.because, StateReason::OwnerMissing) => HintState::Free,
         _ if verdict.state == State::Busy => HintState::Busy(super::reconcile::whole_seconds(now)),
         _ => HintState::Free,

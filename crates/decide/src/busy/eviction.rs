@@ -1,8 +1,8 @@
-//! The answer to the eviction of a pod that a busy rule governs.
+//! The eviction decision for a pod that a busy rule selects.
 //!
-//! For drainers that read no hints. A busy pod is held from the cache; an idle one is looked at once more, live, since
-//! a job may have been assigned a moment ago. Like every hold it ends by each replica's own reckoning: at its deadline,
-//! which is the earliest of what the hold, the pod and this replica's memory know.
+//! It protects pods from eviction clients that do not read hints. A busy pod is held based on the cache. An idle pod is
+//! checked again with a live read, because a job may have just been assigned. Each webhook replica computes the
+//! deadline itself, as the earliest of those given by the EvictionHold, the pod and the replica's memory.
 
 use std::time::Duration;
 
@@ -19,67 +19,65 @@ use crate::policy::evictor_matches;
 use crate::view::PodPhase;
 use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Phase, WorkloadRef, deadline};
 
-/// A pod that is seen busy is told as busy within seconds, by the controller's clock.
+/// Upper bound on the time that the controller takes to mark a busy pod. It normally takes seconds.
 const HINTS_WRITTEN_WITHIN: SignedDuration = SignedDuration::from_secs(60);
 
-/// A hold to be retired that no controller has taken up by then holds nobody: none leads, a right is missing, or the
-/// owner is not the pod's alone. Far longer than a change of leaders takes (some 15 s).
+/// How long a `Retire` hold can stay pending before it stops blocking the eviction. It stays pending if there is no
+/// leader, a permission is missing, or the owner has other pods. Much longer than a leader change (about 15 seconds).
 const RETIRE_PICKUP_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 
-/// What is known about the pod.
+/// The pod's rule, state inputs and holds.
 #[derive(Clone, Debug)]
 pub struct Facts<'a> {
-    /// Its rule.
     pub rule: &'a Rule,
-    /// What its state is read from.
     pub seen: StateInputs<'a>,
-    /// Its hold for being busy.
+    /// The pod's `Busy` hold.
     pub busy: Option<&'a HoldView>,
-    /// Its hold to be retired.
+    /// The pod's `Retire` hold.
     pub retire: Option<&'a HoldView>,
-    /// Where `seen` comes from.
+    /// The source of `state_inputs`.
     pub read: Read<'a>,
 }
 
-/// Where the facts come from.
+/// The source of a pod's state inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Read<'a> {
     /// The cache.
     Cached,
-    /// The API server, just now.
+    /// A live read from the API server.
     Live,
-    /// The cache, since the API server did not tell, for this reason.
+    /// The cache, because the live read failed with this error.
     Failed(&'a str),
 }
 
-/// What a replica remembers of a busy pod that it held.
+/// A webhook replica's in-memory state for a busy pod that it held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memory {
-    /// When this replica was first asked during this job, or during one before it in the same drain.
+    /// Time of the first eviction request to this replica during this job, or during an earlier job of the same drain.
     pub first: Moment,
-    /// Its uptime when it was last asked.
+    /// The replica's uptime at the last eviction request.
     pub last: Duration,
-    /// Since when the pod was known to be busy then: another time is another job.
+    /// The pod's busy-since time at the last request. A different time means a different job.
     pub job: Option<Timestamp>,
-    /// Why it was held: each reason has a hold of its own.
+    /// Why the pod was held. Each reason has a separate hold.
     pub reason: HoldReason,
-    /// Released by this replica: stays so during this job, and for as long as the drain goes on.
+    /// Whether this replica released the pod. A release lasts for this job and for as long as the drain continues.
     pub released: bool,
 }
 
-/// What comes of the question.
+/// The result of checking an eviction against a busy rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The rule has nothing against it; whatever else protects the pod is asked next.
+    /// The rule does not block the eviction. The pod's other protections are checked next.
     Pass(PassReason),
-    /// Idle by the cache: to be asked again with live facts.
+    /// The cache shows the pod as idle. The caller must call again with the result of a live read.
     ReadLive,
-    /// This is the answer.
+    /// The final decision.
     Decided(Box<Decision>),
 }
 
 impl Step {
-    /// The rule has judged a pod that runs, and lets it go: no look at the pod alone knows better.
+    /// Returns whether the rule evaluated a running pod and allows its eviction, which overrides pod-only checks.
     pub fn is_allowed_by_rule(&self) -> bool {
         match self {
             Self::Pass(passed) => *passed != PassReason::NotBegun,
@@ -93,30 +91,29 @@ impl Step {
     }
 }
 
-/// Why a rule has nothing against an eviction.
+/// The reason why a rule does not block an eviction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PassReason {
-    /// The pod is idle, or done.
+    /// The pod is idle or done.
     Idle,
-    /// The pod has not begun.
+    /// The pod has not started.
     NotBegun,
-    /// The rule holds no busy pods.
+    /// The rule allows the eviction of busy pods.
     NotHeld,
 }
 
-/// The answer, and what to keep.
+/// The response to an eviction request, and the state to store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// The answer.
     pub answer: Answer,
-    /// What the replica is to remember of this pod from now on; absent where nothing changes.
+    /// The replica's new memory for this pod, or `None` if it is unchanged.
     pub memory: Option<Memory>,
-    /// A hold to be recorded in the API, where none is seen there.
+    /// The EvictionHold to create, if none was observed.
     pub record: Option<HoldSpec>,
 }
 
 impl Decision {
-    /// How a hold of the pod's came to its end; absent where the answer is another.
+    /// Returns how the pod's hold was released, or `None` if the response is not a release.
     pub fn release(&self) -> Option<&Allowed> {
         match &self.answer {
             Answer::Allow(how @ (Allowed::Released | Allowed::DeadlinePassed | Allowed::NotRecorded)) => Some(how),
@@ -125,8 +122,9 @@ impl Decision {
     }
 }
 
-/// What the rule says of one eviction request, or what else must be known. Of a dry run nothing is kept;
-/// [`crate::eviction`] words its answer.
+/// Evaluates the rule for one eviction request, or asks the caller for a live read.
+///
+/// A dry run stores nothing. [`crate::eviction`] formats its response.
 pub fn decide(request: &Request<'_>, rules: &Rules, facts: &Facts<'_>, memory: Option<&Memory>, now: Moment) -> Step {
     match decide_for_pod(request, rules, facts, memory, now) {
         Step::Decided(decision) if request.dry_run => {
@@ -174,12 +172,12 @@ fn decide_for_pod(
     let context = Context { request, facts, verdict: &verdict, memory, now };
     match verdict.state {
         State::Done => Step::Pass(PassReason::Idle),
-        // Its owner was told to go and has the last word on when.
+        // The owner is being deleted, and its finalizer decides when the pod is removed.
         _ if owner_goes || (is_retired && retiring.is_some() && !is_not_picked_up) => {
             context.hold(HoldReason::Retire, retiring)
         }
         State::Busy | State::Starting if rule.spec.on_busy == OnBusy::Allow => Step::Pass(PassReason::NotHeld),
-        // Nothing has begun that could be lost.
+        // The pod has not started, so no work can be lost.
         State::Starting if pod.phase == PodPhase::Pending => Step::Pass(PassReason::NotBegun),
         State::Busy | State::Starting => {
             context.hold(HoldReason::Busy, facts.busy.filter(|hold| hold.is_of(HoldReason::Busy, &pod.uid)))
@@ -190,8 +188,8 @@ fn decide_for_pod(
     }
 }
 
-/// An owner without a namespace is not deleted: who may make pods in one namespace could name any object of the cluster
-/// as their owner.
+/// Returns whether the pod has a namespaced owner. Belay never deletes a cluster-scoped owner, because a user who can
+/// create pods in one namespace could list any cluster-scoped object as their owner.
 fn is_retired_by_owner(seen: &StateInputs<'_>) -> bool {
     matches!(seen.owner, OwnerLookup::Owner(owner) if !owner.namespace.is_empty())
 }
@@ -235,7 +233,7 @@ impl Context<'_> {
         if now.wall >= until || held_for >= limit {
             return release(Allowed::DeadlinePassed);
         }
-        // Busy-since stands on the pod: it bounds the hold of this job as durably as a record would.
+        // The busy-since annotation on the pod bounds this job's hold as durably as an EvictionHold would.
         if recorded.is_none() && of_job.is_none() && held_for >= UNRECORDED_GRACE {
             return release(Allowed::NotRecorded);
         }
@@ -243,15 +241,15 @@ impl Context<'_> {
         Step::decided(Decision { answer: Answer::Hold(self.held(reason, until)), memory: Some(memory), record })
     }
 
-    /// What is remembered of this job or drain, or of this wait for the owner.
+    /// Returns the stored memory if it applies to the current job, drain or owner deletion.
     fn remembered(&self, reason: HoldReason, job: Option<Timestamp>) -> Option<Memory> {
         let memory = self.memory.filter(|memory| memory.reason == reason)?;
         let goes_on = self.now.uptime.saturating_sub(memory.last) < FORGOTTEN_AFTER.unsigned_abs();
         match (memory.job, job) {
-            // Without a hold in the API the controller sees no drain, and tells of each job by itself.
+            // Without an EvictionHold the controller cannot see the drain, so it writes a new busy-since for each job.
             (Some(_), Some(_)) if goes_on => Some(*memory),
-            // The controller has told since when, of the job that we were asked about first. One that began later is
-            // another: that drain was given up, or its pod was starting for long.
+            // The controller has now written busy-since for the job of the first request. A later time belongs to
+            // another job: the drain was abandoned, or the pod was starting for a long time.
             (None, Some(since)) if since <= later(memory.first.wall, HINTS_WRITTEN_WITHIN) => Some(*memory),
             (then, now) if then == now => Some(*memory),
             _ => None,
@@ -292,13 +290,13 @@ impl Context<'_> {
         let (reason, awaited) = match (waits, self.facts.read) {
             (HoldReason::Retire, _) => {
                 let owner = match self.facts.seen.owner {
-                    OwnerLookup::Owner(owner) => format!("its owner {}", owner.name),
-                    OwnerLookup::Missing | OwnerLookup::NotAsked => "its owner".to_owned(),
+                    OwnerLookup::Owner(owner) => format!("the pod's owner {}", owner.name),
+                    OwnerLookup::Missing | OwnerLookup::NotAsked => "the pod's owner".to_owned(),
                 };
-                ("OwnerRetiring", format!("{owner} is to retire it"))
+                ("OwnerRetiring", format!("waiting for the deletion of {owner} to remove the pod without losing a job"))
             }
             (_, Read::Failed(why)) => {
-                ("PodStateUnknown", format!("whether it is busy cannot be read ({why}), so it counts as busy"))
+                ("PodStateUnknown", format!("failed to read the pod's state ({why}), so the pod is treated as busy"))
             }
             _ if verdict.because.is_unknown() => ("PodStateUnknown", awaited(rule, verdict)),
             _ if verdict.state == State::Starting => ("PodStarting", awaited(rule, verdict)),
@@ -315,21 +313,25 @@ impl Context<'_> {
     }
 }
 
-/// What a hold waits for, in words.
+/// Describes the pod's state and its cause, for denial and status messages.
 pub(super) fn awaited(rule: &Rule, verdict: &Verdict) -> String {
     let name = &rule.spec.name;
     match (&verdict.because, verdict.state) {
-        (StateReason::PodFinished, _) => "it has ended".to_owned(),
+        (StateReason::PodFinished, _) => "the pod has finished".to_owned(),
         (StateReason::OwnerMissing, _) => {
-            format!("its owner is missing, so it counts as busy (rule {name}, onUnknown)")
+            format!("the pod's owner was not found, so the pod is treated as busy (busy rule {name}, onUnknown)")
         }
         (StateReason::Failed(index, error), _) => {
-            format!("whether it is busy is unknown, so it counts as busy (rule {name}, states[{index}]: {error})")
+            format!("an expression failed, so the pod is treated as busy (busy rule {name}, states[{index}]: {error})")
         }
-        (StateReason::OwnerNotSeenYet, _) => format!("it is new and its owner is not seen yet (rule {name})"),
-        (StateReason::StartupGrace, _) => format!("it is starting (rule {name}, startupGrace)"),
-        (StateReason::Expression(index), State::Starting) => format!("it is starting (rule {name}, states[{index}])"),
-        (StateReason::Expression(index), _) => format!("it is busy (rule {name}, states[{index}])"),
-        (StateReason::NoneTrue, _) => format!("it is idle (rule {name})"),
+        (StateReason::OwnerNotSeenYet, _) => {
+            format!("the pod is new and its owner was not found yet (busy rule {name})")
+        }
+        (StateReason::StartupGrace, _) => format!("the pod is starting (busy rule {name}, startupGrace)"),
+        (StateReason::Expression(index), State::Starting) => {
+            format!("the pod is starting (busy rule {name}, states[{index}])")
+        }
+        (StateReason::Expression(index), _) => format!("the pod is busy (busy rule {name}, states[{index}])"),
+        (StateReason::NoneTrue, _) => format!("the pod is idle (busy rule {name})"),
     }
 }

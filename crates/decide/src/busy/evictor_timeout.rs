@@ -1,4 +1,4 @@
-//! Whether a drainer waits for as long as a job may last.
+//! Warns about eviction clients that may time out before a job finishes.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use jiff::SignedDuration;
 
 use crate::evictors::recognise;
 
-/// One clause about the drainer, where its known limit for one pod is shorter than the hold may last.
+/// Describes the eviction client's per-pod timeout, if it is known and shorter than `hold`.
 pub(super) fn evictor_timeout_warning(evictor: &str, hold: SignedDuration) -> Option<String> {
     let hold = Duration::try_from(hold).ok()?;
     let known = recognise(evictor).filter(|known| known.gives_up_before(hold))?;

@@ -1,12 +1,12 @@
-//! One CEL expression of a rule: compiled within bounds, evaluated within bounds.
+//! A CEL expression of a busy rule, compiled and evaluated within resource limits.
 //!
-//! The `cel` crate knows no cost budget, and its parser recurses deeply. So an expression is bounded before it is
-//! parsed (length), after (depth, work, names), and whenever it runs (size of what it reads): by then a single
-//! evaluation is at most a fraction of a second, mostly some microseconds. Expressions come from the platform's
-//! configuration, not from the users of a cluster; the bounds keep an honest mistake from becoming an outage.
+//! The `cel` crate has no cost budget, and its parser recurses deeply. An expression is therefore checked before
+//! parsing (length), after parsing (depth, cost, names) and on each evaluation (input size). An evaluation then takes a
+//! fraction of a second at most, and usually microseconds. Expressions come from the platform's configuration, not from
+//! cluster users. The limits prevent an accidental mistake from causing an outage.
 //!
-//! It also walks through a map in another order each time, so that an expression that fails for one of its keys would
-//! fail now and then. Here loops have an order: that of the keys.
+//! The `cel` crate also iterates over maps in random order, so an expression that fails for one key would fail
+//! intermittently. This module makes comprehensions iterate in key order.
 
 mod check;
 mod errors;
@@ -33,28 +33,28 @@ pub use self::schema::Schema;
 pub(super) use self::shape::parts;
 use super::fields::{self, Fields};
 
-/// Longest expression, in bytes. The longest of the presets has about 400.
+/// Maximum length of an expression, in bytes. The longest preset has about 400.
 pub const MAX_LENGTH: usize = 2048;
 
-/// Deepest nesting. Measured with little optimisation, an evaluation of depth 25 takes less than 128 KiB of the 2 MiB
-/// that a thread has. (Chains of `&&` and `||` are balanced by the parser and hardly count.)
+/// Maximum nesting depth. Measured with little optimization, an evaluation of depth 25 uses less than 128 KiB of a
+/// thread's 2 MiB stack. The parser balances chains of `&&` and `||`, so they add little depth.
 const MAX_DEPTH: usize = 32;
 
-/// Longest list or map that an expression reads, and what the work of loops is reckoned with. No status or pod that a
-/// rule could be about has more entries.
+/// Maximum number of entries in an input list or map, also used to estimate the cost of comprehensions. No realistic
+/// pod or status has more.
 const MAX_ENTRIES: usize = 256;
 
-/// Values in all that an expression reads: 256 pods with 64 fields each, where a whole pod has some hundred.
+/// Maximum total number of input values: 256 pods with 64 fields each. A complete pod has a few hundred.
 const MAX_VALUES: usize = 16_384;
 
-/// Longest text of an error that is kept: it stands in answers to drainers and in the status of holds.
+/// Maximum length of an error message, which appears in eviction denials and in the status of holds.
 const MAX_PROBLEM: usize = 200;
 
-/// What the parser may take: it uses up to 100 KiB for each level of nesting. Only pages that it touches are real, and
-/// they are given back at once.
+/// Stack size of the parser thread. The parser uses up to 100 KiB per nesting level. Only the pages that it touches are
+/// allocated, and they are freed immediately afterwards.
 const PARSER_STACK: usize = 256 << 20;
 
-/// The functions and macros of the interpreter, all without effects. (Unknown ones would fail only when first met.)
+/// The interpreter's functions, none of which has side effects. An unknown function would only fail when evaluated.
 const FUNCTIONS: &[&str] = &[
     "size",
     "contains",
@@ -81,30 +81,28 @@ const FUNCTIONS: &[&str] = &[
     "getMilliseconds",
 ];
 
-/// What an expression may read.
+/// The variables that an expression can read.
 pub(super) const VARIABLES: [&str; 4] = ["pod", "owner", "linked", "now"];
 
-/// The function that puts what a loop goes through in order. No expression can name it.
+/// The internal function that sorts a comprehension's range. Its name is not valid CEL, so expressions cannot call it.
 pub(super) const ORDERED: &str = "@ordered";
 
-/// Making the environment is most of the cost of a small evaluation.
+/// The shared CEL environment. Creating it would dominate the cost of a small evaluation.
 static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| {
     let mut environment = Env::stdlib();
-    // It fails for a name that is taken, and this one cannot be.
+    // This fails only if the name is already registered, which is impossible for this name.
     let _ = environment.add_overload(ORDERED, "ordered", vec![types::DYN_TYPE], ordered);
     Arc::new(environment)
 });
 
-/// What an expression is evaluated on.
+/// The variable values for one evaluation.
 #[derive(Clone, Copy, Debug)]
 pub struct Inputs<'a> {
-    /// The pod.
     pub pod: &'a Json,
-    /// Its owner; absent where the rule has none.
+    /// The pod's owner, or `None` if the rule specifies no owner.
     pub owner: Option<&'a Json>,
-    /// The pods linked to it.
+    /// The linked pods.
     pub linked: &'a [&'a Json],
-    /// The time.
     pub now: Timestamp,
 }
 
@@ -112,13 +110,13 @@ pub struct Inputs<'a> {
 #[derive(Debug)]
 pub struct Expression {
     text: String,
-    /// Its loops go through what [`ORDERED`] gives them.
+    /// The syntax tree, with the range of each comprehension wrapped in [`ORDERED`].
     root: IdedExpr,
     reads: BTreeSet<&'static str>,
 }
 
 impl Expression {
-    /// Compiles; `known` are the variables that the rule gives it.
+    /// Compiles an expression that can read the variables in `known`.
     pub fn compile(text: &str, known: &[&'static str]) -> Result<Self, CompileError> {
         if text.len() > MAX_LENGTH {
             return Err(CompileError::TooLong(text.len()));
@@ -126,7 +124,7 @@ impl Expression {
         let mut root = parse(text)?;
         let names = Names::of(&root);
         let first = |unknown: &mut dyn Iterator<Item = &String>, called| {
-            // The first mistake of the text is told first.
+            // Report the error that comes first in the text.
             unknown.map(|name| (position(text, name, called), name.clone())).min()
         };
         if let Some(((line, column), name)) =
@@ -149,27 +147,27 @@ impl Expression {
         Ok(Self { text: text.to_owned(), root, reads })
     }
 
-    /// As it was written.
+    /// Returns the source text.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// It reads this variable.
+    /// Returns whether the expression reads `variable`.
     pub fn reads(&self, variable: &str) -> bool {
         self.reads.contains(variable)
     }
 
-    /// Adds to `fields` what it reads of `variable`.
+    /// Adds the fields of `variable` that the expression reads to `fields`.
     pub(super) fn add_fields(&self, variable: &str, fields: &mut Fields) {
         fields::collect(&self.root, variable, fields);
     }
 
-    /// What is wrong with it whatever the objects hold, by the schemas of pods and of their owner.
+    /// Type-checks the expression against the schemas of the pod and its owner, and returns the errors.
     pub fn mistakes(&self, pod: Schema<'_>, owner: Schema<'_>) -> Vec<String> {
         check::mistakes(&self.root, pod, owner)
     }
 
-    /// Evaluates.
+    /// Evaluates the expression. Fails if the inputs exceed the size limits or the result is not a boolean.
     pub fn evaluate(&self, inputs: &Inputs<'_>) -> Result<bool, EvaluationError> {
         let mut room = MAX_VALUES;
         let mut all = inputs.linked.iter().copied().chain([inputs.pod]).chain(inputs.owner);
@@ -203,13 +201,13 @@ impl Expression {
     }
 }
 
-/// One of the variables, or the name of a type.
+/// Returns whether `name` is a known variable or a type name.
 fn is_known(known: &[&str], name: &str) -> bool {
     known.contains(&name) || CelType::for_ident(name).is_some()
 }
 
-/// Parses on a stack of its own that no input of the allowed length can exhaust, and throws away what is too deep
-/// there as well: freeing it recurses too.
+/// Parses on a dedicated thread whose stack no input of the allowed length can overflow. A tree that is too deep is
+/// also dropped on that thread, because dropping recurses too.
 fn parse(text: &str) -> Result<IdedExpr, CompileError> {
     let owned = text.to_owned();
     let parse = move || {
@@ -240,39 +238,40 @@ fn parse(text: &str) -> Result<IdedExpr, CompileError> {
     thread.ok().and_then(|thread| thread.join().ok()).unwrap_or(Err(CompileError::Unreadable))
 }
 
-/// The parser's word for an expression beyond its own bound, which is wider than [`MAX_DEPTH`].
+/// The parser's error text for an expression that exceeds its own limit, which is higher than [`MAX_DEPTH`].
 const TOO_DEEP_FOR_PARSER: &str = "Recursion limit";
 
-/// The parser lists every token that it would have liked; that helps nobody.
+/// Shortens a parser error by removing its long list of expected tokens.
 fn brief(message: &str) -> String {
     if message.contains("invalid argument to has()") {
         return format!(
-            "{message}: it takes a field after a dot; for a key in brackets write 'key' in pod.metadata.labels"
+            "{message}: the argument must be a field such as pod.status; to test for a map key, write 'key' in \
+             pod.metadata.labels"
         );
     }
     let (brief, _) = message.split_once(" expecting {").unwrap_or((message, ""));
     one_line(brief.trim_start_matches("Syntax error: "))
 }
 
-/// The interpreter's errors show whole values, secrets of the object among them and in another order each time. Their
-/// kinds are enough.
+/// Describes an evaluation error by its kind. The interpreter's own messages include entire values, which can contain
+/// secrets and whose order is random.
 fn describe(error: ExecutionError) -> String {
     let of_type = |value: Value| value.type_of().to_string();
     let text = match error {
-        ExecutionError::NoSuchKey(key) => format!("there is no {key}"),
-        ExecutionError::UndeclaredReference(name) => format!("{name} does not take values of these types"),
+        ExecutionError::NoSuchKey(key) => format!("no such key: {key}"),
+        ExecutionError::UndeclaredReference(name) => format!("{name} does not support these argument types"),
         ExecutionError::FunctionError { function, .. } if function == "duration" => {
-            "duration: the text is none like 30s, 10m or 1h30m".to_owned()
+            "duration: invalid value, expected a duration such as 30s, 10m or 1h30m".to_owned()
         }
         ExecutionError::FunctionError { function, message } => format!("{function}: {message}"),
         ExecutionError::DivisionByZero(_) | ExecutionError::RemainderByZero(_) => "division by zero".to_owned(),
         ExecutionError::Overflow(operator, ..) => format!("overflow in {operator}"),
-        ExecutionError::IndexOutOfBounds(_) => "there is no such entry in the list".to_owned(),
+        ExecutionError::IndexOutOfBounds(_) => "list index out of range".to_owned(),
         ExecutionError::UnsupportedBinaryOperator(operator, one, other) => {
-            format!("{operator} does not take {} and {}", of_type(one), of_type(other))
+            format!("operator {operator} does not support {} and {}", of_type(one), of_type(other))
         }
-        ExecutionError::UnexpectedType { want, .. } => format!("a value of another type than {want}"),
-        _ => "values of these types cannot be used so".to_owned(),
+        ExecutionError::UnexpectedType { want, .. } => format!("unexpected type, expected {want}"),
+        _ => "operation not supported for these types".to_owned(),
     };
     one_line(&text)
 }
@@ -285,7 +284,7 @@ fn one_line(text: &str) -> String {
     flat.chars().take(MAX_PROBLEM).chain(['…']).collect()
 }
 
-/// Puts [`ORDERED`] around what each loop goes through.
+/// Wraps the range of each comprehension in a call to [`ORDERED`].
 fn order(expression: &mut IdedExpr) {
     if let Expr::Comprehension(one) = &mut expression.expr {
         let range = std::mem::take(&mut one.iter_range);
@@ -297,7 +296,7 @@ fn order(expression: &mut IdedExpr) {
     }
 }
 
-/// A map's keys in order; whatever else as it is.
+/// Returns the sorted keys of a map. Any other value is returned unchanged.
 fn ordered(args: Vec<Cow<'_, dyn Val>>) -> Result<Cow<'_, dyn Val>, ExecutionError> {
     let range = args.into_iter().next().ok_or(ExecutionError::NoSuchOverload)?;
     let keys = range.downcast_ref::<CelMap>().map(|map| {
@@ -308,7 +307,7 @@ fn ordered(args: Vec<Cow<'_, dyn Val>>) -> Result<Cow<'_, dyn Val>, ExecutionErr
     Ok(keys.map_or(range, |keys| Cow::<dyn Val>::Owned(Box::new(CelList::from(keys)))))
 }
 
-/// It is within bounds, and leaves so much room for more.
+/// Returns whether `json` is within the size limits, and subtracts its number of values from `room`.
 fn fits(json: &Json, room: &mut usize) -> bool {
     let Some(left) = room.checked_sub(1) else { return false };
     *room = left;

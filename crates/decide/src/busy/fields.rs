@@ -1,7 +1,7 @@
-//! Which fields of an object the expressions of a rule read.
+//! The fields of an object that a rule's expressions read.
 //!
-//! A pod has tens of kilobytes, of which an expression reads a few words. Only those are kept in memory, and only a
-//! change of those is a change: the cache stays lean and the controller quiet.
+//! A pod is tens of kilobytes, of which an expression reads a few values. Only those fields are cached, and only
+//! changes to them trigger a reconcile.
 
 use std::collections::BTreeMap;
 
@@ -10,25 +10,25 @@ use serde_json::{Map, Value as Json};
 
 use super::expression::{ORDERED, parts};
 
-/// Fields of an object, or of a list or map of objects.
+/// A selection of the fields of an object, or of a list or map of objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fields {
-    /// Everything below.
+    /// The entire value.
     All,
-    /// Some of it.
+    /// Part of the value.
     Some(Kept),
 }
 
-/// What is kept below a value; without any, only whether the value is there.
+/// The selected children of a value. If empty, only the value's presence is retained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Kept {
-    /// Of an object, these fields.
+    /// The selected fields of an object.
     fields: BTreeMap<String, Fields>,
-    /// Of a list, all elements and this of each. (Of a map everything: its keys count.)
+    /// The selection for each element of a list. A map is retained entirely, because its keys matter.
     each: Option<Box<Fields>>,
 }
 
-/// One step down.
+/// One segment of a field path.
 #[derive(Clone, Copy)]
 enum Step<'a> {
     Field(&'a str),
@@ -42,13 +42,13 @@ impl Default for Fields {
 }
 
 impl Fields {
-    /// Keeps the fields at this path with everything below.
+    /// Selects the entire value at `path`.
     pub fn keep(&mut self, path: &[&str]) {
         let path: Vec<_> = path.iter().map(|field| Step::Field(field)).collect();
         self.add(&path, Self::All);
     }
 
-    /// What any of them keeps.
+    /// Returns a selection of every field that any of `all` selects.
     pub fn union<'a>(all: impl IntoIterator<Item = &'a Self>) -> Self {
         let mut union = Self::default();
         for fields in all {
@@ -57,7 +57,7 @@ impl Fields {
         union
     }
 
-    /// Of a list of these fields, those of one element.
+    /// Converts the selection for a list into the selection for one element.
     pub(super) fn of_element(self) -> Self {
         match self {
             Self::All => Self::All,
@@ -91,7 +91,7 @@ impl Fields {
         }
     }
 
-    /// The object with nothing but these fields.
+    /// Returns a copy of `json` with only the selected fields.
     pub fn of(&self, json: &Json) -> Json {
         match (self, json) {
             (Self::Some(Kept { fields, each: None }), Json::Object(object)) => {
@@ -107,24 +107,24 @@ impl Fields {
     }
 }
 
-/// Adds what an expression reads of a variable.
+/// Adds the fields of `variable` that `expression` reads to `fields`.
 pub(super) fn collect(expression: &IdedExpr, variable: &str, fields: &mut Fields) {
     let mut scope = vec![(variable, Some(Vec::new()))];
     value_of(expression, &mut scope, fields);
 }
 
-/// Where a name of the expression leads to below the variable; names of loops lead into what they loop over, which may
-/// be something else.
+/// The names in scope, each with its path below the variable. A comprehension variable has no path if it iterates over
+/// something else.
 type Scope<'e> = Vec<(&'e str, Option<Vec<Step<'e>>>)>;
 
-/// The expression's value is used as a whole.
+/// Selects the entire value of `expression`.
 fn value_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fields) {
     if let Some(path) = path_of(expression, scope, fields) {
         fields.add(&path, Fields::All);
     }
 }
 
-/// The path that an expression stands for, where it stands for one; what it reads on the way there is added.
+/// Returns the path that `expression` refers to, if any. Adds any other fields that it reads to `fields`.
 fn path_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fields) -> Option<Vec<Step<'e>>> {
     match &expression.expr {
         Expr::Ident(name) => scope.iter().rev().find(|(known, _)| known == name)?.1.clone(),
@@ -170,7 +170,7 @@ fn path_of<'e>(expression: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fie
     }
 }
 
-/// The elements of an expression's value count, even where nothing of them is read. Says where they are.
+/// Selects the elements of `list`, which matter even if none of their fields is read, and returns their path.
 fn elements_of<'e>(list: &'e IdedExpr, scope: &mut Scope<'e>, fields: &mut Fields) -> Option<Vec<Step<'e>>> {
     let mut path = path_of(list, scope, fields)?;
     path.push(Step::Element);

@@ -1,7 +1,8 @@
-//! The labels and annotations by which other systems learn whether a pod may go.
+//! The labels and annotations that tell other systems whether a pod can be removed.
 //!
-//! Each has its own words. Who reads which, with sources, is in `docs/busy.md`; the exact table is a test. Left out on
-//! purpose: `cluster.x-k8s.io/drain: skip`, with which Cluster API removes the machine *without* waiting for the pod.
+//! Each system reads its own key. `docs/reference/annotations.md` lists them, and a test checks the exact values.
+//! `cluster.x-k8s.io/drain: skip` is omitted on purpose: it makes Cluster API remove the machine *without* waiting for
+//! the pod.
 
 use std::collections::BTreeMap;
 
@@ -12,34 +13,34 @@ use crate::cost::VICTIM;
 use crate::ownership::{Holder, Key, Record, holder};
 use crate::view::cost::parse_cost;
 
-/// When its job was first seen: what bounds how long it counts as busy, for any replica and after any restart.
+/// When the pod's job was first observed. It bounds the busy time across replicas and restarts.
 pub const BUSY_SINCE: &str = "belay.dev/busy-since";
 
-/// Label of a busy pod: for kured's `--blocking-pod-selector`, a PodDisruptionBudget, or people.
+/// The label of a busy pod, for kured's `--blocking-pod-selector`, a PodDisruptionBudget or users.
 pub const BUSY_LABEL: &str = "belay.dev/busy";
 
-/// Cluster Autoscaler.
+/// Read by Cluster Autoscaler.
 pub use belay_core::annotations::SAFE_TO_EVICT;
-/// Karpenter. Never `"false"`, which it answers with a warning.
+/// Read by Karpenter. Belay never writes `"false"`, because Karpenter warns about that value.
 pub use belay_core::do_not_disrupt::DO_NOT_DISRUPT;
-/// descheduler (`pkg/framework/plugins/defaultevictor`); its presence counts.
+/// Read by the descheduler (`pkg/framework/plugins/defaultevictor`), which ignores the value.
 pub const PREFER_NO_EVICTION: &str = "descheduler.alpha.kubernetes.io/prefer-no-eviction";
-/// CAST AI.
+/// Read by CAST AI.
 pub const REMOVAL_DISABLED: &str = "autoscaling.cast.ai/removal-disabled";
-/// Spot Ocean.
+/// Read by Spot Ocean.
 pub const RESTRICT_SCALE_DOWN: &str = "spotinst.io/restrict-scale-down";
-/// The ReplicaSet controller (`pkg/controller/controller_utils.go`).
+/// Read by the ReplicaSet controller (`pkg/controller/controller_utils.go`).
 pub const DELETION_COST: &str = crate::cost::COST_ANNOTATION;
 
-/// A busy pod's cost. Within ±2^20, since Karpenter adds costs up and takes far larger ones for the whole story.
+/// The deletion cost of a busy pod. Within ±2^20, because Karpenter sums costs and much larger ones dominate the sum.
 const BUSY_COST: &str = "1048576";
 
-/// Before version 1.36, and when it drains, Cluster Autoscaler takes `on-completion` for no hint. A drain that began
-/// before the pod became busy is over or given up after its taint, its wait of 5 s and one look; a minute is long
-/// beside that.
+/// Delay before `safe-to-evict` changes from `false` to `on-completion`. Cluster Autoscaler ignores `on-completion`
+/// before version 1.36, and while it drains. A drain that started before the pod became busy finishes or is abandoned
+/// after a taint, a 5-second wait and one check, which takes much less than a minute.
 const ON_COMPLETION_AFTER: SignedDuration = SignedDuration::from_secs(60);
 
-/// All keys that a rule may have Belay write, the one of its own included.
+/// Returns all keys that Belay can write for a rule, including [`BUSY_SINCE`].
 pub fn keys() -> [Key; 8] {
     [
         Key::annotation(BUSY_SINCE),
@@ -53,20 +54,20 @@ pub fn keys() -> [Key; 8] {
     ]
 }
 
-/// Those of them that only busy rules look after. Where nodes are ranked (`crate::cost`), the deletion cost of a pod is
-/// that part's, but for pods whose rule asks for one.
+/// Returns the keys that only busy rules manage. If nodes are ranked, `crate::cost` manages the deletion cost, except
+/// on pods whose rule enables that hint.
 pub fn own_keys(costs_are_ranked: bool) -> Vec<Key> {
     keys().into_iter().filter(|key| !costs_are_ranked || key.name() != DELETION_COST).collect()
 }
 
-/// A record of what Belay wrote has a key that only busy rules look after.
+/// Returns whether an ownership record includes a key that only busy rules manage.
 pub fn has_busy_hints(record: &str, costs_are_ranked: bool) -> bool {
     let record = Record::parse(Some(record));
     let keys = own_keys(costs_are_ranked);
     record.keys().any(|key| keys.contains(key) && !is_victim_cost(key, &record))
 }
 
-/// What Belay wrote says of a pod that it is busy.
+/// Returns whether the values that Belay wrote mark the pod as busy.
 pub fn record_says_busy(record: &Record) -> bool {
     keys().iter().any(|key| match (key.name(), record.written(key)) {
         (_, None) => false,
@@ -76,31 +77,31 @@ pub fn record_says_busy(record: &Record) -> bool {
     })
 }
 
-/// The hints that these switches ask for, and that are somebody else's on a pod.
+/// Returns the hints that `switches` enables but that another client owns on this pod.
 pub fn foreign(switches: &HintSwitches, record: &Record, marks: &BTreeMap<Key, String>) -> Vec<Key> {
     let (asked_for, _) = desired(switches, HintState::Busy(Timestamp::UNIX_EPOCH), Timestamp::UNIX_EPOCH);
     let asked_for = asked_for.into_iter().filter_map(|(key, value)| value.map(|_| key));
     asked_for.filter(|key| holder(record, key, marks.get(key).map(String::as_str)) == Holder::Other).collect()
 }
 
-/// This key is the deletion cost that a handover gave its victim, which no busy rule touches.
+/// Returns whether `key` is the deletion cost that a handover set on the held pod. Busy rules never modify it.
 pub fn is_victim_cost(key: &Key, record: &Record) -> bool {
     key.name() == DELETION_COST && record.written(key).and_then(parse_cost) == Some(VICTIM)
 }
 
-/// What a pod is to be told to the others as.
+/// The state that a pod's hints report to other systems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HintState {
-    /// It may go.
+    /// The pod can be removed.
     Free,
-    /// It may go, since it has been busy for longer than may be; that it was so since then stays noted.
+    /// The pod has been busy since this time, which exceeds `maxBusy`. It can be removed, but keeps its busy-since.
     Overdue(Timestamp),
-    /// It is to stay; busy since then.
+    /// The pod has been busy since this time and must not be removed.
     Busy(Timestamp),
 }
 
-/// The values of all keys, nothing for those that are to be absent, and when they change by themselves. A key that another
-/// part of Belay looks after is left out.
+/// Returns the desired value of each key (`None` to remove it) and the time at which the values next change. Omits keys
+/// that another part of Belay manages.
 pub fn desired(
     switches: &HintSwitches,
     hint_state: HintState,
@@ -128,7 +129,7 @@ pub fn desired(
     (keys().into_iter().zip(values).filter(is_ours).collect(), changes_at)
 }
 
-/// A job that follows within the debounce need not begin with `"false"`: the pod has not been told as free in between.
+/// Retains `on-completion` for a job that starts within the debounce, because the pod was never marked as idle.
 pub(super) fn keep_on_completion(
     switches: HintSwitches,
     hint_state: HintState,

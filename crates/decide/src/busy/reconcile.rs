@@ -1,7 +1,7 @@
-//! The controller's step for one pod: its hints, and the holds on it.
+//! Reconciles the hints and holds of one pod.
 //!
-//! Looked at afresh on every change, from what stands in the objects; only the debounce and the count of removals are
-//! remembered between looks, and losing them costs seconds or three writes.
+//! Each reconcile starts from the stored objects. Only the debounce and the count of removed keys are kept in memory.
+//! Losing them costs a few seconds or three writes.
 
 use std::collections::BTreeMap;
 
@@ -17,59 +17,57 @@ use crate::view::hold::HoldView;
 
 mod holds;
 
-/// A pod that has been idle for this long and is still there is not being evicted any more: any drainer would have
-/// asked again meanwhile (kubectl after 5 s, Cluster Autoscaler after 10 s, the slowest known ones after 30 s), and met
-/// it idle. Its next job gets a hold, and a deadline, of its own.
+/// Idle time after which a drain is treated as abandoned. Any eviction client would have retried by then and found the
+/// pod idle: kubectl after 5 seconds, Cluster Autoscaler after 10, the slowest known clients after 30. The pod's next
+/// job gets a new hold with a new deadline.
 pub(super) const FORGOTTEN_AFTER: SignedDuration = SignedDuration::from_secs(60);
 
-/// Everything that the step reads.
+/// The input of [`reconcile`].
 #[derive(Clone, Debug)]
 pub struct Input<'a> {
-    /// The pod with its rule and what its state is read from; absent where it is gone or governed by no rule.
+    /// The pod's rule and state inputs, or `None` if the pod no longer exists or no rule selects it.
     pub governed: Option<(&'a Rule, StateInputs<'a>)>,
-    /// UID of the pod of this name that is known to be there, governed or not.
+    /// The UID of the existing pod with this name, whether or not a rule selects it.
     pub living: Option<&'a str>,
-    /// How many other unfinished pods have the same controller.
+    /// Number of other unfinished pods with the same controller.
     pub siblings: usize,
-    /// The holds of this pod, or of one of its name that is gone, for being busy or to be retired.
+    /// The `Busy` and `Retire` holds of this pod and of deleted pods with the same name.
     pub holds: Vec<&'a HoldView>,
-    /// What is being done with the pod's node.
+    /// The drain state of the pod's node.
     pub node: NodeDrain,
-    /// How long a completed hold is kept.
+    /// How long a completed hold is retained.
     pub history_ttl: SignedDuration,
-    /// The time.
     pub now: Timestamp,
 }
 
-/// What a node shows of a drain.
+/// The signs of a drain on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeDrain {
-    /// Nothing.
     None,
-    /// A cordon or another hard signal, which may or may not be a drain's.
+    /// A cordon or another hard node removal signal, which may or may not belong to a drain.
     Cordoned,
-    /// An autoscaler's taint. Karpenter then waits for the hints, and asks for no eviction.
+    /// An autoscaler's taint. Karpenter then waits for the hints to be removed, and does not request an eviction.
     Removing,
-    /// Nodes cannot be read. A drain that nobody sees has to end too.
+    /// Nodes cannot be read. A drain is assumed, so that an unobserved drain also finishes.
     Unknown,
 }
 
-/// What the controller remembers of a pod between looks.
+/// The controller's in-memory state for a pod between reconciles.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
-    /// UID of the pod: a pod recreated under the same name is another pod.
+    /// The pod's UID, which distinguishes it from a recreated pod with the same name.
     pub uid: Box<str>,
-    /// Since when it has been seen not busy.
+    /// When the pod was first observed not to be busy.
     pub idle_since: Option<Timestamp>,
-    /// Since when it has been seen busy, where the pod cannot say so: the key is somebody else's, or not yet written.
+    /// When the pod was first observed busy, if the annotation is owned by another client or not yet written.
     pub busy_since: Option<Timestamp>,
-    /// What was found removed.
+    /// The observed removals of Belay's keys.
     pub removals: Removals,
 }
 
 impl Memory {
-    /// What to remember where the pod's patch was not performed; `before` is what was remembered before. The keys that
-    /// it was to put back are still missing, which is no further removal when they are found so again.
+    /// Returns the memory to store if the pod's patch was not applied. `before` is the previous memory. The keys that
+    /// the patch would have restored are still missing, and must not be counted as removed again.
     pub fn unwritten(self, before: Option<&Self>) -> Option<Self> {
         let before = before.filter(|before| before.uid == self.uid);
         let removals = before.map(|before| before.removals.clone()).unwrap_or_default();
@@ -82,20 +80,20 @@ impl Memory {
     }
 }
 
-/// What is to be done.
+/// The result of [`reconcile`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Independent sequences; each is performed in order and abandoned at the first action that fails.
+    /// Independent action sequences. Each is executed in order and stops at the first failure.
     pub sequences: Vec<Vec<Action>>,
-    /// When to look again, if nothing changes before.
+    /// When to reconcile again if nothing changes first.
     pub wake_at: Option<Timestamp>,
-    /// What to remember; absent where there is nothing. See [`Memory::unwritten`].
+    /// The memory to store, if any. See [`Memory::after_failed_patch`].
     pub memory: Option<Memory>,
-    /// Keys given up to somebody else, to be counted.
+    /// Number of keys yielded to another client, for metrics.
     pub yielded: usize,
-    /// Hints that the rule asks for, and that are somebody else's on this pod.
+    /// Hints that the rule enables but that another client owns on this pod.
     pub foreign: Vec<Key>,
-    /// The state that was read; absent where no rule governs the pod.
+    /// The pod's state, or `None` if no rule selects the pod.
     pub state: Option<State>,
 }
 
@@ -115,7 +113,7 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
         let verdict = evaluate_state(rule, seen, now);
         plan.wake(verdict.changes_at);
         plan.state = Some(verdict.state);
-        // During a drain jobs count as one: else a worker whose queue is full would never let it end.
+        // During a drain, consecutive jobs are treated as one. Otherwise a full queue would block the drain forever.
         let is_drained = is_drained(input, rule, seen.pod);
         if verdict.state == State::Busy && memory.idle_since.is_some() && !is_drained {
             memory.busy_since = Some(whole_seconds(now));
@@ -126,7 +124,7 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
             write(rule, seen, (hint_state, is_drained), &mut memory, &mut plan, now);
         }
         holds::reconcile(input, Some((rule, seen, &verdict, &memory)), &mut plan);
-        // Without a trace of having been busy there is no debounce to remember.
+        // A pod that was never busy needs no debounce.
         let was_busy = noted(seen, now).or(memory.busy_since).is_some() || !input.holds.is_empty();
         memory.idle_since = memory.idle_since.filter(|_| was_busy);
         plan.memory = memory.is_worth_keeping().then_some(memory);
@@ -136,26 +134,27 @@ pub fn reconcile(input: &Input<'_>, memory: Option<&Memory>) -> Plan {
     plan
 }
 
-/// Somebody waits for the pod to go. Where its rule holds nothing, a budget on the label may, and a cordon is all that shows.
+/// Returns whether a drain is waiting for the pod. If the rule does not hold busy pods, a PodDisruptionBudget on the
+/// busy label may block the drain, and a cordon is the only sign of it.
 fn is_drained(input: &Input<'_>, rule: &Rule, pod: &BusyPod) -> bool {
     matches!(input.node, NodeDrain::Removing | NodeDrain::Unknown)
         || (input.node == NodeDrain::Cordoned && rule.spec.on_busy == OnBusy::Allow)
         || input.holds.iter().any(|hold| *hold.spec.victim_uid == *pod.uid)
 }
 
-/// What is being deleted is left alone: nobody asks whether it may go. What has ended stays in lists, so it is written to
-/// once more where it says that it is busy.
+/// Returns whether the pod's hints must be updated. A terminating pod is skipped, because no client reads its hints. A
+/// finished pod still appears in lists, so it is patched once more if it is marked as busy.
 fn is_told(pod: &BusyPod) -> bool {
     !pod.terminating
         && !pod.mirror
         && (!pod.is_finished() || hints::record_says_busy(&Record::parse(pod.managed.as_deref())))
 }
 
-/// By how much the clock that told the beginning may be behind the one that told the pod's creation.
+/// How far the clock that wrote busy-since can be behind the clock that set the pod's creation time.
 const CLOCKS_DIFFER_BY: SignedDuration = SignedDuration::from_secs(60);
 
-/// When the pod was first seen busy, as far as that is our own word. The record says so also where the annotation was
-/// stripped. What was busy before the pod was created was another, whose annotations it has: it was restored, or copied.
+/// Returns the busy-since time that Belay wrote. It is read from the ownership record, so it survives the removal of
+/// the annotation. A time before the pod's creation is ignored, because it was restored or copied from another pod.
 pub(super) fn since(seen: &StateInputs<'_>) -> Option<Timestamp> {
     let key = Key::annotation(BUSY_SINCE);
     let present = seen.pod.marks.get(&key).map(String::as_str);
@@ -167,17 +166,17 @@ pub(super) fn since(seen: &StateInputs<'_>) -> Option<Timestamp> {
     (later(since, CLOCKS_DIFFER_BY) >= seen.pod.created).then_some(since)
 }
 
-/// The same, where it can be: what is to begin later was written by somebody else, record and all. (A webhook whose
-/// clock was set back must not take it so: it would hold the pod anew.)
+/// Returns [`recorded_busy_since`] unless it is in the future, in which case another client wrote both the annotation
+/// and the record. The webhook must not use this check: if its clock were set back, it would hold the pod again.
 fn noted(seen: &StateInputs<'_>, now: Timestamp) -> Option<Timestamp> {
     since(seen).filter(|since| *since <= later(now, CLOCKS_DIFFER_BY))
 }
 
-/// The beginning of a job that follows another is written at most so often in one `maxBusy`: 500 workers with jobs of 20 s
-/// would take all the writes there are. A deadline is early by no more than this part.
+/// Maximum number of busy-since updates for consecutive jobs within one `maxBusy`. Without it, 500 workers with
+/// 20-second jobs would use the entire write rate. A deadline is early by at most this fraction of `maxBusy`.
 const NOTES_IN_MAX_BUSY: i32 = 100;
 
-/// What the pod is to be told as.
+/// Returns the state that the pod's hints must report.
 fn hint_state(
     rule: &Rule,
     seen: &StateInputs<'_>,
@@ -192,13 +191,13 @@ fn hint_state(
         (State::Busy, None) => HintState::Busy(whole_seconds(now)),
         (State::Busy, Some(since)) => busy_or_overdue(rule, since, plan, now),
         (_, None) | (State::Done, Some(_)) => HintState::Free,
-        // A pod between two jobs, or a status that flickers: only what lasts is told.
+        // Debounce, because the pod may be between two jobs or its status may be flapping.
         (State::Idle | State::Starting, Some(since)) => {
             let idle_since = memory.idle_since.unwrap_or(now);
             let until = later(idle_since, rule.spec.idle_debounce);
             if now < until {
                 plan.wake(Some(until));
-                // The pause is no part of the job.
+                // The idle time does not count toward `maxBusy`.
                 if idle_since < later(since, rule.spec.max_busy) {
                     HintState::Busy(since)
                 } else {
@@ -213,7 +212,7 @@ fn hint_state(
         HintState::Busy(since) | HintState::Overdue(since) if noted != Some(since) => Some(since),
         _ => None,
     };
-    // With a deletion cost each job is a write anyway.
+    // With the deletion cost hint, each job causes a write anyway.
     let Some(noted) = noted.filter(|_| memory.busy_since.is_some() && !rule.spec.hints.deletion_cost) else {
         return hint_state;
     };
@@ -225,7 +224,7 @@ fn hint_state(
     HintState::Busy(noted)
 }
 
-/// Plans what brings the pod's hints to what it is told as.
+/// Plans the patch that updates the pod's hints to `hint_state`.
 fn write(
     rule: &Rule,
     seen: &StateInputs<'_>,
@@ -238,7 +237,7 @@ fn write(
     let (mut desired, changes_at) = hints::desired(&rule.spec.hints, hint_state, now);
     plan.wake(changes_at);
     let record = Record::parse(pod.managed.as_deref());
-    // A scale-down follows a job's end within seconds, and takes one pod in any case: only autoscalers need the debounce.
+    // Only autoscalers need the debounce. A scale-down follows a job's end within seconds and always deletes some pod.
     if memory.idle_since.is_some() {
         desired.entry(Key::annotation(DELETION_COST)).and_modify(|cost| *cost = None);
     }
@@ -264,14 +263,19 @@ fn write(
     };
     let mut sequence = vec![Action::PatchPod { pod: object, changes }];
     for key in &outcome.yielded {
-        let note = format!("Somebody else changed or keeps removing {}; Belay leaves it to them", key.name());
+        let note = format!(
+            "Stopped managing {} on this pod because another client changed it or keeps removing it. If this is not \
+             intended, check for a controller or GitOps tool that modifies it.",
+            key.name()
+        );
         let about = Reference::pod_mark(&pod.name, &pod.uid, key);
         sequence.push(event(seen, true, "HintConflict", "Yield", note, Some(about)));
     }
     if overdue {
-        let jobs = if is_drained { "; during a drain jobs count as one" } else { "" };
+        let jobs = if is_drained { "; consecutive jobs count as one during a drain" } else { "" };
         let note = format!(
-            "Busy for longer than {:#} (rule {}, maxBusy{jobs}): it counts as idle from now on",
+            "Pod is no longer protected: it has been busy for more than {:#} (maxBusy of busy rule {}{jobs}). Check \
+             whether the job is stuck, or increase maxBusy.",
             rule.spec.max_busy, rule.spec.name
         );
         sequence.push(event(seen, true, "BusyTooLong", "Release", note, None));
@@ -288,7 +292,7 @@ fn busy_or_overdue(rule: &Rule, since: Timestamp, plan: &mut Plan, now: Timestam
     HintState::Busy(since)
 }
 
-/// Annotations tell times to people: a second is exact enough.
+/// Truncates a time to whole seconds, which is precise enough for an annotation.
 pub(super) fn whole_seconds(at: Timestamp) -> Timestamp {
     Timestamp::from_second(at.as_second()).unwrap_or(at)
 }
@@ -312,7 +316,7 @@ fn event(
     })
 }
 
-/// Takes away everything that busy rules had Belay write on a pod that none governs any more.
+/// Returns the patch that removes all busy hints from a pod that no rule selects any more.
 pub fn forget(
     pod: &ObjectRef,
     managed: Option<&str>,

@@ -1,6 +1,6 @@
-//! A busy rule: which pods it is about, whom to ask about them, and how to read the answer.
+//! A busy rule, which specifies the objects to read for a pod and the expressions that determine its state.
 //!
-//! A rule is checked as a whole when it is loaded: what compiles here cannot fail later but for the objects it reads.
+//! A rule is fully validated when it is loaded. After that, it can only fail because of the objects that it reads.
 
 use belay_core::names::{is_dns_label, is_label_key};
 use jiff::SignedDuration;
@@ -11,31 +11,31 @@ use super::expression::{CompileError, Expression, VARIABLES};
 use super::fields::Fields;
 use crate::view::GroupKind;
 
-/// Longest `maxBusy`: GitHub ends a self-hosted runner's job after five days, the longest limit that any of the known
-/// systems has.
+/// Maximum `maxBusy`. GitHub terminates a self-hosted runner's job after five days, which is the longest limit of any
+/// known system.
 pub const LONGEST_BUSY: SignedDuration = SignedDuration::from_hours(120);
 
-/// Most states a rule may name.
+/// Maximum number of states in a rule.
 const MAX_STATES: usize = 16;
 
-/// Longest name: with `.busy.belay.dev` it is a webhook's name, and must be a DNS label.
+/// Maximum length of a rule name. The name must be a DNS label, because `<name>.busy.belay.dev` is a webhook name.
 const MAX_NAME: usize = 40;
 
-/// What a pod is doing.
+/// The work state of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub enum State {
-    /// Its work is over; it only has to end.
+    /// The job has finished, and the pod only has to exit.
     Done,
-    /// It works.
+    /// The pod is running a job.
     Busy,
-    /// It is about to work, or was made for work that has not shown yet.
+    /// The pod is about to run a job, or was created for a job that is not visible yet.
     Starting,
-    /// It has nothing to do.
+    /// The pod has no job.
     Idle,
 }
 
 impl State {
-    /// As in a rule.
+    /// Returns the name used in the configuration.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Done => "Done",
@@ -46,44 +46,42 @@ impl State {
     }
 }
 
-/// What a pod counts as where its state cannot be known.
+/// The state to assume if a pod's state cannot be determined.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub enum OnUnknown {
-    /// It stays.
+    /// Protect the pod.
     #[default]
     Busy,
-    /// It may go.
+    /// Allow the pod's removal.
     Idle,
 }
 
-/// Whom to ask about a pod.
+/// The owner that a rule reads for a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnerRule {
-    /// Its kind.
     pub kind: GroupKind,
-    /// The pod's controller, where that is not the owner itself but controlled by it.
+    /// The kind of the pod's controller, if the owner controls the pod indirectly through it.
     pub through: Option<GroupKind>,
-    /// Fields that speak of one pod's job. Where they were last written before the pod was created, they speak of a
-    /// former pod, and are taken as absent.
+    /// Fields that describe one pod's job. If they were last written before the pod was created, they describe a
+    /// previous pod and are treated as absent.
     pub job_fields: Vec<String>,
 }
 
-/// What Cluster Autoscaler is told.
+/// The `safe-to-evict` values to write for Cluster Autoscaler.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub enum AutoscalerHint {
-    /// Nothing.
     None,
     /// `true` and `false`.
     #[default]
     SafeToEvict,
-    /// `on-completion` besides, which versions before 1.36 take for no hint at all.
+    /// Also `on-completion`, which versions before 1.36 ignore.
     OnCompletion,
 }
 
-/// Which hints a rule's pods get.
+/// The hints to set on a rule's pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a switch of its own, as in the configuration")]
+#[expect(clippy::struct_excessive_bools, reason = "each field is an independent configuration option")]
 pub struct HintSwitches {
     /// Annotation `cluster-autoscaler.kubernetes.io/safe-to-evict`.
     pub cluster_autoscaler: AutoscalerHint,
@@ -99,13 +97,13 @@ pub struct HintSwitches {
     pub spot_ocean: bool,
     /// Annotation `controller.kubernetes.io/pod-deletion-cost`.
     pub deletion_cost: bool,
-    /// Nodes are ranked, so the deletion costs of pods that this rule gives none are looked after elsewhere.
+    /// Whether nodes are ranked. If so, ranking manages the deletion cost unless `deletion_cost` is enabled.
     #[serde(skip)]
     pub costs_are_ranked: bool,
 }
 
 impl Default for HintSwitches {
-    /// Those that every cluster may have a reader of, and that cost nothing without one.
+    /// Enables the hints that any cluster may read and that are harmless if nothing reads them.
     fn default() -> Self {
         Self {
             cluster_autoscaler: AutoscalerHint::default(),
@@ -120,113 +118,98 @@ impl Default for HintSwitches {
     }
 }
 
-/// What becomes of the eviction of a busy pod.
+/// The response to the eviction of a busy pod.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub enum OnBusy {
-    /// It is held.
     #[default]
     Hold,
-    /// It passes.
     Allow,
 }
 
-/// What becomes of the eviction of an idle pod.
+/// The response to the eviction of an idle pod.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub enum OnIdle {
-    /// It passes.
     #[default]
     Allow,
-    /// It is held, and the owner is deleted, whose finalizer sees to it that no job is lost.
+    /// Hold the eviction and delete the owner, whose finalizer ensures that no job is lost.
     DeleteOwner,
 }
 
-/// A rule as it is written.
+/// An unvalidated rule from the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuleSpec {
-    /// Unique; a DNS label.
+    /// A unique DNS label.
     pub name: String,
-    /// Whom to ask; absent where the pod itself tells.
+    /// The owner to read, or `None` if the rule reads no owner.
     pub owner: Option<OwnerRule>,
-    /// Label of linked pods, whose value is the pod's name.
+    /// The label key of linked pods. Its value is the name of the selected pod.
     pub linked_label: Option<String>,
-    /// State and expression, in the order in which they are asked.
+    /// The states and their expressions, in evaluation order.
     pub states: Vec<(State, String)>,
-    /// What a pod of unknown state counts as.
     pub on_unknown: OnUnknown,
-    /// An idle pod counts as starting until it has been ready for this long.
+    /// How long an idle pod is treated as starting after it becomes ready.
     pub startup_grace: SignedDuration,
-    /// Hints go from busy to idle only after this.
+    /// How long a pod must be idle before its hints change from busy to idle.
     pub idle_debounce: SignedDuration,
-    /// Longest job, and longest hold.
+    /// Maximum duration of a job and of a hold.
     pub max_busy: SignedDuration,
-    /// Which hints.
     pub hints: HintSwitches,
-    /// Evictions of busy pods.
     pub on_busy: OnBusy,
-    /// Evictions of idle pods.
     pub on_idle: OnIdle,
 }
 
-/// Why a rule is not accepted.
+/// The reason why a rule is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RuleError {
-    /// The name is not one.
+    /// The name is invalid.
     #[error(
-        "the rule name {0:?} must be small letters, digits and dashes, begin and end with a letter or digit, and have at most {MAX_NAME} characters"
+        "invalid rule name {0:?}: must consist of lowercase letters, digits and '-', start and end with a letter or \
+         digit, and be at most {MAX_NAME} characters"
     )]
     Name(String),
-    /// Two rules have one name.
-    #[error("two rules are named {0:?}")]
+    #[error("duplicate rule name {0:?}")]
     Duplicate(String),
-    /// There are no states, or too many.
-    #[error("rule {rule}: it has {count} states; 1 to {MAX_STATES} are allowed")]
+    /// The rule has no states or too many.
+    #[error("rule {rule}: states must have 1 to {MAX_STATES} entries, but has {count}")]
     States {
-        /// The rule.
         rule: String,
-        /// How many.
         count: usize,
     },
-    /// An expression is wrong.
+    /// An expression does not compile.
     #[error("rule {rule}: states[{index}] ({state}): {error}")]
     Expression {
-        /// The rule.
         rule: String,
-        /// Which of its states, from 0.
+        /// The 0-based index in `states`.
         index: usize,
-        /// That state.
         state: &'static str,
-        /// What is wrong with the expression.
         error: CompileError,
     },
-    /// A value makes no sense.
+    /// A field has an invalid value.
     #[error("rule {rule}: {key} {problem}")]
     Value {
-        /// The rule.
         rule: String,
-        /// Which key.
         key: &'static str,
-        /// What is wrong with it and how to mend it.
+        /// What is wrong and how to fix it.
         problem: String,
     },
 }
 
-/// A rule that can be used.
+/// A validated and compiled rule.
 #[derive(Debug)]
 pub struct Rule {
-    /// As written.
     pub spec: RuleSpec,
-    /// State and expression, in order.
+    /// The states and their expressions, in evaluation order.
     pub states: Vec<(State, Expression)>,
-    /// What is kept of a pod that the rule governs.
+    /// The fields to cache for a selected pod.
     pub pod_fields: Fields,
-    /// What is kept of an owner.
+    /// The fields to cache for an owner.
     pub owner_fields: Fields,
-    /// What is kept of a linked pod.
+    /// The fields to cache for a linked pod.
     pub linked_fields: Fields,
 }
 
 impl Rule {
-    /// Checks and compiles a rule.
+    /// Validates and compiles a rule.
     pub fn compile(spec: RuleSpec) -> Result<Self, RuleError> {
         let rule = || spec.name.clone();
         let fail = |key, problem: &str| RuleError::Value { rule: rule(), key, problem: problem.to_owned() };
@@ -237,21 +220,21 @@ impl Rule {
             return Err(RuleError::States { rule: rule(), count: spec.states.len() });
         }
         if spec.max_busy.is_zero() || spec.max_busy.is_negative() || spec.max_busy > LONGEST_BUSY {
-            return Err(fail("maxBusy", "must be longer than 0s and at most 120h"));
+            return Err(fail("maxBusy", "must be greater than 0s and at most 120h"));
         }
         if spec.on_idle == OnIdle::DeleteOwner {
             match &spec.owner {
-                None => return Err(fail("eviction.idle", "is DeleteOwner, but the rule has no owner: name it")),
+                None => return Err(fail("eviction.idle", "is DeleteOwner, which requires owner to be set")),
                 Some(OwnerRule { through: Some(_), .. }) => {
                     let problem =
-                        "is DeleteOwner, but the owner is two hops away (owner.through) and may have other pods";
+                        "cannot be DeleteOwner if owner.through is set, because an indirect owner may have other pods";
                     return Err(fail("eviction.idle", problem));
                 }
                 Some(_) => {}
             }
         }
         if let Some(key) = spec.linked_label.as_deref().filter(|key| !is_label_key(key)) {
-            return Err(fail("linkedPods.labelKey", &format!("{key:?} is not the key of a label")));
+            return Err(fail("linkedPods.labelKey", &format!("{key:?} is not a valid label key")));
         }
         if let Some(owner) = &spec.owner {
             if owner.kind.kind.is_empty() {
@@ -261,7 +244,7 @@ impl Rule {
                 return Err(fail("owner.through.kind", "must not be empty"));
             }
             if let Some(field) = owner.job_fields.iter().find(|field| field.split('.').any(str::is_empty)) {
-                let problem = format!("has {field:?}, which is no path: write it like status.jobId");
+                let problem = format!("entry {field:?} is not a valid field path, such as status.jobId");
                 return Err(fail("owner.jobFields", &problem));
             }
         }
@@ -298,7 +281,7 @@ impl Rule {
         Ok(Self { spec, states, pod_fields, owner_fields, linked_fields })
     }
 
-    /// Checks and compiles all rules.
+    /// Validates and compiles all rules. Rejects duplicate names.
     pub fn compile_all(specs: Vec<RuleSpec>) -> Result<Vec<Self>, RuleError> {
         let mut rules: Vec<Self> = Vec::with_capacity(specs.len());
         for spec in specs {
@@ -310,17 +293,17 @@ impl Rule {
         Ok(rules)
     }
 
-    /// An expression reads the time: the state may change without any event.
+    /// Returns whether an expression reads `now`, so that the state can change without a watch event.
     pub fn reads_time(&self) -> bool {
         self.reads("now")
     }
 
-    /// An expression reads this variable.
+    /// Returns whether any expression reads `variable`.
     pub fn reads(&self, variable: &str) -> bool {
         self.states.iter().any(|(_, expression)| expression.reads(variable))
     }
 
-    /// The kinds of object that it asks about a pod: its owner's, and what leads to it.
+    /// Returns the kinds that the rule reads for a pod: the intermediate controller, if any, and the owner.
     pub fn owner_kinds(&self) -> impl Iterator<Item = &GroupKind> {
         self.spec.owner.iter().flat_map(|owner| owner.through.iter().chain([&owner.kind]))
     }

@@ -1,4 +1,4 @@
-//! What a pod is doing, read from the cluster by its rule.
+//! Evaluates a pod's state with its busy rule.
 
 use std::collections::BTreeMap;
 
@@ -19,32 +19,31 @@ pub struct BusyPod {
     pub name: Box<str>,
     /// `metadata.uid`.
     pub uid: Box<str>,
-    /// `metadata.resourceVersion`: the precondition of every write.
+    /// `metadata.resourceVersion`, the precondition of every write.
     pub resource_version: Box<str>,
     /// `metadata.creationTimestamp`.
     pub created: Timestamp,
     /// `metadata.deletionTimestamp` is set.
     pub terminating: bool,
-    /// The mirror of a static pod: what is done to it has no effect.
+    /// Whether this is the mirror of a static pod. Changes to a mirror pod have no effect.
     pub mirror: bool,
-    /// `spec.nodeName`; absent until the pod is bound.
+    /// `spec.nodeName`, or `None` until the pod is bound.
     pub node: Option<Box<str>>,
     /// `status.phase`.
     pub phase: PodPhase,
-    /// When the `Ready` condition became true; absent while it is not true.
+    /// When the `Ready` condition became true, or `None` if it is not true.
     pub ready_since: Option<Timestamp>,
-    /// Its controller.
     pub controller: Option<ControllerRef>,
-    /// The labels and annotations that Belay may write, as they stand.
+    /// The current values of the labels and annotations that Belay can write.
     pub marks: BTreeMap<Key, String>,
-    /// Annotation `belay.dev/managed`, as it stands.
+    /// The current value of the `belay.dev/managed` annotation.
     pub managed: Option<Box<str>>,
-    /// What its rule reads of it.
+    /// The fields that the pod's rule reads.
     pub object: Json,
 }
 
 impl BusyPod {
-    /// The pod has ended, well or badly.
+    /// Returns whether the pod has succeeded or failed.
     pub fn is_finished(&self) -> bool {
         matches!(self.phase, PodPhase::Succeeded | PodPhase::Failed)
     }
@@ -53,15 +52,12 @@ impl BusyPod {
 /// A reference to the controller of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControllerRef {
-    /// Its kind.
     pub kind: GroupKind,
-    /// Its name.
     pub name: Box<str>,
-    /// Its UID.
     pub uid: Box<str>,
 }
 
-/// An owner, or an object on the way to it.
+/// An owner, or an intermediate controller between a pod and its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
     /// `metadata.namespace`.
@@ -72,81 +68,74 @@ pub struct Owner {
     pub uid: Box<str>,
     /// `metadata.deletionTimestamp` is set.
     pub terminating: bool,
-    /// Its own controller.
     pub controller: Option<ControllerRef>,
-    /// What rules read of it.
+    /// The fields that rules read.
     pub object: Json,
-    /// When each job field was last written, by its path; absent for those of which nobody knows.
+    /// When each job field was last written, keyed by path. Fields with an unknown write time are omitted.
     pub written: BTreeMap<Box<str>, Timestamp>,
 }
 
-/// The owner, as far as it is known.
+/// The result of looking up a pod's owner.
 #[derive(Clone, Copy, Debug)]
 pub enum OwnerLookup<'a> {
-    /// The rule asks for none.
+    /// The rule specifies no owner.
     NotAsked,
-    /// It is not there, or not of the UID that the pod names.
+    /// The owner does not exist, or its UID differs from the pod's owner reference.
     Missing,
-    /// It is.
     Owner(&'a Owner),
 }
 
-/// Everything that a state is read from.
+/// The objects that determine a pod's state.
 #[derive(Clone, Debug)]
 pub struct StateInputs<'a> {
-    /// The pod.
     pub pod: &'a BusyPod,
-    /// Its owner.
     pub owner: OwnerLookup<'a>,
-    /// What the rule reads of each linked pod.
+    /// The fields that the rule reads from each linked pod.
     pub linked: Vec<&'a Json>,
 }
 
-/// A pod's state and why.
+/// A pod's state and the reason for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// The state.
     pub state: State,
-    /// What decided it.
     pub because: StateReason,
-    /// When it changes though nothing is written.
+    /// When the state can change without any object changing.
     pub changes_at: Option<Timestamp>,
 }
 
-/// What decided a state.
+/// The reason for a pod's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StateReason {
-    /// The pod has ended, whatever its owner says.
+    /// The pod has finished. This overrides the owner's status.
     PodFinished,
-    /// The expression of this number, from 0.
+    /// The expression at this 0-based index is true.
     Expression(usize),
     /// No expression is true.
     NoneTrue,
-    /// No expression is true, but the pod is ready only since a moment ago, or not yet.
+    /// The pod is idle, but within `startupGrace`.
     StartupGrace,
-    /// The owner was not seen yet, and the pod is young.
+    /// The pod is new and its owner has not been observed yet.
     OwnerNotSeenYet,
-    /// The owner is missing.
     OwnerMissing,
-    /// The expression of this number, from 0, gave no answer.
+    /// The expression at this 0-based index failed.
     Failed(usize, EvaluationError),
 }
 
 impl StateReason {
-    /// The state is not known; the rule says what the pod counts as.
+    /// Returns whether the state could not be determined, so that the rule's `onUnknown` applies.
     pub fn is_unknown(&self) -> bool {
         matches!(self, Self::OwnerMissing | Self::Failed(..))
     }
 }
 
-/// A pod and its owner come by two watches, of which one may be ahead. Seconds are much for that; a pod that is older
-/// and whose owner is still not seen has none.
+/// How long to wait for a new pod's owner. Pods and owners arrive through separate watches, which are rarely even
+/// seconds apart. After this time the owner is treated as missing.
 const OWNER_LATENESS: SignedDuration = SignedDuration::from_secs(30);
 
-/// How soon a state is read again where an expression reads the time.
+/// How often the state is evaluated if an expression reads `now`.
 const READ_AGAIN: SignedDuration = SignedDuration::from_secs(30);
 
-/// Reads a pod's state.
+/// Evaluates a pod's state. The first true expression wins, and the pod is idle if none is true.
 pub fn evaluate_state(rule: &Rule, seen: &StateInputs<'_>, now: Timestamp) -> Verdict {
     let pod = seen.pod;
     if pod.is_finished() {
@@ -187,9 +176,10 @@ fn unknown(rule: &Rule, because: StateReason) -> Verdict {
     Verdict { state, because, changes_at: None }
 }
 
-/// Idle, or still starting: a runner that was made for a job looks idle until the job shows.
+/// Returns `Idle`, or `Starting` within the startup grace: a runner created for a job looks idle until the job appears.
 ///
-/// A pod that does not get ready counts from its creation, or one that never does would be held as starting for ever.
+/// If the pod is not ready, the grace starts at its creation. Otherwise a pod that never becomes ready would be held as
+/// starting forever.
 fn idle(rule: &Rule, pod: &BusyPod, because: StateReason, changes_at: Option<Timestamp>, now: Timestamp) -> Verdict {
     let until = later(pod.ready_since.unwrap_or(pod.created), rule.spec.startup_grace);
     if now < until {
@@ -199,10 +189,10 @@ fn idle(rule: &Rule, pod: &BusyPod, because: StateReason, changes_at: Option<Tim
     Verdict { state: State::Idle, because, changes_at }
 }
 
-/// The owner without what it says of a former pod's job.
+/// Returns the owner's fields without the job fields that describe a previous pod.
 ///
-/// The API server notes when a manager's fields were last changed, in whole seconds, as it does a pod's creation: in
-/// one second both, the job counts as the pod's.
+/// The API server records both a field manager's last write and a pod's creation in whole seconds. If they fall in the
+/// same second, the job is treated as this pod's.
 fn current(rule: &Rule, owner: &Owner, pod_created: Timestamp) -> Json {
     let mut object = owner.object.clone();
     let fields = rule.spec.owner.iter().flat_map(|owner| &owner.job_fields);

@@ -1,7 +1,7 @@
-//! Builders for tests: a worker pod, its owner, and a rule that reads one word of it; and the presets of the chart.
+//! Test fixtures: a worker pod, its owner, a rule that reads the owner's phase, and the chart's presets.
 //!
-//! A [`Scene`] is one moment of one pod that every test may bend: the worker `w` of the `Runner` of that name has been
-//! ready on `node-1` for an hour. What the owner's `status.phase` says is its state; without a status nobody knows.
+//! A [`Scene`] is a snapshot of one pod that tests can modify. The worker `w`, owned by the `Runner` `w`, has been
+//! ready on `node-1` for an hour. Its state is the owner's `status.phase`, and is unknown if the owner has no status.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,12 +22,12 @@ use crate::testing::after;
 use crate::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
 use crate::view::{GroupKind, PodPhase};
 
-/// The kind of the worker's owner.
+/// Returns the kind of the worker's owner.
 pub(crate) fn runner_kind() -> GroupKind {
     GroupKind::new("ci.example", "Runner")
 }
 
-/// A rule without an owner.
+/// Returns a rule without an owner.
 pub(crate) fn rule_of(states: &[(State, &str)]) -> RuleSpec {
     RuleSpec {
         name: "worker".into(),
@@ -44,7 +44,7 @@ pub(crate) fn rule_of(states: &[(State, &str)]) -> RuleSpec {
     }
 }
 
-/// The rule of every [`Scene`].
+/// Returns the default rule of a [`Scene`].
 pub(crate) fn worker_rule() -> RuleSpec {
     let states = [
         (State::Done, "owner.status.phase == 'Done'"),
@@ -58,7 +58,7 @@ pub(crate) fn worker_rule() -> RuleSpec {
     }
 }
 
-/// Every hint.
+/// Returns switches that enable every hint.
 pub(crate) fn all_hints() -> HintSwitches {
     HintSwitches {
         cluster_autoscaler: AutoscalerHint::SafeToEvict,
@@ -72,13 +72,13 @@ pub(crate) fn all_hints() -> HintSwitches {
     }
 }
 
-/// One moment of one pod.
+/// A snapshot of one pod and its related objects.
 #[derive(Clone)]
 pub(crate) struct Scene {
     pub(crate) node: NodeDrain,
     pub(crate) rule: RuleSpec,
     pub(crate) pod: BusyPod,
-    /// Absent where it is missing.
+    /// `None` if the owner is missing.
     pub(crate) owner: Option<Owner>,
     pub(crate) linked: Vec<Json>,
     pub(crate) holds: Vec<HoldView>,
@@ -87,7 +87,7 @@ pub(crate) struct Scene {
 }
 
 impl Scene {
-    /// The owner says this; nothing was written on the pod yet.
+    /// Creates a scene whose owner has this phase and whose pod has no hints yet.
     pub(crate) fn of(phase: &str) -> Self {
         let owner = Owner {
             namespace: "ci".into(),
@@ -110,7 +110,7 @@ impl Scene {
         }
     }
 
-    /// The same, as the controller left it when it was last idle.
+    /// Creates a scene whose owner has this phase and whose pod still has the hints of an idle pod.
     pub(crate) fn settled(phase: &str) -> Self {
         let mut scene = Self::of("Idle");
         scene.settle();
@@ -118,7 +118,7 @@ impl Scene {
         scene
     }
 
-    /// The same, told as busy since `seconds` ago.
+    /// Creates a scene whose pod was marked as busy `seconds` ago.
     pub(crate) fn busy_for(seconds: i64) -> Self {
         let mut scene = Self::of("Busy");
         scene.now = after(-seconds);
@@ -129,12 +129,12 @@ impl Scene {
         scene
     }
 
-    /// The owner says this from now on.
+    /// Sets the owner's `status.phase`.
     pub(crate) fn say(&mut self, phase: &str) {
         self.owner.as_mut().expect("the scene has an owner").object = json!({"status": {"phase": phase}});
     }
 
-    /// This scene, bent.
+    /// Returns the scene after applying `bend` to it.
     pub(crate) fn with(mut self, bend: impl FnOnce(&mut Self)) -> Self {
         bend(&mut self);
         self
@@ -161,7 +161,7 @@ impl Scene {
         evaluate_state(&self.compiled(), &self.seen(), self.now)
     }
 
-    /// The controller's look; nothing is done about it.
+    /// Reconciles without applying the plan.
     pub(crate) fn plan(&self) -> Plan {
         let rule = self.compiled();
         let input = Input {
@@ -176,7 +176,7 @@ impl Scene {
         reconcile(&input, self.memory.as_ref())
     }
 
-    /// The controller looks, and what it plans for the pod and its holds is done.
+    /// Reconciles once and applies the plan to the pod and its holds.
     pub(crate) fn look(&mut self) -> Plan {
         let plan = self.plan();
         self.memory.clone_from(&plan.memory);
@@ -190,7 +190,7 @@ impl Scene {
         match action {
             Action::PatchPod { pod, changes } => {
                 assert_eq!((&*pod.uid, &*pod.name), (&*self.pod.uid, &*self.pod.name));
-                assert_eq!(*pod.resource_version, *self.pod.resource_version, "the version that was looked at");
+                assert_eq!(*pod.resource_version, *self.pod.resource_version, "must patch the observed version");
                 patch(&mut self.pod, changes);
             }
             Action::UpdateHold { hold, status } => {
@@ -199,21 +199,21 @@ impl Scene {
             }
             Action::DeleteHold { hold } => self.holds.retain(|known| known.name != hold.name),
             Action::DeleteOwner { .. } | Action::Event(_) => {}
-            other => panic!("no busy rule changes a Deployment or begins a hold: {other:?}"),
+            other => panic!("unexpected action for a busy rule: {other:?}"),
         }
     }
 
-    /// Looks until there is nothing to write, at this moment.
+    /// Reconciles until there is nothing to write, without advancing the time.
     pub(crate) fn settle(&mut self) {
         for _ in 0..4 {
             if self.look().sequences.is_empty() {
                 return;
             }
         }
-        panic!("it does not come to rest: {:?}", self.plan());
+        panic!("reconcile does not converge: {:?}", self.plan());
     }
 
-    /// The values on the pod without the record, as `key=value` in order.
+    /// Returns the pod's hints as sorted `key=value` strings, without the ownership record.
     pub(crate) fn marks(&self) -> Vec<String> {
         self.pod.marks.iter().map(|(key, value)| format!("{key}={value}")).collect()
     }
@@ -222,7 +222,7 @@ impl Scene {
         self.pod.marks.get(key).map(String::as_str)
     }
 
-    /// Somebody else writes a key, or removes it.
+    /// Sets or removes a key as another client would.
     pub(crate) fn somebody(&mut self, key: &Key, value: Option<&str>) {
         match value {
             Some(value) => drop(self.pod.marks.insert(key.clone(), value.into())),
@@ -235,7 +235,7 @@ impl Scene {
         Record::parse(self.pod.managed.as_deref())
     }
 
-    /// A hold on the worker, asked for `seconds` ago, with six hours' deadline.
+    /// Adds a hold that was requested `seconds` ago and expires after six hours.
     pub(crate) fn holding(mut self, reason: HoldReason, seconds: i64) -> Self {
         let at = self.now - SignedDuration::from_secs(seconds);
         self.holds.push(hold(reason, at));
@@ -243,7 +243,7 @@ impl Scene {
     }
 }
 
-/// The pod of every scene.
+/// Returns the default pod of a [`Scene`].
 pub(crate) fn worker() -> BusyPod {
     BusyPod {
         namespace: "ci".into(),
@@ -263,7 +263,7 @@ pub(crate) fn worker() -> BusyPod {
     }
 }
 
-/// A hold on the worker.
+/// Returns a hold on the worker.
 pub(crate) fn hold(reason: HoldReason, requested_at: Timestamp) -> HoldView {
     HoldView {
         namespace: "ci".into(),
@@ -292,7 +292,7 @@ pub(crate) fn hold(reason: HoldReason, requested_at: Timestamp) -> HoldView {
     }
 }
 
-/// A merge patch of labels and annotations arrives.
+/// Applies a merge patch of labels and annotations.
 pub(crate) fn patch(pod: &mut BusyPod, changes: &BTreeMap<Key, Option<String>>) {
     for (key, value) in changes {
         match (key.name() == MANAGED_ANNOTATION, value) {
@@ -304,23 +304,23 @@ pub(crate) fn patch(pod: &mut BusyPod, changes: &BTreeMap<Key, Option<String>>) 
     bump(pod);
 }
 
-/// The webhook's additions to a pod's create arrive.
+/// Applies the labels and annotations that the webhook adds to a create request.
 pub(crate) fn patch_new(pod: &mut BusyPod, adds: BTreeMap<Key, String>) {
     patch(pod, &adds.into_iter().map(|(key, value)| (key, Some(value))).collect());
 }
 
-/// The pod was written.
+/// Increments the pod's resource version.
 pub(crate) fn bump(pod: &mut BusyPod) {
     let version: u64 = pod.resource_version.parse().expect("versions are numbers here");
     pod.resource_version = (version + 1).to_string().into();
 }
 
-/// A moment by both clocks: `wall` seconds after the start, `uptime` seconds after the process's.
+/// Returns the moment `wall` seconds after the test start time and `uptime` seconds after the process start.
 pub(crate) fn moment(wall: i64, uptime: u64) -> Moment {
     Moment { wall: after(wall), uptime: Duration::from_secs(uptime) }
 }
 
-/// A plan in words, one line an action: what tables compare.
+/// Formats a plan with one line per action, for comparison in table tests.
 pub(crate) fn in_words(plan: &Plan) -> Vec<Vec<String>> {
     let words = |action: &Action| match action {
         Action::UpdateHold { hold, status } => format!("{}: {} {}", hold.name, status.phase.as_str(), status.reason),
@@ -333,7 +333,7 @@ pub(crate) fn in_words(plan: &Plan) -> Vec<Vec<String>> {
     plan.sequences.iter().map(|sequence| sequence.iter().map(words).collect()).collect()
 }
 
-/// The presets' files by name.
+/// The preset files, by name.
 pub(crate) const PRESETS: [(&str, &str); 6] = [
     ("agones", include_str!("../../../../charts/belay/files/presets/agones.yaml")),
     ("arc", include_str!("../../../../charts/belay/files/presets/arc.yaml")),
@@ -343,7 +343,7 @@ pub(crate) const PRESETS: [(&str, &str); 6] = [
     ("tekton", include_str!("../../../../charts/belay/files/presets/tekton.yaml")),
 ];
 
-/// A rule as a preset has it. The program's own reading of it is tested with the configuration.
+/// A rule in a preset file. The configuration tests cover the production parser.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Written {
@@ -377,7 +377,7 @@ struct WrittenState {
     when: String,
 }
 
-/// Every rule of every preset.
+/// Returns every rule of every preset.
 pub(crate) fn preset_rules() -> Vec<RuleSpec> {
     let written = PRESETS.iter().flat_map(|(name, text)| {
         serde_saphyr::from_str::<Vec<Written>>(text).unwrap_or_else(|error| panic!("preset {name}: {error}"))
@@ -385,7 +385,7 @@ pub(crate) fn preset_rules() -> Vec<RuleSpec> {
     written.map(spec).collect()
 }
 
-/// The rule of this name of any preset.
+/// Returns the preset rule with this name.
 pub(crate) fn preset_rule(name: &str) -> RuleSpec {
     preset_rules().into_iter().find(|rule| rule.name == name).expect("a preset has a rule of this name")
 }
@@ -394,7 +394,7 @@ fn spec(written: Written) -> RuleSpec {
     let state = |one: WrittenState| {
         let all = [State::Done, State::Busy, State::Starting, State::Idle];
         let state = all.into_iter().find(|state| state.as_str() == one.state);
-        (state.expect("a state of a preset is one"), one.when)
+        (state.expect("the preset has a valid state"), one.when)
     };
     let owner = written.owner.map(|owner| OwnerRule {
         kind: GroupKind::new(&owner.group, &owner.kind),
@@ -410,7 +410,7 @@ fn spec(written: Written) -> RuleSpec {
         on_idle: match written.eviction.get("idle").map(String::as_str) {
             Some("DeleteOwner") => OnIdle::DeleteOwner,
             None | Some("Allow") => OnIdle::Allow,
-            Some(other) => panic!("{other} is no answer to the eviction of an idle pod"),
+            Some(other) => panic!("invalid eviction.idle value {other}"),
         },
         ..rule_of(&[])
     }

@@ -1,4 +1,4 @@
-//! Busy rules, from the expression to the eviction: tables whose names are the rules they stand for, and properties.
+//! Table tests and property tests for busy rules, from expressions to eviction decisions.
 
 mod create;
 mod evaluation;
@@ -15,7 +15,7 @@ mod states;
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 
-/// Objects of a few names, so that expressions find some of them, with values of every kind.
+/// Generates objects with values of every type. Keys come from a small set, so that expressions find some of them.
 fn objects() -> impl Strategy<Value = Json> {
     let leaf = prop_oneof![
         Just(Json::Null),

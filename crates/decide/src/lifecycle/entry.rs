@@ -1,8 +1,8 @@
-//! The entry by which a new pod names Belay as a responder.
+//! Adds Belay to the responders of a new pod.
 //!
-//! It must be there when the pod is created: `spec.evictionResponders` cannot be changed later. Pods that were there
-//! before, or that Belay did not know to be protected, go without, and lose nothing: the last responder asks the
-//! eviction API, which Belay's webhook answers.
+//! The entry must be added at creation, because `spec.evictionResponders` is immutable. Existing pods, and pods that
+//! Belay did not know to be protected, have no entry. They are still protected, because the last responder calls the
+//! eviction API and therefore Belay's webhook.
 
 use json_patch::AddOperation;
 use json_patch::jsonptr::PointerBuf;
@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 
 use super::{PRIORITY, RESPONDER};
 
-/// How many responders a pod may name (`pkg/apis/core/validation/validation.go`, `MaxPodEvictionResponders`).
+/// Maximum number of responders of a pod (`pkg/apis/core/validation/validation.go`, `MaxPodEvictionResponders`).
 const MOST: usize = 10;
 
-/// What to add to a pod, given its `spec.evictionResponders` and `spec.schedulingGroup` as they stand in the request.
+/// Returns the patch operation for a pod with this `spec.evictionResponders` and `spec.schedulingGroup`.
 ///
-/// Only `add` of what is absent, or at the end of a list that has room: such a patch cannot be refused, which matters
-/// because a refused patch blocks the pod's creation even under `failurePolicy: Ignore`. A pod of a PodGroup may name
-/// no responders at all (`dependentForbidden("schedulingGroup")` on the field).
+/// The operation only adds a missing list or appends to a list that is not full, so the API server cannot reject it. A
+/// rejected patch would block the pod's creation even with `failurePolicy: Ignore`. A pod in a PodGroup cannot have
+/// responders (`dependentForbidden("schedulingGroup")` on the field).
 pub fn entry(responders: Option<&Value>, scheduling_group: Option<&Value>) -> Option<AddOperation> {
     if scheduling_group.is_some_and(|group| !group.is_null()) {
         return None;
@@ -31,7 +31,7 @@ pub fn entry(responders: Option<&Value>, scheduling_group: Option<&Value>) -> Op
             (!is_there && others.len() < MOST)
                 .then(|| AddOperation { path: path.with_trailing_token("-"), value: ours })
         }
-        // The API server refuses such a pod by itself.
+        // The API server rejects such a pod anyway.
         Some(_) => None,
     }
 }

@@ -1,8 +1,8 @@
-//! The responder's step: what to write, given an Eviction and the holds of its pod.
+//! Decides what the responder writes, given an Eviction and the holds of its pod.
 //!
-//! Nothing is remembered between steps but what is in the objects. While the pod's handover is open, the Eviction says
-//! what its hold says; otherwise the pod is looked at as the webhook would look at it, and either a hold is made or
-//! there is nothing to wait for. Either way the last word is `completionTime`, and the next responder goes on.
+//! All state is stored in the objects. While the pod's handover is open, the Eviction mirrors the hold's message.
+//! Otherwise the pod is evaluated as in the webhook, and either a hold is created or there is nothing to wait for.
+//! Finally, Belay sets `completionTime` and the next responder is activated.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -11,71 +11,67 @@ use crate::action::{Action, Event, Reference, Report};
 use crate::answer::{Allowed, Answer};
 use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase};
 
-/// The least time between two reports: "responders should avoid heartbeats more frequent than 20 seconds"
-/// (`k8s.io/api/lifecycle/v1alpha1`, `ResponderStatus`). Completion is reported at once.
+/// Minimum interval between reports: "responders should avoid heartbeats more frequent than 20 seconds"
+/// (`k8s.io/api/lifecycle/v1alpha1`, `ResponderStatus`). Completion is reported immediately.
 const LEAST_PAUSE: SignedDuration = SignedDuration::from_secs(20);
 
-/// The time between two reports of the same. A tenth of the twenty minutes after which others are turned to, so that a
-/// leader that changes or an API server that is away leaves several to come; and shorter than any time after which a
-/// surge that nobody asks for may be given up (`abandonAfter`, above three and a half minutes).
+/// Interval between unchanged reports. It is a tenth of the 20 minutes after which the next responder is activated, so
+/// several attempts remain after a leader change or an API server outage. It is also shorter than any `abandonAfter`
+/// (more than 3.5 minutes), after which a surge without eviction requests is removed.
 const HEARTBEAT: SignedDuration = SignedDuration::from_mins(2);
 
-/// A pod is in the cache before its Eviction is there, but by two watches, of which one may be behind. So long after
-/// the turn came, a pod that is not known is not there.
+/// How long after activation to wait for an unknown pod. A pod exists before its Eviction, but the pod watch can lag.
 const UNSEEN: SignedDuration = SignedDuration::from_secs(10);
 
-/// What is told of a hold that was made and that the controller has not taken up.
-const RECORDED: &str = "the hold is recorded and will be taken up in a moment";
+/// The message for a hold that the controller has not processed yet.
+const RECORDED: &str = "created an EvictionHold; waiting for the Belay controller to process it";
 
-/// The last word where no hold could be made.
+/// The completion message if the hold could not be created.
 const NOT_RECORDED: &str =
-    "NotRecorded: the hold could not be recorded; an eviction of the pod is answered by the webhook";
+    "NotRecorded: failed to create an EvictionHold; Belay's admission webhook will decide when the pod is evicted";
 
-/// How soon a pod is looked for again.
+/// Delay before an unknown pod is checked again.
 const REQUEUE_AFTER: SignedDuration = SignedDuration::from_secs(1);
 
-/// A hold that is made is seen within moments, and nothing is reported before. Where none can be made for so long,
-/// whatever the reason, the turn is at an end: nobody would ever be told more than that it goes on, and what comes after
-/// Belay asks the webhook, which needs no write to refuse.
+/// How long to retry creating a hold before reporting completion. Nothing is reported until the hold is observed, which
+/// normally takes moments, so requesters would otherwise never get a useful status. The last responder still calls the
+/// webhook, which can deny the eviction without a write.
 const UNRECORDED: SignedDuration = SignedDuration::from_secs(30);
 
-/// Longest message of a report, in characters (`k8s.io/api/lifecycle/v1alpha1`, `ResponderStatus`).
+/// Maximum length of a report's message, in characters (`k8s.io/api/lifecycle/v1alpha1`, `ResponderStatus`).
 const LONGEST_MESSAGE: usize = 4000;
 
-/// What an eviction of the pod, asked for now, is answered.
+/// The decision that the webhook would make for the pod's eviction now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EvictionAnswer {
-    /// The answer.
     pub answer: Answer,
-    /// The hold to be made, where none is seen.
+    /// The EvictionHold to create, if none was observed.
     pub record: Option<HoldSpec>,
 }
 
-/// Everything that the step reads.
+/// The input of [`respond`].
 #[derive(Clone, Copy, Debug)]
 pub struct Input<'a> {
-    /// The Eviction.
     pub eviction: &'a EvictionView,
-    /// The holds of its pod, for any reason.
+    /// All holds of the Eviction's pod.
     pub holds: &'a [&'a HoldView],
-    /// The handover of the pod's workload has begun ([`crate::handover::has_begun`]).
+    /// Whether the handover of the pod's workload has started ([`crate::handover::has_begun`]).
     pub begun: bool,
-    /// What the pod's eviction is answered, where the plan before this one asked for that.
+    /// The eviction decision for the pod, if the previous plan set [`Plan::needs_answer`].
     pub asked: Option<&'a EvictionAnswer>,
-    /// The time.
     pub now: Timestamp,
 }
 
-/// What is to be done.
+/// The result of [`respond`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Independent sequences; each is performed in order and abandoned at the first action that fails.
+    /// Independent action sequences. Each is executed in order and stops at the first failure.
     pub sequences: Vec<Vec<Action>>,
-    /// What is to be done instead where a hold cannot be made: the turn has lasted too long without it.
+    /// The actions to execute if creating the hold fails. Empty until `CREATE_HOLD_TIMEOUT` has passed.
     pub otherwise: Vec<Action>,
-    /// When to look again, if nothing changes before and nothing fails.
+    /// When to reconcile again if nothing changes or fails first.
     pub wake_at: Option<Timestamp>,
-    /// The decision needs [`Input::asked`]; without it there is nothing more to be done.
+    /// Whether the caller must call again with [`Input::decision`] set.
     pub needs_answer: bool,
 }
 
@@ -95,11 +91,11 @@ pub fn respond(input: &Input<'_>) -> Plan {
     if !eviction.is_active() {
         return plan;
     }
-    // A handover's hold is released when its victim may go. That of a busy pod waits to be asked.
+    // The controller releases a handover hold when the pod can be evicted. A busy hold must be evaluated each time.
     let open = |hold: &&HoldView| hold.spec.reason == HoldReason::Handover && !hold.status.phase.is_released();
     if let Some(hold) = of_pod().find(open) {
         let told = match hold.status.message.as_str() {
-            // Nobody has taken it up yet; what was told stands.
+            // The hold has no message yet, so keep the last reported one.
             "" if !eviction.reported.message.is_empty() => &eviction.reported.message,
             "" => RECORDED,
             told => told,
@@ -123,7 +119,7 @@ pub fn respond(input: &Input<'_>) -> Plan {
                 if input.now >= unrecorded_at(eviction, of_pod()) {
                     plan.otherwise = vec![completion(eviction, NOT_RECORDED, input.now)];
                 }
-                // It is told of when it is seen. A watch that is late brings it as well as a look would.
+                // The hold is reported once the watch delivers it. Requeuing sooner would not observe it any earlier.
                 plan.wake(UNRECORDED, input.now);
             }
             None => report(eviction, &held.awaited, held.deadline, input.now, &mut plan),
@@ -143,11 +139,11 @@ fn may_come(eviction: &EvictionView, now: Timestamp) -> bool {
     eviction.reported.started.is_some_and(|since| now.duration_since(since) < UNSEEN)
 }
 
-/// Reports progress, where there is news or it is time.
+/// Reports progress if it changed or a heartbeat is due.
 fn report(eviction: &EvictionView, message: &str, deadline: Timestamp, now: Timestamp, plan: &mut Plan) {
     let reported = &eviction.reported;
     let message = shortened(message);
-    // What has passed is refused as an expectation.
+    // The API server rejects an expected completion time in the past.
     let expected = Some(whole_seconds(deadline)).filter(|at| *at > now).or(reported.expected);
     let is_news = message != reported.message || expected != reported.expected;
     let due = reported.heartbeat.map_or(now, |last| {
@@ -173,38 +169,37 @@ fn completion(eviction: &EvictionView, message: &str, now: Timestamp) -> Action 
     Action::Respond { eviction: eviction.object.clone(), report }
 }
 
-/// From when on a hold that is still to be made is taken for one that cannot be: by what was last told, or, where
-/// another hold came before it, by that one's end.
+/// Returns when to stop trying to create a hold, counted from the last report or from the release of an earlier hold.
 fn unrecorded_at<'a>(eviction: &EvictionView, holds: impl Iterator<Item = &'a HoldView>) -> Timestamp {
     let reported = &eviction.reported;
     let released = holds.filter_map(|hold| hold.status.released_at);
     let last = [reported.started, reported.heartbeat].into_iter().flatten().chain(released).max();
-    // A turn without its beginning is none that the API server serves.
+    // The API server never serves an active responder without a start time.
     last.map_or(Timestamp::MAX, |last| last.saturating_add(UNRECORDED).unwrap_or(Timestamp::MAX))
 }
 
-/// How the last hold ended, or why there is none.
+/// Returns the outcome of the last hold, or the reason why the pod is not held.
 fn final_message(released: Option<&HoldView>, reason: &Allowed) -> String {
     if let (Allowed::Released | Allowed::ReleasedUnreplaced(_) | Allowed::Terminating, Some(hold)) = (reason, released)
     {
         let outcome = hold.status.outcome.map_or(Phase::Released.as_str(), Outcome::as_str);
         return format!("{outcome}: {}", hold.status.message);
     }
-    let why = reason.warning().unwrap_or_else(|| "nothing holds the pod".to_owned());
+    let why = reason.warning().unwrap_or_else(|| "Belay is not holding this pod".to_owned());
     format!("{}: {}", reason.reason(), why.strip_prefix("belay: ").unwrap_or(&why))
 }
 
-/// An Eviction asks all the while that it stands, where drainers ask again and again: what is given up because nobody
-/// asks any more has to see that.
+/// Refreshes `lastRequestedAt` while the Eviction is requested. Unlike an eviction client, an Eviction does not retry,
+/// so the handover would otherwise look abandoned.
 fn refresh_last_request<'a>(input: &Input<'_>, holds: impl Iterator<Item = &'a HoldView>, plan: &mut Plan) {
     if !input.eviction.is_requested() || input.eviction.evicted || input.eviction.state.is_none() {
         return;
     }
     let standing = |hold: &&HoldView| {
-        // One that was released before this turn is of an earlier drain, or is kept by those who ask the webhook.
+        // A hold released before this activation belongs to an earlier drain, or the webhook refreshes it.
         let is_current =
             hold.status.released_at.is_none_or(|at| input.eviction.reported.started.is_some_and(|turn| turn <= at));
-        // Its own hold needs no word before anything was begun, and is [`withdrawn`] for having none.
+        // The responder's own hold is not refreshed before the handover starts: `withdrawn` relies on the unset time.
         let needs_it = input.begun || hold.spec.trigger == HoldTrigger::Eviction;
         hold.spec.reason == HoldReason::Handover && hold.status.phase < Phase::Completed && is_current && needs_it
     };
@@ -220,10 +215,10 @@ fn refresh_last_request<'a>(input: &Input<'_>, holds: impl Iterator<Item = &'a H
     }
 }
 
-/// The holds of handovers that an Eviction began and that nobody wants any more, before anything was done.
+/// Deletes the handover holds whose EvictionRequest was withdrawn before the handover started.
 ///
-/// They go without a trace. A handover that has begun goes on to its end, as after a drain that
-/// was broken off. `evictions` are those of pods of the victims' name; `begun` is [`crate::handover::has_begun`].
+/// A handover that has started runs to completion, as it does after an interrupted drain. `evictions` are the Evictions
+/// of pods with the held pods' names, and `begun` is [`crate::handover::has_begun`].
 pub fn withdrawn(
     evictions: &[&EvictionView],
     holds: &[&HoldView],
@@ -238,7 +233,7 @@ pub fn withdrawn(
             && hold.spec.reason == HoldReason::Handover
             && !hold.status.phase.is_released()
     });
-    // What stands there before a handover has begun, a webhook has written: somebody else asks as well.
+    // Before a handover starts, only the webhook sets this time, so another client also requests the eviction.
     let unasked = of_ours.filter(|hold| hold.status.last_requested_at.is_none());
     let over = unasked.filter(|hold| !is_wanted(hold) && !begun(hold));
     over.map(|hold| vec![Action::DeleteHold { hold: hold.object() }, withdrawn_event(hold)]).collect()
@@ -246,7 +241,7 @@ pub fn withdrawn(
 
 fn withdrawn_event(hold: &HoldView) -> Action {
     let (victim, by) = (&hold.spec.victim_name, &hold.spec.evictor);
-    let note = format!("The EvictionRequest of {by} for {victim} was withdrawn before its handover began");
+    let note = format!("Canceled the handover of pod {victim} before it started: {by} withdrew its EvictionRequest");
     Action::Event(Event {
         namespace: hold.namespace.clone(),
         regarding: Reference::workload_of(&hold.spec),
@@ -258,13 +253,13 @@ fn withdrawn_event(hold: &HoldView) -> Action {
     })
 }
 
-/// The API server refuses a time before what was reported earlier. The clocks of two machines differ, and it allows for
-/// that (by 30 s), but not for time that runs backwards.
+/// Returns `now` in whole seconds, but no earlier than any of `earlier`. The API server tolerates 30 seconds of clock
+/// skew, but rejects a time before a previously reported one.
 fn not_before<const N: usize>(now: Timestamp, earlier: [Option<Timestamp>; N]) -> Timestamp {
     earlier.into_iter().flatten().chain([whole_seconds(now)]).max().unwrap_or(now)
 }
 
-/// As a time stands in the API.
+/// Truncates a time to whole seconds, as the API stores it.
 fn whole_seconds(at: Timestamp) -> Timestamp {
     Timestamp::from_second(at.as_second()).unwrap_or(at)
 }

@@ -1,4 +1,4 @@
-//! One Eviction of the pod `web-7d9f-x`, which Belay is to respond to, at every stage.
+//! Tests for each stage of an Eviction of the pod `web-7d9f-x`, with Belay as a responder.
 
 mod entries;
 
@@ -14,7 +14,7 @@ use crate::view::ObjectRef;
 use crate::view::hold::{HoldReason, HoldSpec, HoldTrigger, HoldView, Outcome, Phase};
 use crate::view::surge::SurgeRecord;
 
-/// The Eviction, of which it has been Belay's turn since [`START`].
+/// Returns an Eviction for which Belay has been the active responder since [`START`].
 fn active() -> EvictionView {
     EvictionView {
         object: ObjectRef {
@@ -33,7 +33,7 @@ fn active() -> EvictionView {
     }
 }
 
-/// The same, after this was reported at `seconds`.
+/// Returns the active Eviction after `message` was reported at `seconds`.
 fn reported(seconds: i64, message: &str) -> EvictionView {
     let mut eviction = active();
     eviction.reported.heartbeat = Some(after(seconds));
@@ -42,7 +42,7 @@ fn reported(seconds: i64, message: &str) -> EvictionView {
     eviction
 }
 
-/// Its hold, taken up.
+/// Returns the pod's active hold.
 fn taken_up(message: &str) -> HoldView {
     let mut hold = hold(VICTIM, OLD);
     hold.spec.trigger = HoldTrigger::EvictionRequest;
@@ -72,12 +72,12 @@ fn look(eviction: &EvictionView, holds: &[&HoldView], asked: Option<&EvictionAns
     respond(&Input { eviction, holds, begun: false, asked, now })
 }
 
-/// A plan in words, one line an action.
+/// Formats a plan with one line per action.
 fn words(plan: &Plan) -> Vec<Vec<String>> {
     crate::testing::in_words(&crate::handover::Plan { sequences: plan.sequences.clone(), ..Default::default() })
 }
 
-/// What the only sequence of a plan reports.
+/// Returns the report in the plan's only sequence.
 fn report(plan: &Plan) -> &crate::action::Report {
     match plan.sequences.as_slice() {
         [sequence] => match sequence.last() {
@@ -93,17 +93,17 @@ fn report(plan: &Plan) -> &crate::action::Report {
 
 #[test]
 fn a_turn_begins_with_the_hold_that_the_webhook_would_have_made_and_a_first_report() {
-    assert!(look(&active(), &[], None, after(1)).needs_answer, "the pod has to be looked at first");
+    assert!(look(&active(), &[], None, after(1)).needs_answer, "the pod must be evaluated first");
     let plan = look(&active(), &[], Some(&held()), after(1));
     assert_eq!(words(&plan), [[format!("{VICTIM}: hold, EvictionRequest")]]);
-    assert_eq!(plan.wake_at, Some(after(31)), "it is told of when it is seen");
+    assert_eq!(plan.wake_at, Some(after(31)), "the hold is reported once it is observed");
     let Action::CreateHold { namespace, spec } = &plan.sequences[0][0] else { panic!("{plan:?}") };
     let as_recorded = HoldSpec { trigger: HoldTrigger::EvictionRequest, ..hold(VICTIM, OLD).spec };
     assert_eq!((&**namespace, spec), ("shop", &as_recorded));
     let made = HoldView { status: crate::view::hold::HoldStatus::default(), ..taken_up("") };
     let plan = look(&active(), &[&made], None, after(1));
     let report = report(&plan);
-    assert_eq!(report.message, "the hold is recorded and will be taken up in a moment");
+    assert_eq!(report.message, "created an EvictionHold; waiting for the Belay controller to process it");
     assert_eq!((report.heartbeat, report.expected, report.completed), (Some(after(1)), Some(after(600)), None));
     assert_eq!(plan.wake_at, Some(after(121)));
 }
@@ -113,8 +113,8 @@ fn a_hold_that_cannot_be_made_ends_the_turn_thirty_seconds_after_what_was_last_t
     let retaken =
         HoldView { spec: HoldSpec { reason: HoldReason::Busy, ..taken_up("").spec }, ..released(Outcome::Expired) };
     let table = [
-        ("since the turn came", active(), None, 29, false),
-        ("since the turn came", active(), None, 30, true),
+        ("since activation", active(), None, 29, false),
+        ("since activation", active(), None, 30, true),
         ("since the last report", reported(100, "starting"), None, 129, false),
         ("since the last report", reported(100, "starting"), None, 130, true),
         ("since the hold before it ended", active(), Some(&retaken), 59, false),
@@ -136,9 +136,9 @@ fn a_hold_that_cannot_be_made_ends_the_turn_thirty_seconds_after_what_was_last_t
 fn progress_is_what_the_hold_says_told_at_once_but_never_within_twenty_seconds() {
     let hold = taken_up("replacement web-58c6-y is starting");
     let table = [
-        ("nothing was told yet", active(), 3, Some(3), 123),
-        ("news, too soon", reported(3, "restarting"), 22, None, 23),
-        ("news, in time", reported(3, "restarting"), 23, Some(23), 143),
+        ("nothing reported yet", active(), 3, Some(3), 123),
+        ("changed, too soon", reported(3, "restarting"), 22, None, 23),
+        ("changed, in time", reported(3, "restarting"), 23, Some(23), 143),
         ("the same, too soon", reported(3, "replacement web-58c6-y is starting"), 122, None, 123),
         ("the same, in time", reported(3, "replacement web-58c6-y is starting"), 123, Some(123), 243),
     ];
@@ -182,12 +182,12 @@ fn completion_is_told_at_once_when_the_hold_is_released_and_says_how_it_ended() 
 #[test]
 fn what_is_not_held_is_completed_with_the_reason() {
     let table = [
-        (Allowed::NotProtected, "NotProtected: nothing holds the pod"),
-        (Allowed::IgnoredEvictor, "IgnoredEvictor: nothing holds the pod"),
+        (Allowed::NotProtected, "NotProtected: Belay is not holding this pod"),
+        (Allowed::IgnoredEvictor, "IgnoredEvictor: Belay is not holding this pod"),
         (
             Allowed::Unsupported(Unsupported::Paused),
-            "Paused: not protected (Paused): the Deployment is paused and cannot roll out a replacement; `kubectl \
-             rollout resume` protects it again",
+            "Paused: not protected (Paused): the Deployment is paused and cannot roll out a replacement pod; run \
+             `kubectl rollout resume` to restore protection",
         ),
     ];
     for (reason, message) in table {
@@ -216,12 +216,12 @@ fn nothing_is_reported_but_in_ones_own_turn() {
         eviction
     };
     let table = [
-        ("no responder of it", bent(|eviction| eviction.state = None)),
+        ("not a responder", bent(|eviction| eviction.state = None)),
         ("not yet", bent(|eviction| eviction.state = Some(State::Inactive))),
         ("too late", bent(|eviction| eviction.state = Some(State::Interrupted))),
         ("cancelled", bent(|eviction| eviction.state = Some(State::Canceled))),
         ("over", bent(|eviction| eviction.state = Some(State::Completed))),
-        ("said", bent(|eviction| eviction.reported.completed = Some(START))),
+        ("completion reported", bent(|eviction| eviction.reported.completed = Some(START))),
         ("failed", bent(|eviction| eviction.failed = true)),
         ("evicted", bent(|eviction| eviction.evicted = true)),
     ];
@@ -247,7 +247,7 @@ fn times_are_whole_seconds_and_never_before_what_was_reported() {
     let plan = look(&active(), &[&late], None, after(1) + SignedDuration::from_millis(900));
     assert_eq!((report(&plan).heartbeat, report(&plan).expected), (Some(after(1)), Some(after(10))));
     let plan = look(&active(), &[&late], None, after(11));
-    assert_eq!(report(&plan).expected, None, "the API server takes no expectation of the past");
+    assert_eq!(report(&plan).expected, None, "the API server rejects an expected time in the past");
 }
 
 #[test]
@@ -256,12 +256,12 @@ fn a_message_is_no_longer_than_the_api_server_takes() {
     let plan = look(&active(), &[&hold], None, after(1));
     assert_eq!(report(&plan).message.chars().count(), 4000);
     let plan = look(&reported(1, &report(&plan).message.clone()), &[&hold], None, after(30));
-    assert_eq!(plan.sequences.len(), 0, "what was cut is no news");
+    assert_eq!(plan.sequences.len(), 0, "a truncated message is not a change");
 }
 
 #[test]
 fn a_busy_pod_is_asked_about_each_time_since_its_hold_waits_for_that() {
-    let mut busy = taken_up("it may go; the drainer has to ask again");
+    let mut busy = taken_up("the pod is not busy; waiting for the client to retry the eviction");
     busy.spec.reason = HoldReason::Busy;
     assert!(look(&active(), &[&busy], None, after(1)).needs_answer);
     let mut still = held();
@@ -270,7 +270,10 @@ fn a_busy_pod_is_asked_about_each_time_since_its_hold_waits_for_that() {
     assert_eq!(report(&plan).message, "Deployment web is about to be restarted to replace it");
     let idle = EvictionAnswer { answer: Answer::Allow(Allowed::Idle), record: None };
     let plan = look(&reported(1, "Runner w is busy"), &[&busy], Some(&idle), after(2));
-    assert_eq!((report(&plan).completed, &*report(&plan).message), (Some(after(2)), "Idle: nothing holds the pod"));
+    assert_eq!(
+        (report(&plan).completed, &*report(&plan).message),
+        (Some(after(2)), "Idle: Belay is not holding this pod")
+    );
     let handover = taken_up("replacement web-58c6-y is starting");
     for holds in [[&busy, &handover], [&handover, &busy]] {
         let plan = look(&active(), &holds, None, after(1));
@@ -331,11 +334,11 @@ fn what_nobody_wants_any_more_is_forgotten_before_anything_was_done() {
         ("gone", None, ours.clone(), false, true),
         ("of another pod", Some(&of_another), ours.clone(), false, true),
         ("wanted", Some(&active()), ours.clone(), false, false),
-        ("left to others, who ask the webhook", Some(&passed_over), ours.clone(), false, false),
+        ("interrupted; later responders call the webhook", Some(&passed_over), ours.clone(), false, false),
         ("begun", Some(&cancelled), ours.clone(), true, false),
         ("released", Some(&cancelled), released(Outcome::HandedOver), false, false),
         (
-            "asked for by somebody else as well",
+            "also requested by another client",
             Some(&cancelled),
             bent(|hold| hold.status.last_requested_at = Some(START)),
             false,
@@ -361,7 +364,7 @@ fn a_handover_has_begun_with_the_first_write_for_it() {
     let quiet = Scene::asked();
     assert!(!has_begun(&ours, Some(&quiet.workload())) && !has_begun(&ours, None));
     let about_to = HoldView { status: Scene::restarted().holds[0].status.clone(), ..ours.clone() };
-    assert!(has_begun(&about_to, Some(&quiet.workload())), "the hold says so before the restart is written");
+    assert!(has_begun(&about_to, Some(&quiet.workload())), "the hold's status is written before the restart");
     assert!(has_begun(&ours, Some(&Scene::restarted().workload())), "the restart's record");
     let surging = |awaited: &str| {
         Scene::asked().with(|scene| {
@@ -381,5 +384,5 @@ fn a_handover_has_begun_with_the_first_write_for_it() {
     };
     let victim = ours.spec.victim_uid.as_str();
     assert!(has_begun(&ours, Some(&surging(victim).workload())), "the surge's record");
-    assert!(!has_begun(&ours, Some(&surging("another").workload())), "of another victim");
+    assert!(!has_begun(&ours, Some(&surging("another").workload())), "a surge for another pod");
 }

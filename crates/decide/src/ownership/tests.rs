@@ -1,4 +1,4 @@
-//! Who owns a key: every combination, and what becomes of keys that are removed again and again.
+//! Tests for key ownership, including keys that are removed repeatedly.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ fn other() -> Key {
     Key::annotation("example.com/other")
 }
 
-/// What is recorded of [`key`].
+/// The record's entry for [`key`].
 #[derive(Clone, Copy, Debug)]
 enum Of {
     Nothing,
@@ -40,7 +40,7 @@ fn wanted(value: Option<&str>) -> BTreeMap<Key, Option<String>> {
     BTreeMap::from([(key(), value.map(str::to_owned))])
 }
 
-/// One outcome in words: what is written, what is recorded from then on, and what is told.
+/// Formats an outcome as the change, the new record entry, and whether the key was yielded or restored.
 fn in_words(outcome: &Outcome) -> (String, String, &'static str) {
     let change = match outcome.changes.get(&key()) {
         None => "nothing".to_owned(),
@@ -67,32 +67,32 @@ fn every_combination_of_record_presence_and_wish() {
     const UP: Of = Of::GivenUp;
     const OLD: Of = Of::Value("old");
     const NEW: Of = Of::Value("new");
-    // What is recorded, present and wanted; what is written, recorded from then on, and told.
+    // Columns: recorded, present, desired, change, new record entry, yielded or restored.
     let table = [
-        // Never ours.
+        // Belay never owned the key.
         (NONE, None, None, "nothing", "none", ""),
         (NONE, None, Some("new"), "write new", "new", ""),
         (NONE, Some("theirs"), None, "nothing", "none", ""),
         (NONE, Some("theirs"), Some("new"), "nothing", "none", ""),
-        // Somebody else wrote just what we would have written.
+        // Another client wrote the desired value.
         (NONE, Some("new"), Some("new"), "nothing", "none", ""),
-        // Given up: theirs, present or not.
+        // A key that was given up is never modified.
         (UP, None, None, "nothing", "given up", ""),
         (UP, None, Some("new"), "nothing", "given up", ""),
         (UP, Some("theirs"), None, "nothing", "given up", ""),
         (UP, Some("theirs"), Some("new"), "nothing", "given up", ""),
         (UP, Some("new"), Some("new"), "nothing", "given up", ""),
-        // Ours, as we wrote it.
+        // The key has the value that Belay wrote.
         (OLD, Some("old"), None, "remove", "none", ""),
         (OLD, Some("old"), Some("new"), "write new", "new", ""),
         (NEW, Some("new"), Some("new"), "nothing", "new", ""),
-        // Ours, and somebody changed it.
+        // Another client changed Belay's value.
         (OLD, Some("theirs"), None, "nothing", "none", "yielded"),
         (OLD, Some("theirs"), Some("new"), "nothing", "none", "yielded"),
         (NEW, Some("theirs"), Some("new"), "nothing", "none", "yielded"),
-        // Also where they changed it to what we are about to write: the value is theirs.
+        // The key is yielded even if it was changed to the desired value.
         (OLD, Some("new"), Some("new"), "nothing", "none", "yielded"),
-        // Ours, and somebody removed it.
+        // Another client removed Belay's value.
         (OLD, None, None, "nothing", "none", ""),
         (OLD, None, Some("new"), "write new", "new", "restored"),
         (NEW, None, Some("new"), "write new", "new", "restored"),
@@ -130,7 +130,7 @@ fn a_label_and_an_annotation_of_one_name_are_two_keys() {
     assert_eq!((read.written(&label), read.written(&annotation)), (Some("l"), Some("a")));
 }
 
-/// Finds the key removed at these seconds, each time at another version of the pod; says what was done each time.
+/// Observes the key as removed at each of `times`, with a new resource version, and returns the result of each.
 fn removed_at(times: &[i64]) -> Vec<&'static str> {
     let (mut record, mut removals) = (recorded(Of::Value("v")), Removals::default());
     let done = times.iter().enumerate().map(|(version, seconds)| {
@@ -151,14 +151,14 @@ fn three_removals_within_an_hour_are_a_decision() {
         (&[0, 1], &[BACK, BACK]),
         (&[0, 1, 2], &[BACK, BACK, UP]),
         (&[0, 1800, 3599], &[BACK, BACK, UP]),
-        // Given up for good.
+        // The key is given up permanently.
         (&[0, 1, 2, 3, 10_000], &[BACK, BACK, UP, "", ""]),
-        // Spread over more than an hour they never are.
+        // Removals spread over an hour or more never yield the key.
         (&[0, 1800, 3600], &[BACK, BACK, BACK]),
         (&[0, 1801, 3602, 5403, 7204, 9005], &[BACK; 6]),
-        // Any hour counts, not the first.
+        // The window slides.
         (&[0, 3000, 3700, 6599], &[BACK, BACK, BACK, UP]),
-        // A clock that was set back forgets nothing.
+        // Setting the clock back does not discard removals.
         (&[0, -7200, -7100], &[BACK, BACK, UP]),
     ] {
         assert_eq!(removed_at(times), expected, "{times:?}");
@@ -183,7 +183,7 @@ fn each_key_is_given_up_for_itself() {
     assert!(third.record.is_given_up(&key()) && third.record.written(&other()) == Some("w"));
 }
 
-/// The pod is looked at again for another reason before the key is back.
+/// The pod is reconciled again for another reason before the key is restored.
 #[test]
 fn one_removal_that_is_seen_several_times_is_one() {
     let mut removals = Removals::default();
@@ -195,7 +195,7 @@ fn one_removal_that_is_seen_several_times_is_one() {
     };
     assert_eq!([look("1"), look("1"), look("1"), look("1")], ["restored"; 4]);
     assert_eq!([look("2"), look("2"), look("3")], ["restored", "restored", "yielded"]);
-    assert_eq!(look("3"), "yielded", "and what was decided is decided again");
+    assert_eq!(look("3"), "yielded", "the same version gives the same result");
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn what_is_no_record_of_ours_is_none() {
         assert!(Record::parse(Some(junk)).is_empty(), "{junk}");
     }
     assert!(Record::parse(None).is_empty() && Record::parse(Some("{}")).is_empty());
-    assert_eq!(Record::default().render(), None, "nothing to record is no annotation");
+    assert_eq!(Record::default().render(), None, "an empty record has no annotation");
 }
 
 #[test]
@@ -260,7 +260,7 @@ fn given_up_keys_are_forgotten_when_nobody_writes_them_any_more() {
 }
 
 fn keys() -> impl Strategy<Value = Key> {
-    // Names as Kubernetes has them hold no colon.
+    // Kubernetes keys cannot contain a colon.
     let name = "[a-z0-9./_-]{1,12}|label|[\"\\\\/\u{e4}]{1,3}";
     (any::<bool>(), name).prop_map(|(is_label, name)| if is_label { Key::label(&name) } else { Key::annotation(&name) })
 }
@@ -273,7 +273,7 @@ proptest! {
     #![proptest_config(runner(500))]
 
     #[test]
-    fn a_record_survives_its_annotation(map in prop::collection::btree_map(keys(), values(), 0..6)) {
+    fn record_round_trips(map in prop::collection::btree_map(keys(), values(), 0..6)) {
         let record = Record(map);
         let rendered = record.render();
         prop_assert_eq!(rendered.is_none(), record.is_empty());
@@ -282,12 +282,12 @@ proptest! {
     }
 
     #[test]
-    fn no_annotation_breaks_the_reading(text in "\\PC{0,40}|[{}\":,a-z\\[\\]0-9 ]{0,40}") {
+    fn any_annotation_can_be_parsed(text in "\\PC{0,40}|[{}\":,a-z\\[\\]0-9 ]{0,40}") {
         let record = Record::parse(Some(&text));
         prop_assert_eq!(Record::parse(record.render().as_deref()), record);
     }
 
-    /// Done once, there is nothing left to do, and nothing of somebody else was touched.
+    /// One reconcile converges and does not modify another client's keys.
     #[test]
     fn one_write_is_enough(
         record in prop::collection::btree_map(keys(), values(), 0..5),
@@ -295,7 +295,7 @@ proptest! {
         desired in prop::collection::btree_map(keys(), prop::option::of("[ab]"), 0..5),
         ours in prop::collection::vec(any::<prop::sample::Index>(), 0..3),
     ) {
-        // Random keys hardly ever meet.
+        // Random keys rarely overlap, so record some of them explicitly.
         let mut record = Record(record);
         let all: Vec<Key> = there.keys().chain(desired.keys()).cloned().collect();
         for index in ours.into_iter().filter(|_| !all.is_empty()) {

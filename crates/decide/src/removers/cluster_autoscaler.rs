@@ -1,8 +1,9 @@
-//! Cluster Autoscaler: its drainability rules in their order; the first that has an opinion decides.
+//! Cluster Autoscaler's drainability rules, in order. The first rule that applies decides.
 //!
 //! Source: kubernetes/autoscaler, branch cluster-autoscaler-release-1.37, `simulator/drainability/rules/rules.go`
-//! (`Default`) with the rules beside it, `utils/drain/drain.go`, `utils/pod/pod.go`. Left out, since one pod does not
-//! tell: whether it fits elsewhere. Its own answers for 590 pods are a test (`src/explain/tests/autoscaler.rs`).
+//! (`Default`) and the rules in that directory, `utils/drain/drain.go`, `utils/pod/pod.go`. Whether the pod fits on
+//! another node is not checked. `src/explain/tests/autoscaler.rs` compares the results with Cluster Autoscaler's own
+//! for 590 pods.
 
 use belay_core::annotations::{EXPENDABLE_BELOW, SAFE_TO_EVICT, SafeToEvict};
 use jiff::{SignedDuration, Timestamp};
@@ -10,24 +11,24 @@ use jiff::{SignedDuration, Timestamp};
 use super::{Budgets, Draft, LocalVolumeKind, PodFacts, Prediction, Stage, Verdict};
 use crate::evictors::CLUSTER_AUTOSCALER;
 
-/// Names of volumes that do not count as local storage, separated by commas; spaces are not taken off.
+/// Comma-separated names of volumes that are not treated as local storage. Spaces are not trimmed.
 const SAFE_LOCAL_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
 
-/// `"true"` makes a pod count as a DaemonSet's.
+/// If `"true"`, the pod is treated as a DaemonSet pod.
 const DAEMON_SET_POD: &str = "cluster-autoscaler.kubernetes.io/daemonset-pod";
 
-/// Kinds whose pods are made again, by `--skip-nodes-with-custom-controller-pods`, which is on by default
+/// The controller kinds that are trusted to recreate pods under the default `--skip-nodes-with-custom-controller-pods`
 /// (`rules/replicated/rule.go`, `replicatedKind`).
 const REPLICATED: [&str; 4] = ["ReplicationController", "Job", "ReplicaSet", "StatefulSet"];
 
-/// A pod that is being deleted counts for so long after it is overdue (`PodLongTerminatingExtraThreshold`).
+/// How long an overdue terminating pod still counts (`PodLongTerminatingExtraThreshold`).
 const LONG_TERMINATING: SignedDuration = SignedDuration::from_secs(30);
 
-/// So long a pod of kube-system keeps its node (`--blocking-system-pod-distruption-timeout`).
+/// How long a kube-system pod blocks scale-down (`--blocking-system-pod-distruption-timeout`).
 const SYSTEM_POD_STAYS: SignedDuration = SignedDuration::from_hours(1);
 
-/// In which API group it looks for a pod's controller, by name and in `v1`; absent where it does not
-/// (`rules/replicacount/rule.go`). For three kinds it does not ask whose they are, so it misses Volcano's Jobs.
+/// Returns the API group in which Cluster Autoscaler looks up the pod's controller, by name and in `v1`, or `None` if
+/// it does not (`rules/replicacount/rule.go`). It ignores the owner's group for three kinds, so it misses Volcano Jobs.
 pub fn looks_for_controller(pod: &PodFacts<'_>, group: &str) -> Option<&'static str> {
     match pod.controller_kind? {
         "ReplicationController" => Some(""),
@@ -56,24 +57,26 @@ pub(super) fn prediction(pod: &PodFacts<'_>, now: Timestamp) -> Prediction {
     let draft = unseen(pod, now).unwrap_or_else(|| {
         let draft = lost_controller(pod).or_else(|| daemon(pod)).unwrap_or_else(|| by_hint(pod, now));
         if pod.stage == Stage::Terminating && draft.verdict != Verdict::Ignored {
-            return draft
-                .and("it is being deleted, and counts until it is gone, at most for twice its grace period and 30 s");
+            return draft.and(
+                "the pod is terminating, and is still considered until it exits, for at most twice its grace period \
+                 plus 30s",
+            );
         }
         draft
     });
     draft.by(CLUSTER_AUTOSCALER.name)
 }
 
-/// Pods that keep no node, whatever they say.
+/// Handles pods that never block scale-down, regardless of their annotations.
 fn unseen(pod: &PodFacts<'_>, now: Timestamp) -> Option<Draft> {
     if pod.is_mirror || pod.overdue_at.is_some_and(|at| now.duration_since(at) > LONG_TERMINATING) {
         return pod.out_of_reach().map(|why| Draft::new(Verdict::Ignored, why));
     }
     let why = match pod.stage {
-        Stage::Finished => "it has finished".to_owned(),
+        Stage::Finished => "the pod has finished".to_owned(),
         _ if is_expendable(pod) => format!(
-            "its priority is below {EXPENDABLE_BELOW} (--expendable-pods-priority-cutoff): it ends with its node, and \
-             nobody asks for its eviction"
+            "the pod's priority is below {EXPENDABLE_BELOW} (--expendable-pods-priority-cutoff), so it is removed with \
+             its node without an eviction"
         ),
         _ => return None,
     };
@@ -83,12 +86,12 @@ fn unseen(pod: &PodFacts<'_>, now: Timestamp) -> Option<Draft> {
 fn lost_controller(pod: &PodFacts<'_>) -> Option<Draft> {
     let kind = pod.controller_kind.filter(|_| pod.controller_is_missing)?;
     let why =
-        format!("its controller is not found among Kubernetes' own {kind}s, which counts for more than safe-to-evict");
+        format!("the pod's controller was not found among the built-in {kind}s, which overrides safe-to-evict");
     Some(Draft::new(Verdict::Stays, why))
 }
 
 fn daemon(pod: &PodFacts<'_>) -> Option<Draft> {
-    let why = "it counts as a DaemonSet's pod, which keeps no node: it may be evicted, and is not waited for";
+    let why = "the pod is treated as a DaemonSet pod, which may be evicted but does not block or delay scale-down";
     is_daemon(pod).then(|| Draft::new(Verdict::Ignored, why))
 }
 
@@ -99,13 +102,13 @@ fn by_hint(pod: &PodFacts<'_>, now: Timestamp) -> Draft {
     let without_hint = || before_false().or_else(after_false).unwrap_or_else(evicted);
     match (hint(pod), pod.annotation(SAFE_TO_EVICT)) {
         (Some(SafeToEvict::True), _) => evicted().first(
-            "safe-to-evict is \"true\", which counts for more than its kind of owner, its volumes and what a budget says \
-             at planning",
+            "safe-to-evict is \"true\", which overrides the checks of the controller kind, local volumes and \
+             PodDisruptionBudgets when a node is selected",
         ),
         (Some(SafeToEvict::OnCompletion), _) => {
             let before = without_hint().reasons.join("; ");
-            Draft::new(Verdict::Stays, "safe-to-evict is \"on-completion\": its node may be given up once it has ended")
-                .and(format!("before version 1.36 this value says nothing, and then: {before}"))
+            Draft::new(Verdict::Stays, "safe-to-evict is \"on-completion\", so scale-down waits for the pod to finish")
+                .and(format!("versions before 1.36 ignore this value, in which case {before}"))
         }
         (Some(SafeToEvict::False), _) => match before_false().or_else(after_false) {
             Some(draft) if draft.verdict == Verdict::Stays => draft.first("safe-to-evict is \"false\""),
@@ -113,7 +116,7 @@ fn by_hint(pod: &PodFacts<'_>, now: Timestamp) -> Draft {
             None => Draft::new(Verdict::Stays, "safe-to-evict is \"false\""),
         },
         (None, Some(other)) => without_hint().first(format!(
-            "safe-to-evict is {other:?}, which says nothing (\"true\", \"false\" and \"on-completion\" do, spelt so)"
+            "safe-to-evict is {other:?}, which is ignored (valid values are \"true\", \"false\" and \"on-completion\")"
         )),
         (None, None) => without_hint(),
     }
@@ -121,10 +124,10 @@ fn by_hint(pod: &PodFacts<'_>, now: Timestamp) -> Draft {
 
 fn unreplicated(pod: &PodFacts<'_>) -> Option<Draft> {
     let why = match pod.controller_kind {
-        None => "nothing would make it again: it has no controller".to_owned(),
+        None => "the pod has no controller to recreate it".to_owned(),
         Some(kind) if REPLICATED.contains(&kind) => return None,
         Some(kind) => format!(
-            "its controller, of kind {kind}, is not among those that are taken to make pods again (unless \
+            "the pod's controller is of the custom kind {kind}, which blocks scale-down (unless \
              --skip-nodes-with-custom-controller-pods=false)"
         ),
     };
@@ -137,11 +140,11 @@ fn system(pod: &PodFacts<'_>, now: Timestamp) -> Option<Draft> {
     }
     Some(if now.duration_since(pod.created) > SYSTEM_POD_STAYS {
         Draft::eviction(pod, &CLUSTER_AUTOSCALER).first(
-            "it has been in kube-system for more than an hour and no budget selects it, which counts for more than \
-             safe-to-evict and its volumes (--blocking-system-pod-distruption-timeout)",
+            "the pod has been in kube-system for more than 1h without a PodDisruptionBudget, which overrides \
+             safe-to-evict and local volumes (--blocking-system-pod-distruption-timeout)",
         )
     } else {
-        let why = "it is in kube-system, where pods stay for an hour unless a budget selects them \
+        let why = "kube-system pods without a PodDisruptionBudget block scale-down until they are 1h old \
                    (--blocking-system-pod-distruption-timeout, --skip-nodes-with-system-pods)";
         Draft::new(Verdict::Stays, why)
     })
@@ -151,12 +154,12 @@ fn local_storage(pod: &PodFacts<'_>) -> Option<Draft> {
     let safe: Vec<&str> = pod.annotation(SAFE_LOCAL_VOLUMES).unwrap_or_default().split(',').collect();
     let mut on_disk = pod.local_volumes.iter().filter(|volume| volume.kind != LocalVolumeKind::EmptyDirInMemory);
     let volume = on_disk.find(|volume| !safe.contains(&volume.name))?;
-    let why = format!("its volume {} is on the node (unless --skip-nodes-with-local-storage=false)", volume.name);
+    let why = format!("volume {} uses local storage (unless --skip-nodes-with-local-storage=false)", volume.name);
     Some(Draft::new(Verdict::Stays, why))
 }
 
-/// It does not ask whether the pod is ready, as an eviction would (`rules/pdb/rule.go`).
+/// Checks the PodDisruptionBudgets. Unlike the eviction API, this ignores pod readiness (`rules/pdb/rule.go`).
 fn budget(pod: &PodFacts<'_>) -> Option<Draft> {
     let Budgets::Exhausted(name) = pod.budgets else { return None };
-    Some(Draft::new(Verdict::Stays, format!("the PodDisruptionBudget {name} allows no disruption")))
+    Some(Draft::new(Verdict::Stays, format!("PodDisruptionBudget {name} allows 0 disruptions")))
 }

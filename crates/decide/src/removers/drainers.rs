@@ -1,9 +1,9 @@
-//! Everything that drains nodes and reads no hint of its own, or only one that Belay does not write.
+//! Tools that drain nodes and read no hint, or only one that Belay does not write.
 //!
 //! Sources: kubernetes/kubectl `pkg/drain/filters.go`; kubereboot/kured `cmd/kured/main.go` (`drain`),
 //! `pkg/blockers/kubernetespod.go`; kubernetes-sigs/cluster-api `core/reconcilers/machine/drain/filters.go`
-//! (`drainLabelFilter`); aws/aws-node-termination-handler `pkg/node/node.go`. The clouds' own upgraders say only that
-//! they evict and respect budgets.
+//! (`drainLabelFilter`); aws/aws-node-termination-handler `pkg/node/node.go`. The cloud providers document only that
+//! their upgrades evict pods and respect PodDisruptionBudgets.
 
 use super::{Draft, LocalVolumeKind, PodFacts, Prediction, Stage, Verdict};
 use crate::busy::hints::BUSY_LABEL;
@@ -11,7 +11,7 @@ use crate::evictors::{
     AKS_UPGRADE, AWS_NODE_TERMINATION_HANDLER, CLUSTER_API, EKS_NODE_GROUP, Evictor, GKE_UPGRADE, KUBECTL, KURED,
 };
 
-/// Cluster API's label; `skip` and `wait-completed`, in any letters, are read.
+/// Cluster API's drain label. The values `skip` and `wait-completed` are case-insensitive.
 const CLUSTER_API_DRAIN: &str = "cluster.x-k8s.io/drain";
 
 pub(super) fn predictions(pod: &PodFacts<'_>) -> Vec<Prediction> {
@@ -22,16 +22,16 @@ pub(super) fn predictions(pod: &PodFacts<'_>) -> Vec<Prediction> {
     predictions
 }
 
-/// What every drain does: DaemonSet and static pods stay out of it, all others are evicted.
+/// Predicts a standard drain, which skips DaemonSet and static pods and evicts all others.
 fn drain(pod: &PodFacts<'_>, evictor: &Evictor) -> Draft {
     if let Some(why) = pod.out_of_reach() {
         return Draft::new(Verdict::Ignored, why);
     }
     if pod.stage == Stage::Finished {
-        return Draft::new(Verdict::Goes, "it has finished");
+        return Draft::new(Verdict::Goes, "the pod has finished");
     }
     if pod.is_of_daemon_set() {
-        return Draft::new(Verdict::Ignored, "a DaemonSet's pod is left out of drains and goes with its node");
+        return Draft::new(Verdict::Ignored, "drains skip DaemonSet pods, which are removed with their node");
     }
     Draft::eviction(pod, evictor)
 }
@@ -52,7 +52,7 @@ fn kubectl(pod: &PodFacts<'_>) -> Prediction {
         }
     }
     if !flags.is_empty() {
-        draft = draft.and(format!("without {} the drain of its node does not begin", flags.join(" and ")));
+        draft = draft.and(format!("without {} the drain fails before evicting any pod", flags.join(" and ")));
     }
     draft.by(KUBECTL.name)
 }
@@ -64,13 +64,13 @@ fn cluster_api(pod: &PodFacts<'_>) -> Prediction {
             match value.to_ascii_lowercase().as_str() {
                 "skip" => Draft::new(
                     Verdict::Goes,
-                    "label cluster.x-k8s.io/drain is \"skip\": it is not evicted, and the machine is deleted without \
-                     waiting for it",
+                    "label cluster.x-k8s.io/drain is \"skip\", so the pod is not evicted and the machine is deleted \
+                     without waiting for it",
                 ),
                 "wait-completed" | "waitcompleted" => Draft::new(
                     Verdict::Stays,
-                    "label cluster.x-k8s.io/drain is \"wait-completed\": it is not evicted, and the drain waits for \
-                     its end",
+                    "label cluster.x-k8s.io/drain is \"wait-completed\", so the pod is not evicted and the drain waits \
+                     for it to finish",
                 ),
                 _ => draft,
             }
@@ -84,7 +84,7 @@ fn kured(pod: &PodFacts<'_>) -> Prediction {
     let draft = drain(pod, &KURED);
     let busy = pod.label(BUSY_LABEL) == Some("true") && pod.stage == Stage::Active;
     let draft = if busy {
-        draft.and(format!("with --blocking-pod-selector={BUSY_LABEL}=true its node is not even drained"))
+        draft.and(format!("with --blocking-pod-selector={BUSY_LABEL}=true, kured does not start draining the node"))
     } else {
         draft
     };

@@ -1,9 +1,9 @@
-//! Karpenter: `karpenter.sh/do-not-disrupt` and its own drain.
+//! Karpenter's handling of `karpenter.sh/do-not-disrupt`, and its drain.
 //!
 //! Source: kubernetes-sigs/karpenter `pkg/utils/pod/scheduling.go` (`IsDisruptable`, `IsEvictable`, `IsDrainable`,
 //! `IsDoNotDisruptActive`, `parseDoNotDisrupt`), `pkg/controllers/state/statenode.go` (`ValidatePodsDisruptable`),
 //! `pkg/controllers/node/termination/terminator/eviction.go`, `pkg/controllers/nodeclaim/expiration/controller.go`.
-//! Durations are read since 1.12; before, they say nothing.
+//! Versions before 1.12 ignore durations.
 
 use belay_core::do_not_disrupt::{DO_NOT_DISRUPT, DoNotDisrupt};
 use jiff::Timestamp;
@@ -12,7 +12,7 @@ use super::{Draft, PodFacts, Prediction, Stage, Verdict};
 use crate::evictors::KARPENTER;
 
 const TOLERATES: &str =
-    "it tolerates the taint karpenter.sh/disrupted, so it is neither evicted nor waited for and ends with its node";
+    "the pod tolerates the taint karpenter.sh/disrupted, so it is removed with its node without an eviction or a wait";
 
 pub(super) fn prediction(pod: &PodFacts<'_>, now: Timestamp) -> Prediction {
     draft(pod, now).by(KARPENTER.name)
@@ -20,19 +20,19 @@ pub(super) fn prediction(pod: &PodFacts<'_>, now: Timestamp) -> Prediction {
 
 fn draft(pod: &PodFacts<'_>, now: Timestamp) -> Draft {
     match pod.stage {
-        Stage::Terminating => return Draft::new(Verdict::Ignored, "it is being deleted already"),
+        Stage::Terminating => return Draft::new(Verdict::Ignored, "the pod is already terminating"),
         Stage::Finished => {
-            return Draft::new(Verdict::Ignored, "it has finished, and is neither evicted nor waited for");
+            return Draft::new(Verdict::Ignored, "the pod has finished, so it is neither evicted nor waited for");
         }
         Stage::Active => {}
     }
     let hint = hint(pod, now);
     if let Hint::Active(why) = hint {
-        // Of static and DaemonSet pods, too: the annotation is looked at before anything else.
-        let drain = if pod.tolerates_disruption { TOLERATES } else { "a drain that has begun waits for it, too" };
+        // This includes static and DaemonSet pods, because Karpenter checks the annotation first.
+        let drain = if pod.tolerates_disruption { TOLERATES } else { "a drain in progress waits for the pod" };
         return Draft::new(Verdict::Stays, why).and(format!(
-            "expiry (expireAfter) begins a drain all the same, and so does drift where the NodeClaim has a \
-             terminationGracePeriod, after which it is deleted; {drain}"
+            "expiration (expireAfter) still starts a drain, as does drift if the NodeClaim has a \
+             terminationGracePeriod, after which the pod is deleted; {drain}"
         ));
     }
     let draft = match pod.out_of_reach() {
@@ -46,7 +46,7 @@ fn draft(pod: &PodFacts<'_>, now: Timestamp) -> Draft {
     }
 }
 
-/// What the annotation comes to.
+/// The effect of the `do-not-disrupt` annotation.
 enum Hint {
     Absent,
     Active(String),
@@ -55,20 +55,20 @@ enum Hint {
 
 fn hint(pod: &PodFacts<'_>, now: Timestamp) -> Hint {
     let Some(value) = pod.annotation(DO_NOT_DISRUPT) else { return Hint::Absent };
-    let practically_for_ever = || format!("do-not-disrupt is {value:?} from its start, which is practically for ever");
+    let practically_for_ever = || format!("do-not-disrupt is {value:?}, which effectively never expires");
     match DoNotDisrupt::read(value, pod.started, now) {
         DoNotDisrupt::Always if value == "true" => Hint::Active("do-not-disrupt is \"true\"".to_owned()),
         DoNotDisrupt::Always => Hint::Active(practically_for_ever()),
         DoNotDisrupt::Unreadable => Hint::Over(format!(
-            "do-not-disrupt is {value:?}, which is neither \"true\" nor a positive duration: it says nothing, and \
-             Karpenter warns of it (InvalidDoNotDisruptAnnotation)"
+            "do-not-disrupt is {value:?}, which is neither \"true\" nor a positive duration, so Karpenter ignores it \
+             and emits a warning (InvalidDoNotDisruptAnnotation)"
         )),
         DoNotDisrupt::NotStarted => {
-            Hint::Active(format!("do-not-disrupt is {value:?} from its start, which is not known yet"))
+            Hint::Active(format!("do-not-disrupt is {value:?}, counted from a pod start time that is not known yet"))
         }
-        DoNotDisrupt::Over => Hint::Over(format!("do-not-disrupt was {value:?} from its start and is over")),
+        DoNotDisrupt::Over => Hint::Over(format!("do-not-disrupt is {value:?} and has expired")),
         DoNotDisrupt::Until(until) => {
-            Hint::Active(format!("do-not-disrupt is {value:?} from its start, until {}", in_seconds(until)))
+            Hint::Active(format!("do-not-disrupt is {value:?} and protects the pod until {}", in_seconds(until)))
         }
     }
 }

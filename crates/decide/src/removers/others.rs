@@ -1,16 +1,16 @@
-//! The descheduler, other vendors' autoscalers, and whatever deletes pods without asking anybody.
+//! The descheduler, other vendors' autoscalers, and deletions that bypass the eviction API.
 //!
 //! Sources: kubernetes-sigs/descheduler `pkg/framework/plugins/defaultevictor/defaultevictor.go` (`Filter`),
 //! `pkg/descheduler/pod/pods.go` (`SortPodsBasedOnPriorityLowToHigh`), `pkg/utils/pod.go`; CAST AI documentation,
 //! Evictor and its FAQ, Kyverno's policy add-castai-removal-disabled for the label; Spot Ocean documentation, labels
 //! and FAQ; Kubernetes `pkg/controller/controller_utils.go` (`ActivePodsWithRanks`), and
-//! `pkg/registry/core/pod/storage/eviction.go` for what an eviction is and a deletion is not.
+//! `pkg/registry/core/pod/storage/eviction.go` for the difference between an eviction and a deletion.
 
 use super::{Draft, PodFacts, Prediction, Stage, Verdict};
 use crate::busy::hints::{DELETION_COST, PREFER_NO_EVICTION, REMOVAL_DISABLED, RESTRICT_SCALE_DOWN};
 use crate::evictors::{CAST_AI, DESCHEDULER};
 
-/// Its presence, with any value, makes the descheduler forget its own protections.
+/// This annotation, with any value, disables the descheduler's own protections for the pod.
 const EVICT: &str = "descheduler.alpha.kubernetes.io/evict";
 
 pub(super) fn descheduler(pod: &PodFacts<'_>) -> Prediction {
@@ -23,14 +23,14 @@ fn descheduling(pod: &PodFacts<'_>) -> Draft {
     }
     if pod.annotation(EVICT).is_some() {
         return Draft::eviction(pod, &DESCHEDULER)
-            .first("it has the annotation evict, which overrides every protection");
+            .first(format!("the pod has the annotation {EVICT}, which overrides the descheduler's protections"));
     }
     let protection = if pod.controller_kind.is_none() {
-        Some("it has no owner (unless evictFailedBarePods)")
+        Some("the pod has no owner (unless evictFailedBarePods is enabled)")
     } else if pod.is_of_daemon_set() {
-        Some("it is a DaemonSet's (unless evictDaemonSetPods)")
+        Some("the pod belongs to a DaemonSet (unless evictDaemonSetPods is enabled)")
     } else if !pod.local_volumes.is_empty() {
-        Some("it has a volume on the node (unless evictLocalStoragePods)")
+        Some("the pod has a local volume (unless evictLocalStoragePods is enabled)")
     } else {
         None
     };
@@ -38,8 +38,8 @@ fn descheduling(pod: &PodFacts<'_>) -> Draft {
     match protection {
         Some(why) => Draft::new(Verdict::Stays, why),
         None if last => Draft::eviction(pod, &DESCHEDULER).first(
-            "it has the annotation prefer-no-eviction: among its like it is chosen last, and with noEvictionPolicy: \
-             Mandatory never",
+            "the pod has the prefer-no-eviction annotation, so it is evicted last among similar pods, or never with \
+             noEvictionPolicy: Mandatory",
         ),
         None => Draft::eviction(pod, &DESCHEDULER),
     }
@@ -50,12 +50,12 @@ pub(super) fn cast_ai(pod: &PodFacts<'_>) -> Prediction {
     let draft = if let Some(why) = pod.out_of_reach() {
         Draft::new(Verdict::Ignored, why)
     } else if pod.is_of_daemon_set() {
-        Draft::new(Verdict::Ignored, "a DaemonSet's pod goes with its node")
+        Draft::new(Verdict::Ignored, "DaemonSet pods are removed with their node")
     } else if disabled && pod.stage == Stage::Active {
         Draft::new(Verdict::Stays, "autoscaling.cast.ai/removal-disabled is \"true\"")
     } else {
         Draft::eviction(pod, &CAST_AI)
-            .and("unless it is set to be aggressive, it looks only at workloads of several replicas")
+            .and("the Evictor only considers workloads with multiple replicas, unless aggressive mode is enabled")
     };
     draft.by(CAST_AI.name)
 }
@@ -64,39 +64,39 @@ pub(super) fn spot_ocean(pod: &PodFacts<'_>) -> Prediction {
     let draft = if let Some(why) = pod.out_of_reach() {
         Draft::new(Verdict::Ignored, why)
     } else if pod.is_of_daemon_set() {
-        Draft::new(Verdict::Ignored, "a DaemonSet's pod goes with its node")
+        Draft::new(Verdict::Ignored, "DaemonSet pods are removed with their node")
     } else if pod.label(RESTRICT_SCALE_DOWN) == Some("true") && pod.stage == Stage::Active {
         Draft::new(Verdict::Stays, "label spotinst.io/restrict-scale-down is \"true\"; a cluster roll overrides it")
     } else if pod.held {
-        Draft::new(Verdict::Waits, "Belay refuses its eviction; how long Ocean waits is not known")
+        Draft::new(Verdict::Waits, "Belay denies the eviction; how long Ocean waits is not known")
     } else {
-        Draft::new(Verdict::Goes, "nothing that is known of it keeps it from being evicted")
+        Draft::new(Verdict::Goes, "Belay allows the eviction")
     };
     draft.by("Spot Ocean")
 }
 
-/// A ReplicaSet or ReplicationController that gets smaller. Other kinds choose by ordinal or not at all.
+/// Predicts a ReplicaSet or ReplicationController scale-down. Other kinds select pods by ordinal or not at all.
 pub(super) fn scale_down(pod: &PodFacts<'_>) -> Option<Prediction> {
     if !matches!(pod.controller_kind, Some("ReplicaSet" | "ReplicationController")) || pod.stage != Stage::Active {
         return None;
     }
     let cost = match pod.annotation(DELETION_COST) {
-        Some(value) => format!("its pod-deletion-cost is {value}"),
-        None => "it has no pod-deletion-cost, which counts as 0".to_owned(),
+        Some(value) => format!("this pod's pod-deletion-cost is {value}"),
+        None => "this pod has no pod-deletion-cost, which is treated as 0".to_owned(),
     };
-    let why = format!("a scale-down deletes pods and asks nobody, those with a smaller cost first; {cost}");
+    let why = format!("a scale-down deletes pods without an eviction, lowest deletion cost first; {cost}");
     Some(Draft::new(Verdict::Goes, why).by("ReplicaSet scale-down"))
 }
 
-/// Removal that no eviction webhook sees and no hint stops.
+/// Predicts a direct deletion, which bypasses the eviction webhook and all hints.
 pub(super) fn deletion(pod: &PodFacts<'_>) -> Prediction {
     let draft = match pod.out_of_reach() {
         Some(why) => Draft::new(Verdict::Ignored, why),
         None => Draft::new(
             Verdict::Goes,
-            "nobody is asked: deletion by hand or by its owner, kubectl drain --disable-eviction, taints with \
-             NoExecute, preemption, pressure on the node, Karpenter after terminationGracePeriod, the end of a spot \
-             instance",
+            "Belay cannot block removals that bypass the eviction API: deletion by a user or the pod's owner, kubectl \
+             drain --disable-eviction, NoExecute taints, preemption, node pressure, Karpenter after \
+             terminationGracePeriod, and spot instance termination",
         ),
     };
     draft.by("deletion")

@@ -1,8 +1,8 @@
-//! Must this pod stay? The one answer that ranks go by, and that explanations of pods and of nodes repeat.
+//! Decides whether a pod blocks the removal of its node. Ranks and the explanations of pods and nodes all use this.
 //!
-//! It must where it says so to an autoscaler that looks at it, or where nothing would make it again. What keeps a node only
-//! by a flag of Cluster Autoscaler's (the owner's kind, local volumes, kube-system) does not count: Karpenter takes such
-//! pods, and nobody knows the flags.
+//! A pod blocks removal if it has an annotation that an autoscaler respects, or if no controller would recreate it.
+//! Checks that depend on Cluster Autoscaler's flags (controller kind, local volumes, kube-system) are not included,
+//! because Karpenter evicts such pods and the flags are unknown.
 
 use belay_core::annotations::SafeToEvict;
 use belay_core::do_not_disrupt::{DO_NOT_DISRUPT, DoNotDisrupt};
@@ -11,16 +11,15 @@ use jiff::Timestamp;
 use super::{PodFacts, Stage, cluster_autoscaler};
 use crate::cost::PodHold;
 
-/// A pod keeps its node from being emptied.
+/// The reason why a pod blocks the removal of its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stay {
-    /// Why.
     pub hold: PodHold,
-    /// Until when; absent where that does not end by itself.
+    /// When the block expires, or `None` if it does not.
     pub until: Option<Timestamp>,
 }
 
-/// Why a pod keeps its node from being emptied; absent where it does not. What lasts goes before what ends.
+/// Returns why the pod blocks the removal of its node, if it does. A permanent reason overrides a timed one.
 pub fn must_stay(pod: &PodFacts<'_>, now: Timestamp) -> Option<Stay> {
     if pod.stage != Stage::Active {
         return None;

@@ -1,4 +1,4 @@
-//! Each remover's rules, as tables over one pod.
+//! Table tests for each tool's rules.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ fn now() -> Timestamp {
     "2026-09-20T10:00:00Z".parse().unwrap()
 }
 
-/// A pod in the making; as it begins, every remover would take it.
+/// A pod builder. Every tool would remove the default pod.
 #[derive(Clone)]
 struct Pod {
     namespace: &'static str,
@@ -106,11 +106,11 @@ impl Pod {
         self.predictions()
             .into_iter()
             .find(|prediction| prediction.remover == remover)
-            .expect("the remover has an outlook")
+            .expect("the tool has a prediction")
     }
 }
 
-/// Each line: the pod, the verdict, and a part of the reason.
+/// Checks rows of a pod, the expected verdict and a substring of the explanation.
 fn check(remover: &str, table: &[(Pod, Verdict, &str)]) {
     for (line, (pod, verdict, because)) in table.iter().enumerate() {
         let prediction = pod.prediction(remover);
@@ -125,31 +125,35 @@ fn cluster_autoscaler_goes_by_its_rules_in_their_order() {
     check(
         "Cluster Autoscaler",
         &[
-            (pod(), Goes, "nothing that is known"),
+            (pod(), Goes, "Belay allows the eviction"),
             (pod().held(), Waits, "waits up to 2 min (--max-pod-eviction-time)"),
-            // "true" counts for more than the owner, kube-system and volumes.
+            // "true" overrides the controller kind, kube-system and volumes.
             (runner(), Stays, "EphemeralRunner"),
             (runner().annotated(SAFE, "true"), Goes, "\"true\""),
-            (runner().annotated(SAFE, "true").held(), Waits, "gives the node up"),
+            (runner().annotated(SAFE, "true").held(), Waits, "cancels the scale-down"),
             (pod().of(None).annotated(SAFE, "true"), Goes, "\"true\""),
             (pod().within("kube-system").annotated(SAFE, "true"), Goes, "\"true\""),
             (pod().annotated(SAFE, "false"), Stays, "\"false\""),
-            (runner().annotated(SAFE, "false"), Stays, "\"false\"; its controller, of kind EphemeralRunner"),
-            // Any other spelling says nothing, either way.
-            (pod().annotated(SAFE, "False"), Goes, "\"False\", which says nothing"),
-            (runner().annotated(SAFE, "True"), Stays, "\"True\", which says nothing"),
-            (runner().annotated(SAFE, ""), Stays, "\"\", which says nothing"),
-            (runner().annotated(SAFE, "true "), Stays, "which says nothing"),
-            (pod().annotated(SAFE, "on-completion"), Stays, "before version 1.36 this value says nothing"),
+            (
+                runner().annotated(SAFE, "false"),
+                Stays,
+                "\"false\"; the pod's controller is of the custom kind EphemeralRunner",
+            ),
+            // Any other spelling is ignored.
+            (pod().annotated(SAFE, "False"), Goes, "\"False\", which is ignored"),
+            (runner().annotated(SAFE, "True"), Stays, "\"True\", which is ignored"),
+            (runner().annotated(SAFE, ""), Stays, "\"\", which is ignored"),
+            (runner().annotated(SAFE, "true "), Stays, "which is ignored"),
+            (pod().annotated(SAFE, "on-completion"), Stays, "versions before 1.36 ignore this value"),
             (runner().annotated(SAFE, "on-completion"), Stays, "EphemeralRunner"),
-            // Static, DaemonSet and finished pods keep no node, whatever they say; ending ones do.
+            // Static, DaemonSet and finished pods never block scale-down. Terminating pods can.
             (pod().mirrored().annotated(SAFE, "false"), Ignored, "static"),
             (pod().of(Some("DaemonSet")).annotated(SAFE, "false"), Ignored, "DaemonSet"),
             (pod().annotated("cluster-autoscaler.kubernetes.io/daemonset-pod", "true"), Ignored, "DaemonSet"),
             (pod().annotated("cluster-autoscaler.kubernetes.io/daemonset-pod", "yes"), Goes, ""),
             (runner().annotated(SAFE, "false").at(Stage::Finished), Goes, "finished"),
             (runner().annotated(SAFE, "on-completion").at(Stage::Finished), Goes, "finished"),
-            (runner().annotated(SAFE, "false").at(Stage::Terminating), Stays, "counts until it is gone"),
+            (runner().annotated(SAFE, "false").at(Stage::Terminating), Stays, "still considered until it exits"),
             // Owners.
             (pod().of(None), Stays, "no controller"),
             (pod().of(Some("Job")), Goes, ""),
@@ -169,16 +173,16 @@ fn cluster_autoscaler_counts_only_local_volumes_on_disk_that_are_not_named_safe(
     check(
         "Cluster Autoscaler",
         &[
-            (pod().with(&[WORK]), Stays, "its volume work"),
-            (pod().with(&[host]), Stays, "its volume logs"),
+            (pod().with(&[WORK]), Stays, "volume work uses"),
+            (pod().with(&[host]), Stays, "volume logs uses"),
             (pod().with(&[memory]), Goes, ""),
             (pod().with(&[WORK]).annotated(KEY, "work"), Goes, ""),
-            (pod().with(&[WORK, host]).annotated(KEY, "work"), Stays, "its volume logs"),
+            (pod().with(&[WORK, host]).annotated(KEY, "work"), Stays, "volume logs uses"),
             (pod().with(&[WORK, host]).annotated(KEY, "logs,work"), Goes, ""),
             // Spaces are part of a name.
-            (pod().with(&[WORK, host]).annotated(KEY, "logs, work"), Stays, "its volume work"),
+            (pod().with(&[WORK, host]).annotated(KEY, "logs, work"), Stays, "volume work uses"),
             (pod().with(&[WORK]).annotated(SAFE, "false"), Stays, "\"false\""),
-            // It helps nothing where the owner's kind is the reason.
+            // The annotation has no effect if the controller kind blocks scale-down.
             (pod().of(Some("EphemeralRunner")).with(&[WORK]).annotated(KEY, "work"), Stays, "EphemeralRunner"),
         ],
     );
@@ -191,17 +195,17 @@ fn karpenter_reads_true_and_positive_durations_from_the_pods_start_and_nothing_e
     check(
         "Karpenter",
         &[
-            (pod(), Goes, "nothing that is known"),
+            (pod(), Goes, "Belay allows the eviction"),
             (pod().held(), Waits, "terminationGracePeriod"),
-            (hint("true"), Stays, "a drain that has begun waits for it"),
-            (hint("true"), Stays, "expiry (expireAfter) begins a drain all the same"),
+            (hint("true"), Stays, "a drain in progress waits for the pod"),
+            (hint("true"), Stays, "expiration (expireAfter) still starts a drain"),
             (hint("true").held(), Stays, "\"true\""),
-            // It started an hour ago.
+            // The pod started an hour ago.
             (hint("90m"), Stays, "until 2026-09-20T10:30:00Z"),
-            (hint("1h"), Goes, "is over"),
-            (hint("59m59s"), Goes, "is over"),
+            (hint("1h"), Goes, "has expired"),
+            (hint("59m59s"), Goes, "has expired"),
             (hint("1h0m1s"), Stays, "until 2026-09-20T10:00:01Z"),
-            (hint("30m").held(), Waits, "is over; Belay refuses"),
+            (hint("30m").held(), Waits, "has expired; Belay denies"),
             (not_started("1s"), Stays, "not known yet"),
             (hint("2562047h"), Stays, "until 2318-12-31T08:00:00Z"),
             (hint("false"), Goes, "InvalidDoNotDisruptAnnotation"),
@@ -211,13 +215,13 @@ fn karpenter_reads_true_and_positive_durations_from_the_pods_start_and_nothing_e
             (hint("-5m"), Goes, "InvalidDoNotDisruptAnnotation"),
             (hint("1d"), Goes, "InvalidDoNotDisruptAnnotation"),
             (not_started("false"), Goes, "InvalidDoNotDisruptAnnotation"),
-            // A static or DaemonSet pod's annotation keeps the node as well; a finished or ending one's does not.
+            // The annotation also applies to static and DaemonSet pods, but not to finished or terminating pods.
             (hint("true").mirrored(), Stays, "\"true\""),
             (hint("true").of(Some("DaemonSet")), Stays, "\"true\""),
             (pod().mirrored(), Ignored, "static"),
             (pod().of(Some("DaemonSet")), Goes, ""),
             (hint("true").at(Stage::Finished), Ignored, "finished"),
-            (hint("true").at(Stage::Terminating), Ignored, "deleted already"),
+            (hint("true").at(Stage::Terminating), Ignored, "already terminating"),
         ],
     );
 }
@@ -231,7 +235,7 @@ fn the_descheduler_takes_evict_over_everything_and_prefer_no_eviction_for_a_wish
         "descheduler",
         &[
             (pod(), Goes, ""),
-            (pod().held(), Waits, "asks once a pass"),
+            (pod().held(), Waits, "tries once per cycle"),
             (pod().annotated(PREFER_NOT, "true"), Goes, "noEvictionPolicy: Mandatory"),
             (pod().annotated(PREFER_NOT, "false"), Goes, "prefer-no-eviction"),
             (pod().annotated(PREFER_NOT, "true").held(), Waits, "prefer-no-eviction"),
@@ -243,7 +247,7 @@ fn the_descheduler_takes_evict_over_everything_and_prefer_no_eviction_for_a_wish
             (pod().of(None).annotated(EVICT, "false").annotated(PREFER_NOT, "true"), Goes, "overrides"),
             (pod().with(&[WORK]).annotated(EVICT, "").held(), Waits, "overrides"),
             (pod().mirrored(), Ignored, "static"),
-            (pod().at(Stage::Terminating), Ignored, "deleted already"),
+            (pod().at(Stage::Terminating), Ignored, "already terminating"),
         ],
     );
 }
@@ -264,10 +268,10 @@ fn a_drain_asks_for_every_pod_but_static_and_daemon_set_ones_and_waits_as_long_a
             &[
                 (pod(), Goes, ""),
                 (pod().held(), Waits, limit),
-                // They read none of these.
+                // These tools ignore both annotations.
                 (pod().annotated(SAFE, "false").annotated(DO_NOT_DISRUPT, "true"), Goes, ""),
                 (pod().at(Stage::Finished), Goes, "finished"),
-                (pod().at(Stage::Terminating), Ignored, "deleted already"),
+                (pod().at(Stage::Terminating), Ignored, "already terminating"),
                 (pod().of(Some("DaemonSet")), Ignored, "DaemonSet"),
                 (pod().mirrored(), Ignored, "static"),
             ],
@@ -300,8 +304,8 @@ fn cluster_api_reads_its_own_label_in_any_letters() {
         &[
             (pod().labelled(KEY, "skip"), Goes, "without waiting for it"),
             (pod().labelled(KEY, "Skip").held(), Goes, "without waiting for it"),
-            (pod().labelled(KEY, "wait-completed"), Stays, "waits for its end"),
-            (pod().labelled(KEY, "WaitCompleted").held(), Stays, "waits for its end"),
+            (pod().labelled(KEY, "wait-completed"), Stays, "waits for it to finish"),
+            (pod().labelled(KEY, "WaitCompleted").held(), Stays, "waits for it to finish"),
             (pod().labelled(KEY, "other").held(), Waits, "Machine"),
             (pod().labelled(KEY, "wait-completed").at(Stage::Finished), Goes, "finished"),
             (pod().labelled(KEY, "skip").of(Some("DaemonSet")), Ignored, "DaemonSet"),
@@ -332,7 +336,7 @@ fn cast_ai_and_spot_ocean_read_their_own_keys_where_each_reads_them() {
             (pod().labelled(CAST, "true"), Stays, CAST),
             (pod().annotated(CAST, "true"), Stays, CAST),
             (pod().labelled(CAST, "false"), Goes, ""),
-            (pod().held(), Waits, "an unknown time"),
+            (pod().held(), Waits, "has no documented timeout"),
             (pod().labelled(CAST, "true").at(Stage::Finished), Goes, ""),
             (pod().labelled(CAST, "true").of(Some("DaemonSet")), Ignored, "DaemonSet"),
         ],
@@ -353,7 +357,7 @@ fn nothing_holds_a_deletion_and_a_scale_down_only_chooses_by_cost() {
     let cost = || pod().annotated("controller.kubernetes.io/pod-deletion-cost", "1048576");
     check(
         "ReplicaSet scale-down",
-        &[(cost().held(), Goes, "pod-deletion-cost is 1048576"), (pod(), Goes, "counts as 0")],
+        &[(cost().held(), Goes, "pod-deletion-cost is 1048576"), (pod(), Goes, "treated as 0")],
     );
     for other in [pod().of(Some("StatefulSet")), pod().of(None), pod().at(Stage::Finished)] {
         assert!(other.predictions().iter().all(|prediction| prediction.remover != "ReplicaSet scale-down"));
@@ -361,7 +365,7 @@ fn nothing_holds_a_deletion_and_a_scale_down_only_chooses_by_cost() {
     check(
         "deletion",
         &[
-            (pod().annotated(SAFE, "false").annotated(DO_NOT_DISRUPT, "true").held(), Goes, "nobody is asked"),
+            (pod().annotated(SAFE, "false").annotated(DO_NOT_DISRUPT, "true").held(), Goes, "Belay cannot block"),
             (pod().mirrored(), Ignored, "static"),
         ],
     );

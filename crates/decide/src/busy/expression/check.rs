@@ -1,6 +1,7 @@
-//! Mistakes in an expression that compiles: it would never be true, or never give an answer.
+//! Finds errors in an expression that compiles, but that could never be true or would always fail.
 //!
-//! The `cel` crate checks no types. This follows them as far as schemas and literals tell, and is silent where they do not.
+//! The `cel` crate does not check types. This module infers them from schemas and literals, and reports nothing if a
+//! type is unknown.
 
 use std::sync::Arc;
 
@@ -11,10 +12,10 @@ use super::schema::Scalar::{Bool, Duration, Number, Text, Time};
 use super::schema::{Schema, Type};
 use super::{ENVIRONMENT, ORDERED, parts};
 
-/// So many letters may differ between a name and the one that was meant.
+/// Maximum edit distance between an unknown field name and a suggested one.
 const NEAR: usize = 2;
 
-/// So many fields are listed where none is near.
+/// Maximum number of fields to list if none is similar enough to suggest.
 const LISTED: usize = 12;
 
 pub(super) fn mistakes(root: &IdedExpr, pod: Schema<'_>, owner: Schema<'_>) -> Vec<String> {
@@ -34,14 +35,14 @@ pub(super) fn mistakes(root: &IdedExpr, pod: Schema<'_>, owner: Schema<'_>) -> V
 
 struct Mistake {
     text: String,
-    /// A field of the owner that is like none of its schema's, and may be one in another version of it.
+    /// An unknown owner field that resembles no field in the schema, and may exist in another version of the CRD.
     may_be_of_another_version: bool,
 }
 
 struct Check<'a> {
     scope: Vec<(&'a str, Type<'a>)>,
     found: Vec<Mistake>,
-    /// How many fields within the owner's `spec`, `status` and the like were read.
+    /// Number of reads of nested owner fields, such as those in `spec` and `status`.
     owner_fields: usize,
 }
 
@@ -61,7 +62,7 @@ impl<'a> Check<'a> {
         let found = self.type_of(expression);
         if !matches!(found, Type::Any | Type::Scalar(Bool)) {
             let what = path(expression).unwrap_or_else(|| "a condition".to_owned());
-            self.wrong(format!("{what} is {}, not true or false: compare it with something", found.as_str()));
+            self.wrong(format!("{what} is {}, but must be a boolean; add a comparison", found.as_str()));
         }
     }
 
@@ -100,7 +101,7 @@ impl<'a> Check<'a> {
     }
 
     fn select(&mut self, select: &'a SelectExpr) -> Type<'a> {
-        let (of, name) = (path(&select.operand).unwrap_or_else(|| "what is read".to_owned()), &select.field);
+        let (of, name) = (path(&select.operand).unwrap_or_else(|| "the operand".to_owned()), &select.field);
         self.owner_fields += usize::from(of.starts_with("owner."));
         match self.type_of(&select.operand) {
             Type::Any => {}
@@ -108,7 +109,7 @@ impl<'a> Check<'a> {
                 Ok(field) => return field,
                 Err(fields) => self.unknown_field(&of, name, &fields.keys().map(String::as_str).collect::<Vec<_>>()),
             },
-            other => self.wrong(format!("{of} is {}, and has no field {name}", other.as_str())),
+            other => self.wrong(format!("{of} is {} and has no field {name}", other.as_str())),
         }
         Type::Any
     }
@@ -118,8 +119,8 @@ impl<'a> Check<'a> {
         let meant = fields.iter().map(|field| (distance(field), field)).min().filter(|(distance, _)| *distance <= NEAR);
         let help = match meant {
             Some((_, field)) => format!("did you mean {field}?"),
-            None if fields.len() <= LISTED => format!("it has {}", fields.join(", ")),
-            None => format!("one of another version is asked for with '{name}' in {of}, and read as {of}['{name}']"),
+            None if fields.len() <= LISTED => format!("valid fields: {}", fields.join(", ")),
+            None => format!("if it exists in another API version, test '{name}' in {of} and read {of}['{name}']"),
         };
         let may_be_of_another_version = meant.is_none() && of.starts_with("owner");
         self.found.push(Mistake { text: format!("{of} has no field {name}; {help}"), may_be_of_another_version });
@@ -135,7 +136,7 @@ impl<'a> Check<'a> {
         let before = self.scope.len();
         self.scope.extend([(one.iter_var.as_str(), element), (one.accu_var.as_str(), collected)]);
         self.scope.extend(one.iter_var2.as_deref().map(|name| (name, Type::Any)));
-        // That of `map` and `filter` says what the list is of.
+        // For `map` and `filter`, the step's type gives the element type of the result.
         let step = self.type_of(&one.loop_step);
         let result = if matches!(step, Type::List(_)) { step } else { self.type_of(&one.result) };
         self.scope.truncate(before);
@@ -159,14 +160,14 @@ impl<'a> Check<'a> {
         Type::Scalar(Bool)
     }
 
-    /// A rule for several versions of an operator asks for one field or another: it is enough that the owner has one.
+    /// Checks the operands of `||`. A rule can support several versions of an operator, so one valid operand is enough.
     fn alternatives(&mut self, alternatives: &'a [IdedExpr]) {
         let outside = self.found.len();
         let sound = alternatives.iter().filter(|alternative| self.is_sound_alternative(alternative)).count();
         self.excuse(outside, sound > 0);
     }
 
-    /// Checks a condition; it has no mistake, and asks more of the owner than whether it has a status.
+    /// Checks a condition, and returns whether it has no errors and reads a nested field of the owner.
     fn is_sound_alternative(&mut self, alternative: &'a IdedExpr) -> bool {
         let before = (self.found.len(), self.owner_fields);
         self.condition(alternative);
@@ -196,7 +197,7 @@ impl<'a> Check<'a> {
             }
             (ORDERED, [range]) => return range.clone(),
             (op::INDEX, [Type::List(element), _]) => return (**element).clone(),
-            // In brackets a field need not be known: the way to one that is newer than the schema.
+            // Index syntax accepts unknown fields, so that a rule can read a field that is newer than the schema.
             (op::INDEX, [Type::Object(schema), _]) => {
                 return text.and_then(|name| schema.field(name).ok()).unwrap_or(Type::Any);
             }
@@ -224,37 +225,37 @@ impl<'a> Check<'a> {
         })
     }
 
-    /// Both sides of an operator may be of one type; it is a mistake where they cannot.
+    /// Returns whether the operands can have the same type, and reports an error if they cannot.
     fn alike(&mut self, call: &CallExpr, one: &Type<'_>, other: &Type<'_>) -> bool {
         let help = match (one, other) {
             (Type::Any, _) | (_, Type::Any) => return true,
             _ if one.as_str() == other.as_str() => return true,
             (Type::Scalar(Text), Type::Scalar(with)) | (Type::Scalar(with), Type::Scalar(Text)) => match with {
-                Time | Duration => ": read the text with timestamp() or duration()",
-                Number => ": read the text with int(), or mind the quotes",
-                _ => ": mind the quotes",
+                Time | Duration => "; convert the string with timestamp() or duration()",
+                Number => "; convert the string with int(), or check the quotes",
+                _ => "; check the quotes",
             },
             _ => "",
         };
         let (operator, one, other) = (call.func_name.trim_matches(['_', '@']), one.as_str(), other.as_str());
         let at = call.args.iter().rev().find_map(path).map(|path| format!(" at {path}")).unwrap_or_default();
-        self.wrong(format!("{operator}{at} has {one} on one side and {other} on the other{help}"));
+        self.wrong(format!("mismatched types for {operator}{at}: {one} and {other}{help}"));
         false
     }
 }
 
-/// Why a function does not take values of these types, its receiver's first.
+/// Returns an error message if the function does not accept these types. The receiver's type comes first.
 fn misused(name: &str, types: &[Type<'_>]) -> Option<String> {
     Some(match (name, types) {
         (op::INDEX, [Type::List(_), Type::Scalar(Text)]) => {
-            "a list has no entries by name: search it with exists()".to_owned()
+            "a list cannot be indexed by a string; search it with exists()".to_owned()
         }
-        (op::IN, [_, Type::Scalar(_)]) => "in looks into a list or a map: write [ ] around the values".to_owned(),
-        ("duration", [Type::Scalar(Number)]) => "duration takes a text like '30s', '10m' or '1h30m'".to_owned(),
+        (op::IN, [_, Type::Scalar(_)]) => "the right side of 'in' must be a list or map; add [ ] around it".to_owned(),
+        ("duration", [Type::Scalar(Number)]) => "duration requires a string such as '30s', '10m' or '1h30m'".to_owned(),
         (_, [Type::Scalar(Text), ..]) if name.starts_with("get") => {
-            format!("{name} takes a time: read the text with timestamp()")
+            format!("{name} requires a timestamp; convert the string with timestamp()")
         }
-        (_, [_, _]) if name.starts_with("get") => format!("{name} takes no time zone here: now is in UTC"),
+        (_, [_, _]) if name.starts_with("get") => format!("{name} does not support a time zone; now is in UTC"),
         _ => return None,
     })
 }
@@ -266,12 +267,12 @@ fn arguments<'e>(expression: &'e IdedExpr, function: &str) -> Option<&'e [IdedEx
     }
 }
 
-/// It is what a loop has collected so far.
+/// Returns whether the expression is a comprehension's accumulator.
 fn is_collected(expression: &IdedExpr) -> bool {
     matches!(&expression.expr, Expr::Ident(name) if name.starts_with('@'))
 }
 
-/// Why a function cannot read the text that it is given.
+/// Returns an error message if the function cannot parse its string literal argument.
 fn unreadable(call: &CallExpr, text: &str) -> Option<String> {
     let fails = |target: Option<&IdedExpr>| {
         let args = call.args.last().cloned().into_iter().collect();
@@ -282,12 +283,12 @@ fn unreadable(call: &CallExpr, text: &str) -> Option<String> {
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(run)).unwrap_or(true)
     };
     let wanted = match call.func_name.as_str() {
-        // The interpreter reads as far as it understands: `1h 30m` would be an hour.
+        // The interpreter ignores trailing text: it would parse `1h 30m` as one hour.
         "duration" if belay_core::duration::parse(text).is_none() || fails(None) => {
-            "a duration; write one like 30s, 10m or 1h30m"
+            "a valid duration, such as 30s, 10m or 1h30m"
         }
-        "timestamp" if fails(None) => "a time; write one like 2026-01-31T08:00:00Z",
-        "matches" if fails(call.args.last()) => "a regular expression",
+        "timestamp" if fails(None) => "a valid timestamp, such as 2026-01-31T08:00:00Z",
+        "matches" if fails(call.args.last()) => "a valid regular expression",
         _ => return None,
     };
     Some(format!("{text:?} is not {wanted}"))
@@ -300,7 +301,7 @@ fn text_of(expression: &IdedExpr) -> Option<&str> {
     }
 }
 
-/// As it is written, where it is a way into an object.
+/// Formats the expression as a field path, if it is one.
 fn path(expression: &IdedExpr) -> Option<String> {
     match &expression.expr {
         Expr::Ident(name) => Some(name.clone()),

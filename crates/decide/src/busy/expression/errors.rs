@@ -1,78 +1,70 @@
-//! What can be wrong with an expression, before it runs and when it does.
+//! Compile and evaluation errors of expressions.
 
 use thiserror::Error;
 
 use super::{MAX_DEPTH, MAX_ENTRIES, MAX_LENGTH, MAX_VALUES};
 
-/// Why an expression is not accepted.
+/// The reason why an expression is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CompileError {
-    /// It is too long to be looked at.
-    #[error("it has {0} bytes; at most {MAX_LENGTH} are allowed")]
+    #[error("expression is {0} bytes long; the limit is {MAX_LENGTH}")]
     TooLong(usize),
-    /// It is not CEL.
+    /// The text is not valid CEL.
     #[error("line {line}, column {column}: {problem}")]
     Syntax {
-        /// From 1.
+        /// 1-based.
         line: isize,
-        /// From 1.
+        /// 1-based.
         column: isize,
-        /// The parser's words.
+        /// The parser's message.
         problem: String,
     },
-    /// It nests too deeply.
-    #[error("it nests deeper than {MAX_DEPTH} levels")]
+    #[error("expression is nested deeper than {MAX_DEPTH} levels")]
     TooDeep,
-    /// It could take too long.
+    /// The estimated cost exceeds the limit.
     #[error(
-        "it is too much work on lists of {MAX_ENTRIES} entries: put no map or filter into a loop, no matches into two, and no more than one exists, exists_one or all into another"
+        "expression is too expensive for lists of {MAX_ENTRIES} entries; avoid map or filter inside a loop, matches \
+         inside two loops, and more than two nested exists, exists_one or all"
     )]
     TooMuchWork,
-    /// A name that means nothing here.
-    #[error("line {line}, column {column}: {name} is not known; an expression reads {known}")]
+    #[error("line {line}, column {column}: unknown variable {name}; available variables: {known}")]
     UnknownName {
-        /// From 1.
+        /// 1-based.
         line: usize,
-        /// From 1.
+        /// 1-based.
         column: usize,
-        /// The name.
         name: String,
-        /// What may be read in this rule.
+        /// The variables that this rule can read.
         known: String,
     },
-    /// A function that does not exist.
-    #[error("line {line}, column {column}: there is no function {name}")]
+    #[error("line {line}, column {column}: unknown function {name}")]
     UnknownFunction {
-        /// From 1.
+        /// 1-based.
         line: usize,
-        /// From 1.
+        /// 1-based.
         column: usize,
-        /// Its name.
         name: String,
     },
-    /// It can never be true or false.
-    #[error("it is a constant and not a condition")]
+    /// The expression is a literal other than `true` or `false`.
+    #[error("expression is a constant that is not a boolean")]
     Constant,
-    /// The parser failed in an unforeseen way.
-    #[error("the parser cannot read it")]
+    /// The parser failed unexpectedly.
+    #[error("internal error in the CEL parser")]
     Unreadable,
 }
 
-/// Why an expression gave no answer.
+/// The reason why an evaluation produced no result.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum EvaluationError {
-    /// What it reads is too large.
     #[error(
-        "what it reads is too large: {MAX_ENTRIES} entries of a list or map and {MAX_VALUES} values in all are allowed"
+        "input is too large; the limits are {MAX_ENTRIES} entries per list or map and {MAX_VALUES} values in total"
     )]
     TooLarge,
-    /// It failed, such as for a field that is absent.
+    /// A runtime error, such as a missing field.
     #[error("{0}")]
     Failed(String),
-    /// It is neither true nor false.
-    #[error("it gave {0} instead of true or false")]
+    #[error("expression returned {0} instead of a boolean")]
     NotABoolean(String),
-    /// The interpreter failed in an unforeseen way.
-    #[error("the interpreter failed on it")]
+    #[error("internal error in the CEL interpreter")]
     Broken,
 }

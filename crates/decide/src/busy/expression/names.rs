@@ -1,4 +1,4 @@
-//! The names that an expression takes from outside, and where they stand in its text.
+//! The free variables and functions of an expression, and their positions in its text.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use cel::common::ast::{Expr, IdedExpr};
 
 use super::shape::parts;
 
-/// The names that an expression takes from outside. (The parser's own list also has the names of loops.)
+/// The free variables and functions of an expression. The parser's own list also includes comprehension variables.
 #[derive(Default)]
 pub(super) struct Names {
     pub(super) variables: BTreeSet<String>,
@@ -26,7 +26,7 @@ impl Names {
             Expr::Ident(name) if !bound.contains(&name.as_str()) => {
                 self.variables.insert(name.clone());
             }
-            // Operators are calls of names that are none.
+            // Operators are calls too, but their names are not identifiers.
             Expr::Call(call) if call.func_name.chars().all(is_part) => {
                 self.functions.insert(call.func_name.clone());
             }
@@ -51,7 +51,7 @@ impl Names {
     }
 }
 
-/// Line and column, from 1, of a name's first occurrence: as a function where it is `called`, else as a variable.
+/// Returns the 1-based line and column of the first use of `name`: as a function if `called`, otherwise as a variable.
 pub(super) fn position(text: &str, name: &str, called: bool) -> (usize, usize) {
     let stands = |(_, word, is_field, is_called): &(usize, &str, bool, bool)| {
         *word == name && *is_called == called && (called || !is_field)
@@ -63,8 +63,7 @@ pub(super) fn position(text: &str, name: &str, called: bool) -> (usize, usize) {
     (before.matches('\n').count() + 1, line.chars().count() + 1)
 }
 
-/// The words of a text with where they begin, whether a dot stands before, and whether they are called. Literals and
-/// comments have none.
+/// Returns each identifier as (offset, text, follows a dot, is called). Skips literals and comments.
 fn words(text: &str) -> Vec<(usize, &str, bool, bool)> {
     let mut words = Vec::new();
     let mut rest = text;
@@ -92,7 +91,7 @@ fn words(text: &str) -> Vec<(usize, &str, bool, bool)> {
     words
 }
 
-/// Length of the literal that the text begins with.
+/// Returns the length of the string literal at the start of `text`.
 fn literal(text: &str, quote: char, raw: bool) -> usize {
     let triple = [quote; 3].iter().collect::<String>();
     let end = if text.starts_with(&triple) { triple } else { quote.to_string() };

@@ -1,29 +1,29 @@
-//! What an OpenAPI schema says of the values that an expression reads.
+//! Value types derived from OpenAPI schemas.
 
 use serde_json::{Map, Value as Json};
 
-/// References that lead to references: the API server has one, within an `allOf`. More than this are a circle.
+/// Maximum length of a `$ref` chain. The API server uses one, inside an `allOf`. A longer chain is treated as a cycle.
 const MOST_REFERENCES: usize = 8;
 
 /// The schema of a value.
 #[derive(Clone, Copy, Debug)]
 pub struct Schema<'a> {
-    /// All schemas of its document, by the last word of a `$ref`.
+    /// All schemas in the document, keyed by the last segment of a `$ref`.
     definitions: &'a Json,
     node: &'a Json,
 }
 
-/// What a value is, as far as that is known beforehand.
+/// The static type of a value.
 #[derive(Clone, Debug)]
 pub(super) enum Type<'a> {
     Any,
     Scalar(Scalar),
     List(Box<Self>),
-    /// With fields, or a map.
+    /// An object with fields, or a map.
     Object(Schema<'a>),
 }
 
-/// Values of two of these are never equal.
+/// A scalar type. Values of different scalar types are never equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scalar {
     Bool,
@@ -34,7 +34,7 @@ pub(super) enum Scalar {
 }
 
 impl<'a> Schema<'a> {
-    /// The schema of this name; where there is none, one that says nothing.
+    /// Returns the named schema, or a schema that accepts any value if there is none.
     pub fn named(definitions: &'a Json, name: &str) -> Self {
         Self { definitions, node: &definitions[name] }
     }
@@ -47,7 +47,7 @@ impl<'a> Schema<'a> {
         }
     }
 
-    /// Lists of lists are not looked into.
+    /// Returns the type of a non-list value. A nested list is treated as `Any`.
     fn type_of_item(self) -> Type<'a> {
         match self.node["type"].as_str() {
             _ if self.node["format"] == "int-or-string" => Type::Any,
@@ -59,7 +59,7 @@ impl<'a> Schema<'a> {
         }
     }
 
-    /// The type of a field; where there can be none of this name, those that there are.
+    /// Returns the type of a field, or the valid fields if the schema does not allow this name.
     pub(super) fn field(self, name: &str) -> Result<Type<'a>, &'a Map<String, Json>> {
         let others = &self.node["additionalProperties"];
         let is_open = !others.is_null() || self.node["x-kubernetes-preserve-unknown-fields"] == true;
@@ -84,14 +84,14 @@ impl<'a> Schema<'a> {
 }
 
 impl Type<'_> {
-    /// For people.
+    /// Returns the type's name for error messages.
     pub(super) fn as_str(&self) -> &'static str {
         match self {
             Self::Any => "a value",
-            Self::Scalar(Scalar::Bool) => "true or false",
-            Self::Scalar(Scalar::Text) => "a text",
+            Self::Scalar(Scalar::Bool) => "a boolean",
+            Self::Scalar(Scalar::Text) => "a string",
             Self::Scalar(Scalar::Number) => "a number",
-            Self::Scalar(Scalar::Time) => "a time",
+            Self::Scalar(Scalar::Time) => "a timestamp",
             Self::Scalar(Scalar::Duration) => "a duration",
             Self::List(_) => "a list",
             Self::Object(_) => "an object",

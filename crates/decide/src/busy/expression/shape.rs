@@ -1,48 +1,48 @@
-//! What an expression is made of, how deep it nests, and how much work it may be.
+//! The subexpressions, nesting depth and estimated cost of an expression.
 
 use cel::common::ast::{ComprehensionExpr, EntryExpr, Expr, IdedExpr, operators};
 
 use super::MAX_ENTRIES;
 
-/// What an evaluation may take, in visits of parts and copies of values, on lists of [`MAX_ENTRIES`] entries. A million
-/// takes about a tenth of a second. It leaves room for one `exists` within another over lists of the cluster, and for a
-/// `map` over one; a `map` within a loop, whose result is copied with every entry, took 45 s.
+/// Maximum cost of an evaluation on lists of [`MAX_ENTRIES`] entries, in node visits and value copies. A million steps
+/// take about 0.1 seconds. The limit allows two nested `exists`, or one `map`, over input lists. A `map` inside a
+/// comprehension copies its result for every entry, and was measured at 45 seconds.
 const MAX_STEPS: u64 = 2_000_000;
 
-/// Values in something that is read, where it is copied. (How much an expression reads in all is bounded besides.)
+/// Assumed number of values in an input that is copied. The total input size has a separate limit.
 const READ_SIZE: u64 = 8;
 
-/// A regular expression is compiled each time.
+/// Cost of `matches`, which compiles its regular expression on every call.
 const MATCH_STEPS: u64 = 50;
 
-/// How deep an expression nests.
+/// Returns the nesting depth of an expression.
 pub(super) fn depth(expression: &IdedExpr) -> usize {
     parts(expression).into_iter().map(depth).max().unwrap_or_default() + 1
 }
 
-/// It may be more work than any honest expression is.
+/// Returns whether the worst-case cost exceeds [`MAX_STEPS`].
 pub(super) fn is_too_much(expression: &IdedExpr) -> bool {
     Work::of(expression).steps > MAX_STEPS
 }
 
-/// What an evaluation takes at most, and what comes of it.
+/// The worst-case cost of an evaluation, and the size of its result.
 #[derive(Clone, Copy)]
 struct Work {
     steps: u64,
-    /// Values in the result.
+    /// Number of values in the result.
     size: u64,
-    /// Entries of the result, where it is a list or a map.
+    /// Number of entries in the result, if it is a list or map.
     length: u64,
 }
 
 impl Work {
-    /// Each part is looked at once: they nest.
+    /// Estimates the cost. Visits each subexpression only once, because repeated visits would multiply with depth.
     fn of(expression: &IdedExpr) -> Self {
         let parts: Vec<Self> = parts(expression).into_iter().map(Self::of).collect();
         let steps = parts.iter().map(|part| part.steps).fold(1, u64::saturating_add);
         match &expression.expr {
             Expr::Unspecified | Expr::Literal(_) => Self::single(steps),
-            // What a loop has collected so far; counted with the loop.
+            // An accumulator, whose cost is counted with its comprehension.
             Expr::Ident(name) if name.starts_with('@') => Self::single(steps),
             Expr::Ident(_) | Expr::Select(_) => Self::read(steps),
             Expr::Call(call) => Self::of_call(&call.func_name, &parts, steps),
@@ -54,12 +54,12 @@ impl Work {
         }
     }
 
-    /// One value, and no list.
+    /// Returns the cost of a scalar result.
     fn single(steps: u64) -> Self {
         Self { steps, size: 1, length: 0 }
     }
 
-    /// Something of the cluster.
+    /// Returns the cost of a value read from an input object.
     fn read(steps: u64) -> Self {
         Self { steps, size: READ_SIZE, length: MAX_ENTRIES as u64 }
     }
@@ -87,13 +87,13 @@ impl Work {
         if !matches!(one.accu_init.expr, Expr::List(_)) {
             return Self::single(visits);
         }
-        // With each entry of `map` and `filter` all that was collected before is copied.
+        // `map` and `filter` copy the entire accumulator for each entry.
         let size = range.length.saturating_mul(step.size);
         Self { steps: visits.saturating_add(range.length.saturating_mul(size)), size, length: range.length }
     }
 }
 
-/// The expressions that an expression is made of.
+/// Returns the direct subexpressions.
 pub(in crate::busy) fn parts(expression: &IdedExpr) -> Vec<&IdedExpr> {
     match &expression.expr {
         Expr::Unspecified | Expr::Ident(_) | Expr::Literal(_) => Vec::new(),
@@ -115,7 +115,7 @@ fn entry_parts(entry: &EntryExpr) -> Vec<&IdedExpr> {
     }
 }
 
-/// The same, to be changed.
+/// Returns mutable references to the direct subexpressions.
 pub(super) fn parts_mut(expression: &mut IdedExpr) -> Vec<&mut IdedExpr> {
     match &mut expression.expr {
         Expr::Unspecified | Expr::Ident(_) | Expr::Literal(_) => Vec::new(),

@@ -1,8 +1,9 @@
-//! The controller's step for the holds of one busy pod: taking them up, retiring owners, ending them.
+//! Reconciles the holds of one pod: activates them, deletes owners, and releases and completes them.
 //!
-//! A `Busy` hold says that the pod works; it lasts as long as the job, at most until its deadline. It is never
-//! "released" by the job's end: the webhook asks the cluster each time. A `Retire` hold is made for a pod that was seen
-//! idle at the moment of its eviction; its owner is deleted at once, and the owner's finalizer has the last word.
+//! A `Busy` hold lasts as long as the job, and at most until its deadline. The end of the job does not release it,
+//! because the webhook evaluates the pod's state on every request. A `Retire` hold is created for a pod that was idle
+//! when its eviction was requested. Its owner is deleted immediately, and the owner's finalizer decides when the pod is
+//! removed.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -14,11 +15,11 @@ use crate::busy::state::{OwnerLookup, StateInputs, Verdict, later};
 use crate::view::hold::{HoldReason, HoldStatus, HoldView, Outcome, Phase};
 use crate::view::{GroupKind, ObjectRef};
 
-/// A pod that is there and that no rule governs may only be known to one watch before the other. One that stays so was
-/// taken from its rule: its labels were changed, or the rules were.
+/// How long to keep the hold of an existing pod that no rule selects. At first, one watch may only be behind another.
+/// After this time, the pod's labels or the rules must have changed.
 const UNGOVERNED_FOR: SignedDuration = SignedDuration::from_mins(5);
 
-/// What the controller sees of the pod and remembers.
+/// The pod's rule, state inputs, evaluated state and memory.
 type Observed<'a> = (&'a Rule, &'a StateInputs<'a>, &'a Verdict, &'a Memory);
 
 pub(super) fn reconcile(input: &Input<'_>, observed: Option<Observed<'_>>, plan: &mut Plan) {
@@ -29,7 +30,7 @@ pub(super) fn reconcile(input: &Input<'_>, observed: Option<Observed<'_>>, plan:
         let sequence = match (hold.status.phase, observed) {
             (Phase::Completed, None) => completed(input, hold, plan),
             (_, None) => victim_gone(input, hold, plan),
-            // Completed, it is of a pod that no rule governed for a while.
+            // The hold can be `Completed` if no rule selected the pod for a while.
             (Phase::Released | Phase::Completed, Some(observed)) => forgotten(input, hold, observed, plan),
             (Phase::Pending | Phase::Active, Some(observed)) => open(input, hold, observed, plan),
         };
@@ -39,7 +40,7 @@ pub(super) fn reconcile(input: &Input<'_>, observed: Option<Observed<'_>>, plan:
     }
 }
 
-/// The victim is gone, or no rule governs it any more.
+/// Completes the hold of a pod that no longer exists or that no rule selects any more.
 fn victim_gone(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action> {
     let is_there = input.living == Some(hold.spec.victim_uid.as_str());
     let until = later(hold.spec.requested_at, UNGOVERNED_FOR);
@@ -48,17 +49,17 @@ fn victim_gone(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Actio
         return Vec::new();
     }
     let (outcome, message) = match (hold.status.outcome, hold.spec.reason) {
-        (Some(known), _) if !is_there => (known, "is gone"),
-        (Some(known), _) => (known, "is governed by no busy rule any more"),
-        (None, _) if is_there => (Outcome::NotNeeded, "is governed by no busy rule any more"),
-        (None, HoldReason::Retire) => (Outcome::Retired, "is gone"),
-        (None, _) if is_over(&hold.status.reason) => (Outcome::JobEnded, "is gone"),
-        (None, _) => (Outcome::VictimGone, "is gone"),
+        (Some(known), _) if !is_there => (known, "no longer exists"),
+        (Some(known), _) => (known, "is no longer selected by a busy rule"),
+        (None, _) if is_there => (Outcome::NotNeeded, "is no longer selected by a busy rule"),
+        (None, HoldReason::Retire) => (Outcome::Retired, "no longer exists"),
+        (None, _) if is_over(&hold.status.reason) => (Outcome::JobEnded, "no longer exists"),
+        (None, _) => (Outcome::VictimGone, "no longer exists"),
     };
     let status = HoldStatus {
         phase: Phase::Completed,
         reason: outcome.as_str().to_owned(),
-        message: format!("{} {message}", hold.spec.victim_name),
+        message: format!("pod {} {message}", hold.spec.victim_name),
         outcome: Some(outcome),
         released_at: hold.status.released_at.or(Some(input.now)),
         completed_at: Some(input.now),
@@ -80,14 +81,14 @@ fn completed(input: &Input<'_>, hold: &HoldView, plan: &mut Plan) -> Vec<Action>
     vec![Action::DeleteHold { hold: hold.object() }]
 }
 
-/// An idle pod whose eviction nobody asks for any more needs no hold.
+/// Deletes the hold of an idle pod whose eviction is no longer requested.
 fn forgotten(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut Plan) -> Vec<Action> {
     let (_, seen, verdict, memory) = observed;
     let Some(since) = memory.idle_since.filter(|_| verdict.state == State::Idle && !seen.pod.terminating) else {
         return Vec::new();
     };
-    // A worker whose queue is full has no such pause. Its drain is over when it was let go as long ago and its node is open;
-    // on a cordoned one a budget may be what keeps it.
+    // A worker with a full queue is never idle for that long. Its drain is over if the hold was released that long ago
+    // and the node is schedulable. On a cordoned node, a PodDisruptionBudget may still be blocking the drain.
     let released =
         hold.status.released_at.filter(|_| hold.spec.reason == HoldReason::Busy && input.node == NodeDrain::None);
     let until = later(released.map_or(since, |released| released.min(since)), FORGOTTEN_AFTER);
@@ -102,17 +103,17 @@ fn open(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut P
     let (rule, seen, verdict, _) = observed;
     let now = input.now;
     if hold.spec.reason == HoldReason::Busy && rule.spec.on_busy == OnBusy::Allow {
-        let message = format!("rule {} does not hold busy pods any more", rule.spec.name);
+        let message = format!("busy rule {} no longer holds busy pods", rule.spec.name);
         return release(hold, seen, Outcome::NotNeeded, message, now);
     }
     if hold.spec.reason == HoldReason::Retire && rule.spec.on_idle != OnIdle::DeleteOwner {
-        let message = format!("rule {} does not delete the owners of idle pods any more", rule.spec.name);
+        let message = format!("busy rule {} no longer deletes the owners of idle pods", rule.spec.name);
         return release(hold, seen, Outcome::NotNeeded, message, now);
     }
     if now >= hold.spec.deadline {
         let message = match hold.spec.reason {
-            HoldReason::Retire => "its owner has not let it go in time".to_owned(),
-            _ => "its job has not ended in time".to_owned(),
+            HoldReason::Retire => "timed out waiting for the deletion of the pod's owner".to_owned(),
+            _ => format!("timed out waiting for the job to finish (maxBusy of busy rule {})", rule.spec.name),
         };
         return release(hold, seen, Outcome::Expired, message, now);
     }
@@ -126,10 +127,11 @@ fn open(input: &Input<'_>, hold: &HoldView, observed: Observed<'_>, plan: &mut P
     }
 }
 
-/// The owner is deleted once; a hold that is taken up has seen it done.
+/// Deletes the pod's owner once. An `Active` hold means that the owner is already deleted.
 ///
-/// It is the pod's own owner as the rule finds it, in a namespace, and of no other pod: a hold is no leave to delete
-/// whatever it names. A hold that stays pending keeps nobody (`busy::eviction`, `RETIRE_PICKUP_TIMEOUT`).
+/// The object must be the owner that the rule resolves, be namespaced, and have no other pods: a hold does not
+/// authorize deleting whatever it specifies. A hold that stays pending stops blocking the eviction
+/// (`RETIRE_PICKUP_TIMEOUT` in `busy::eviction`).
 fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, seen: &StateInputs<'_>) -> Vec<Action> {
     let named = &hold.spec.workload;
     let kind = GroupKind::new(&named.group, &named.kind);
@@ -143,15 +145,15 @@ fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, seen: &StateInputs<'_
     let status = HoldStatus {
         phase: Phase::Active,
         reason: "OwnerRetiring".to_owned(),
-        message: format!("{what} was deleted and retires it"),
+        message: format!("waiting for the deletion of {what} to remove the pod"),
         ..hold.status.clone()
     };
     if matches!(seen.owner, OwnerLookup::Owner(owner) if owner.terminating) {
-        // Somebody else deleted it.
+        // Another client already deleted the owner.
         return vec![Action::UpdateHold { hold: hold.object(), status }];
     }
     let note = format!(
-        "Eviction asked for by {} of an idle pod: {what} is deleted instead, so that no job is lost",
+        "Deleted {what} instead of evicting its idle pod, so that no job is lost (eviction requested by {})",
         somebody(&hold.spec.evictor)
     );
     vec![
@@ -170,7 +172,7 @@ fn retire(input: &Input<'_>, rule: &Rule, hold: &HoldView, seen: &StateInputs<'_
 }
 
 fn wait(rule: &Rule, hold: &HoldView, seen: &StateInputs<'_>, verdict: &Verdict) -> Vec<Action> {
-    // What a pod does while it is being killed says nothing of its job.
+    // The state of a terminating pod does not show whether its job finished.
     if seen.pod.terminating && !seen.pod.is_finished() && hold.status.phase == Phase::Active {
         return Vec::new();
     }
@@ -179,7 +181,7 @@ fn wait(rule: &Rule, hold: &HoldView, seen: &StateInputs<'_>, verdict: &Verdict)
         return Vec::new();
     }
     let message = match verdict.state {
-        State::Idle | State::Done => "it may go; the drainer has to ask again".to_owned(),
+        State::Idle | State::Done => "the pod is not busy; waiting for the client to retry the eviction".to_owned(),
         _ => crate::busy::eviction::awaited(rule, verdict),
     };
     let status = HoldStatus { phase: Phase::Active, reason: reason.to_owned(), message, ..hold.status.clone() };
@@ -187,13 +189,14 @@ fn wait(rule: &Rule, hold: &HoldView, seen: &StateInputs<'_>, verdict: &Verdict)
     if hold.status.phase == Phase::Pending {
         let evictor = somebody(&hold.spec.evictor);
         let until = crate::answer::format_time(hold.spec.deadline, hold.spec.requested_at);
-        let note =
-            format!("Eviction asked for by {evictor} is held while the pod is {reason}, until {until} at the latest");
+        let note = format!(
+            "Holding eviction requested by {evictor} while the pod's state is {reason}, until {until} at the latest"
+        );
         sequence.push(event(seen, false, "EvictionHeld", "Hold", note, None));
         if let Some(impatient) =
             evictor_timeout_warning(&hold.spec.evictor, hold.spec.deadline.duration_since(hold.spec.requested_at))
         {
-            let note = format!("The job may need longer than this drain allows: {impatient}");
+            let note = format!("The drain may time out before the pod's job finishes: {impatient}");
             sequence.push(event(seen, true, "DrainMayNotWait", "Hold", note, None));
         }
     }
@@ -201,11 +204,11 @@ fn wait(rule: &Rule, hold: &HoldView, seen: &StateInputs<'_>, verdict: &Verdict)
 }
 
 fn somebody(evictor: &str) -> &str {
-    if evictor.is_empty() { "somebody" } else { evictor }
+    if evictor.is_empty() { "an unknown client" } else { evictor }
 }
 
 fn release(hold: &HoldView, seen: &StateInputs<'_>, outcome: Outcome, message: String, now: Timestamp) -> Vec<Action> {
-    let note = format!("Eviction is released: {message}");
+    let note = format!("Hold released: {message}");
     let status = hold.status.released(outcome, message, now);
     let (reason, warning) = if outcome.is_failure() { ("HoldExpired", true) } else { ("EvictionReleased", false) };
     let told = event(seen, warning, reason, "Release", note, None);

@@ -1,4 +1,4 @@
-//! What is put into a pod's own create, and that the controller then has nothing to add.
+//! Tests for the hints that are added when a pod is created.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::ownership::{Key, MANAGED_ANNOTATION};
 use crate::testing::after;
 use crate::view::PodPhase;
 
-/// A pod as its create has it: no UID, no node, no status.
+/// Returns a pod as it appears in its create request, without a UID, node or status.
 fn new(phase: &str) -> Scene {
     Scene::of(phase).with(|scene| {
         scene.pod.uid = "".into();
@@ -69,17 +69,17 @@ fn a_value_in_the_create_is_its_authors_and_not_managed() {
         r#"{"belay.dev/busy-since":"2026-11-30T14:00:00Z","descheduler.alpha.kubernetes.io/prefer-no-eviction":"true","label:belay.dev/busy":"true"}"#
     );
     let all = new("Idle").with(|scene| drop(scene.pod.marks.insert(Key::annotation(SAFE_TO_EVICT), "false".into())));
-    assert_eq!(first(&all), Vec::<String>::new(), "nothing of ours, no record");
+    assert_eq!(first(&all), Vec::<String>::new(), "no record if Belay writes no key");
 }
 
 #[test]
 fn what_needs_no_hints_gets_none() {
     for (name, scene) in [
         ("a static pod's mirror", new("Busy").with(|scene| scene.pod.mirror = true)),
-        // Whose record it is, the controller will find out.
+        // The controller determines whose record it is.
         ("a record is there already", new("Busy").with(|scene| scene.pod.managed = Some("{}".into()))),
         (
-            "nobody reads any",
+            "no hint is enabled for idle pods",
             new("Idle").with(|scene| scene.rule.hints.cluster_autoscaler = crate::busy::AutoscalerHint::None),
         ),
     ] {
@@ -87,7 +87,6 @@ fn what_needs_no_hints_gets_none() {
     }
 }
 
-/// The first look at the new pod, and every one after that, as long as nothing changes.
 #[test]
 fn the_controller_adds_nothing_to_a_runner_that_never_gets_a_job() {
     for hints in [all_hints(), crate::busy::HintSwitches::default()] {

@@ -1,4 +1,4 @@
-//! What comes of an expression: an answer, or a reason why there is none.
+//! Tests for the results and errors of expression evaluation.
 
 use std::fmt::Write as _;
 
@@ -18,7 +18,7 @@ fn evaluate(text: &str, pod: &Json, linked: &[Json]) -> Result<bool, EvaluationE
     compile(text).evaluate(&Inputs { pod, owner: None, linked: &linked, now: START })
 }
 
-/// An object with a value of every kind.
+/// Returns an object with a value of every type.
 fn object() -> Json {
     json!({
         "text": "x", "empty": "", "yes": true, "no": false, "nothing": null,
@@ -83,23 +83,23 @@ fn now_is_a_time() {
 #[test]
 fn says_in_few_words_why_there_is_no_answer() {
     for (text, expected) in [
-        ("pod.absent", "there is no absent"),
-        ("pod.absent.below == 1", "there is no absent"),
-        ("has(pod.absent.below)", "there is no absent"),
-        ("pod.things.exists(one, one.y == 2)", "there is no y"),
-        ("pod.map[0] == 1", "there is no 0"),
-        ("pod.list[3] == 1", "there is no such entry in the list"),
-        ("pod.list[-1] == 1", "there is no such entry in the list"),
-        ("pod.list['x'] == 1", "a value of another type than int|uint"),
-        ("pod.text.below == 1", "values of these types cannot be used so"),
-        ("pod.text.exists(one, true)", "values of these types cannot be used so"),
-        ("pod.one && pod.yes", "values of these types cannot be used so"),
-        ("pod.text < pod.one", "values of these types cannot be used so"),
-        ("pod.one ? true : false", "values of these types cannot be used so"),
-        ("pod.text + 1 == ''", "add does not take string and int"),
-        ("pod.map + pod.map == {}", "add does not take map and map"),
-        ("pod.one.size() == 1", "size does not take values of these types"),
-        ("pod.text.contains(1)", "contains does not take values of these types"),
+        ("pod.absent", "no such key: absent"),
+        ("pod.absent.below == 1", "no such key: absent"),
+        ("has(pod.absent.below)", "no such key: absent"),
+        ("pod.things.exists(one, one.y == 2)", "no such key: y"),
+        ("pod.map[0] == 1", "no such key: 0"),
+        ("pod.list[3] == 1", "list index out of range"),
+        ("pod.list[-1] == 1", "list index out of range"),
+        ("pod.list['x'] == 1", "unexpected type, expected int|uint"),
+        ("pod.text.below == 1", "operation not supported for these types"),
+        ("pod.text.exists(one, true)", "operation not supported for these types"),
+        ("pod.one && pod.yes", "operation not supported for these types"),
+        ("pod.text < pod.one", "operation not supported for these types"),
+        ("pod.one ? true : false", "operation not supported for these types"),
+        ("pod.text + 1 == ''", "operator add does not support string and int"),
+        ("pod.map + pod.map == {}", "operator add does not support map and map"),
+        ("pod.one.size() == 1", "size does not support these argument types"),
+        ("pod.text.contains(1)", "contains does not support these argument types"),
         ("pod.one / 0 == 1", "division by zero"),
         ("pod.one % 0 == 1", "division by zero"),
         ("pod.least - 1 < 0", "overflow in sub"),
@@ -111,12 +111,12 @@ fn says_in_few_words_why_there_is_no_answer() {
             "pod.text.matches('[')",
             "matches: '[' not a valid regex: regex parse error: [ ^ error: unclosed character class",
         ),
-        ("pod.one", "it gave int instead of true or false"),
-        ("pod.list", "it gave list instead of true or false"),
-        ("pod.map.a", "it gave int instead of true or false"),
-        ("pod.nothing", "it gave null instead of true or false"),
-        ("now", "it gave timestamp instead of true or false"),
-        ("owner.x", "owner does not take values of these types"),
+        ("pod.one", "expression returned int instead of a boolean"),
+        ("pod.list", "expression returned list instead of a boolean"),
+        ("pod.map.a", "expression returned int instead of a boolean"),
+        ("pod.nothing", "expression returned null instead of a boolean"),
+        ("now", "expression returned timestamp instead of a boolean"),
+        ("owner.x", "owner does not support these argument types"),
     ] {
         let problem = evaluate(text, &object(), &[]).expect_err(text).to_string();
         assert_eq!(problem, expected, "{text}");
@@ -141,7 +141,7 @@ fn an_error_shows_no_value_of_the_object() {
         let problem = evaluate(text, &pod, &[]).expect_err(text).to_string();
         assert!(!problem.contains("hunter2"), "{text}: {problem}");
     }
-    // A key may be told, as far as it is short.
+    // An error can include a key, but is truncated.
     let long = evaluate("pod[pod.secret] == 1", &pod, &[]).expect_err("there is no such key").to_string();
     assert!(long.chars().count() <= 201, "{} characters", long.chars().count());
 }
@@ -159,7 +159,7 @@ fn what_it_reads_is_bounded() {
         (list(257), false),
         (map(256), true),
         (map(257), false),
-        // Values in all.
+        // The total number of values.
         (wide(63), true),
         (wide(64), false),
     ] {
@@ -177,7 +177,7 @@ fn what_it_reads_is_bounded() {
     assert_eq!(compile("has(owner.a)").evaluate(&inputs), Err(EvaluationError::TooLarge));
 }
 
-/// The interpreter's maps have no order of their own, and one that differs each time.
+/// The interpreter's own map order is random.
 #[test]
 fn a_loop_over_a_map_gives_the_same_answer_each_time() {
     let entries: serde_json::Map<_, _> = (0..20).map(|one| (format!("k{one:02}"), json!(one))).collect();
@@ -185,7 +185,7 @@ fn a_loop_over_a_map_gives_the_same_answer_each_time() {
     pod["map"]["k10"] = json!("no number");
     for (text, expected) in [
         ("pod.map.exists(key, pod.map[key] > 8)", Ok(true)),
-        ("pod.map.exists(key, pod.map[key] > 9)", Err("values of these types cannot be used so")),
+        ("pod.map.exists(key, pod.map[key] > 9)", Err("operation not supported for these types")),
         ("pod.map.all(key, pod.map[key] < 5)", Ok(false)),
         ("pod.map.map(key, key)[3] == 'k03'", Ok(true)),
         ("pod.map.filter(key, key > 'k17') == ['k18', 'k19']", Ok(true)),
@@ -198,7 +198,7 @@ fn a_loop_over_a_map_gives_the_same_answer_each_time() {
     }
 }
 
-/// Deepest of every kind, on an eighth of the stack that a thread has.
+/// Evaluates the deepest expression of each kind on one eighth of a thread's default stack.
 #[test]
 fn the_deepest_expression_needs_little_stack() {
     let nested = |open: &str, inner: &str, close: &str, depth: usize| {
@@ -230,10 +230,10 @@ fn the_deepest_expression_needs_little_stack() {
         }
     };
     let thread = std::thread::Builder::new().stack_size(256 << 10).spawn(evaluate).expect("a thread");
-    thread.join().expect("no evaluation fails so that it cannot be caught");
+    thread.join().expect("no evaluation panics");
 }
 
-/// The bits that expressions are made of, and what breaks them.
+/// Generates sequences of valid and invalid tokens.
 fn bits() -> impl Strategy<Value = String> {
     let words = prop::sample::select(vec![
         "pod",
@@ -324,7 +324,7 @@ fn bits() -> impl Strategy<Value = String> {
     prop::collection::vec(words, 0..24).prop_map(|bits| bits.concat())
 }
 
-/// A preset's expression with a few of its characters changed.
+/// Generates preset expressions with a few characters changed.
 fn mutated() -> impl Strategy<Value = String> {
     let texts: Vec<String> = preset_rules().into_iter().flat_map(|rule| rule.states).map(|(_, text)| text).collect();
     let change = (any::<prop::sample::Index>(), 0..4_u8, any::<char>(), any::<prop::sample::Index>());
@@ -353,9 +353,9 @@ pub(super) fn texts() -> impl Strategy<Value = String> {
 proptest! {
     #![proptest_config(runner(1500))]
 
-    /// Whatever is written and whatever it reads: an answer or an error, with a place within the text, the same twice.
+    /// Any text and input gives a deterministic result or a short, single-line error.
     #[test]
-    fn no_text_and_no_object_breaks_out(text in texts(), pod in super::objects(), owner in super::objects()) {
+    fn arbitrary_text_and_input_never_panic(text in texts(), pod in super::objects(), owner in super::objects()) {
         let compiled = Expression::compile(&text, &["pod", "owner", "linked", "now"]);
         let mut said = String::new();
         match compiled {
@@ -363,7 +363,7 @@ proptest! {
                 let linked = [&pod, &owner];
                 let inputs = Inputs { pod: &pod, owner: Some(&owner), linked: &linked, now: START };
                 let answer = expression.evaluate(&inputs);
-                prop_assert_eq!(&expression.evaluate(&inputs), &answer, "the same input, the same answer");
+                prop_assert_eq!(&expression.evaluate(&inputs), &answer, "evaluation must be deterministic");
                 if let Err(error) = answer {
                     write!(said, "{error}").unwrap();
                 }

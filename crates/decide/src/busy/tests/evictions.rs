@@ -1,4 +1,4 @@
-//! The answers to evictions of pods that a rule governs.
+//! Tests for the eviction decisions of pods that a busy rule selects.
 
 mod bounds;
 
@@ -19,7 +19,7 @@ use crate::testing::after;
 use crate::view::PodPhase;
 use crate::view::hold::{HoldReason, Outcome, Phase};
 
-/// A request, and everything that the replica knows when it comes.
+/// An eviction request, and the replica's state when it arrives.
 #[derive(Clone)]
 struct Case {
     scene: Scene,
@@ -51,7 +51,7 @@ impl Case {
         Moment { wall: self.scene.now, uptime: Duration::from_secs(self.uptime) }
     }
 
-    /// Later, by both clocks.
+    /// Advances both the wall clock and the uptime.
     fn after(self, seconds: i64) -> Self {
         self.with(|case| {
             case.scene.now += SignedDuration::from_secs(seconds);
@@ -77,11 +77,11 @@ impl Case {
             abandon_after: crate::drain::DEFAULT_ABANDON_AFTER,
         };
         let step = decide(&request, &rules, &facts, self.memory.as_ref(), self.now());
-        assert_eq!(decide(&request, &rules, &facts, self.memory.as_ref(), self.now()), step, "the same twice");
+        assert_eq!(decide(&request, &rules, &facts, self.memory.as_ref(), self.now()), step, "must be deterministic");
         step
     }
 
-    /// Asks, and keeps what is to be kept; a hold is recorded where `recorded`.
+    /// Requests the eviction and stores the resulting memory. Also stores the hold if `recorded`.
     #[track_caller]
     fn ask(&mut self, recorded: bool) -> String {
         let step = self.step();
@@ -130,8 +130,8 @@ fn retiring(phase: &str) -> Scene {
 #[test]
 fn each_state_is_answered_as_the_rule_says() {
     let table: [(&str, PodPhase, [&str; 4], [&str; 4]); 10] = [
-        // State and phase; from the cache and from a live look, with Hold and with Allow of busy pods.
-        // First with Allow of idle pods, then with DeleteOwner.
+        // Columns: state, pod phase, results for OnIdle::Allow, results for OnIdle::DeleteOwner.
+        // Each array: OnBusy::Hold cached and live, then OnBusy::Allow cached and live.
         ("Done", PodPhase::Running, ["pass"; 4], ["pass"; 4]),
         ("Done", PodPhase::Pending, ["pass"; 4], ["pass"; 4]),
         (
@@ -140,7 +140,7 @@ fn each_state_is_answered_as_the_rule_says() {
             ["hold PodBusy", "hold PodBusy", "pass unheld", "pass unheld"],
             ["hold PodBusy", "hold PodBusy", "pass unheld", "pass unheld"],
         ),
-        // Its job may have begun though the kubelet has not said so yet.
+        // The job may have started before the kubelet reports it.
         (
             "Busy",
             PodPhase::Pending,
@@ -159,7 +159,7 @@ fn each_state_is_answered_as_the_rule_says() {
             ["hold PodStarting", "hold PodStarting", "pass unheld", "pass unheld"],
             ["hold PodStarting", "hold PodStarting", "pass unheld", "pass unheld"],
         ),
-        // Nothing has begun that could be lost.
+        // The pod has not started, so no work can be lost.
         (
             "Starting",
             PodPhase::Pending,
@@ -212,12 +212,12 @@ fn what_cannot_be_known_is_answered_as_the_rule_says() {
     let young = |scene: &mut Scene| (scene.owner, scene.pod.created) = (None, after(-10));
     for (name, bend, read, busy, idle) in [
         ("no owner", missing as fn(&mut Scene), Read::Cached, "hold PodStateUnknown", "read"),
-        ("no owner, looked at live", missing, Read::Live, "hold PodStateUnknown", "pass"),
+        ("no owner, live read", missing, Read::Live, "hold PodStateUnknown", "pass"),
         ("no status", broken, Read::Cached, "hold PodStateUnknown", "read"),
-        ("no status, looked at live", broken, Read::Live, "hold PodStateUnknown", "pass"),
-        ("too young to be known", young, Read::Cached, "hold PodStarting", "hold PodStarting"),
-        // The look itself failed.
-        ("idle by the cache", |_| (), FAILED, "hold PodStateUnknown", "pass"),
+        ("no status, live read", broken, Read::Live, "hold PodStateUnknown", "pass"),
+        ("new pod without an owner", young, Read::Cached, "hold PodStarting", "hold PodStarting"),
+        // The live read failed.
+        ("idle in the cache", |_| (), FAILED, "hold PodStateUnknown", "pass"),
         ("no owner in the cache", missing, FAILED, "hold PodStateUnknown", "pass"),
     ] {
         for (on_unknown, expected) in [(OnUnknown::Busy, busy), (OnUnknown::Idle, idle)] {
@@ -226,10 +226,10 @@ fn what_cannot_be_known_is_answered_as_the_rule_says() {
             assert_eq!(in_words(&step), expected, "{name}, {on_unknown:?}");
         }
     }
-    // What may be held by nobody is not held for not being known.
+    // A rule that allows the eviction of busy pods also allows it if the state is unknown.
     let unheld = Scene::settled("Idle").with(|scene| scene.rule.on_busy = OnBusy::Allow);
     assert_eq!(in_words(&Case { read: FAILED, ..Case::of(unheld) }.step()), "pass unheld");
-    // What the cache knows of an owner is enough to retire it.
+    // The cached owner is enough to retire the pod.
     let retired = retiring("Idle").with(|scene| scene.rule.on_unknown = OnUnknown::Idle);
     assert_eq!(in_words(&Case { read: FAILED, ..Case::of(retired) }.step()), "hold OwnerRetiring");
 }
@@ -240,10 +240,10 @@ fn lets_through_without_a_trace_what_needs_no_protection() {
     for (name, case, reason) in [
         ("the client meant another pod of that name", busy().with(|case| case.uid = Some("pod-0")), "UidMismatch"),
         ("it is being deleted", busy().with(|case| case.scene.pod.terminating = true), "Terminating"),
-        ("it ended well", busy().with(|case| case.scene.pod.phase = PodPhase::Succeeded), "Finished"),
-        ("it ended badly", busy().with(|case| case.scene.pod.phase = PodPhase::Failed), "Finished"),
+        ("it succeeded", busy().with(|case| case.scene.pod.phase = PodPhase::Succeeded), "Finished"),
+        ("it failed", busy().with(|case| case.scene.pod.phase = PodPhase::Failed), "Finished"),
         ("it is bound to no node", busy().with(|case| case.scene.pod.node = None), "Pending"),
-        ("who asks is ignored", busy().with(|case| case.evictor = "vpa-updater"), "IgnoredEvictor"),
+        ("the client is ignored", busy().with(|case| case.evictor = "vpa-updater"), "IgnoredEvictor"),
     ] {
         let decision = case.decision();
         assert_eq!(decision.answer.reason(), reason, "{name}");
@@ -252,7 +252,7 @@ fn lets_through_without_a_trace_what_needs_no_protection() {
     }
     assert_eq!(in_words(&busy().with(|case| case.uid = Some("pod-1")).step()), "hold PodBusy");
     let restarter = busy().with(|case| case.evictor = "system:serviceaccount:kube-system:vpa-updater");
-    assert_eq!(in_words(&restarter.step()), "hold PodBusy", "a job is lost whoever ends it");
+    assert_eq!(in_words(&restarter.step()), "hold PodBusy", "a restart also loses the job");
 }
 
 #[test]
@@ -264,49 +264,52 @@ fn a_drainer_reads_what_is_awaited_and_until_when() {
     for (case, expected) in [
         (
             Case::of(Scene::busy_for(60)),
-            "belay: holding w: it is busy (rule worker, states[1]); released by 19:59:00Z at the latest",
+            "belay: holding w: the pod is busy (busy rule worker, states[1]); released by 19:59:00Z at the latest",
         ),
         (
             Case::of(Scene::settled("Starting")),
-            "belay: holding w: it is starting (rule worker, states[2]); released by 20:00:00Z at the latest",
+            "belay: holding w: the pod is starting (busy rule worker, states[2]); released by 20:00:00Z at the latest",
         ),
         (
             Case::of(starting),
-            "belay: holding w: it is starting (rule worker, startupGrace); released by 20:00:00Z at the latest",
-        ),
-        (
-            Case::of(young),
-            "belay: holding w: it is new and its owner is not seen yet (rule worker); released by 20:00:00Z at the \
+            "belay: holding w: the pod is starting (busy rule worker, startupGrace); released by 20:00:00Z at the \
              latest",
         ),
         (
-            Case::of(Scene::settled("Busy").with(|scene| scene.owner = None)),
-            "belay: holding w: its owner is missing, so it counts as busy (rule worker, onUnknown); released by \
+            Case::of(young),
+            "belay: holding w: the pod is new and its owner was not found yet (busy rule worker); released by \
              20:00:00Z at the latest",
         ),
         (
+            Case::of(Scene::settled("Busy").with(|scene| scene.owner = None)),
+            "belay: holding w: the pod's owner was not found, so the pod is treated as busy (busy rule worker, \
+             onUnknown); released by 20:00:00Z at the latest",
+        ),
+        (
             Case::of(Scene::settled("Busy").with(|scene| scene.owner.as_mut().unwrap().object = json!({}))),
-            "belay: holding w: whether it is busy is unknown, so it counts as busy (rule worker, states[0]: there is no \
-             status); released by 20:00:00Z at the latest",
+            "belay: holding w: an expression failed, so the pod is treated as busy (busy rule worker, states[0]: no \
+             such key: status); released by 20:00:00Z at the latest",
         ),
         (
             Case { read: FAILED, ..Case::of(Scene::settled("Idle")) },
-            "belay: holding w: whether it is busy cannot be read (the API server does not answer), so it counts as \
-             busy; released by 20:00:00Z at the latest",
+            "belay: holding w: failed to read the pod's state (the API server does not answer), so the pod is treated \
+             as busy; released by 20:00:00Z at the latest",
         ),
         (
             Case::live(retiring("Idle")),
-            "belay: holding w: its owner w is to retire it; released by 20:00:00Z at the latest",
+            "belay: holding w: waiting for the deletion of the pod's owner w to remove the pod without losing a job; \
+             released by 20:00:00Z at the latest",
         ),
         (
             Case::of(Scene::busy_for(60)).with(|case| case.evictor = "system:serviceaccount:x:cluster-autoscaler"),
-            "belay: holding w: it is busy (rule worker, states[1]); released by 19:59:00Z at the latest; note: ",
+            "belay: holding w: the pod is busy (busy rule worker, states[1]); released by 19:59:00Z at the latest; \
+             note: ",
         ),
     ] {
         let held = case.held();
         assert!(held.message.starts_with(expected), "{}", held.message);
         assert!(held.message == expected || expected.ends_with("note: "), "{}", held.message);
-        assert_eq!(held.retry_after_seconds, None, "a job's end is never near");
+        assert_eq!(held.retry_after_seconds, None, "the end of a job cannot be predicted");
     }
 }
 
@@ -325,7 +328,7 @@ fn a_first_hold_is_remembered_and_recorded() {
         let memory = decision.memory.expect("it is remembered");
         assert_eq!((memory.first, memory.released), (moment(0, 10_000), false));
     }
-    // A pod that tells for itself is of its controller, or of nobody.
+    // If the rule has no owner, the hold's workload is the pod's controller, or empty.
     let alone = Scene::of("").with(|scene| {
         (scene.rule, scene.owner) = (rule_of(&[(State::Busy, "true")]), None);
     });
@@ -333,7 +336,7 @@ fn a_first_hold_is_remembered_and_recorded() {
     assert_eq!(controlled, hold(HoldReason::Busy, after(0)).spec.workload);
     let bare = Case::of(alone.with(|scene| scene.pod.controller = None)).decision().record.expect("a record").workload;
     assert_eq!((&*bare.kind, &*bare.name), ("", ""));
-    // What is recorded is not recorded again.
+    // An existing hold is not recorded again.
     let again = Case::of(Scene::busy_for(60).holding(HoldReason::Busy, 0)).decision();
     assert!(again.answer.held().is_some() && again.record.is_none());
 }
@@ -347,13 +350,13 @@ fn a_record_of_another_pod_or_for_another_reason_is_none() {
     assert!(foreign.decision().record.is_some() && foreign.decision().answer.held().is_some());
 }
 
-/// Each reason has its hold, its record and its time.
+/// Each reason has a separate hold and deadline.
 #[test]
 fn a_pod_that_was_held_for_long_is_retired_all_the_same() {
     for before in ["Busy", "Starting"] {
         let mut case = Case::of(retiring(before));
         assert_eq!(case.ask(true), format!("hold Pod{before}"));
-        // Its job ended, or never came.
+        // The job finished or never started.
         let mut case = case.after(600).with(|case| {
             case.scene.say("Idle");
             case.read = Read::Live;
@@ -363,7 +366,7 @@ fn a_pod_that_was_held_for_long_is_retired_all_the_same() {
         assert_eq!((spec.reason, spec.requested_at), (HoldReason::Retire, after(600)), "{before}");
         let mut case = case.after(10);
         assert_eq!(case.ask(true), "hold OwnerRetiring", "{before}");
-        // The controller has deleted the owner, which takes its time.
+        // The controller has deleted the owner, whose finalizer is slow.
         let mut case = case.after(1000).with(|case| {
             for hold in case.scene.holds.iter_mut().filter(|hold| hold.spec.reason == HoldReason::Retire) {
                 hold.status.phase = Phase::Active;
@@ -371,7 +374,7 @@ fn a_pod_that_was_held_for_long_is_retired_all_the_same() {
         });
         assert_eq!(case.ask(true), "hold OwnerRetiring", "{before}");
     }
-    // Released for having been busy for too long, it is still for its owner to retire once it is idle.
+    // A pod that was released after `maxBusy` is still retired once it is idle.
     let mut case = Case::of(Scene::busy_for(6 * 3600)).with(|case| case.scene.rule.on_idle = OnIdle::DeleteOwner);
     assert_eq!(case.ask(true), "allow DeadlinePassed");
     case.scene.say("Idle");
@@ -379,7 +382,7 @@ fn a_pod_that_was_held_for_long_is_retired_all_the_same() {
     assert_eq!(case.ask(true), "hold OwnerRetiring");
 }
 
-/// No controller leads, it may not delete, or the owner is not the pod's alone.
+/// This happens if there is no leader, the controller lacks permission to delete, or the owner has other pods.
 #[test]
 fn an_idle_pod_whose_owner_nobody_retires_is_let_go_after_a_minute() {
     let mut case = Case::live(retiring("Idle"));
@@ -388,7 +391,7 @@ fn an_idle_pod_whose_owner_nobody_retires_is_let_go_after_a_minute() {
     assert_eq!(case.ask(true), "hold OwnerRetiring");
     let mut case = case.after(1);
     assert_eq!(case.ask(true), "pass");
-    // It is looked at live like any idle pod, and held like any busy one.
+    // The pod is then checked with a live read if it is idle, and held if it is busy.
     case.read = Read::Cached;
     assert_eq!(case.ask(true), "read");
     case.scene.say("Busy");
@@ -415,7 +418,7 @@ fn an_owner_that_is_on_its_way_out_has_the_last_word() {
             assert_eq!(in_words(&case.step()), expected, "{state} {on_idle:?} {read:?}");
         }
     }
-    // It was told to go, and the deletion has not shown yet.
+    // The owner's deletion was requested but is not visible yet.
     for state in ["Idle", "Busy"] {
         let mut case = Case::of(retiring(state).holding(HoldReason::Retire, 10));
         assert_eq!(case.ask(true), "hold OwnerRetiring", "{state}");
@@ -431,6 +434,6 @@ fn a_dry_run_is_told_what_would_come() {
     let Answer::Allow(allowed) = &answer else { panic!("{answer:?}") };
     assert_eq!(
         allowed.warning().as_deref(),
-        Some("belay: dry run: the eviction of w would be held: it is busy (rule worker, states[1])")
+        Some("belay: dry run: the eviction of w would be held: the pod is busy (busy rule worker, states[1])")
     );
 }

@@ -1,4 +1,4 @@
-//! What is accepted as an expression, and what is said of the rest.
+//! Tests for expression compilation and its errors.
 
 use crate::busy::expression::{CompileError, Expression, MAX_LENGTH};
 use crate::busy::testing::preset_rules;
@@ -28,10 +28,11 @@ fn a_mistake_is_told_with_its_place() {
         ("pod.x == 99999999999999999999", "line 1, column 10: invalid int literal"),
         (
             "has(pod)",
-            "line 1, column 5: invalid argument to has() macro: it takes a field after a dot; for a key in brackets write 'key' in pod.metadata.labels",
+            "line 1, column 5: invalid argument to has() macro: the argument must be a field such as pod.status; to \
+             test for a map key, write 'key' in pod.metadata.labels",
         ),
         ("linked.exists(1, true)", "line 1, column 15: argument must be a simple name"),
-        // What Kubernetes' own dialect has, and this one has not.
+        // Syntax that Kubernetes' CEL supports and this implementation does not.
         ("pod.?x.orValue(true)", "line 1, column 4: unsupported syntax '.?'"),
         ("pod.`a.b`", "line 1, column 4: unsupported syntax: '`'"),
     ] {
@@ -59,34 +60,34 @@ fn an_unknown_name_is_told_where_it_stands_and_not_where_something_looks_like_it
         ("pod.x || zoo || foo", "line 1, column 10"),
     ] {
         let problem = problem(text);
-        assert!(problem.starts_with(&format!("{place}: ")) && problem.contains(" is not known"), "{text:?}: {problem}");
+        assert!(problem.starts_with(&format!("{place}: unknown variable ")), "{text:?}: {problem}");
     }
 }
 
 #[test]
 fn an_expression_reads_only_what_its_rule_has() {
     for (known, text, expected) in [
-        (&["pod", "now"][..], "owner.x", "line 1, column 1: owner is not known; an expression reads pod, now"),
+        (&["pod", "now"][..], "owner.x", "line 1, column 1: unknown variable owner; available variables: pod, now"),
         (
             &["pod", "now"],
             "pod.x || linked.size() > 0",
-            "line 1, column 10: linked is not known; an expression reads pod, now",
+            "line 1, column 10: unknown variable linked; available variables: pod, now",
         ),
         (&["pod", "owner", "now"], "pod.owner == owner.pod", "accepted"),
-        // Names of loops are the expression's own, also where they are those of a variable.
+        // A comprehension variable can shadow a rule variable.
         (&["pod", "now"], "pod.x.exists(owner, owner.y)", "accepted"),
         (
             &["pod", "now"],
             "pod.x.exists(one, one.y) && one.z",
-            "line 1, column 14: one is not known; an expression reads pod, now",
+            "line 1, column 14: unknown variable one; available variables: pod, now",
         ),
         (
             &["pod", "now"],
             "Owner{name: 'a'} == pod",
-            "line 1, column 1: Owner is not known; an expression reads pod, now",
+            "line 1, column 1: unknown variable Owner; available variables: pod, now",
         ),
-        // What the parser calls the things that loops collect.
-        (&["pod", "now"], "__result__", "line 1, column 1: __result__ is not known; an expression reads pod, now"),
+        // The parser's names for accumulators.
+        (&["pod", "now"], "__result__", "line 1, column 1: unknown variable __result__; available variables: pod, now"),
         (&["pod", "now"], "pod.x.exists(one, @result)", "line 1, column 19: token recognition error at: '@'"),
         (&["pod", "now"], "@ordered(pod.x)", "line 1, column 1: token recognition error at: '@'"),
     ] {
@@ -99,13 +100,13 @@ fn an_expression_reads_only_what_its_rule_has() {
 #[test]
 fn a_function_that_does_not_exist_is_found_before_it_is_first_met() {
     for (text, expected) in [
-        ("frob(pod)", "line 1, column 1: there is no function frob"),
-        ("_frob(pod)", "line 1, column 1: there is no function _frob"),
-        ("pod.frob == 1 && pod.x.frob()", "line 1, column 24: there is no function frob"),
-        ("true || pod.x.lowerAscii() == 'a'", "line 1, column 15: there is no function lowerAscii"),
-        // Not the macro: it takes a name and a condition.
-        ("linked.exists(pod)", "line 1, column 8: there is no function exists"),
-        ("has(pod.x, pod.y)", "line 1, column 1: there is no function has"),
+        ("frob(pod)", "line 1, column 1: unknown function frob"),
+        ("_frob(pod)", "line 1, column 1: unknown function _frob"),
+        ("pod.frob == 1 && pod.x.frob()", "line 1, column 24: unknown function frob"),
+        ("true || pod.x.lowerAscii() == 'a'", "line 1, column 15: unknown function lowerAscii"),
+        // With the wrong number of arguments, these are not parsed as macros.
+        ("linked.exists(pod)", "line 1, column 8: unknown function exists"),
+        ("has(pod.x, pod.y)", "line 1, column 1: unknown function has"),
     ] {
         assert_eq!(problem(text), expected, "{text:?}");
     }
@@ -114,7 +115,7 @@ fn a_function_that_does_not_exist_is_found_before_it_is_first_met() {
 #[test]
 fn a_constant_is_no_condition_unless_it_says_that_all_is_one() {
     for text in ["1", "'true'", "null", "1.5", "[true]", "{'a': true}"] {
-        assert_eq!(problem(text), "it is a constant and not a condition", "{text}");
+        assert_eq!(problem(text), "expression is a constant that is not a boolean", "{text}");
     }
     for text in ["true", "false", "(true)", "!false", "1 == 1"] {
         assert_eq!(problem(text), "accepted", "{text}");
@@ -126,7 +127,7 @@ fn every_preset_is_far_within_the_bounds() {
     for rule in preset_rules() {
         for (state, text) in &rule.states {
             assert!(text.len() * 4 <= MAX_LENGTH, "{} {state:?} has {} bytes", rule.name, text.len());
-            // With as much again in front of it a user's copy still fits.
+            // A user's copy still compiles at three times the size.
             assert_eq!(problem(&format!("({text}) && ({text}) && ({text})")), "accepted", "{} {state:?}", rule.name);
         }
     }
@@ -136,23 +137,23 @@ fn every_preset_is_far_within_the_bounds() {
 fn an_expression_is_bounded_in_length() {
     let of = |bytes: usize| format!("pod.x == '{}'", "x".repeat(bytes - 11));
     assert_eq!(problem(&of(MAX_LENGTH)), "accepted");
-    assert_eq!(problem(&of(MAX_LENGTH + 1)), "it has 2049 bytes; at most 2048 are allowed");
-    assert_eq!(problem(&"(".repeat(1 << 20)), "it has 1048576 bytes; at most 2048 are allowed");
+    assert_eq!(problem(&of(MAX_LENGTH + 1)), "expression is 2049 bytes long; the limit is 2048");
+    assert_eq!(problem(&"(".repeat(1 << 20)), "expression is 1048576 bytes long; the limit is 2048");
     // Bytes, not characters.
     assert_eq!(
         problem(&format!("pod.x == '{}'", "\u{e4}".repeat(1024))),
-        "it has 2059 bytes; at most 2048 are allowed"
+        "expression is 2059 bytes long; the limit is 2048"
     );
 }
 
-/// Every way to nest that the language has, as deep as the length allows.
+/// Nests each CEL construct as deeply as the length limit allows.
 #[test]
 fn no_expression_exhausts_the_stack() {
     let nested = |open: &str, close: &str| {
         let depth = (MAX_LENGTH - 16) / (open.len() + close.len());
         format!("{}pod{}", open.repeat(depth), close.repeat(depth))
     };
-    let too_deep = "it nests deeper than 32 levels";
+    let too_deep = "expression is nested deeper than 32 levels";
     for (text, expected) in [
         (nested("(", ")"), too_deep),
         (nested("[", "]"), too_deep),
@@ -179,7 +180,7 @@ fn no_expression_exhausts_the_stack() {
         (nested("pod+(", ")"), too_deep),
         (nested("pod&&(", ")"), too_deep),
         (nested("(pod)||(", ")"), too_deep),
-        // The parser makes nothing of pairs of these, and balances those.
+        // The parser cancels pairs of unary operators, and balances chains of `&&` and `||`.
         (nested("!", ""), "accepted"),
         (nested("-", ""), "accepted"),
         (nested("", "&&pod"), "accepted"),
@@ -187,7 +188,7 @@ fn no_expression_exhausts_the_stack() {
     ] {
         assert_eq!(problem(&text), expected, "{}…", &text[..32]);
     }
-    // What does not even parse.
+    // Text that does not parse.
     for text in [
         "(",
         "[",
@@ -232,7 +233,7 @@ fn an_expression_is_bounded_in_work() {
     let sum = doubled(&doubled(&doubled("linked")));
     for text in [
         "linked.exists(a, linked.exists(b, linked.exists(c, a == b && b == c)))",
-        // 45 s on two hundred and fifty-six pods.
+        // This takes 45 seconds on 256 pods.
         "linked.map(a, linked.map(b, b)).size() == 256",
         "linked.exists(a, linked.filter(b, b.x == a.x).size() > 1)",
         "linked.filter(a, linked.filter(b, b.x == a.x).size() > 1).size() > 1",
@@ -243,8 +244,8 @@ fn an_expression_is_bounded_in_work() {
     ] {
         assert_eq!(
             problem(text),
-            "it is too much work on lists of 256 entries: put no map or filter into a loop, no matches into two, and \
-             no more than one exists, exists_one or all into another",
+            "expression is too expensive for lists of 256 entries; avoid map or filter inside a loop, matches inside \
+             two loops, and more than two nested exists, exists_one or all",
             "{text}"
         );
     }

@@ -1,4 +1,4 @@
-//! What is kept of an object is what its rule reads, and nothing else.
+//! Tests that only the fields that a rule reads are retained.
 
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
@@ -12,7 +12,7 @@ use crate::testing::{START, runner};
 
 const ALL: [&str; 4] = ["pod", "owner", "linked", "now"];
 
-/// A rule of one expression that may read everything.
+/// Returns a rule with one expression that can read every variable.
 fn rule(text: &str) -> Result<Rule, crate::busy::RuleError> {
     let owner = OwnerRule { kind: crate::busy::testing::runner_kind(), through: None, job_fields: Vec::new() };
     let spec = rule_of(&[(State::Busy, text)]);
@@ -39,20 +39,20 @@ fn keeps_what_is_read_and_nothing_else() {
         ("owner.status.phase == 'Running'", json!({})),
         ("pod.status.phase == 'Running'", json!({"status": {"phase": "Running"}})),
         ("pod['status']['phase'] == 'Running'", json!({"status": {"phase": "Running"}})),
-        // Whether it is there, and not what it is.
+        // `has` retains only the presence of a value.
         ("has(pod.spec)", json!({"spec": {}})),
         ("has(pod.metadata.labels)", json!({"metadata": {"labels": {}}})),
         ("has(pod.spec.containers)", json!({"spec": {"containers": []}})),
         ("has(pod.metadata.absent)", json!({"metadata": {}})),
         ("has(pod.status) && has(pod.status.phase)", json!({"status": {"phase": "Running"}})),
-        // A map that is asked for a key is kept; a literal key is a field.
+        // A dynamic lookup retains the entire map. A literal key is treated as a field.
         ("'app' in pod.metadata.labels", json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}})),
         ("pod.metadata.labels['app'] == 'ci'", json!({"metadata": {"labels": {"app": "ci"}}})),
         (
             "pod.metadata.labels[pod.metadata.name] == 'ci'",
             json!({"metadata": {"name": "w", "labels": {"app": "ci", "tier": "x"}}}),
         ),
-        // Of a list each element's fields.
+        // The selected fields are retained in each list element.
         (
             "pod.spec.containers.exists(c, c.name == 'a')",
             json!({"spec": {"containers": [{"name": "a"}, {"name": "b"}]}}),
@@ -67,19 +67,19 @@ fn keeps_what_is_read_and_nothing_else() {
             "pod.spec.containers.map(c, c.name) == ['a', 'b']",
             json!({"spec": {"containers": [{"name": "a"}, {"name": "b"}]}}),
         ),
-        // How many there are, and not what they are.
+        // Only the number of elements is retained.
         ("pod.spec.containers.size() > 1", json!({"spec": {"containers": [{}, {}]}})),
         ("size(pod.spec.containers) > 1", json!({"spec": {"containers": [{}, {}]}})),
         ("pod.spec.containers.exists(c, true)", json!({"spec": {"containers": [{}, {}]}})),
-        // What is passed on is kept whole.
+        // A value that is used as a whole is retained entirely.
         ("pod.spec.containers.filter(c, c.name == 'a').size() == 1", json!({"spec": {"containers": containers}})),
         ("pod.spec.containers == []", json!({"spec": {"containers": containers}})),
         ("pod.spec.containers.exists(c, c == pod.spec)", json!({"spec": whole["spec"]})),
-        // The keys of a map that is walked through count.
+        // Iterating over a map retains its keys.
         ("pod.metadata.labels.exists(key, key == 'app')", json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}})),
         ("pod.metadata.labels.all(key, true)", json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}})),
         ("pod.metadata.labels.size() == 2", json!({"metadata": {"labels": {"app": "ci", "tier": "x"}}})),
-        // Names of loops are what they loop over, whatever else has their name.
+        // A comprehension variable shadows any other variable with its name.
         ("owner.list.exists(pod, pod.spec)", json!({})),
         (
             "pod.spec.containers.exists(pod, pod.name == 'a') && pod.status.ip == ''",
@@ -113,7 +113,7 @@ fn keeps_of_owners_what_job_fields_name_and_of_linked_pods_what_is_read_of_each(
     });
     assert_eq!(rule.owner_fields.of(&owner), expected);
     assert_eq!(rule.pod_fields.of(&pod()), json!({}));
-    // They are counted.
+    // The rule only counts linked pods.
     assert_eq!(rule.linked_fields.of(&pod()), json!({}));
 
     let of = |text: &str| super::fields::rule(text).unwrap().linked_fields.of(&pod());
@@ -145,7 +145,7 @@ fn several_rules_keep_what_any_of_them_reads() {
     assert_eq!(Fields::union([&parts[0], &Fields::All]).of(&pod()), pod());
 }
 
-/// Expressions that make it hard to say what they read.
+/// Expressions whose field accesses are hard to analyze.
 const TRICKY: &[&str] = &[
     "has(pod.a) && has(pod.a.b)",
     "has(pod.a) || has(owner.a)",
@@ -213,13 +213,13 @@ fn expressions() -> impl Strategy<Value = String> {
 proptest! {
     #![proptest_config(runner(2500))]
 
-    /// What was thrown away can change neither an answer nor the reason why there is none.
+    /// Dropping the unselected fields changes neither the result nor the error.
     #[test]
-    fn the_answer_is_the_same_from_what_is_kept(
+    fn projection_does_not_change_result(
         text in expressions(), pod in objects(), owner in objects(), linked in prop::collection::vec(objects(), 0..3),
     ) {
         let Ok(rule) = rule(&text) else { return Ok(()) };
-        let expression = Expression::compile(&text, &ALL).expect("it is the rule's");
+        let expression = Expression::compile(&text, &ALL).expect("the rule compiled");
         let whole: Vec<&Json> = linked.iter().collect();
         let on_whole = expression.evaluate(&Inputs { pod: &pod, owner: Some(&owner), linked: &whole, now: START });
 

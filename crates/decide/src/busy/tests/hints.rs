@@ -1,4 +1,4 @@
-//! Who reads what: for each state exactly these keys and values. The table of `docs/busy.md`.
+//! Tests for the exact hint keys and values of each state, as listed in `docs/reference/annotations.md`.
 
 use std::collections::BTreeSet;
 
@@ -21,12 +21,12 @@ const CAST_AI: &str = "label:autoscaling.cast.ai/removal-disabled=true";
 const OCEAN: &str = "label:spotinst.io/restrict-scale-down=true";
 const COST: &str = "controller.kubernetes.io/pod-deletion-cost=1048576";
 
-/// What stands on the pod, in words, and when that changes by itself, in seconds after the start.
+/// Returns the desired hints as `key=value` strings, and when they next change, in seconds after the start.
 fn told(switches: HintSwitches, told: HintState, now: Timestamp) -> (Vec<String>, Option<i64>) {
     let (values, changes_at) = desired(&switches, told, now);
     let all: Vec<_> = hints::keys().into_iter().collect();
     let named: BTreeSet<_> = all.iter().collect();
-    assert_eq!(named.len(), values.len(), "every key is decided on, those that are to be absent included");
+    assert_eq!(named.len(), values.len(), "every key has an entry, including absent keys");
     assert!(values.keys().eq(named));
     let present = values.iter().filter_map(|(key, value)| Some(format!("{key}={}", value.as_ref()?)));
     (present.collect(), changes_at.map(|at| at.duration_since(after(0)).as_secs()))
@@ -61,9 +61,9 @@ fn each_reader_is_told_in_its_own_words() {
     };
     let everything = vec![SINCE, UNSAFE, KARPENTER, LABEL, DESCHEDULER, CAST_AI, OCEAN, COST];
     for (name, switches, free, busy) in [
-        ("nobody", nothing(), vec![], vec![SINCE]),
+        ("no hints", nothing(), vec![], vec![SINCE]),
         ("the default", HintSwitches::default(), vec![SAFE], vec![SINCE, UNSAFE, KARPENTER, LABEL, DESCHEDULER]),
-        ("everybody", all_hints(), vec![SAFE], everything),
+        ("all hints", all_hints(), vec![SAFE], everything),
         (
             "Cluster Autoscaler",
             only(|all| all.cluster_autoscaler = AutoscalerHint::SafeToEvict),
@@ -71,22 +71,22 @@ fn each_reader_is_told_in_its_own_words() {
             vec![SINCE, UNSAFE],
         ),
         (
-            "Cluster Autoscaler from 1.36 on, which is told on-completion only after a minute",
+            "Cluster Autoscaler 1.36 and later, which gets on-completion after a minute",
             only(|all| all.cluster_autoscaler = AutoscalerHint::OnCompletion),
             vec![SAFE],
             vec![SINCE, UNSAFE],
         ),
-        ("Karpenter, which is never told false", only(|all| all.karpenter = true), vec![], vec![SINCE, KARPENTER]),
+        ("Karpenter, which never gets false", only(|all| all.karpenter = true), vec![], vec![SINCE, KARPENTER]),
         ("kured and budgets", only(|all| all.busy_label = true), vec![], vec![SINCE, LABEL]),
         ("the descheduler", only(|all| all.descheduler = true), vec![], vec![SINCE, DESCHEDULER]),
         ("CAST AI", only(|all| all.cast_ai = true), vec![], vec![SINCE, CAST_AI]),
         ("Spot Ocean", only(|all| all.spot_ocean = true), vec![], vec![SINCE, OCEAN]),
         ("the ReplicaSet controller", only(|all| all.deletion_cost = true), vec![], vec![SINCE, COST]),
     ] {
-        // Whatever the time: these do not age.
+        // These hints do not depend on the time.
         for now in [0, 59, 86_400] {
             assert_eq!(told(switches, HintState::Free, after(now)), (sorted(free.clone()), None), "{name}, free");
-            // That it was busy since then stays noted.
+            // An overdue pod keeps its busy-since.
             let overdue = free.iter().copied().chain([SINCE]).collect();
             assert_eq!(
                 told(switches, HintState::Overdue(after(0)), after(now)),
@@ -115,7 +115,7 @@ fn on_completion_is_a_second_step() {
     }
     for other in [AutoscalerHint::SafeToEvict, AutoscalerHint::None] {
         let switches = HintSwitches { cluster_autoscaler: other, ..HintSwitches::default() };
-        assert_eq!(told(switches, HintState::Busy(after(0)), after(0)).1, None, "nothing changes by itself");
+        assert_eq!(told(switches, HintState::Busy(after(0)), after(0)).1, None, "no change is scheduled");
     }
 }
 
@@ -127,11 +127,11 @@ fn no_value_is_one_that_a_reader_takes_for_something_else() {
                 let switches = HintSwitches { cluster_autoscaler, ..all_hints() };
                 let (values, _) = desired(&switches, told, after(now));
                 let value = |key: Key| values[&key].as_deref();
-                // Karpenter answers "false" with a warning; the string is exact for Cluster Autoscaler.
+                // Karpenter warns about "false". Cluster Autoscaler matches the exact string.
                 assert!(matches!(value(Key::annotation(hints::DO_NOT_DISRUPT)), None | Some("true")));
-                let safe = value(Key::annotation(hints::SAFE_TO_EVICT)).expect("it is always told");
+                let safe = value(Key::annotation(hints::SAFE_TO_EVICT)).expect("safe-to-evict is always set");
                 assert!(["true", "false", "on-completion"].contains(&safe));
-                // Karpenter adds these up: beyond 2^20 it takes them for the whole story.
+                // Karpenter sums these costs, and a value beyond 2^20 would dominate the sum.
                 let cost = value(Key::annotation(hints::DELETION_COST)).map(|cost| cost.parse::<i32>().unwrap());
                 assert!(cost.is_none_or(|cost| cost.abs() <= 1 << 20));
             }
@@ -146,9 +146,9 @@ fn a_record_is_of_hints_where_it_has_one_of_their_keys() {
         (r#"{"belay.dev/busy-since":null}"#, true),
         (r#"{"label:belay.dev/busy":"true"}"#, true),
         (r#"{"controller.kubernetes.io/pod-deletion-cost":"1048576"}"#, true),
-        // A handover's victim.
+        // The cost that a handover sets on the held pod.
         (r#"{"controller.kubernetes.io/pod-deletion-cost":"-1048576"}"#, false),
-        // The annotation of a label's name is not the label.
+        // An annotation with the label's name is a different key.
         (r#"{"belay.dev/busy":"true"}"#, false),
         (r#"{"example.com/other":"1"}"#, false),
         ("{}", false),

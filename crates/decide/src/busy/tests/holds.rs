@@ -1,4 +1,4 @@
-//! The controller's looks at the holds of one pod: taking them up, retiring owners, ending them.
+//! Tests for reconciling the holds of one pod: activation, owner deletion, release and completion.
 
 use jiff::SignedDuration;
 
@@ -14,17 +14,17 @@ const BUSY: &str = "w-pod1-busy";
 const RETIRE: &str = "w-pod1-retire";
 const NOTHING: [[&str; 0]; 0] = [];
 
-/// A busy worker on whose hold the controller has not looked yet.
+/// Returns a busy worker with a pending hold.
 fn asked() -> Scene {
     Scene::busy_for(60).holding(HoldReason::Busy, 0)
 }
 
-/// The same, taken up.
+/// Returns a busy worker with an active hold.
 fn held() -> Scene {
     asked().with(Scene::settle)
 }
 
-/// An idle worker whose owner is to be deleted.
+/// Returns an idle worker with a pending `Retire` hold.
 fn retired() -> Scene {
     Scene::settled("Idle").with(|scene| scene.rule.on_idle = OnIdle::DeleteOwner).holding(HoldReason::Retire, 0)
 }
@@ -33,7 +33,7 @@ fn status(scene: &Scene) -> &HoldStatus {
     &scene.holds.first().expect("the hold is still there").status
 }
 
-/// The plan for holds of a pod that is gone, or that nobody governs.
+/// Returns the plan for the holds of a pod that no longer exists.
 fn without_pod(holds: &[HoldView], seconds: i64) -> Plan {
     let input = Input {
         governed: None,
@@ -69,9 +69,9 @@ fn a_hold_is_taken_up_with_a_word() {
     assert_eq!(in_words(&plan), [[format!("{BUSY}: Active Busy"), "event: EvictionHeld".into()]]);
     assert_eq!(
         note(&plan),
-        "Eviction asked for by drainer is held while the pod is Busy, until 20:00:00Z at the latest"
+        "Holding eviction requested by drainer while the pod's state is Busy, until 20:00:00Z at the latest"
     );
-    assert_eq!(status(&scene).message, "it is busy (rule worker, states[1])");
+    assert_eq!(status(&scene).message, "the pod is busy (busy rule worker, states[1])");
     assert_eq!(in_words(&scene.plan()), NOTHING);
     assert!(scene.plan().wake_at <= Some(after(6 * 3600)), "its deadline is not missed");
 }
@@ -86,18 +86,18 @@ fn a_drainer_that_will_not_wait_so_long_is_named() {
         [[format!("{BUSY}: Active Busy"), "event: EvictionHeld".into(), "warning: DrainMayNotWait".into()]]
     );
     let unnamed = asked().with(|scene| scene.holds[0].spec.evictor.clear());
-    assert!(note(&unnamed.plan()).starts_with("Eviction asked for by somebody is held"));
+    assert!(note(&unnamed.plan()).starts_with("Holding eviction requested by an unknown client while"));
 }
 
 #[test]
 fn its_status_says_what_the_pod_is_doing() {
     let mut scene = held();
     for (phase, reason, message) in [
-        ("Starting", "Starting", "it is starting (rule worker, states[2])"),
-        ("Busy", "Busy", "it is busy (rule worker, states[1])"),
-        ("Idle", "Idle", "it may go; the drainer has to ask again"),
-        ("Busy", "Busy", "it is busy (rule worker, states[1])"),
-        ("Done", "Done", "it may go; the drainer has to ask again"),
+        ("Starting", "Starting", "the pod is starting (busy rule worker, states[2])"),
+        ("Busy", "Busy", "the pod is busy (busy rule worker, states[1])"),
+        ("Idle", "Idle", "the pod is not busy; waiting for the client to retry the eviction"),
+        ("Busy", "Busy", "the pod is busy (busy rule worker, states[1])"),
+        ("Done", "Done", "the pod is not busy; waiting for the client to retry the eviction"),
     ] {
         scene.say(phase);
         let words = in_words(&scene.look());
@@ -112,7 +112,10 @@ fn its_status_says_what_the_pod_is_doing() {
     scene.owner = None;
     scene.look();
     assert_eq!((&*status(&scene).reason, status(&scene).phase), ("Unknown", Phase::Active));
-    assert_eq!(status(&scene).message, "its owner is missing, so it counts as busy (rule worker, onUnknown)");
+    assert_eq!(
+        status(&scene).message,
+        "the pod's owner was not found, so the pod is treated as busy (busy rule worker, onUnknown)"
+    );
 }
 
 #[test]
@@ -124,16 +127,16 @@ fn at_its_deadline_it_is_released_with_a_word() {
     let mut scene = scene.at(6 * 3600 - 119);
     let plan = scene.look();
     assert_eq!(in_words(&plan), [[format!("{BUSY}: Released Expired"), "warning: HoldExpired".into()]]);
-    assert_eq!(note(&plan), "Eviction is released: its job has not ended in time");
+    assert_eq!(note(&plan), "Hold released: timed out waiting for the job to finish (maxBusy of busy rule worker)");
     assert_eq!((status(&scene).outcome, status(&scene).released_at), (Some(Outcome::Expired), Some(scene.now)));
     assert_eq!(in_words(&scene.plan()), NOTHING, "a release is final");
-    // Though the job goes on.
+    // The hold stays released while the job continues.
     for second in [6 * 3600 - 118, 7 * 3600] {
         let mut scene = scene.clone().at(second);
         scene.settle();
         assert_eq!((status(&scene).phase, status(&scene).outcome), (Phase::Released, Some(Outcome::Expired)));
     }
-    // One that nobody took up in time.
+    // A hold that is still pending at its deadline also expires.
     let late = asked().with(|scene| scene.holds[0].spec.deadline = after(0));
     assert_eq!(in_words(&late.plan()), [[format!("{BUSY}: Released Expired"), "warning: HoldExpired".into()]]);
 }
@@ -149,7 +152,7 @@ fn when_the_pod_is_gone_it_is_completed_and_says_how_it_ended() {
         ("done when last seen", of(HoldReason::Busy, Phase::Active, "Done", None), Outcome::JobEnded),
         ("busy when last seen", of(HoldReason::Busy, Phase::Active, "Busy", None), Outcome::VictimGone),
         ("unknown when last seen", of(HoldReason::Busy, Phase::Active, "Unknown", None), Outcome::VictimGone),
-        ("never looked at", of(HoldReason::Busy, Phase::Pending, "", None), Outcome::VictimGone),
+        ("never reconciled", of(HoldReason::Busy, Phase::Pending, "", None), Outcome::VictimGone),
         ("expired before", of(HoldReason::Busy, Phase::Released, "Expired", Some(Outcome::Expired)), Outcome::Expired),
         ("retired", of(HoldReason::Retire, Phase::Active, "OwnerRetiring", None), Outcome::Retired),
         (
@@ -162,9 +165,9 @@ fn when_the_pod_is_gone_it_is_completed_and_says_how_it_ended() {
         assert_eq!(in_words(&plan), [[format!("{}: Completed {}", hold.name, expected.as_str())]], "{name}");
         let status = updated(&plan);
         assert_eq!((status.outcome, status.completed_at), (Some(expected), Some(after(100))), "{name}");
-        assert_eq!(status.message, "w is gone");
+        assert_eq!(status.message, "pod w no longer exists");
         assert!(status.released_at.is_some(), "{name}");
-        // A pod of the same name is another pod.
+        // A new pod with the same name does not inherit the hold.
         let successor = Scene::busy_for(60).with(|scene| {
             scene.pod.uid = "pod-2".into();
             scene.holds = vec![hold.clone()];
@@ -240,11 +243,11 @@ fn a_released_hold_of_a_pod_that_stays_idle_goes_too() {
         scene.settle();
         let mut scene = scene.at(60);
         scene.settle();
-        assert!(scene.holds.is_empty(), "{phase:?}: its next job gets a hold of its own");
+        assert!(scene.holds.is_empty(), "{phase:?}: the next job must get a new hold");
     }
 }
 
-/// A job that is killed with its pod has not ended.
+/// A job that is killed with its pod did not finish.
 #[test]
 fn what_a_pod_does_while_it_is_killed_says_nothing_of_its_job() {
     let mut scene = held().with(|scene| {
@@ -254,7 +257,7 @@ fn what_a_pod_does_while_it_is_killed_says_nothing_of_its_job() {
     assert_eq!(in_words(&scene.look()), NOTHING);
     let gone = updated(&without_pod(&scene.holds, 60));
     assert_eq!(gone.outcome, Some(Outcome::VictimGone));
-    // One whose job had ended before is done.
+    // The job of a pod that succeeded did finish.
     let mut scene = held().with(|scene| {
         scene.pod.terminating = true;
         scene.pod.phase = PodPhase::Succeeded;
@@ -263,7 +266,7 @@ fn what_a_pod_does_while_it_is_killed_says_nothing_of_its_job() {
     assert_eq!(updated(&without_pod(&scene.holds, 60)).outcome, Some(Outcome::JobEnded));
 }
 
-/// A drainer that asks seldom may find a worker busy each time, with another job: its wait has one deadline.
+/// A client that rarely retries may find the worker busy with a new job each time. The hold keeps one deadline.
 #[test]
 fn jobs_that_follow_each_other_closely_do_not_prolong_a_hold() {
     let mut scene = held();
@@ -280,7 +283,8 @@ fn jobs_that_follow_each_other_closely_do_not_prolong_a_hold() {
     }
 }
 
-/// Two watches bring a pod, and one may be ahead; a pod that stays without a rule was taken from it.
+/// Two watches deliver the pod, and one can be ahead. If no rule selects the pod for longer, its labels or the rules
+/// have changed.
 #[test]
 fn a_hold_of_a_pod_that_is_there_and_ungoverned_waits_for_its_rule() {
     let hold = hold(HoldReason::Busy, after(0));
@@ -300,7 +304,7 @@ fn a_hold_of_a_pod_that_is_there_and_ungoverned_waits_for_its_rule() {
     assert_eq!(in_words(&plan(299)), NOTHING);
     assert_eq!(plan(299).wake_at, Some(after(300)));
     assert_eq!(in_words(&plan(300)), [[format!("{BUSY}: Completed NotNeeded")]]);
-    assert_eq!(updated(&plan(300)).message, "w is governed by no busy rule any more");
+    assert_eq!(updated(&plan(300)).message, "pod w is no longer selected by a busy rule");
 }
 
 #[test]
@@ -322,7 +326,7 @@ fn an_owner_with_other_pods_or_on_its_way_out_is_not_deleted() {
     assert_eq!(in_words(&plan(1)), NOTHING, "the others may be busy");
     assert!(in_words(&plan(0)).concat().iter().any(|word| word.ends_with(": delete")));
     let going = retired().with(|scene| scene.owner.as_mut().expect("the owner").terminating = true);
-    assert_eq!(in_words(&going.plan()), [[format!("{RETIRE}: Active OwnerRetiring")]], "somebody else deleted it");
+    assert_eq!(in_words(&going.plan()), [[format!("{RETIRE}: Active OwnerRetiring")]], "already being deleted");
 }
 
 #[test]
@@ -330,12 +334,12 @@ fn a_hold_of_a_rule_that_holds_no_more_is_released() {
     let mut scene = held().with(|scene| scene.rule.on_busy = OnBusy::Allow);
     let plan = scene.look();
     assert_eq!(in_words(&plan), [[format!("{BUSY}: Released NotNeeded"), "event: EvictionReleased".into()]]);
-    assert_eq!(note(&plan), "Eviction is released: rule worker does not hold busy pods any more");
-    // And one that retires no more owners.
+    assert_eq!(note(&plan), "Hold released: busy rule worker no longer holds busy pods");
+    // The same applies if the rule stops deleting owners.
     let mut scene = retired().with(|scene| scene.rule.on_idle = OnIdle::Allow);
     let plan = scene.look();
     assert_eq!(in_words(&plan), [[format!("{RETIRE}: Released NotNeeded"), "event: EvictionReleased".into()]]);
-    assert_eq!(note(&plan), "Eviction is released: rule worker does not delete the owners of idle pods any more");
+    assert_eq!(note(&plan), "Hold released: busy rule worker no longer deletes the owners of idle pods");
 }
 
 #[test]
@@ -350,24 +354,24 @@ fn the_owner_is_deleted_once() {
     assert_eq!(in_words(&plan), [expected]);
     assert_eq!(
         note(&plan),
-        "Eviction asked for by drainer of an idle pod: Runner w is deleted instead, so that no job is lost"
+        "Deleted Runner w instead of evicting its idle pod, so that no job is lost (eviction requested by drainer)"
     );
-    assert_eq!(status(&scene).message, "Runner w was deleted and retires it");
-    // Its finalizer has the last word, whatever comes of the pod meanwhile.
+    assert_eq!(status(&scene).message, "waiting for the deletion of Runner w to remove the pod");
+    // The hold waits for the owner's finalizer, regardless of the pod's state.
     for phase in ["Idle", "Busy", "Idle", "Done"] {
         scene.say(phase);
         scene.settle();
         assert_eq!((&*status(&scene).reason, status(&scene).phase), ("OwnerRetiring", Phase::Active), "{phase}");
         scene.now += SignedDuration::from_secs(100);
     }
-    // Any process sees that it was done.
+    // A restarted controller does not delete the owner again.
     scene.memory = None;
     assert!(!in_words(&scene.plan()).iter().flatten().any(|word| word.contains("delete")));
     let plan = without_pod(&scene.holds, 1000);
     assert_eq!(updated(&plan).outcome, Some(Outcome::Retired));
 }
 
-/// Deletion and status are one sequence: where the first fails, the second is not performed, and both are tried again.
+/// Deletion and status update are one sequence. If the deletion fails, the update is skipped and both are retried.
 #[test]
 fn the_owner_is_deleted_before_that_is_said() {
     let plan = retired().plan();
@@ -391,7 +395,7 @@ fn an_owner_that_does_not_let_go_in_time_is_told() {
     let mut scene = retired().with(Scene::settle).at(6 * 3600);
     let plan = scene.look();
     assert_eq!(in_words(&plan), [[format!("{RETIRE}: Released Expired"), "warning: HoldExpired".into()]]);
-    assert_eq!(note(&plan), "Eviction is released: its owner has not let it go in time");
+    assert_eq!(note(&plan), "Hold released: timed out waiting for the deletion of the pod's owner");
 }
 
 #[test]
@@ -423,7 +427,7 @@ fn a_terminating_pods_hold_stays_until_it_is_gone() {
     }
 }
 
-/// Who may create holds must not be able to delete what the controller may delete.
+/// A user who can create holds must not gain the controller's permission to delete objects.
 #[test]
 fn only_the_pods_own_owner_is_deleted_for_it() {
     type Bend = fn(&mut Scene);
@@ -433,11 +437,11 @@ fn only_the_pods_own_owner_is_deleted_for_it() {
         ("another group", |scene| scene.holds[0].spec.workload.group = "apps".into()),
         ("nothing", |scene| scene.holds[0].spec.workload = crate::view::hold::WorkloadRef::default()),
         ("its owner is not there", |scene| scene.owner = None),
-        ("an owner of the whole cluster", |scene| scene.owner.as_mut().unwrap().namespace = "".into()),
+        ("a cluster-scoped owner", |scene| scene.owner.as_mut().unwrap().namespace = "".into()),
     ] {
         let scene = retired().with(bend);
         let words = in_words(&scene.plan());
         assert!(!words.iter().flatten().any(|word| word.contains("delete")), "{name}: {words:?}");
-        assert!(scene.plan().wake_at <= Some(after(6 * 3600)), "{name}: it ends all the same");
+        assert!(scene.plan().wake_at <= Some(after(6 * 3600)), "{name}: the hold still expires");
     }
 }

@@ -1,13 +1,13 @@
-//! A small cluster around one pod, to run whole histories of hints and holds in.
+//! A simulated cluster with one pod, for testing sequences of events on hints and holds.
 //!
-//! The tables beside the code say what one look is. What must *always* hold speaks of histories: of caches that lag
-//! behind each other, of writes that meet a conflict or whose answer is lost, of processes that forget, and of people who
-//! change, strip, restore and claim whatever stands on the pod. Here is the API server's truth of one pod, its owner and
-//! its holds; the controller ([`controller`]), the webhook's replicas ([`replicas`]) and the people ([`people`]) who work
-//! on it; and what is watched after every step ([`laws`]). [`histories`] draws histories at random and states what is
-//! proved of them.
+//! The table tests cover a single reconcile. The invariants cover entire histories: lagging caches, write conflicts,
+//! lost responses, process restarts, and users who change, remove, restore or take over the pod's hints.
 //!
-//! Time is a number of seconds that the history itself advances; nothing here waits or reads a clock.
+//! This module holds the API server's state for one pod, its owner and its holds. The controller ([`controller`]), the
+//! webhook replicas ([`replicas`]) and users ([`people`]) act on it. [`laws`] checks the invariants after every step.
+//! [`histories`] generates random histories and defines the properties.
+//!
+//! Time is a counter of seconds that the history advances. Nothing sleeps or reads a clock.
 
 mod controller;
 mod histories;
@@ -31,7 +31,7 @@ use crate::testing::after;
 use crate::view::PodPhase;
 use crate::view::hold::HoldView;
 
-/// What stays the same during one history.
+/// The settings of one history.
 #[derive(Clone, Copy, Debug)]
 struct Config {
     /// `maxBusy`, in seconds.
@@ -39,7 +39,7 @@ struct Config {
     on_completion: bool,
 }
 
-/// What a cache shows of one moment. Each kind is a watch of its own.
+/// The cached objects at one point in time. Each kind has a separate watch.
 #[derive(Clone)]
 struct Moment {
     pod: Rc<BusyPod>,
@@ -48,10 +48,10 @@ struct Moment {
     holds: Rc<Vec<HoldView>>,
 }
 
-/// How many steps each kind of an actor's cache lags behind: pods, owners and linked pods, holds.
+/// The number of steps by which an actor's cache lags for each kind: pods; owners and linked pods; holds.
 type Lag = [u8; 3];
 
-/// An actor's cache: for each kind the step it has got to. A watch never goes back.
+/// An actor's cache, as the history position of each kind. A watch never moves backward.
 #[derive(Clone, Debug, Default)]
 struct Cache([usize; 3]);
 
@@ -81,10 +81,10 @@ impl Moment {
     }
 }
 
-/// The whole world.
+/// The state of the simulation.
 struct World {
     config: Config,
-    /// Two versions of one rule, of which the operator switches from one to the other.
+    /// Two versions of one rule, which the operator switches between.
     rules: [Rule; 2],
     rule: usize,
     /// True time, in seconds since [`crate::testing::START`].
@@ -97,12 +97,12 @@ struct World {
     leader: Leader,
     replicas: [Replica; 2],
     laws: Laws,
-    /// Counts pods and holds.
+    /// The source of unique UIDs and resource versions.
     counter: u64,
 }
 
 impl World {
-    /// A worker that was there before Belay, idle.
+    /// Creates a world with an idle worker that has no hints yet.
     fn new(config: Config) -> Self {
         let rule = |hints: HintSwitches| {
             let spec = RuleSpec { hints, max_busy: SignedDuration::from_secs(config.max_busy), ..worker_rule() };
@@ -131,7 +131,7 @@ impl World {
         world
     }
 
-    /// Keeps what there is for the caches, after a step.
+    /// Appends the current state to the history that caches read.
     fn see(&mut self) {
         fn shared<T: PartialEq + Clone>(before: Option<&Rc<T>>, now: &T) -> Rc<T> {
             before.filter(|before| ***before == *now).map_or_else(|| Rc::new(now.clone()), Rc::clone)
@@ -147,7 +147,7 @@ impl World {
         self.note_spell();
     }
 
-    /// The owner says this from now on; nothing where it is gone.
+    /// Sets the owner's phase, or deletes the owner if `None`.
     fn say(&mut self, phase: Option<&str>) {
         self.owner = phase.map(|phase| Owner {
             namespace: "ci".into(),
@@ -160,12 +160,12 @@ impl World {
         });
     }
 
-    /// The kubelet writes the pod's status.
+    /// Simulates a pod status update by the kubelet.
     fn kubelet(&mut self) {
         bump(&mut self.pod);
     }
 
-    /// The pod is replaced by one of the same name, with this in its create; the webhook adds the first hints.
+    /// Recreates the pod with the same name and `own` in its create request. The webhook adds the initial hints.
     fn recreate(&mut self, own: Option<(Key, &str)>, lag: Lag) {
         self.counter += 1;
         let owner = self.replicas[0].cache.look(&self.history, lag).owner;

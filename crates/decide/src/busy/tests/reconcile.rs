@@ -1,4 +1,4 @@
-//! The controller's looks at one pod: what it writes, when it looks again, and what it leaves alone.
+//! Tests for reconciling one pod: what is written, what is not modified, and when the next reconcile is due.
 
 mod jobs;
 mod others;
@@ -18,7 +18,7 @@ use crate::view::{ObjectRef, PodPhase};
 
 const FREE: &[&str] = &["cluster-autoscaler.kubernetes.io/safe-to-evict=true"];
 
-/// What stands on a busy pod by default.
+/// Returns the default hints of a busy pod.
 fn busy(since: &str) -> Vec<String> {
     vec![
         format!("belay.dev/busy-since={since}"),
@@ -33,7 +33,7 @@ fn wakes_in(scene: &Scene, plan: &Plan) -> Option<i64> {
     plan.wake_at.map(|at| at.duration_since(scene.now).as_secs())
 }
 
-/// Nothing is to be written.
+/// Asserts that the plan has no actions.
 #[track_caller]
 fn assert_quiet(scene: &Scene) {
     let plan = scene.plan();
@@ -57,7 +57,7 @@ fn a_pod_that_was_there_before_is_told_in_one_patch() {
         assert_eq!(in_words(&plan), [["w: patch"]], "{phase}");
         assert_eq!(scene.marks(), expected, "{phase}");
         assert_quiet(&scene);
-        // What was written is recorded, all of it and nothing else.
+        // The record lists exactly the written values.
         let record = scene.record();
         assert!(record.keys().eq(scene.pod.marks.keys()), "{phase}");
         for (key, value) in &scene.pod.marks {
@@ -190,13 +190,13 @@ fn a_restart_at_rest_writes_nothing() {
     }
 }
 
-/// The owner is a pod's own business only while the pod is the one that it was.
+/// Memory applies only to the pod with the same UID.
 #[test]
 fn a_pod_recreated_under_the_same_name_starts_afresh() {
     let mut scene = Scene::busy_for(60).with(|scene| scene.say("Idle"));
     scene.look();
     let memory = scene.memory.clone().expect("a debounce");
-    // Its successor comes with the hints of a template that was copied, and is idle for less than the debounce.
+    // The new pod has hints from a copied template, and has been idle for less than the debounce.
     let mut next = Scene::busy_for(5).with(|scene| {
         scene.pod.uid = "pod-2".into();
         scene.say("Idle");
@@ -212,18 +212,18 @@ fn a_pod_recreated_under_the_same_name_starts_afresh() {
     assert_eq!(next.marks(), FREE);
 }
 
-/// A pod that was restored from a backup has the annotations of the one that was saved.
+/// A pod restored from a backup has the annotations of the original pod.
 #[test]
 fn what_was_busy_before_the_pod_was_created_was_another_pod() {
     let mut scene = Scene::busy_for(8 * 3600).with(|scene| scene.pod.created = after(-10));
     scene.look();
     assert_eq!(scene.marks(), busy("2026-11-30T14:00:00Z"), "busy since now, and not for too long");
     assert_quiet(&scene);
-    // The clock of the webhook may be a little behind that of the API server.
+    // The webhook's clock can be slightly behind the API server's.
     let mut scene = Scene::busy_for(60).with(|scene| scene.pod.created = after(0));
     scene.look();
     assert_eq!(scene.mark(&key(BUSY_SINCE)), Some("2026-11-30T13:59:00Z"));
-    // Or much behind: one write, and not one each time.
+    // If it is far behind, there is one write rather than one per reconcile.
     let mut scene = Scene::of("Busy").with(|scene| scene.pod.created = after(600));
     scene.settle();
     for second in 1..20 {
@@ -239,12 +239,12 @@ fn what_ends_anyway_is_left_alone() {
     assert_eq!(in_words(&stale(|_| ()).plan()), [["w: patch"]]);
     for (name, scene) in [
         ("terminating", stale(|scene| scene.pod.terminating = true)),
-        ("ended, and never told", Scene::of("Busy").with(|scene| scene.pod.phase = PodPhase::Succeeded)),
+        ("finished without hints", Scene::of("Busy").with(|scene| scene.pod.phase = PodPhase::Succeeded)),
         ("a static pod's mirror", stale(|scene| scene.pod.mirror = true)),
     ] {
         assert_eq!(in_words(&scene.plan()), Vec::<Vec<String>>::new(), "{name}");
     }
-    // One that is not bound or does not know itself is not.
+    // An unbound pod in phase Pending or Unknown is not skipped.
     for phase in [PodPhase::Pending, PodPhase::Unknown] {
         let scene = Scene::of("Busy").with(|scene| (scene.pod.phase, scene.pod.node) = (phase, None));
         assert_eq!(in_words(&scene.plan()), [["w: patch"]]);
@@ -262,16 +262,20 @@ fn busy_for_too_long_counts_as_idle_with_one_word() {
     let plan = scene.look();
     assert_eq!(in_words(&plan), [["w: patch", "warning: BusyTooLong"]]);
     let Some(Action::Event(event)) = plan.sequences[0].last() else { panic!("{plan:?}") };
-    assert_eq!(event.note, "Busy for longer than 6h (rule worker, maxBusy): it counts as idle from now on");
+    assert_eq!(
+        event.note,
+        "Pod is no longer protected: it has been busy for more than 6h (maxBusy of busy rule worker). Check whether \
+         the job is stuck, or increase maxBusy."
+    );
     let overdue = ["belay.dev/busy-since=2026-11-30T08:00:01Z", FREE[0]];
     assert_eq!(scene.marks(), overdue);
 
-    // And stays so, for any process, without another word.
+    // The pod stays overdue without another Event, even after a restart.
     for second in [1, 2, 60, 86_400] {
         assert_quiet(&scene.clone().at(second));
         assert_quiet(&scene.clone().at(second).with(|scene| scene.memory = None));
     }
-    // Also where somebody strips what says so.
+    // Removed hints are restored without another Event.
     scene.somebody(&key(SAFE_TO_EVICT), None);
     assert_eq!(in_words(&scene.plan()), [["w: patch"]]);
     scene.settle();
@@ -280,7 +284,7 @@ fn busy_for_too_long_counts_as_idle_with_one_word() {
     scene.settle();
     assert_eq!(scene.marks(), overdue);
 
-    // The next job is a new one.
+    // The next job is protected again.
     scene.say("Idle");
     scene.look();
     let mut scene = scene.at(16);
@@ -296,7 +300,7 @@ fn it_is_told_that_a_pod_is_busy_for_too_long_also_when_a_hint_is_stripped_at_th
     assert_eq!(in_words(&scene.plan()), [["w: patch", "warning: BusyTooLong"]]);
 }
 
-/// Written with a record beside it, it looks like our own; what is to come was never seen.
+/// With a matching record the value looks like Belay's, but Belay cannot have observed a future time.
 #[test]
 fn a_beginning_in_the_future_is_put_right() {
     let mut scene = Scene::of("Busy").with(|scene| {
@@ -308,7 +312,7 @@ fn a_beginning_in_the_future_is_put_right() {
     assert_eq!(in_words(&scene.at(6 * 3600).look()), [["w: patch", "warning: BusyTooLong"]]);
 }
 
-/// Somebody insists on the key that says since when: the process's own memory has to do.
+/// Another client owns busy-since, so only the process's memory has the start time.
 #[test]
 fn a_pod_is_busy_for_too_long_also_where_its_beginning_cannot_be_noted() {
     let mut scene = Scene::of("Busy").with(|scene| scene.somebody(&key(BUSY_SINCE), Some("yesterday")));
@@ -341,7 +345,7 @@ fn on_completion_follows_after_a_minute_and_ends_with_the_job() {
     assert_eq!(scene.mark(&key(SAFE_TO_EVICT)), Some(on_completion));
     assert_eq!(wakes_in(&scene, &scene.plan()), Some(6 * 3600 - 60), "for maxBusy");
     assert_quiet(&scene);
-    // Through a debounce, and not again "false" after it.
+    // The value survives a debounce and does not revert to "false" afterwards.
     scene.say("Idle");
     scene.look();
     scene.say("Busy");

@@ -1,4 +1,4 @@
-//! Which rules are accepted, and what is said of the others.
+//! Tests for rule validation and its errors.
 
 use jiff::SignedDuration;
 
@@ -24,13 +24,14 @@ fn a_wrong_rule_is_named_with_the_key_and_what_to_do() {
     let job_field = |field: &'static str| bent(|spec| spec.owner.as_mut().unwrap().job_fields = vec![field.into()]);
     let bad_name = |name: &str| {
         format!(
-            "the rule name {name:?} must be small letters, digits and dashes, begin and end with a letter or digit, and have at most 40 characters"
+            "invalid rule name {name:?}: must consist of lowercase letters, digits and '-', start and end with a \
+             letter or digit, and be at most 40 characters"
         )
     };
     let bad_field = |field: &str| {
-        format!("rule worker: owner.jobFields has {field:?}, which is no path: write it like status.jobId")
+        format!("rule worker: owner.jobFields entry {field:?} is not a valid field path, such as status.jobId")
     };
-    let bad_label = |key: &str| format!("rule worker: linkedPods.labelKey {key:?} is not the key of a label");
+    let bad_label = |key: &str| format!("rule worker: linkedPods.labelKey {key:?} is not a valid label key");
     let long = "x".repeat(41);
     let table = [
         (bent(|_| ()), "accepted".to_owned()),
@@ -44,24 +45,24 @@ fn a_wrong_rule_is_named_with_the_key_and_what_to_do() {
         (name("-a"), bad_name("-a")),
         (name("a-"), bad_name("a-")),
         (name("\u{e4}"), bad_name("\u{e4}")),
-        (bent(|spec| spec.states.clear()), "rule worker: it has 0 states; 1 to 16 are allowed".to_owned()),
+        (bent(|spec| spec.states.clear()), "rule worker: states must have 1 to 16 entries, but has 0".to_owned()),
         (bent(|spec| spec.states = vec![(State::Busy, "true".into()); 16]), "accepted".to_owned()),
         (
             bent(|spec| spec.states = vec![(State::Busy, "true".into()); 17]),
-            "rule worker: it has 17 states; 1 to 16 are allowed".to_owned(),
+            "rule worker: states must have 1 to 16 entries, but has 17".to_owned(),
         ),
         (
             bent(|spec| spec.max_busy = span(0)),
-            "rule worker: maxBusy must be longer than 0s and at most 120h".to_owned(),
+            "rule worker: maxBusy must be greater than 0s and at most 120h".to_owned(),
         ),
         (
             bent(|spec| spec.max_busy = span(-1)),
-            "rule worker: maxBusy must be longer than 0s and at most 120h".to_owned(),
+            "rule worker: maxBusy must be greater than 0s and at most 120h".to_owned(),
         ),
         (bent(|spec| spec.max_busy = span(120 * 3600)), "accepted".to_owned()),
         (
             bent(|spec| spec.max_busy = span(120 * 3600 + 1)),
-            "rule worker: maxBusy must be longer than 0s and at most 120h".to_owned(),
+            "rule worker: maxBusy must be greater than 0s and at most 120h".to_owned(),
         ),
         (label("runner-pod"), "accepted".to_owned()),
         (label("example.com/runner_pod.1"), "accepted".to_owned()),
@@ -95,15 +96,18 @@ fn a_wrong_rule_is_named_with_the_key_and_what_to_do() {
         ),
         (
             bent(|spec| spec.states.push((State::Idle, "pod.x &&\n  onwer.x".into()))),
-            "rule worker: states[3] (Idle): line 2, column 3: onwer is not known; an expression reads pod, owner, linked, now".to_owned(),
+            "rule worker: states[3] (Idle): line 2, column 3: unknown variable onwer; available variables: pod, \
+             owner, linked, now".to_owned(),
         ),
         (
             bent(|spec| spec.linked_label = None),
-            "rule worker: states[1] (Busy): line 1, column 1: linked is not known; an expression reads pod, owner, now".to_owned(),
+            "rule worker: states[1] (Busy): line 1, column 1: unknown variable linked; available variables: pod, \
+             owner, now".to_owned(),
         ),
         (
             bent(|spec| spec.owner = None),
-            "rule worker: states[0] (Done): line 1, column 1: owner is not known; an expression reads pod, linked, now".to_owned(),
+            "rule worker: states[0] (Done): line 1, column 1: unknown variable owner; available variables: pod, \
+             linked, now".to_owned(),
         ),
     ];
     for (spec, expected) in table {
@@ -121,11 +125,11 @@ fn only_an_owner_that_is_the_pods_own_can_be_deleted_instead() {
     let owner = OwnerRule { kind: runner_kind(), through: None, job_fields: Vec::new() };
     let far = OwnerRule { through: Some(GroupKind::new("apps", "StatefulSet")), ..owner.clone() };
     for (owner, expected) in [
-        (None, "rule worker: eviction.idle is DeleteOwner, but the rule has no owner: name it"),
+        (None, "rule worker: eviction.idle is DeleteOwner, which requires owner to be set"),
         (
             Some(far),
-            "rule worker: eviction.idle is DeleteOwner, but the owner is two hops away (owner.through) and may have \
-             other pods",
+            "rule worker: eviction.idle cannot be DeleteOwner if owner.through is set, because an indirect owner may \
+             have other pods",
         ),
         (Some(owner), "accepted"),
     ] {
@@ -142,8 +146,8 @@ fn two_rules_of_one_name_are_refused() {
     assert_eq!(rules(&[]), Ok(Vec::new()));
     assert_eq!(rules(&["b", "a", "c"]), Ok(vec!["b".into(), "a".into(), "c".into()]), "in their order");
     assert_eq!(rules(&["a", "b", "a"]), Err(RuleError::Duplicate("a".into())));
-    assert_eq!(RuleError::Duplicate("a".into()).to_string(), "two rules are named \"a\"");
-    // The first wrong rule is told.
+    assert_eq!(RuleError::Duplicate("a".into()).to_string(), "duplicate rule name \"a\"");
+    // The first invalid rule is reported.
     assert!(matches!(rules(&["a", "B", "a"]), Err(RuleError::Name(name)) if name == "B"));
 }
 

@@ -1,4 +1,4 @@
-//! What a pod is taken for. (Each preset's states are tested beside the presets; here is what every rule has in common.)
+//! Tests for state evaluation that apply to every rule. Each preset has separate tests.
 
 use jiff::SignedDuration;
 use serde_json::{Value as Json, json};
@@ -12,7 +12,7 @@ fn span(seconds: i64) -> SignedDuration {
     SignedDuration::from_secs(seconds)
 }
 
-/// State and reason, and in how many seconds that changes by itself.
+/// Returns the state, its reason, and the seconds until it can change.
 fn told(scene: &Scene) -> (State, StateReason, Option<i64>) {
     let Verdict { state, because, changes_at } = scene.evaluate_state();
     (state, because, changes_at.map(|at| at.duration_since(scene.now).as_secs()))
@@ -35,11 +35,11 @@ fn the_first_true_expression_counts_and_none_is_idle() {
         told(&alone(&[(State::Idle, "true"), (State::Busy, "true")])),
         (State::Idle, StateReason::Expression(0), None)
     );
-    // What stands behind the first true one is not asked.
+    // Expressions after the first true one are not evaluated.
     assert_eq!(told(&alone(&[(State::Busy, "true"), (State::Done, "pod.absent")])).0, State::Busy);
 }
 
-/// A pod that tells for itself.
+/// Returns a scene whose rule has no owner.
 fn alone(states: &[(State, &str)]) -> Scene {
     Scene { rule: rule_of(states), owner: None, ..Scene::of("") }
 }
@@ -48,7 +48,7 @@ fn alone(states: &[(State, &str)]) -> Scene {
 fn linked_pods_count_though_the_owner_knows_nothing() {
     let linked = |phase: &str| Scene::of(phase).with(|scene| scene.linked = vec![json!({})]);
     assert_eq!(told(&linked("Idle")).0, State::Busy);
-    assert_eq!(told(&linked("Done")).0, State::Done, "what is asked first comes first");
+    assert_eq!(told(&linked("Done")).0, State::Done, "the earlier expression wins");
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn what_cannot_be_known_is_as_the_rule_says() {
     let no_status = broken(|scene| scene.owner.as_mut().unwrap().object = json!({}));
     let missing = broken(|scene| scene.owner = None);
     for (on_unknown, state) in [(OnUnknown::Busy, State::Busy), (OnUnknown::Idle, State::Idle)] {
-        for (scene, because) in [(&no_status, "states[0]: there is no status"), (&missing, "missing")] {
+        for (scene, because) in [(&no_status, "states[0]: no such key: status"), (&missing, "missing")] {
             let scene = scene.clone().with(|scene| scene.rule.on_unknown = on_unknown);
             let verdict = scene.evaluate_state();
             assert_eq!((verdict.state, verdict.because.is_unknown()), (state, true), "{on_unknown:?} {because}");
@@ -81,7 +81,7 @@ fn what_cannot_be_known_is_as_the_rule_says() {
             assert_eq!(told, because);
         }
     }
-    // An unknown pod is idle at once: its grace is for pods of which something is known.
+    // The startup grace does not apply if the state is unknown.
     let idle = no_status.with(|scene| {
         (scene.rule.on_unknown, scene.rule.startup_grace) = (OnUnknown::Idle, span(7200));
     });
@@ -120,20 +120,20 @@ fn an_idle_pod_counts_as_starting_until_it_has_been_ready_for_the_grace() {
         (3600, Some(90), (State::Idle, StateReason::NoneTrue, None)),
         (3600, Some(89), starting(1)),
         (3600, Some(0), starting(90)),
-        // One that never gets ready would be starting for ever.
+        // A pod that never becomes ready must not be starting forever.
         (89, None, starting(1)),
         (90, None, (State::Idle, StateReason::NoneTrue, None)),
         (3600, None, (State::Idle, StateReason::NoneTrue, None)),
     ] {
         assert_eq!(told(&scene(created, ready)), expected, "created {created} s ago, ready for {ready:?} s");
     }
-    // It is for idle pods alone.
+    // The grace applies only to idle pods.
     for (phase, state) in [("Busy", State::Busy), ("Done", State::Done), ("Starting", State::Starting)] {
         let scene = scene(10, Some(0)).with(|scene| scene.say(phase));
         assert_eq!(scene.evaluate_state().state, state);
         assert_ne!(scene.evaluate_state().because, StateReason::StartupGrace);
     }
-    // Also where the rule has an expression for it.
+    // It also applies if an expression makes the pod idle.
     let named = alone(&[(State::Idle, "true")]).with(|scene| {
         scene.rule.startup_grace = span(7200);
     });
@@ -151,14 +151,14 @@ fn a_rule_that_reads_the_time_is_read_again() {
     );
     assert_eq!(timed(&[(State::Busy, "false"), (State::Done, "now != now")]), Some(after(30)));
     assert_eq!(timed(&[(State::Busy, "false")]), None);
-    // Whatever comes first.
+    // The earlier of the two times is used.
     let grace = alone(&[(State::Busy, "now != now")]).with(|scene| scene.rule.startup_grace = span(3610));
     assert_eq!(told(&grace), (State::Starting, StateReason::StartupGrace, Some(10)));
     let grace = grace.with(|scene| scene.rule.startup_grace = span(7200));
     assert_eq!(told(&grace), (State::Starting, StateReason::StartupGrace, Some(30)));
 }
 
-/// A runner whose pod was made again: the status still speaks of the job of the pod that went.
+/// The runner's pod was recreated, and the status still describes the previous pod's job.
 #[test]
 fn a_job_that_was_written_before_the_pod_was_created_is_that_of_another_pod() {
     let rule = || RuleSpec {
@@ -179,8 +179,8 @@ fn a_job_that_was_written_before_the_pod_was_created_is_that_of_another_pod() {
         ("written in the same second", 0, Some(0), State::Busy),
         ("written in the second before", 0, Some(-1), State::Idle),
         ("written long before", 0, Some(-86_400), State::Idle),
-        ("nobody knows when", 0, None, State::Busy),
-        // In its own create a pod's age is told by a clock that knows more than seconds.
+        ("write time unknown", 0, None, State::Busy),
+        // In the create request, the creation time comes from a clock with sub-second precision.
         ("in the create, the same second", 900, Some(0), State::Busy),
         ("in the create, the second before", 900, Some(-1), State::Idle),
     ] {
@@ -210,7 +210,7 @@ fn a_stale_job_takes_away_only_the_fields_that_speak_of_it() {
     assert_eq!(judged("!has(owner.status.a) && has(owner.c)", &["status.a"]), State::Busy);
 }
 
-/// Actions Runner Controller: old and new fields, and what its runners go through.
+/// Covers the lifecycle of an Actions Runner Controller runner, with both old and new status fields.
 #[test]
 fn a_runner_that_was_made_for_a_job_is_spared_until_the_job_shows() {
     let status = |fields: Json| {

@@ -1,4 +1,4 @@
-//! The entry of a new pod.
+//! Tests for the responder entry of a new pod.
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -33,7 +33,7 @@ fn a_pod_gets_the_entry_where_it_has_room_and_may_have_one() {
     }
 }
 
-/// As validated by the API server: `pkg/apis/core/validation/validation.go` and the field's declarative rules.
+/// Validates like the API server: `pkg/apis/core/validation/validation.go` and the field's declarative rules.
 fn is_valid(responders: &[Value]) -> bool {
     let mut names: Vec<_> = responders.iter().map(|one| one["name"].as_str().unwrap_or_default()).collect();
     let (domain, key) = RESPONDER.split_once('/').expect("a key with a domain");
@@ -52,7 +52,7 @@ proptest! {
     #![proptest_config(runner(200))]
 
     #[test]
-    fn a_valid_pod_stays_valid_and_asked_again_gets_nothing(count in 0_usize..=10, has_ours in any::<bool>(), list in any::<bool>()) {
+    fn patch_is_valid_and_idempotent(count in 0_usize..=10, has_ours in any::<bool>(), list in any::<bool>()) {
         let mut before = others(count).as_array().cloned().expect("a list");
         if has_ours && count < 10 {
             before.push(json!({ "name": RESPONDER, "priority": PRIORITY }));

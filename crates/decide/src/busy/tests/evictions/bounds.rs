@@ -1,4 +1,4 @@
-//! For how long a pod is held: by its record, by what stands on it, and by the memory of one replica.
+//! Tests for the three bounds on a hold: the EvictionHold, the busy-since annotation and the replica's memory.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use super::*;
 #[test]
 fn the_earliest_word_bounds_a_hold() {
     let hours = |hours: i64| hours * 3600;
-    // Since when it is busy, when the hold was recorded, when this replica was first asked: hours ago. Until when.
+    // Hours since the pod became busy, the hold was recorded and the first request arrived; hours until the deadline.
     for (since, recorded, first, until) in [
         (None, None, None, Some(6)),
         (Some(0), None, None, Some(6)),
@@ -46,14 +46,14 @@ fn the_earliest_word_bounds_a_hold() {
 #[test]
 fn a_wall_clock_that_is_set_back_prolongs_nothing() {
     for hours_back in [1, 5, 24] {
-        // Neither record nor busy-since: only the replica's own memory, by its uptime.
+        // Without a usable EvictionHold or busy-since, only the replica's uptime bounds the hold.
         let mut case = Case::of(Scene::settled("Busy"));
         assert_eq!(case.ask(true), "hold PodBusy");
         case.scene.holds[0].spec.deadline = after(1_000_000);
         let case = case.after(6 * 3600).with(|case| case.scene.now -= SignedDuration::from_hours(hours_back));
         assert_eq!(in_words(&case.step()), "allow DeadlinePassed", "{hours_back} h");
     }
-    // And one that is set forth only ends sooner.
+    // Setting the clock forward only ends the hold sooner.
     let mut case = Case::of(Scene::settled("Busy"));
     case.ask(true);
     let case = case.with(|case| case.scene.now += SignedDuration::from_hours(6));
@@ -66,13 +66,13 @@ fn a_release_is_for_this_job_and_not_for_the_next() {
     assert_eq!(case.ask(true), "hold PodBusy");
     let mut case = case.after(10);
     assert_eq!(case.ask(true), "allow DeadlinePassed");
-    // A budget refuses it after us, and whatever becomes of the record: it stays released.
+    // A PodDisruptionBudget then denies the eviction. The pod stays released even if the EvictionHold is deleted.
     let mut case = case.after(5).with(|case| case.scene.holds.clear());
     assert_eq!(case.ask(true), "allow Released");
     let mut case = case.after(1).with(|case| case.scene.now -= SignedDuration::from_hours(3));
     assert_eq!(case.ask(true), "allow Released");
 
-    // The controller has told of the next job, and nobody has asked for a minute.
+    // The controller has marked the next job, and there was no request for a minute.
     let next = Scene::busy_for(30);
     let mut case = Case { scene: next, ..case.after(60) };
     assert_eq!(case.ask(true), "hold PodBusy");
@@ -125,13 +125,13 @@ fn a_hold_that_nobody_can_record_is_short_unless_the_pod_says_since_when() {
         noted = noted.after(second);
         assert_eq!(noted.ask(false), expected);
     }
-    // It says so also where somebody stripped it, by the record beside it.
+    // If the annotation is removed, the ownership record still has the time.
     let stripped = Scene::busy_for(60).with(|scene| scene.somebody(&Key::annotation(BUSY_SINCE), None));
     let mut stripped = Case::of(stripped);
     assert_eq!(stripped.ask(false), "hold PodBusy");
     let mut stripped = stripped.after(100);
     assert_eq!(stripped.ask(false), "hold PodBusy");
-    // To be retired is to be recorded: else nobody deletes the owner.
+    // A `Retire` hold must be recorded, or the controller never deletes the owner.
     let mut retired = Case::live(retiring("Idle"));
     for (second, expected) in [(0, "hold OwnerRetiring"), (29, "hold OwnerRetiring"), (1, "allow NotRecorded")] {
         retired = retired.after(second);
@@ -139,12 +139,12 @@ fn a_hold_that_nobody_can_record_is_short_unless_the_pod_says_since_when() {
     }
 }
 
-/// The runner was held once, the drain was given up, and hours later it has its first job.
+/// The runner was held once, the drain was abandoned, and its first job starts hours later.
 #[test]
 fn a_drain_of_long_ago_takes_nothing_from_todays_job() {
     let mut case = Case::of(Scene::settled("Starting"));
     assert_eq!(case.ask(true), "hold PodStarting");
-    // The controller forgot the hold when the pod stayed idle.
+    // The controller deleted the hold because the pod stayed idle.
     let case = case.after(8 * 3600).with(|case| {
         case.scene.holds.clear();
         case.scene.say("Busy");
@@ -154,7 +154,7 @@ fn a_drain_of_long_ago_takes_nothing_from_todays_job() {
     assert_eq!(case.ask(true), "hold PodBusy");
     assert_eq!(case.held().deadline, after(14 * 3600));
 
-    // The same after a job of long ago, before the controller has told of the next.
+    // The same applies after an old job, before the controller has marked the next one.
     let mut case = Case::of(Scene::busy_for(60));
     assert_eq!(case.ask(true), "hold PodBusy");
     let mut case = case.after(8 * 3600);
@@ -169,6 +169,6 @@ fn the_job_that_was_asked_about_first_is_told_by_the_controller_a_moment_later()
     let mut case = case.after(3).with(|case| case.scene.settle());
     assert_eq!(case.scene.mark(&Key::annotation(BUSY_SINCE)), Some("2026-11-30T14:00:03Z"));
     assert_eq!(case.ask(false), "hold PodBusy");
-    assert_eq!(case.memory.map(|memory| memory.first), Some(moment(0, 10_000)), "the first word counts");
+    assert_eq!(case.memory.map(|memory| memory.first), Some(moment(0, 10_000)), "the first request time is kept");
     assert_eq!(case.held().deadline, after(6 * 3600));
 }

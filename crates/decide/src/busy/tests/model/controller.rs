@@ -1,4 +1,4 @@
-//! The controller: looks from lagging caches, writes under preconditions, and forgets everything with a restart.
+//! The simulated controller. It reads lagging caches, writes with preconditions and loses its memory on restart.
 
 use super::{Cache, Lag, World};
 use crate::action::Action;
@@ -6,30 +6,30 @@ use crate::busy::reconcile::{Input, Memory, NodeDrain, Plan, reconcile};
 use crate::busy::testing::patch;
 use crate::testing::after;
 
-/// How long completed holds are kept here.
+/// How long completed holds are retained.
 const HISTORY: jiff::SignedDuration = jiff::SignedDuration::from_hours(1);
 
-/// What becomes of the writes of one look.
+/// The outcome of the writes of one reconcile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     Done,
-    /// They are performed, and nobody is told so.
+    /// The writes are applied, but the responses are lost.
     Lost,
-    /// The kubelet writes the pod in between.
+    /// The kubelet updates the pod first, which causes a conflict.
     Raced,
 }
 
-/// The controller that leads.
+/// The leading controller.
 #[derive(Debug, Default)]
 pub(super) struct Leader {
-    /// How often it was restarted.
+    /// Number of restarts.
     pub(super) life: u32,
     pub(super) memory: Option<Memory>,
     pub(super) cache: Cache,
 }
 
 impl World {
-    /// One look, and what comes of it.
+    /// Reconciles once and applies the plan.
     pub(super) fn look(&mut self, lag: Lag, fate: Fate) -> Plan {
         let lost = fate == Fate::Lost;
         self.laws.fresh &= lag == [0; 3];
@@ -46,7 +46,7 @@ impl World {
         };
         let before = self.leader.memory.clone();
         let plan = reconcile(&input, before.as_ref());
-        assert_eq!(reconcile(&input, before.as_ref()), plan, "the same input, the same plan");
+        assert_eq!(reconcile(&input, before.as_ref()), plan, "reconcile must be deterministic");
         self.leader.memory.clone_from(&plan.memory);
         if fate == Fate::Raced {
             self.kubelet();
@@ -59,14 +59,14 @@ impl World {
             }
             self.see();
             if done > 0 && !lost {
-                // Nothing is decided before the own write is seen.
+                // The controller waits until its cache shows its own write.
                 self.leader.cache.0 = [self.history.len() - 1; 3];
             }
         }
         plan
     }
 
-    /// Says whether it was performed.
+    /// Applies an action and returns whether it succeeded.
     fn perform(&mut self, action: &Action, lost: bool) -> bool {
         match action {
             Action::PatchPod { pod, changes } => {
@@ -94,29 +94,29 @@ impl World {
                 true
             }
             Action::DeleteOwner { .. } | Action::Event(_) => true,
-            other => panic!("no busy rule changes a Deployment or begins a hold: {other:?}"),
+            other => panic!("unexpected action for a busy rule: {other:?}"),
         }
     }
 
-    /// Another process leads from now on. Its caches are as fresh as a list.
+    /// Replaces the leader with a new process that has up-to-date caches.
     pub(super) fn restart(&mut self) {
         self.leader = Leader { life: self.leader.life + 1, ..Leader::default() };
         self.leader.cache.0 = [self.history.len() - 1; 3];
     }
 
-    /// From here on nobody changes anything. Runs until there is nothing left to do soon.
+    /// Reconciles without external changes until nothing is due in the next ten minutes.
     pub(super) fn come_to_rest(&mut self) {
         for _ in 0..40 {
             let plan = self.look([0; 3], Fate::Done);
             if plan.sequences.is_empty() {
                 let soon = after(self.time + 600);
                 match plan.wake_at.filter(|at| *at <= soon) {
-                    // A moment that has come is looked at in that moment.
+                    // Advance to the wake time, by at least one second.
                     Some(at) => self.time = (at.duration_since(after(0)).as_secs()).max(self.time + 1),
                     None => return,
                 }
             }
         }
-        panic!("it does not come to rest: {:?}", self.look([0; 3], Fate::Done));
+        panic!("reconcile does not converge: {:?}", self.look([0; 3], Fate::Done));
     }
 }

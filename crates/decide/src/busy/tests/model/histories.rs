@@ -1,4 +1,4 @@
-//! Histories in which anything may happen, and what is proved of all of them.
+//! Random histories and the properties that hold for all of them.
 
 use std::collections::BTreeSet;
 
@@ -16,24 +16,24 @@ use crate::testing::runner;
 /// One step of a history.
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// The owner says something else; nothing: it is gone.
+    /// The owner's phase changes, or the owner is deleted (`None`).
     Owner(Option<&'static str>),
     Linked(bool),
     Kubelet,
-    /// The pod is replaced, with this in its create.
+    /// The pod is recreated with this key and value in its create request.
     Recreate(Option<(usize, &'static str)>, Lag),
     /// The operator switches to the other version of the rule.
     Switch,
-    /// The controller looks.
+    /// The controller reconciles once.
     Look(Lag, Fate),
-    /// It looks, with fresh caches, until it has nothing to write.
+    /// The controller reconciles with up-to-date caches until it has nothing to write.
     Settle,
     Restart,
     Person(Deed),
-    /// Somebody removes a key, and the controller sees it.
+    /// A user removes a key, and the controller reconciles.
     Feud(usize),
     Advance(i64),
-    /// A drainer asks a replica; the record may be lost.
+    /// A client requests the eviction from a replica. The write of the hold may be lost.
     Ask(usize, Lag, bool),
     RestartReplica(usize),
     Clock(usize, i64),
@@ -85,7 +85,7 @@ fn fates() -> impl Strategy<Value = Fate> {
     prop_oneof![6 => Just(Fate::Done), 1 => Just(Fate::Lost), 2 => Just(Fate::Raced)]
 }
 
-/// Mostly the one that always stands there.
+/// Generates key indexes, mostly that of `safe-to-evict`, which is always set.
 fn keys() -> impl Strategy<Value = usize> {
     let safe_to_evict = hints::keys().iter().position(|key| key.name() == hints::SAFE_TO_EVICT);
     prop_oneof![1 => Just(safe_to_evict.expect("it is one of them")), 1 => 0..hints::keys().len()]
@@ -118,7 +118,7 @@ fn times() -> impl Strategy<Value = Step> {
     prop_oneof![4 => 1..20_i64, 2 => Just(60), 1 => Just(900), 1 => Just(1801), 1 => Just(3600)].prop_map(Step::Advance)
 }
 
-/// Everything that can happen to hints.
+/// Generates steps that affect hints.
 fn steps() -> impl Strategy<Value = Step> {
     let own = prop::option::of((keys(), prop::sample::select(vec!["true", "theirs"])));
     prop_oneof![
@@ -133,7 +133,7 @@ fn steps() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Everything that can happen to holds.
+/// Generates steps that affect holds.
 fn drains() -> impl Strategy<Value = Step> {
     let asks = (0..2_usize, lags(), prop::bool::weighted(0.2));
     prop_oneof![
@@ -158,7 +158,7 @@ fn hints_history() -> impl Strategy<Value = (Config, Vec<Step>)> {
 
 fn holds_history() -> impl Strategy<Value = (Config, Vec<Step>, bool)> {
     let config = any::<bool>().prop_map(|on_completion| Config { max_busy: 300, on_completion });
-    // Mostly a busy pod.
+    // Start with a busy pod.
     (config, vec(drains(), 1..60), any::<bool>()).prop_map(|(config, steps, led)| {
         let begun = [Step::Owner(Some("Busy")), Step::Settle];
         (config, begun.into_iter().chain(steps).collect(), led)
@@ -168,11 +168,11 @@ fn holds_history() -> impl Strategy<Value = (Config, Vec<Step>, bool)> {
 proptest! {
     #![proptest_config(runner(500))]
 
-    /// Whatever happens, no value of somebody else is ever written over or taken away, no key is put back more than twice
-    /// an hour by one process, and none is given up that was not removed three times. And once everybody rests, every
-    /// hint that is Belay's or free is true, for any process, and nothing is written any more.
+    /// Belay never overwrites or removes another client's value. One process restores a key at most twice per hour, and
+    /// gives it up only after three removals. Once external changes stop, every hint that no other client owns is
+    /// correct and there are no more writes, even after a restart.
     #[test]
-    fn hints_come_true_and_nothing_of_others_is_touched((config, steps) in hints_history()) {
+    fn hints_converge_and_foreign_values_are_untouched((config, steps) in hints_history()) {
         let mut world = World::new(config);
         for step in steps {
             world.step(step);
@@ -181,8 +181,8 @@ proptest! {
         world.check_rest();
     }
 
-    /// Whatever happens, a hold on a pod that stays busy ends: by its record, by what stands on the pod, and by the uptime
-    /// of each process, so that it takes the loss of all three to prolong it.
+    /// A hold on a pod that stays busy always ends. The EvictionHold, the busy-since annotation and each replica's
+    /// uptime all bound it, so it is extended only if all three are lost.
     #[test]
     fn every_hold_on_a_busy_pod_ends((config, steps, led) in holds_history()) {
         let mut world = World::new(config);
@@ -193,7 +193,7 @@ proptest! {
     }
 }
 
-/// The histories meet what the laws speak of.
+/// Checks that the generated histories reach every situation that the invariants cover.
 #[test]
 fn the_histories_meet_what_the_laws_speak_of() {
     let mut runner = proptest::test_runner::TestRunner::new(runner(1));

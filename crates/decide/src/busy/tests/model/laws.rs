@@ -1,4 +1,4 @@
-//! What must hold after every step, and at the end.
+//! The invariants that are checked after every step and at the end of a history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,39 +11,39 @@ use crate::busy::{BusyPod, State};
 use crate::ownership::{Holder, Key, MANAGED_ANNOTATION, Record, holder};
 use crate::testing::after;
 
-/// Within so many seconds removals count together.
+/// The window in which removals are counted together, in seconds.
 const HOUR: i64 = 3600;
 
-/// What was seen so far.
+/// The observations needed to check the invariants.
 #[derive(Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a condition of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "each field is an independent condition")]
 pub(super) struct Laws {
-    /// Keys whose value is not Belay's, by who wrote them.
+    /// Keys whose value another client wrote.
     foreign: BTreeSet<Key>,
-    /// How often people took away what was recorded, of the present pod.
+    /// How often users removed each recorded key from the current pod.
     removed: BTreeMap<Key, usize>,
-    /// When the controller of this life put a key back, of the present pod.
+    /// When each controller process restored each key on the current pod.
     restored: BTreeMap<(u32, Key), Vec<i64>>,
-    /// The same of giving up.
+    /// When each controller process gave up each key on the current pod.
     given_up: BTreeMap<(u32, Key), Vec<i64>>,
-    /// Answers that were lost: each may cost one attempt more.
+    /// Number of lost responses. Each can cost one more attempt.
     lost: usize,
-    /// What was met, to show that histories meet it at all.
+    /// The situations that occurred, to check the coverage of the histories.
     pub(super) met: BTreeSet<&'static str>,
-    /// What the pod is at, by the truth, where it is not free to go: which pod, and whether it is busy rather than
-    /// starting.
+    /// The current protected period, as the pod's UID and whether it is busy rather than starting. `None` if the pod
+    /// can be removed.
     pub(super) spell: Option<(String, bool)>,
-    /// When anybody first held it in this spell, in true time.
+    /// When any replica first held the pod in this period, in true time.
     pub(super) held: Option<i64>,
-    /// The same of each replica's life, and what the pod said then of when it became busy.
+    /// When each replica process first held the pod in this period, and the pod's busy-since at that time.
     pub(super) held_by: BTreeMap<(usize, u32), (i64, Option<i64>)>,
-    /// Nobody took a hold away in this spell.
+    /// No hold was lost in this period.
     pub(super) recorded: bool,
-    /// Nobody touched what stands on the pod in this spell.
+    /// No user modified the pod's hints in this period.
     pub(super) noted: bool,
-    /// No wall clock was wrong in this spell.
+    /// All wall clocks were correct in this period.
     pub(super) clocks: bool,
-    /// The controller's cache did not lag in this spell.
+    /// The controller's cache did not lag in this period.
     pub(super) fresh: bool,
 }
 
@@ -56,13 +56,13 @@ fn present<'a>(pod: &'a BusyPod, key: &Key) -> Option<&'a str> {
 }
 
 impl Laws {
-    /// When the controller of this life did something about a removal of this key.
+    /// Returns the times at which this controller process restored or gave up `key`.
     fn answers(&self, life: u32, key: &Key) -> Vec<i64> {
         let of = (life, key.clone());
         [&self.restored, &self.given_up].into_iter().filter_map(|times| times.get(&of)).flatten().copied().collect()
     }
 
-    /// A new pod has just been created.
+    /// Resets the per-pod state after the pod is recreated.
     pub(super) fn another_pod(&mut self, pod: &BusyPod) {
         let record = record(pod);
         self.foreign = pod.marks.keys().filter(|key| record.written(key).is_none()).cloned().collect();
@@ -75,7 +75,7 @@ impl Laws {
 }
 
 impl World {
-    /// Belay is about to write this on the pod as it stands.
+    /// Checks a patch that Belay is about to apply to the pod.
     pub(super) fn watch_patch(&mut self, changes: &BTreeMap<Key, Option<String>>, lost: bool) {
         let (before, mut then) = (record(&self.pod), self.pod.clone());
         crate::busy::testing::patch(&mut then, changes);
@@ -86,7 +86,7 @@ impl World {
         laws.lost += usize::from(lost);
         for (key, value) in changes.iter().filter(|(key, _)| key.name() != MANAGED_ANNOTATION) {
             let there = present(&self.pod, key);
-            assert!(!laws.foreign.contains(key), "{key}={there:?} is somebody else's and became {value:?}");
+            assert!(!laws.foreign.contains(key), "{key}={there:?} belongs to another client and became {value:?}");
             assert!(!before.is_given_up(key), "{key} was given up");
             assert_ne!(there, value.as_deref(), "a change that changes nothing");
             assert_eq!(now.written(key), value.as_deref(), "what is written is recorded");
@@ -98,11 +98,11 @@ impl World {
                 assert!(lately <= 2 + laws.lost, "{key} was put back {lately} times within an hour");
             }
         }
-        // What is not ours any more.
+        // Keys that Belay no longer owns.
         for key in hints::keys().iter().filter(|key| before.written(key).is_some() && now.written(key).is_none()) {
             if now.is_given_up(key) {
                 laws.met.insert("a key given up");
-                // Answered by putting it back, or by giving it up though the record of that went.
+                // Count the removals that were restored, or given up in a record that was later lost.
                 let answers = laws.answers(life, key);
                 let lately = answers.iter().filter(|at| time - **at < HOUR).count();
                 assert!(lately >= 2, "{key} was given up when {lately} removals within an hour had been answered");
@@ -114,7 +114,7 @@ impl World {
                 assert!(laws.foreign.contains(key), "{key} was yielded, and nobody had changed it");
             }
         }
-        // The record is true of everything else.
+        // All other keys match the record.
         for key in now.keys().filter(|key| now.written(key).is_some()) {
             assert_eq!(present(&then, key), now.written(key), "{key} is not as recorded");
         }
@@ -125,13 +125,13 @@ impl World {
         }
     }
 
-    /// Somebody else has written the pod.
+    /// Records a write to the pod by another client.
     pub(super) fn watch_person(&mut self, before: &BusyPod) {
         let (was, now) = (record(before), record(&self.pod));
         self.laws.noted = false;
         for key in hints::keys() {
             let (then, there) = (present(before, &key), present(&self.pod, &key));
-            // Whose it is by what stands there: also by a record that was restored or thrown away.
+            // Ownership follows the current record, even if that was restored or deleted.
             let is_foreign = there.is_some() && holder(&now, &key, there) == Holder::Other;
             if is_foreign {
                 self.laws.foreign.insert(key.clone())
@@ -145,7 +145,7 @@ impl World {
         }
     }
 
-    /// The state by the truth, without Belay's reading of it.
+    /// Returns the pod's actual state, computed independently of the code under test.
     pub(super) fn truth(&self) -> State {
         let Some(owner) = &self.owner else {
             let is_young = after(self.time) < self.pod.created + jiff::SignedDuration::from_secs(30);
@@ -160,7 +160,7 @@ impl World {
         }
     }
 
-    /// At rest every hint that is ours or free is true, and stays so without a write.
+    /// Checks that every hint that no other client owns is correct, and that no further write is needed.
     pub(super) fn check_rest(&mut self) {
         let pod = &self.pod;
         let recorded = record(pod);
@@ -173,9 +173,9 @@ impl World {
         let possible: Vec<HintState> = match (self.truth(), noted) {
             (State::Busy, Some(since)) if now >= since + limit => vec![HintState::Overdue(since)],
             (State::Busy, Some(since)) => vec![HintState::Busy(since)],
-            // Since when is known to the process alone; a minute ago for the second step, or long ago.
+            // Only the process knows when the job started: just now, a minute ago (for `on-completion`) or long ago.
             (State::Busy, None) => {
-                assert_eq!(of(&key), Holder::Other, "a busy pod says since when");
+                assert_eq!(of(&key), Holder::Other, "a busy pod must have busy-since");
                 let minute = now - jiff::SignedDuration::from_secs(60);
                 vec![HintState::Busy(now), HintState::Busy(minute), HintState::Overdue(now)]
             }
@@ -191,7 +191,7 @@ impl World {
             assert!(since <= now && self.truth() == State::Busy);
         }
 
-        // For any process, as long as nothing comes by itself.
+        // The state is stable across a restart, until the next timed change.
         let moments = if matches!(possible[..], [HintState::Busy(_)]) { [0, 1] } else { [0, 100] };
         for (index, moment) in moments.into_iter().enumerate() {
             self.time += moment;
@@ -200,7 +200,7 @@ impl World {
             }
             let plan = self.look([0; 3], Fate::Done);
             let soon = plan.wake_at.is_some_and(|at| at <= after(self.time));
-            assert!(plan.sequences.is_empty() && !soon, "not at rest: {plan:?}");
+            assert!(plan.sequences.is_empty() && !soon, "not converged: {plan:?}");
         }
     }
 }

@@ -1,26 +1,26 @@
-//! What people and their tools do to the labels and annotations of a pod.
+//! Changes that users and their tools make to a pod's labels and annotations.
 
 use super::World;
 use crate::busy::hints;
 use crate::busy::testing::bump;
 use crate::ownership::Key;
 
-/// One deed.
+/// One change by a user.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Deed {
-    /// Sets one of the keys of hints.
+    /// Sets a hint key.
     Set(usize, &'static str),
-    /// Removes one.
+    /// Removes a hint key.
     Remove(usize),
-    /// Removes all, and leaves the record.
+    /// Removes all hints but not the record.
     Strip,
     /// Removes the record.
     StripRecord,
-    /// Removes all that Belay wrote, the record included: a tool that prunes what it does not know.
+    /// Removes all `belay.dev/` keys, including the record, like a tool that prunes unknown keys.
     Prune,
-    /// Writes something else over the record.
+    /// Overwrites the record.
     Junk(&'static str),
-    /// Replaces all by what stood there so many steps ago.
+    /// Restores the hints and the record from this many steps ago.
     Restore(u8),
 }
 

@@ -1,4 +1,4 @@
-//! The webhook's replicas, as drainers meet them.
+//! The simulated webhook replicas.
 
 use std::time::Duration;
 
@@ -14,22 +14,22 @@ use crate::ownership::{Holder, Key, Record, holder};
 use crate::testing::after;
 use crate::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldView, hold_name};
 
-/// A replica.
+/// A webhook replica.
 #[derive(Debug, Default)]
 pub(super) struct Replica {
-    /// How often it was restarted.
+    /// Number of restarts.
     life: u32,
-    /// When it was started, in true time.
+    /// The start time, in true time.
     started: i64,
-    /// How far its wall clock is ahead.
+    /// How far the wall clock is ahead, in seconds.
     offset: i64,
-    /// Of which pod, and what.
+    /// The pod's UID and the memory for that pod.
     memory: Option<(Box<str>, Memory)>,
     pub(super) cache: Cache,
 }
 
 impl World {
-    /// A drainer asks. Says whether the pod is held; the record of it is lost where `lost`.
+    /// Requests the eviction and returns whether the pod is held. If `lost`, the EvictionHold is not created.
     pub(super) fn ask(&mut self, who: usize, lag: Lag, lost: bool) -> bool {
         let replica = &mut self.replicas[who];
         let seen = replica.cache.look(&self.history, lag);
@@ -49,7 +49,7 @@ impl World {
         };
         let mut step = decide(&request, &Rules::default(), &facts, memory.as_ref(), now);
         if step == Step::ReadLive {
-            // The API server's own word, of now.
+            // A live read returns the current state.
             let live = self.history.last().expect("there is a present");
             facts.seen.owner = live.seen().owner;
             facts.seen.linked = live.seen().linked;
@@ -61,7 +61,7 @@ impl World {
         self.replicas[who].memory =
             decision.memory.map(|memory| (uid.clone(), memory)).or_else(|| self.replicas[who].memory.take());
         let Answer::Hold(held) = &decision.answer else {
-            assert!(decision.record.is_none(), "what is let through is not recorded");
+            assert!(decision.record.is_none(), "an allowed eviction is not recorded");
             self.laws.met.insert(decision.answer.reason());
             return false;
         };
@@ -77,7 +77,7 @@ impl World {
         true
     }
 
-    /// A create that meets its like changes nothing.
+    /// Creates the hold unless one with the same name exists.
     fn create_hold(&mut self, spec: HoldSpec) {
         let name = hold_name(spec.reason, &spec.victim_name, &spec.victim_uid);
         if self.holds.iter().any(|hold| hold.name == name) {
@@ -95,19 +95,19 @@ impl World {
         });
     }
 
-    /// The pod as it is now was held.
+    /// Checks the invariants after the current pod was held.
     fn watch_hold(&mut self, who: usize, lag: Lag) {
         let (time, limit) = (self.time, self.config.max_busy);
         let life = self.replicas[who].life;
         if self.laws.spell.is_none() || lag != [0; 3] {
-            // By a cache that lags: what holds of it is bounded when the cache is fresh again.
+            // A decision from a lagging cache is only bounded once the cache catches up.
             return;
         }
         self.laws.met.insert("held");
-        // By the API: a release that it can see is final.
+        // A release that the replica can observe is final.
         let fresh = self.holds.iter().find(|hold| hold.is_of(HoldReason::Busy, &self.pod.uid));
         assert!(fresh.is_none_or(|hold| !hold.status.phase.is_released()), "held although it is released");
-        // By anybody who is right about the time: the record sets the end, and so does what stands on the pod.
+        // With correct clocks, both the EvictionHold and busy-since bound the hold.
         let begun = *self.laws.held.get_or_insert(time);
         if self.laws.recorded && self.laws.clocks && self.laws.fresh {
             assert!(time < begun + limit, "held for {} s, by the record", time - begun);
@@ -118,8 +118,8 @@ impl World {
         {
             assert!(time < since + limit, "held {} s after it became busy, by the pod", time - since);
         }
-        // By one process: its uptime bounds it, whatever the clocks say and whatever became of the record; anew where the
-        // controller says that it is another job.
+        // A process's uptime bounds the hold regardless of clocks and of the EvictionHold. The bound restarts when the
+        // controller marks a new job.
         let says = self.noted();
         let begun = self.laws.held_by.entry((who, life)).or_insert((time, says));
         if begun.1 != says {
@@ -130,7 +130,7 @@ impl World {
         }
     }
 
-    /// Since when the pod says that it is busy, where that is Belay's word.
+    /// Returns the pod's busy-since in seconds, if Belay owns that annotation.
     fn noted(&self) -> Option<i64> {
         let (key, record) = (Key::annotation(BUSY_SINCE), Record::parse(self.pod.managed.as_deref()));
         let present = self.pod.marks.get(&key).map(String::as_str);
@@ -139,7 +139,7 @@ impl World {
         Some(since.duration_since(after(0)).as_secs())
     }
 
-    /// After every step: whether the pod has become free to go, or begun something else.
+    /// Starts a new period if the pod or its state changed in the last step.
     pub(super) fn note_spell(&mut self) {
         let kind = match self.truth() {
             State::Idle | State::Done => None,
@@ -162,20 +162,20 @@ impl World {
         self.replicas[who] = Replica { life: life + 1, started: self.time, offset, memory: None, cache };
     }
 
-    /// Sets a replica's wall clock so far ahead.
+    /// Sets a replica's wall clock `ahead` seconds ahead.
     pub(super) fn clock(&mut self, who: usize, ahead: i64) {
         self.laws.clocks &= ahead == 0;
         self.replicas[who].offset = ahead;
     }
 
-    /// Somebody takes all holds away.
+    /// Deletes all holds.
     pub(super) fn lose_holds(&mut self) {
         self.laws.recorded &= self.holds.is_empty();
         self.holds.clear();
     }
 
-    /// From here on all is well, and drainers ask every five seconds: the pod must be let go in time, though nothing
-    /// about it changes. `led`: a controller looks.
+    /// Requests the eviction every five seconds without further faults, and checks that the unchanged pod is released
+    /// in time. If `led`, a controller also reconciles.
     pub(super) fn drain_to_the_end(&mut self, led: bool) {
         for replica in &mut self.replicas {
             replica.offset = 0;

@@ -1,4 +1,4 @@
-//! A worker that takes one job after another.
+//! Tests for a worker that runs consecutive jobs.
 
 use super::*;
 use crate::busy::OnBusy;
@@ -9,7 +9,7 @@ fn worker() -> Scene {
     Scene::busy_for(0).with(|scene| scene.rule.max_busy = SignedDuration::from_secs(90))
 }
 
-/// Jobs of 20 s with 3 s between them, for ten minutes; the seconds in which it was told as free.
+/// Runs 20-second jobs with 3-second gaps for ten minutes, and returns the seconds in which the pod was unprotected.
 fn free_seconds(mut scene: Scene) -> Vec<i64> {
     let is_free = |second: &i64| {
         scene.say(if second % 23 < 20 { "Busy" } else { "Idle" });
@@ -57,7 +57,7 @@ fn they_do_during_a_drain_and_no_more_once_it_was_given_up() {
     scene.holds[0].spec.deadline = after(90);
     let going_on = scene.clone().with(|scene| scene.node = NodeDrain::Cordoned);
     assert_eq!(free_seconds(going_on), (92..600).collect::<Vec<_>>());
-    // From the first job after the deadline to the first that begins a minute after it.
+    // From the first job after the deadline to the first job that starts a minute after the release.
     assert_eq!(free_seconds(scene), (92..161).collect::<Vec<_>>());
 }
 

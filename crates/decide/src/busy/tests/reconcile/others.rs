@@ -1,4 +1,4 @@
-//! What others strip, change, or had there before; and what is left when Belay goes.
+//! Tests for hints that other clients set, change or remove, and for the removal of Belay's hints.
 
 use super::*;
 
@@ -6,14 +6,14 @@ use super::*;
 fn what_is_stripped_is_put_back() {
     for name in [SAFE_TO_EVICT, DO_NOT_DISRUPT, PREFER_NO_EVICTION, BUSY_SINCE] {
         let mut scene = Scene::busy_for(60).with(|scene| scene.somebody(&key(name), None));
-        assert_eq!(in_words(&scene.plan()), [["w: patch"]], "{name}, without a word");
+        assert_eq!(in_words(&scene.plan()), [["w: patch"]], "{name}, without an Event");
         scene.settle();
         assert_eq!(scene.marks(), busy("2026-11-30T13:59:00Z"), "{name}");
     }
     let mut scene = Scene::busy_for(60).with(|scene| scene.somebody(&Key::label(BUSY_LABEL), None));
     scene.settle();
     assert_eq!(scene.marks(), busy("2026-11-30T13:59:00Z"));
-    // All at once, in one patch, and one removal of each.
+    // If all hints are removed together, one patch restores them.
     let mut scene = Scene::busy_for(60).with(|scene| {
         scene.pod.marks.clear();
         bump(&mut scene.pod);
@@ -36,7 +36,7 @@ fn what_is_stripped_a_third_time_within_an_hour_is_given_up_with_a_word() {
         assert_quiet(&scene);
     }
     assert!(scene.record().is_given_up(&key(DO_NOT_DISRUPT)));
-    // For good: whatever comes.
+    // The key is given up permanently.
     for phase in ["Idle", "Busy", "Idle"] {
         scene.say(phase);
         scene.settle();
@@ -47,19 +47,19 @@ fn what_is_stripped_a_third_time_within_an_hour_is_given_up_with_a_word() {
     }
 }
 
-/// Somebody writes the pod all the time, and our patches meet conflicts.
+/// Another client updates the pod constantly, so Belay's patches conflict.
 #[test]
 fn a_removal_whose_mending_was_not_written_counts_once() {
     let mut scene = Scene::busy_for(60).with(|scene| scene.somebody(&key(DO_NOT_DISRUPT), None));
     for _ in 0..10 {
         let plan = scene.plan();
-        assert_eq!(in_words(&plan), [["w: patch"]], "it is put back, and not given up");
+        assert_eq!(in_words(&plan), [["w: patch"]], "the key is restored, not given up");
         let before = scene.memory.take();
         scene.memory = plan.memory.and_then(|memory| memory.unwritten(before.as_ref()));
         assert_eq!(scene.memory, before);
         bump(&mut scene.pod);
     }
-    // What else was seen meanwhile is not forgotten, and nothing of a former pod is remembered.
+    // Other observations are retained, and the memory of a previous pod is discarded.
     scene.say("Idle");
     let memory = scene.plan().memory.expect("a debounce");
     assert_eq!(memory.clone().unwritten(None).and_then(|memory| memory.idle_since), Some(scene.now));
@@ -92,18 +92,19 @@ fn what_somebody_changed_is_theirs_with_one_word() {
     let Some(Action::Event(event)) = plan.sequences[0].last() else { panic!("{plan:?}") };
     assert_eq!(
         event.note,
-        "Somebody else changed or keeps removing cluster-autoscaler.kubernetes.io/safe-to-evict; Belay leaves it to them"
+        "Stopped managing cluster-autoscaler.kubernetes.io/safe-to-evict on this pod because another client changed \
+         it or keeps removing it. If this is not intended, check for a controller or GitOps tool that modifies it."
     );
     assert_eq!(scene.mark(&key(SAFE_TO_EVICT)), Some("true"));
     assert_quiet(&scene);
-    // Whatever the pod does from then on.
+    // The key stays yielded when the pod's state changes.
     scene.say("Idle");
     scene.look();
     let mut scene = scene.at(60);
     scene.settle();
     scene.somebody(&key(SAFE_TO_EVICT), Some("false"));
     assert_quiet(&scene);
-    // Gone, it is free again.
+    // Once the other client removes the key, Belay manages it again.
     scene.somebody(&key(SAFE_TO_EVICT), None);
     scene.settle();
     assert_eq!(scene.marks(), FREE);
@@ -134,7 +135,7 @@ fn what_was_there_before_is_never_touched() {
     }
 }
 
-/// Whoever takes the record away makes the values theirs, as they stand.
+/// If the record is removed, the current values belong to another client.
 #[test]
 fn values_without_a_record_are_somebody_elses() {
     for junk in [None, Some("junk"), Some("[]")] {
@@ -157,7 +158,7 @@ fn a_pod_that_no_rule_governs_any_more_is_left_as_others_made_it() {
     scene.somebody(&key("example.com/theirs"), Some("x"));
     scene.somebody(&key(SAFE_TO_EVICT), Some("changed"));
     scene.somebody(&key(PREFER_NO_EVICTION), None);
-    // Other parts of Belay record there too.
+    // Other parts of Belay share the record.
     let mut record = scene.record();
     record.insert(key("example.com/of-another-part"), "y".into());
     scene.pod.managed = record.render().map(Into::into);
@@ -170,7 +171,7 @@ fn a_pod_that_no_rule_governs_any_more_is_left_as_others_made_it() {
     let Some(Action::PatchPod { pod, changes }) =
         forget(&object, scene.pod.managed.as_deref(), &scene.pod.marks, false)
     else {
-        panic!("there is something to take away");
+        panic!("expected a patch");
     };
     assert_eq!(pod, object);
     let gone = [key(BUSY_SINCE), key(DO_NOT_DISRUPT), Key::label(BUSY_LABEL)];
@@ -189,7 +190,7 @@ fn where_nothing_is_left_the_record_goes_too() {
         uid: "pod-1".into(),
         resource_version: scene.pod.resource_version.to_string(),
     };
-    // Given up, too: nobody writes it any more.
+    // Keys that were given up are also dropped from the record.
     let mut scene = Scene::busy_for(60);
     for second in 0..3 {
         scene = scene.at(second);
@@ -197,11 +198,11 @@ fn where_nothing_is_left_the_record_goes_too() {
         scene.look();
     }
     let forgotten = |scene: &Scene| forget(&object(scene), scene.pod.managed.as_deref(), &scene.pod.marks, false);
-    let Some(Action::PatchPod { changes, .. }) = forgotten(&scene) else { panic!("there is something to take away") };
+    let Some(Action::PatchPod { changes, .. }) = forgotten(&scene) else { panic!("expected a patch") };
     patch(&mut scene.pod, &changes);
     assert_eq!((scene.marks(), scene.pod.managed.clone()), (Vec::new(), None));
     assert_eq!(forgotten(&scene), None);
-    // What is nobody's, and what is no record, stays.
+    // Unrecorded values and an invalid record are not modified.
     let foreign = Scene::of("Idle").with(|scene| {
         scene.somebody(&key(SAFE_TO_EVICT), Some("true"));
         scene.pod.managed = Some("junk".into());
