@@ -1,4 +1,4 @@
-//! The accept loop: a bounded number of connections, and patience where the system has run out of something.
+//! The accept loop. It limits the number of connections, and backs off if the system runs out of resources.
 
 use std::io::{Error, ErrorKind};
 use std::pin::pin;
@@ -12,12 +12,12 @@ use tokio::time::{interval, sleep};
 
 use super::Shared;
 
-/// First and longest pause after a failed accept. Without file descriptors (EMFILE) the connection stays in the
-/// backlog and accepting fails again at once, for as long as it takes: a loop without a pause burns a core that those
-/// who could give descriptors back would need. A second is short beside the patience of a caller.
+/// Initial and maximum delay after a failed accept. Without file descriptors (EMFILE), the connection stays in the
+/// backlog and every retry fails immediately. A loop without a delay would use the CPU that other tasks need to free
+/// descriptors. One second is short compared with a client's timeout.
 const BACK_OFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
 
-/// Accepts connections until `over`, then the ones that already wait: dropping a listener resets those.
+/// Accepts connections until `over` completes. Then accepts the backlog, because dropping the listener would reset it.
 pub(super) async fn until(
     over: impl Future<Output = ()>,
     listener: &TcpListener,
@@ -46,7 +46,7 @@ pub(super) async fn until(
             Err(error) if is_of_one_connection(&error) => {}
             Err(error) => {
                 shared.telemetry.accept_failed();
-                tracing::warn!(%error, pause = ?back_off, "cannot accept a connection, trying again");
+                tracing::warn!(%error, pause = ?back_off, "failed to accept a connection; retrying");
                 tokio::select! {
                     () = &mut over => break,
                     () = sleep(back_off) => {}
@@ -64,7 +64,7 @@ pub(super) async fn until(
     }
 }
 
-/// A place for one connection more; where all are taken, one that is idle is asked to go.
+/// Waits for a connection slot. If all slots are in use, requests that an idle connection close.
 async fn find_room(room: &Arc<Semaphore>, shared: &Shared) -> Result<OwnedSemaphorePermit, Error> {
     if let Ok(permit) = Arc::clone(room).try_acquire_owned() {
         return Ok(permit);
@@ -76,7 +76,7 @@ async fn find_room(room: &Arc<Semaphore>, shared: &Shared) -> Result<OwnedSemaph
     loop {
         tokio::select! {
             biased;
-            // A closed semaphore ends no loop: nobody closes it.
+            // The semaphore is never closed, so this does not fail.
             permit = &mut permit => return permit.map_err(Error::other),
             _ = looking.tick() => {
                 if shared.connections.make_room(spare_after) {
@@ -87,7 +87,7 @@ async fn find_room(room: &Arc<Semaphore>, shared: &Shared) -> Result<OwnedSemaph
     }
 }
 
-/// Errors of the connection that was to be accepted, which say nothing of the next one (accept(2)).
+/// Returns whether the error affects only the connection being accepted, and not the next one (accept(2)).
 fn is_of_one_connection(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset | ErrorKind::ConnectionRefused)
 }

@@ -1,9 +1,11 @@
-//! One connection's life: handshake, requests, and its end when the server's phase asks for it.
+//! The lifecycle of one connection: handshake, requests and shutdown.
 //!
-//! HTTP/2 can be asked to leave at any time: GOAWAY names the last request that will be answered, and a client sends
-//! the others elsewhere. HTTP/1.1 cannot: closing an idle connection crosses with a request on its way, which a
-//! client must not repeat. So there, leaving is said on answers, and only what is still idle at the end of the linger
-//! is closed. A connection that has not had a request yet is left alone by both: its client opened it for one.
+//! An HTTP/2 connection can be shut down at any time. GOAWAY specifies the last request that will be served, and the
+//! client retries later requests elsewhere. With HTTP/1.1, closing an idle connection can race with a request that the
+//! client must not retry. The server therefore adds `Connection: close` to responses, and closes only the connections
+//! that are still idle when the linger period ends.
+//!
+//! With either protocol, a connection stays open until its first request, because the client opened it to send one.
 
 use std::convert::Infallible;
 use std::io;
@@ -27,22 +29,22 @@ use super::head_timer::{Activity, HeadTimer};
 use super::stall_timer::StallTimer;
 use super::{Phase, Shared, request};
 
-/// Largest head of an HTTP/1.1 request. An API server's is below 1 KiB; its URL carries only a timeout.
+/// Maximum size of an HTTP/1.1 request head. An API server's is below 1 KiB, and its query has only a timeout.
 const MAX_HEAD: usize = 32 << 10;
 
-/// Most reviews are shorter. rustls alone asks its socket for 4 KiB at a time, and each call costs more than the copy.
+/// Read buffer size. Most reviews fit. Unbuffered, rustls reads 4 KiB at a time, and each read costs more than the copy.
 const READ_AT_ONCE: usize = 16 << 10;
 
-/// How often an HTTP/2 connection is pinged, and how long its answer may take: what a dead peer costs us.
+/// The HTTP/2 ping interval and timeout. They limit how long a dead peer occupies a connection.
 const PING: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(20));
 
-/// The handshake failure that has to be told: calls fail until somebody acts.
+/// The handshake failure that is logged as a warning, because calls keep failing until an operator intervenes.
 pub(super) const REFUSED: &str = "PeerRefused";
 
-/// Serves one connection to its end.
+/// Serves one connection until it closes.
 pub(super) async fn live(shared: Arc<Shared>, stream: TcpStream, phase: watch::Receiver<Phase>) {
     let _open = shared.telemetry.connection();
-    // Answers are small and waited for. A socket that is gone already says so at the next read.
+    // Responses are small and latency-sensitive. If the socket is already closed, the next read reports it.
     let _ = stream.set_nodelay(true);
     let place = shared.connections.join();
     let Some(tls) = shared.tls.clone() else { return serve(&shared, &place, stream, false, phase).await };
@@ -67,7 +69,7 @@ pub(super) async fn live(shared: Arc<Shared>, stream: TcpStream, phase: watch::R
     }
 }
 
-/// A TLS handshake, or why there is none, as a metric's label.
+/// Performs the TLS handshake. On failure, returns the reason as a metric label value.
 async fn handshake(tls: &TlsAcceptor, stream: TcpStream) -> Result<TlsStream<BufReader<TcpStream>>, &'static str> {
     tls.accept(BufReader::with_capacity(READ_AT_ONCE, stream)).await.map_err(|error| {
         let reason = handshake_failure(&error);
@@ -91,8 +93,8 @@ fn handshake_failure(error: &io::Error) -> &'static str {
 fn log_refusal(shared: &Shared) {
     if shared.refusal_log.is_due() {
         tracing::warn!(
-            "a caller does not trust the serving certificate; if it is an API server, compare the caBundle of the \
-             webhook configurations with the CA Secret and see the controller's log"
+            "a client does not trust the serving certificate; if it is the API server, compare the caBundle of the \
+             webhook configurations with the CA Secret and check the controller's logs"
         );
     }
 }
@@ -124,11 +126,11 @@ async fn serve<S>(
     let mut heads = 0;
     loop {
         tokio::select! {
-            // In this order: a request that has arrived counts before an idle connection is closed.
+            // Poll the connection first, so that it is not closed as idle when a request has just arrived.
             biased;
             ended = &mut connection => {
                 if let Err(error) = ended {
-                    tracing::debug!(%error, "connection ended early");
+                    tracing::debug!(%error, "connection closed with an error");
                 }
                 return;
             }
@@ -136,19 +138,19 @@ async fn serve<S>(
                 is_leaving = true;
                 connection.as_mut().graceful_shutdown();
             }
-            // Where a request has come meanwhile, another connection has to go.
+            // If a request has arrived in the meantime, the accept loop picks another connection to close.
             () = place.close_requested() => {
                 if activity.active() == 0 {
                     if is_leaving || !is_h2 {
                         return;
                     }
-                    // What crosses this is asked again elsewhere. Who does not go by it is asked once more.
+                    // The client retries requests that race with GOAWAY. If it ignores GOAWAY, the next close request drops it.
                     is_leaving = true;
                     connection.as_mut().graceful_shutdown();
                 }
             }
             () = reached(&mut cut, Phase::Cut) => return note_cut(shared, activity.active()),
-            // hyper does this for HTTP/1.1, and does not for HTTP/2.
+            // hyper enforces the idle timeout for HTTP/1.1, but not for HTTP/2.
             _ = idle.tick(), if is_h2 => {
                 if heads == activity.heads() && activity.active() == 0 {
                     if is_leaving {
@@ -163,7 +165,7 @@ async fn serve<S>(
     }
 }
 
-/// The protocol is known from the handshake, so it is not guessed from the first bytes, for which there is no timeout.
+/// Configures hyper for the protocol negotiated in the handshake. hyper's own protocol detection has no timeout.
 fn builder(shared: &Shared, is_h2: bool) -> Builder<TokioExecutor> {
     let builder = Builder::new(TokioExecutor::new());
     let mut builder = if is_h2 { builder.http2_only() } else { builder.http1_only() };
@@ -177,7 +179,7 @@ async fn asked_to_leave(phase: &mut watch::Receiver<Phase>, at: Phase, activity:
     activity.first().await;
 }
 
-/// Waits until the server is at `at` or past it; for ever where the server is gone.
+/// Waits until the server reaches phase `at` or a later one. Never completes if the server was dropped.
 async fn reached(phase: &mut watch::Receiver<Phase>, at: Phase) {
     if phase.wait_for(|phase| *phase >= at).await.is_err() {
         std::future::pending::<()>().await;

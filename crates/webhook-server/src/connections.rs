@@ -1,8 +1,8 @@
-//! Who is connected, and who has to go when there is no room for anybody else.
+//! Tracks open connections, and selects one to close when the connection limit is reached.
 //!
-//! Being idle is free for minutes, since API servers keep their connections. So whoever opens as many as there may be and
-//! does nothing would keep all others out. Where all are taken, the one that is missed least makes room: one that has
-//! never asked for anything before one that has, the longest idle first. An API server that loses one so makes another.
+//! Connections may stay idle for minutes, because API servers reuse them. A client could therefore lock out all others
+//! by opening idle connections. At the limit, the server closes the connection that has been idle the longest,
+//! preferring those that have never sent a request. An API server that loses a connection opens a new one.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::head_timer::Activity;
 
-/// The connections that are open.
+/// The set of open connections.
 #[derive(Default)]
 pub(super) struct Connections {
     members: Mutex<HashMap<u64, Member>>,
@@ -27,17 +27,16 @@ struct Member {
     go: Arc<Notify>,
 }
 
-/// A connection's place; it is given up when this is dropped.
+/// A connection's registration, which is removed on drop.
 pub(super) struct ConnectionSlot<'a> {
     connections: &'a Connections,
     number: u64,
-    /// What goes on on it.
     pub(super) activity: Arc<Activity>,
     go: Arc<Notify>,
 }
 
 impl Connections {
-    /// One more connection.
+    /// Registers a new connection.
     pub(super) fn join(&self) -> ConnectionSlot<'_> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let (activity, go) = (Arc::new(Activity::default()), Arc::new(Notify::new()));
@@ -45,9 +44,10 @@ impl Connections {
         ConnectionSlot { connections: self, number, activity, go }
     }
 
-    /// Asks a connection to go that has had no request for this long; false where there is none. While there are some that
-    /// have never asked for anything, none that has goes in their place, however young they are: who comes again and again
-    /// must not drive out API servers that are quiet for a moment.
+    /// Requests that one connection close if it has been idle for `idle_for`. Returns false if there is none.
+    ///
+    /// Connections that have never sent a request are always selected first, even if they are too new to close. Otherwise a
+    /// client that keeps reconnecting could displace API servers that are briefly idle.
     pub(super) fn make_room(&self, idle_for: Duration) -> bool {
         let now = Instant::now();
         let members = self.members.lock();
@@ -59,7 +59,7 @@ impl Connections {
 }
 
 impl ConnectionSlot<'_> {
-    /// Waits until it is asked to go.
+    /// Waits until this connection is selected for closing.
     pub(super) async fn close_requested(&self) {
         self.go.notified().await;
     }

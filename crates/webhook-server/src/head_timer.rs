@@ -1,8 +1,8 @@
-//! Ends connections on which a request's head arrives too slowly.
+//! Closes connections on which a request head arrives too slowly.
 //!
-//! hyper has one timeout for reading a head, and it runs while a kept-alive connection is idle, too. Being idle has to
-//! be allowed for minutes, a head only for seconds. So the time from a head's first byte is measured here, between
-//! hyper and the socket, and hyper's own is left for idleness.
+//! hyper's timeout for reading a head also runs while a keep-alive connection is idle. A connection may be idle for
+//! minutes, but a head must arrive within seconds. This module sits between hyper and the socket, and measures the time
+//! from a head's first byte. hyper's timeout serves as the idle timeout.
 
 use std::io;
 use std::pin::Pin;
@@ -16,13 +16,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// What goes on on one connection, as its requests tell.
+/// The request activity of one connection.
 #[derive(Debug)]
 pub(super) struct Activity {
     heads: AtomicUsize,
     active: AtomicUsize,
     first: SetOnce<()>,
-    /// When it was opened, or the last request ended.
+    /// When the connection was opened or its last request finished.
     idle_since: Mutex<Instant>,
 }
 
@@ -37,36 +37,35 @@ impl Default for Activity {
     }
 }
 
-/// One request in flight.
+/// A guard for one in-flight request.
 pub(super) struct Active<'a>(&'a Activity);
 
 impl Activity {
-    /// A head was read; its request is in flight until what is returned is dropped.
+    /// Records that a head was read. The request is in flight until the guard is dropped.
     pub(super) fn begin(&self) -> Active<'_> {
         self.active.fetch_add(1, Ordering::Relaxed);
         if self.heads.fetch_add(1, Ordering::Relaxed) == 0 {
-            // Set by nobody else.
+            // Cannot fail: only the first request sets it.
             let _ = self.first.set(());
         }
         Active(self)
     }
 
-    /// Requests in flight.
+    /// Returns the number of in-flight requests.
     pub(super) fn active(&self) -> usize {
         self.active.load(Ordering::Relaxed)
     }
 
-    /// Since when there is no request in flight; absent while there is one.
+    /// Returns when the connection became idle, or `None` if a request is in flight.
     pub(super) fn idle_since(&self) -> Option<Instant> {
         (self.active() == 0).then(|| *self.idle_since.lock())
     }
 
-    /// Heads read so far.
+    /// Returns the number of request heads read so far.
     pub(super) fn heads(&self) -> usize {
         self.heads.load(Ordering::Relaxed)
     }
 
-    /// Waits for the first request.
     pub(super) async fn first(&self) {
         self.first.wait().await;
     }
@@ -79,15 +78,15 @@ impl Drop for Active<'_> {
     }
 }
 
-/// A stream of HTTP/1.1 whose reads fail when a head takes longer than `limit`; without one, only a stream.
+/// An HTTP/1.1 stream whose reads fail if a head takes longer than `limit`. Without a limit, it only forwards I/O.
 pub(super) struct HeadTimer<S> {
     stream: S,
     limit: Option<Duration>,
     activity: Arc<Activity>,
     heads: usize,
-    /// By when the head whose first byte has come must be whole.
+    /// When the partially received head must be complete.
     deadline: Option<Instant>,
-    /// Runs only where a head is waited for: most come in one piece.
+    /// Created only if a read has to wait, because most heads arrive in one piece.
     running: Option<Pin<Box<Sleep>>>,
 }
 
@@ -114,7 +113,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeadTimer<S> {
             Poll::Pending => {
                 let Some(deadline) = self.deadline else { return Poll::Pending };
                 ready!(self.running.get_or_insert_with(|| Box::pin(sleep_until(deadline))).as_mut().poll(cx));
-                Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the request's head took too long")))
+                Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "timed out reading the request headers")))
             }
             Poll::Ready(Ok(())) if buf.filled().len() > before => {
                 self.deadline.get_or_insert_with(|| Instant::now() + limit);

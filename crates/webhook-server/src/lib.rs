@@ -1,20 +1,18 @@
-//! An HTTPS server for admission webhooks: from a socket to the router and back, at no time slower, larger or
-//! less polite than it should be.
+//! An HTTPS server for admission webhooks, with resource limits, load shedding and graceful shutdown.
 //!
-//! An API server treats anything but a 200 with a valid answer as a failed webhook, and many drainers give up at the
-//! first one. So whatever happens here ends in an answer as long as the request could be read: too many requests
-//! at once, a panic, a handler that hangs. Such answers are made by the caller's [fallback](Server::fallback), which
-//! is given the body: an answer without the review's uid is worth nothing. That is also why overload is noticed when
-//! a request's head arrives and shed only after its body was read, and why no ready-made shedding layer is used:
-//! those refuse before there is a body.
+//! An API server treats anything except HTTP 200 with a valid response as a webhook failure, and many eviction clients
+//! give up after the first failure. Every request that can be read therefore gets a response, even on overload, a panic
+//! or a handler timeout. The caller's [fallback](Server::fallback) builds that response from the request body, because
+//! the response must include the review's UID. For the same reason, the server detects overload when the head arrives
+//! but sheds the request only after reading the body. Ready-made load shedding layers reject before there is a body.
 //!
-//! A termination loses no call, although an API server goes on using connections to a terminating pod
-//! (kubernetes/kubernetes#127335): readiness goes off, but for [a while](Options::linger) everything is served as
-//! before, with the request to close (`Connection: close`, GOAWAY) on each answer; then what is idle is closed
-//! and what is in flight is waited for.
+//! Shutdown loses no requests, although an API server keeps using its connections to a terminating pod
+//! (kubernetes/kubernetes#127335). Readiness fails, but the server keeps serving for the [linger period](Options::linger)
+//! and asks clients to reconnect (`Connection: close`, GOAWAY). It then closes idle connections and waits for in-flight
+//! requests.
 //!
-//! `accept` takes connections, `connection` lives one's life, `connections` knows them all, `request` answers, `head_timer` ends slow heads and
-//! `stall_timer` what is written to nobody.
+//! `accept` accepts connections, `connection` serves one, and `connections` tracks all of them. `request` handles one
+//! request. `head_timer` and `stall_timer` close the connections of clients that send or read too slowly.
 
 mod accept;
 mod connection;
@@ -47,43 +45,42 @@ pub use log_throttle::LogThrottle;
 pub use request::{Unserved, UnservedReason};
 pub use telemetry::Telemetry;
 
-/// How long connections that are cut may take to notice. They notice at once unless a handler blocks its thread.
+/// How long to wait for aborted connections to close. They close immediately unless a handler blocks its thread.
 const CUT_BOUND: Duration = Duration::from_secs(1);
 
-/// Every limit. The defaults are for admission webhooks.
+/// The server's limits. The defaults suit admission webhooks.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Who speaks, in the answers that the server words itself.
+    /// The prefix of error responses that the server generates itself.
     pub name: &'static str,
-    /// Connections at once. Where all are taken, one that is idle makes room for the next, which else waits in the
-    /// listener's backlog. An API server keeps 25 idle ones for each
-    /// webhook (client-go, transport/cache.go) and opens more under load; a connection costs some 45 kB.
+    /// Maximum number of open connections. At the limit, an idle connection is closed. If there is none, new connections
+    /// wait in the listener's backlog. An API server keeps 25 idle connections per webhook (client-go, transport/cache.go)
+    /// and opens more under load. A connection uses about 45 kB.
     pub max_connections: usize,
-    /// How long a connection must have been idle to make room for another. An API server's is not for long while it
-    /// has something to ask.
+    /// How long a connection must be idle before it can be closed to free a slot. An API server's connections are only
+    /// briefly idle while it has requests to send.
     pub spare_after: Duration,
-    /// From a connection's acceptance to the end of its TLS handshake.
+    /// Maximum time from accepting a connection to completing its TLS handshake.
     pub handshake_timeout: Duration,
-    /// From the first byte of an HTTP/1.1 head to its last.
+    /// Maximum time from the first to the last byte of an HTTP/1.1 request head.
     pub head_timeout: Duration,
-    /// How long an answer may wait for its client to take it.
+    /// How long a write may wait for the client to read.
     pub stall_timeout: Duration,
-    /// How long a connection may be idle. More than the 90 s after which API servers close theirs
-    /// (http.DefaultTransport): who closes first must not be us, since a request that crosses with it is lost.
+    /// How long a connection may be idle. It exceeds the API server's 90 s (http.DefaultTransport) so that the client
+    /// closes first. A request that races with a close by the server is lost.
     pub idle_timeout: Duration,
-    /// Bytes of one body; what is larger is answered 413. API servers accept objects of up to 3 MiB.
+    /// Maximum body size in bytes. Larger bodies get HTTP 413. API servers accept objects of up to 3 MiB.
     pub body_limit: usize,
-    /// Bytes of all bodies in memory, small ones aside; further ones are not read until there is room again.
+    /// Maximum total bytes of bodies in memory, excluding small bodies. Further bodies are not read until memory is free.
     pub body_budget: usize,
-    /// Requests whose head was read and that are not answered yet; what is above is shed.
+    /// Maximum number of requests between reading the head and responding. Further requests are shed.
     pub max_in_flight: usize,
-    /// From a request's head to its answer. Well below the timeouts of the webhooks (some seconds), as
-    /// an answer that comes too late is none.
+    /// Maximum time from a request's head to its response. It is well below the webhook timeouts of several seconds,
+    /// because the API server discards a late response.
     pub request_timeout: Duration,
-    /// How long everything is served on after termination was asked for. Until endpoints have been updated
-    /// everywhere, new connections keep coming.
+    /// How long to keep serving after shutdown starts. New connections arrive until the endpoints update has propagated.
     pub linger: Duration,
-    /// How long is waited after that for what is in flight.
+    /// How long to wait for in-flight requests after the linger period.
     pub drain: Duration,
 }
 
@@ -99,7 +96,7 @@ impl Default for Options {
             idle_timeout: Duration::from_secs(150),
             body_limit: 3 << 20,
             body_budget: 32 << 20,
-            // At 15,000 answers a second this is a queue of 70 ms.
+            // At 15,000 responses per second, this is a 70 ms queue.
             max_in_flight: 1024,
             request_timeout: Duration::from_secs(1),
             linger: Duration::from_secs(10),
@@ -110,7 +107,7 @@ impl Default for Options {
 
 type Fallback = dyn Fn(Unserved<'_>) -> Response + Send + Sync;
 
-/// A server that is set up and not started.
+/// A configured server that has not started yet.
 pub struct Server {
     tls: Option<TlsAcceptor>,
     router: Router,
@@ -119,28 +116,28 @@ pub struct Server {
     telemetry: Telemetry,
 }
 
-/// What a server left behind when it ended.
+/// The work that was aborted during shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Drained {
-    /// Connections that were still open at the end of the drain, and were cut.
+    /// Connections that were still open at the end of the drain period.
     pub cut_connections: usize,
-    /// Requests in flight on those: each is a failed call.
+    /// In-flight requests on those connections. Each is a failed webhook call.
     pub cut_requests: usize,
 }
 
-/// Where a server is on its way; each connection follows.
+/// The server's shutdown phase, which every connection watches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     Serving,
-    /// Termination was asked for: all is served, with the request to close.
+    /// Shutdown has started. Requests are still served, and clients are asked to reconnect.
     Leaving,
     /// No new connections; idle ones are closed.
     Closing,
-    /// What is left is dropped.
+    /// The remaining connections are dropped.
     Cut,
 }
 
-/// What all connections share.
+/// The state shared by all connections.
 struct Shared {
     tls: Option<TlsAcceptor>,
     router: Router,
@@ -153,18 +150,18 @@ struct Shared {
     leaving: AtomicBool,
     cut_connections: AtomicUsize,
     cut_requests: AtomicUsize,
-    /// When it was last said that a caller refuses our certificate.
+    /// Throttles the warning that a client does not trust the serving certificate.
     refusal_log: LogThrottle,
 }
 
 impl Server {
-    /// A server for HTTPS: HTTP/1.1 and HTTP/2, as the client prefers. The router's own body limit is lifted, as
-    /// bodies are limited here.
+    /// Creates an HTTPS server for HTTP/1.1 and HTTP/2. It disables the router's body limit, because the server enforces
+    /// its own.
     pub fn https(tls: Arc<ServerConfig>, router: Router) -> Self {
         Self::new(Some(TlsAcceptor::from(tls)), router)
     }
 
-    /// A server for plain HTTP/1.1.
+    /// Creates a plaintext HTTP/1.1 server.
     pub fn http(router: Router) -> Self {
         Self::new(None, router)
     }
@@ -179,31 +176,31 @@ impl Server {
         }
     }
 
-    /// With these limits.
+    /// Sets the limits.
     #[must_use]
     pub fn options(mut self, options: Options) -> Self {
         self.options = options;
         self
     }
 
-    /// With `answer` for requests that were read whole and that the router did not answer. It should be quick
-    /// and not fail: a panic in it is answered with a bare 500.
+    /// Sets the handler for requests that were fully read but got no response from the router. It should be fast and
+    /// infallible. If it panics, the server responds with HTTP 500.
     #[must_use]
     pub fn fallback(mut self, answer: impl Fn(Unserved<'_>) -> Response + Send + Sync + 'static) -> Self {
         self.fallback = Some(Arc::new(answer));
         self
     }
 
-    /// With these counters.
+    /// Sets the metrics.
     #[must_use]
     pub fn telemetry(mut self, telemetry: Telemetry) -> Self {
         self.telemetry = telemetry;
         self
     }
 
-    /// Serves until `terminate`, then lingers, drains and returns: at the latest after
-    /// [`linger`](Options::linger), [`drain`](Options::drain) and a second. Readiness is the caller's to turn off
-    /// at `terminate`. No error of a socket ends it.
+    /// Serves until `terminate` is canceled, and then shuts down within [`linger`](Options::linger) plus
+    /// [`drain`](Options::drain) plus one second. The caller must fail its readiness check when `terminate` is canceled.
+    /// Socket errors do not stop the server.
     pub async fn serve(self, listener: TcpListener, terminate: CancellationToken) -> Drained {
         let Self { tls, router, options, fallback, telemetry } = self;
         let (linger, drain) = (options.linger, options.drain);
@@ -245,7 +242,10 @@ impl Server {
         if timeout(drain, tasks.wait()).await.is_err() {
             phase.send_replace(Phase::Cut);
             if timeout(CUT_BOUND, tasks.wait()).await.is_err() {
-                tracing::warn!(connections = tasks.len(), "connections did not end: a handler blocks its thread");
+                tracing::warn!(
+                    connections = tasks.len(),
+                    "connections did not close during shutdown because a handler is blocking its thread; this is a bug"
+                );
             }
         }
         let count = |counter: &AtomicUsize| counter.load(Ordering::Relaxed);

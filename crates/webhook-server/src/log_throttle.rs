@@ -1,24 +1,24 @@
-//! For what anybody can make happen as often as they like, and a log should tell now and then.
+//! Rate-limits log messages that any client can trigger at will.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How often it is told. Who looks for a fault finds it in the last lines; more of the same would push those out.
+/// Minimum interval between messages. Frequent repeats would push other messages out of the recent logs.
 const EVERY: Duration = Duration::from_mins(1);
 
-/// When something was told last.
+/// The time at which a message was last logged.
 #[derive(Debug, Default)]
 pub struct LogThrottle(Mutex<Option<Instant>>);
 
 impl LogThrottle {
-    /// Nothing was told yet.
+    /// Creates a throttle whose first message is due immediately.
     pub const fn new() -> Self {
         Self(Mutex::new(None))
     }
 
-    /// It is to be told now: the last time is a minute ago.
+    /// Returns whether the message should be logged now. Returns true at most once per minute.
     pub fn is_due(&self) -> bool {
         let now = Instant::now();
         let mut told = self.0.lock();

@@ -1,4 +1,4 @@
-//! One request: its body read within limits, the router called, and an answer made in any case.
+//! Handles one request: reads the body within the limits, calls the router, and always produces a response.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
@@ -21,17 +21,17 @@ use tower::ServiceExt as _;
 use super::Shared;
 use super::head_timer::Activity;
 
-/// How many times the body limit is read and thrown away for the sake of a clean 413. A connection that is
-/// closed on a client that still sends is reset, and the answer is lost.
+/// How much of an oversized body to read and discard, as a multiple of the body limit. Closing the connection while the
+/// client is still sending resets it, and the 413 response is lost.
 const DISCARD: usize = 4;
 
-/// Bodies up to this size are ordinary: reviews of pods are 8 kB, of evictions 1 kB.
+/// Maximum size of a small body. Reviews of pods are about 8 kB, and reviews of evictions about 1 kB.
 const SMALL_BODY: usize = 32 << 10;
 
-/// Why the router did not answer a request that was read whole. The name is the metric's label.
+/// The reason why the router did not respond to a fully read request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnservedReason {
-    /// There were too many requests in flight when it came.
+    /// Too many requests were in flight when it arrived.
     Overloaded,
     /// The handler panicked.
     Panicked,
@@ -40,7 +40,7 @@ pub enum UnservedReason {
 }
 
 impl UnservedReason {
-    /// The name.
+    /// Returns the value of the metric's `reason` label.
     pub fn name(self) -> &'static str {
         match self {
             Self::Overloaded => "Overloaded",
@@ -50,20 +50,16 @@ impl UnservedReason {
     }
 }
 
-/// A request that was read whole and that the router did not answer.
+/// A fully read request to which the router did not respond.
 #[derive(Clone, Copy, Debug)]
 pub struct Unserved<'a> {
-    /// Why.
     pub reason: UnservedReason,
-    /// Where it went to.
     pub uri: &'a Uri,
-    /// What its body is.
     pub content_type: Option<&'a HeaderValue>,
-    /// Its body.
     pub body: &'a Bytes,
 }
 
-/// Why a body was not read to its end.
+/// The reason why a body could not be read.
 enum Unread {
     TooLarge,
     NoRoom,
@@ -71,8 +67,8 @@ enum Unread {
     Broken,
 }
 
-/// Answers a request: 413 where the body is too large, 408 where it is too slow, 400 where it breaks off, 503 where
-/// there is no memory for it; else what the router says, or the fallback in its place.
+/// Returns the response of the router or the fallback. Responds with 413 if the body is too large, 408 if it is too slow,
+/// 400 if it is truncated, and 503 if there is no memory for it.
 pub(super) async fn answer(shared: &Shared, activity: &Activity, request: Request<Incoming>) -> Response {
     let _active = activity.begin();
     let has_connection_header = request.version() <= Version::HTTP_11;
@@ -85,7 +81,7 @@ pub(super) async fn answer(shared: &Shared, activity: &Activity, request: Reques
 
 async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
     let deadline = Instant::now() + shared.options.request_timeout;
-    // Held until the answer is made; without it, the request is over the limit.
+    // Held until the response is built. An error means that the in-flight limit is exceeded.
     let permit = shared.in_flight.try_acquire();
     let (parts, incoming) = request.into_parts();
     let may_wait = parts.version <= Version::HTTP_11;
@@ -117,7 +113,7 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response {
     }
 }
 
-/// [`timeout_at`], which sets no timer for what is ready at once, as nearly all bodies and answers are.
+/// Works like [`timeout_at`], but sets no timer if the future is immediately ready, as most bodies and responses are.
 async fn by<T>(deadline: Instant, mut work: Pin<&mut impl Future<Output = T>>) -> Result<T, Elapsed> {
     match poll_immediate(work.as_mut()).await {
         Some(done) => Ok(done),
@@ -125,19 +121,18 @@ async fn by<T>(deadline: Instant, mut work: Pin<&mut impl Future<Output = T>>) -
     }
 }
 
-/// Memory for one body.
+/// A memory reservation for one body.
 enum Room<'a> {
-    /// Small, and of a request within the limit of those in flight: that limit bounds the memory of these, so a large
-    /// body never holds back an ordinary review.
+    /// A small body within the in-flight limit. That limit already bounds its memory, so a large body never delays an
+    /// ordinary review.
     Free,
-    /// Held until this is dropped.
+    /// A share of the body budget, which is returned on drop.
     Reserved { _share: SemaphorePermit<'a> },
 }
 
 impl<'a> Room<'a> {
-    /// Room for a body of `expected` bytes, as much as it may become where that is not known: bodies that held a part
-    /// each and waited for the rest could wait for ever. None where there is none and it
-    /// must not be waited for.
+    /// Reserves `expected` bytes, or the body limit if the size is unknown. Reserving incrementally could deadlock, with
+    /// each body holding a part and waiting for the rest. Returns `None` if the budget is exhausted and `may_wait` is false.
     async fn find(shared: &'a Shared, expected: Option<usize>, is_in_flight: bool, may_wait: bool) -> Option<Self> {
         let limit = shared.options.body_limit;
         if is_in_flight && expected.is_some_and(|bytes| bytes <= SMALL_BODY) {
@@ -153,11 +148,11 @@ impl<'a> Room<'a> {
     }
 }
 
-/// A whole body, and its memory.
+/// Reads a complete body and returns it with its memory reservation.
 ///
-/// Where there is no room, HTTP/1.1 waits for it: the client's own connection holds it back. Requests on one HTTP/2
-/// connection share a window, and one that waits with its body unread would hold back those that it waits for; so
-/// there, the body is thrown away.
+/// If the budget is exhausted, an HTTP/1.1 request waits, and backpressure affects only its own connection. HTTP/2
+/// requests on one connection share a flow-control window, so an unread body would block the requests that it is waiting
+/// for. An HTTP/2 body is therefore discarded.
 async fn read(
     shared: &Shared,
     mut incoming: Incoming,
@@ -191,7 +186,7 @@ async fn read(
     }
 }
 
-/// A body as it arrives; one that comes in one piece, as most do, is never copied.
+/// A buffer for an incoming body. Most bodies arrive in one chunk and are never copied.
 #[derive(Default)]
 struct Pieces {
     first: Bytes,
@@ -217,7 +212,7 @@ impl Pieces {
     }
 }
 
-/// Size in the memory budget's unit, rounded up: the semaphore counts in 32 bits.
+/// Converts bytes to KiB, rounding up. The budget is counted in KiB because the semaphore takes a `u32`.
 pub(super) fn kibibytes(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX)
 }
@@ -225,20 +220,20 @@ pub(super) fn kibibytes(bytes: usize) -> u32 {
 fn refuse(shared: &Shared, unread: &Unread) -> Response {
     let (reason, status, text) = match unread {
         Unread::TooLarge => ("TooLarge", StatusCode::PAYLOAD_TOO_LARGE, "the body is too large"),
-        Unread::NoRoom => ("NoRoom", StatusCode::SERVICE_UNAVAILABLE, "too many large bodies at once"),
-        Unread::Slow => ("SlowBody", StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time"),
-        Unread::Broken => ("BrokenBody", StatusCode::BAD_REQUEST, "the body broke off"),
+        Unread::NoRoom => ("NoRoom", StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests with large bodies"),
+        Unread::Slow => ("SlowBody", StatusCode::REQUEST_TIMEOUT, "timed out reading the body"),
+        Unread::Broken => ("BrokenBody", StatusCode::BAD_REQUEST, "the body is incomplete or malformed"),
     };
     shared.telemetry.unserved(reason);
     plain(shared, status, text)
 }
 
-/// What is answered where the caller gave no fallback.
+/// Returns the response to use if no fallback is set.
 fn plain_answer(shared: &Shared, reason: UnservedReason) -> Response {
     match reason {
-        UnservedReason::Overloaded => plain(shared, StatusCode::SERVICE_UNAVAILABLE, "too many requests at once"),
+        UnservedReason::Overloaded => plain(shared, StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests"),
         UnservedReason::Panicked => plain(shared, StatusCode::INTERNAL_SERVER_ERROR, "internal error"),
-        UnservedReason::TimedOut => plain(shared, StatusCode::SERVICE_UNAVAILABLE, "not answered in time"),
+        UnservedReason::TimedOut => plain(shared, StatusCode::SERVICE_UNAVAILABLE, "the handler timed out"),
     }
 }
 

@@ -1,8 +1,8 @@
-//! Ends connections whose peer does not take what it is sent.
+//! Closes connections whose peer stops reading.
 //!
-//! Answers are small, and an API server reads each at once. hyper waits for ever for room in a socket's buffer, and in
-//! that state neither its own timeouts nor its pings run: a client that sends requests and reads nothing would keep its
-//! connection, and what is queued for it, as long as it likes.
+//! Responses are small, and an API server reads them immediately. hyper waits indefinitely for space in the socket
+//! buffer, and its timeouts and pings do not run in that state. A client that sends requests and never reads could
+//! otherwise keep its connection and the queued responses forever.
 
 use std::io;
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-/// A stream whose writes fail when the peer takes nothing for longer than `limit`.
+/// A stream whose writes fail if the peer reads nothing for longer than `limit`.
 pub(super) struct StallTimer<S> {
     stream: S,
     limit: Duration,
@@ -25,7 +25,7 @@ impl<S> StallTimer<S> {
         Self { stream, limit, running: None }
     }
 
-    /// What became of a write; an error where it has waited for too long.
+    /// Returns the result of a write, or an error if the write has been pending for too long.
     fn judge<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if written.is_ready() {
             self.running = None;
@@ -36,7 +36,7 @@ impl<S> StallTimer<S> {
         running
             .as_mut()
             .poll(cx)
-            .map(|()| Err(io::Error::new(io::ErrorKind::TimedOut, "the peer did not take what it was sent")))
+            .map(|()| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the client to read")))
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the server counts. Everything here is a fault of somebody's: a quiet server counts nothing but connections.
+//! The server's metrics. All of them count failures, except for the number of open connections.
 
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -14,7 +14,7 @@ struct Reason {
     reason: &'static str,
 }
 
-/// The server's counters. Cheap to clone; clones count together.
+/// The server's metrics. Clones are cheap and share the same counters.
 #[derive(Clone, Debug, Default)]
 pub struct Telemetry {
     connections: Gauge,
@@ -25,31 +25,32 @@ pub struct Telemetry {
 }
 
 impl Telemetry {
-    /// New counters that `registry` serves.
+    /// Creates the metrics and registers them in `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let telemetry = Self::default();
-        registry.register("webhook_connections", "Open connections", telemetry.connections.clone());
+        registry.register("webhook_connections", "Open connections to the webhook", telemetry.connections.clone());
         registry.register(
             "webhook_accept_failures",
-            "Connections that could not be accepted, such as for want of file descriptors",
+            "Failures to accept a connection, for example because the process ran out of file descriptors",
             telemetry.accept_failures.clone(),
         );
         registry.register(
             "webhook_connections_made_room",
-            "Idle connections that were closed to make room because all were taken",
+            "Idle connections that were closed because the connection limit was reached",
             telemetry.made_room.clone(),
         );
         registry.register(
             "webhook_handshake_failures",
-            "TLS handshakes that failed; PeerRefused: a caller does not trust the serving certificate",
+            "Failed TLS handshakes, by reason. PeerRefused means that a client does not trust the serving certificate",
             telemetry.handshake_failures.clone(),
         );
         registry.register(
             "webhook_requests_unserved",
-            "Requests that the router did not answer, by what was wrong",
+            "Requests that no admission handler completed, by reason. Overloaded, Panicked and TimedOut requests are \
+             allowed without checks; the others get an HTTP error",
             telemetry.unserved.clone(),
         );
-        // What alerts count is served from 0 on: an increase is not seen of a series that begins with its first step.
+        // Initialize the series that alerts use to 0. `increase()` misses the first increment of a new series.
         telemetry.handshake_failures.get_or_create(&Reason { reason: REFUSED }).inc_by(0);
         for reason in
             [UnservedReason::Overloaded, UnservedReason::Panicked, UnservedReason::TimedOut].map(UnservedReason::name)
@@ -59,28 +60,28 @@ impl Telemetry {
         telemetry
     }
 
-    /// Counts one of each kind, so that each kind is served: for who checks a manual against the metrics.
+    /// Increments one series of each labeled metric, so that tests can compare all metrics with the documentation.
     pub fn count_everything(&self) {
         self.handshake_failed("PeerRefused");
         self.unserved("Overloaded");
     }
 
-    /// How many connections are open.
+    /// Returns the number of open connections.
     pub fn open_connections(&self) -> i64 {
         self.connections.get()
     }
 
-    /// Requests that the router did not answer, for this reason.
+    /// Returns the number of unserved requests with this reason.
     pub fn unserved_count(&self, reason: &'static str) -> u64 {
         self.unserved.get_or_create(&Reason { reason }).get()
     }
 
-    /// Handshakes that failed, for this reason.
+    /// Returns the number of failed handshakes with this reason.
     pub fn handshake_failure_count(&self, reason: &'static str) -> u64 {
         self.handshake_failures.get_or_create(&Reason { reason }).get()
     }
 
-    /// A connection is open until what is returned is dropped.
+    /// Counts a connection as open until the guard is dropped.
     pub(super) fn connection(&self) -> OpenConnection {
         self.connections.inc();
         OpenConnection(self.connections.clone())

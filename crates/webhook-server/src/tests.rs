@@ -1,6 +1,6 @@
-//! The server on real sockets, with real TLS.
+//! Tests of the server with real sockets and TLS.
 
-#[allow(dead_code, reason = "not every word is needed here that others' tests need")]
+#[allow(dead_code, reason = "the helpers are shared with other crates' tests, and not all are used here")]
 mod child;
 mod descriptors;
 mod faults;

@@ -1,11 +1,13 @@
-//! `POST /mutate/bindings`: puts a pod's deletion cost into its own binding.
+//! `POST /mutate/bindings`: adds a pod's deletion cost to its Binding.
 //!
-//! A review of `pods/binding` names the node, which no pod's creation does, and annotations on a Binding land on the pod
-//! in the write that binds it: a value that costs no write of its own. They would also replace what stands there, and the
-//! review does not show the pod, so where a value is to be set the pod is read live first, and its version goes into the
-//! Binding: what somebody writes between that read and the bind makes the bind fail with a conflict (`BindingREST` in
-//! `pkg/registry/core/pod/storage/storage.go` takes it as a precondition), which the scheduler tries again, and not be
-//! overwritten. Where anything is odd, late or unknown, the pod is bound as it is.
+//! A `pods/binding` review includes the node, which is not known at pod creation. The API server copies a Binding's
+//! annotations to the pod in the write that binds it, so the cost needs no extra write.
+//!
+//! Those annotations would overwrite existing values, and the review does not include the pod. The handler therefore
+//! reads the pod from the API server first and adds its `resourceVersion` to the Binding, where it is a precondition
+//! (`BindingREST` in `pkg/registry/core/pod/storage/storage.go`). If another client updates the pod in between, the bind
+//! fails with a conflict and the scheduler retries it. If any input is malformed, late or unknown, the Binding is not
+//! modified.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -32,47 +34,46 @@ use belay_cluster::tasks::without_blocking;
 use belay_cluster::watch::Health;
 use belay_cluster::watch::subset::PodSubset;
 
-/// So many pods are read at once. A scheduler binds some hundred a second, and a read takes milliseconds.
+/// Maximum number of concurrent pod reads. A scheduler binds a few hundred pods per second, and a read takes milliseconds.
 const MOST_READS: usize = 64;
 
-/// So long pods are bound as they are after a read failed: an API server in trouble needs no more to do, and no bind
-/// should wait for it again and again.
+/// How long pods are bound without a cost after a failed read. This avoids adding load to a struggling API server, and
+/// keeps every bind from waiting for it.
 const REST: Duration = Duration::from_secs(5);
 
-/// What the endpoint works with.
+/// The state of the bindings endpoint.
 pub struct BindTime {
-    /// The cache.
     pub costs: Costs,
-    /// The watches that fill it.
+    /// Health of the watches that populate `costs`.
     pub health: Vec<Health>,
-    /// Pods that get no value.
+    /// Pods that are excluded from deletion costs.
     pub left_out: LeftOut,
     reads: Semaphore,
-    /// Binds queue here for the cache, and not each on a thread of its own.
+    /// Queues binds for the cache, so that each waiting bind does not occupy a thread.
     turn: tokio::sync::Mutex<()>,
     resting_until: Mutex<Option<Instant>>,
 }
 
 impl BindTime {
-    /// The endpoint over this cache, which these watches fill.
+    /// Creates the state from the cost cache and the health of its watches.
     pub fn new(costs: Costs, health: Vec<Health>, left_out: LeftOut) -> Self {
         let (reads, turn) = (Semaphore::new(MOST_READS), tokio::sync::Mutex::default());
         Self { costs, health, left_out, reads, turn, resting_until: Mutex::default() }
     }
 
-    /// Asks the cache. Nodes may be being ranked there, and a ReplicaSet of thousands takes milliseconds: no eviction is to wait
-    /// for either.
+    /// Runs a closure on the cache without blocking other requests. The cache may be busy ranking nodes, and a ReplicaSet
+    /// with thousands of pods takes milliseconds. Evictions must not wait for either.
     async fn ask<R>(&self, ask: impl FnOnce(&Costs) -> R) -> R {
         let _turn = self.turn.lock().await;
         without_blocking(|| ask(&self.costs))
     }
 
-    /// What the cache says is so now, as far as anybody knows.
+    /// Returns whether every watch has synced and has no persistent error.
     fn is_trusted(&self) -> bool {
         self.health.iter().all(|health| health.is_synced() && health.persistent_error().is_none())
     }
 
-    /// Reads a pod live; absent where it is gone, or cannot be read soon enough.
+    /// Reads a pod from the API server. Returns `None` if it does not exist or cannot be read in time.
     async fn read(&self, live: &LiveReader, namespace: &str, name: &str) -> Option<PodSubset> {
         if self.resting_until.lock().is_some_and(|until| Instant::now() < until) {
             return None;
@@ -82,7 +83,13 @@ impl BindTime {
             Ok(pod) => pod,
             Err(problem) => {
                 *self.resting_until.lock() = Some(Instant::now() + REST);
-                tracing::warn!(%namespace, pod = %name, %problem, "pods are bound without a deletion cost for some seconds");
+                tracing::warn!(
+                    %namespace,
+                    pod = %name,
+                    %problem,
+                    "failed to read the pod; binding pods without a deletion cost for the next {}s",
+                    REST.as_secs()
+                );
                 None
             }
         }
@@ -116,7 +123,7 @@ struct Target<'a> {
     name: Cow<'a, str>,
 }
 
-/// Answers one bind.
+/// Handles the review of a Binding.
 pub async fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
     let patch = stamp(handlers, request).await.and_then(encode);
     Answer { patch, ..Answer::default() }
@@ -132,7 +139,7 @@ async fn stamp(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOper
     if binding.target.kind.as_deref().is_some_and(|kind| !matches!(kind, "" | "Node")) {
         return None;
     }
-    // A pod that is not known yet may be of any ReplicaSet.
+    // A pod that is not cached yet could belong to any ReplicaSet.
     let is_worth_asking = |cluster: &Cluster| {
         let known = cluster.known_set_of(namespace, name);
         known.is_none_or(|set| set.is_some_and(|set| cluster.may_have_value(set, node)))
@@ -149,7 +156,7 @@ async fn stamp(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOper
         return None;
     }
     let is_dry_run = request.dry_run == Some(true);
-    // Decided and noted in one step: of binds at the same moment each reckons with the others.
+    // Compute and record the cost under one lock, so that concurrent binds account for each other.
     let decide = |cluster: &mut Cluster| {
         let value = cluster.value_at_bind(&known.pod, node, now).filter(|_| has_room(&pod.metadata));
         let adds = value.and_then(|value| patch(&known, &binding.metadata, value));
@@ -165,7 +172,7 @@ async fn stamp(handlers: &Handlers, request: &Request<'_>) -> Option<Vec<AddOper
     adds
 }
 
-/// What to add to the Binding; nothing where the pod carries a value, or the Binding such annotations already.
+/// Builds the patch for the Binding. Returns `None` if the pod already has a cost or the Binding has these annotations.
 fn patch(known: &KnownPod, binding: &Meta<'_>, value: i32) -> Option<Vec<AddOperation>> {
     let annotations = bind_annotations(value, known.managed.as_deref());
     let taken = |key: &str| binding.annotations.as_ref().is_some_and(|present| present.contains_key(key));

@@ -1,7 +1,7 @@
-//! `POST /mutate/busy`: puts a pod's first hints into its own create, and names Belay as its responder, where the API
-//! server serves that.
+//! `POST /mutate/busy`: adds the initial hints to a new pod, and registers Belay as its eviction responder if the API
+//! server supports responders.
 //!
-//! Adds only what is absent, to a pod that a rule selects; a request that is odd in any way is let through as it is.
+//! The handler only adds missing keys, and only to pods that a busy rule selects. A malformed request is allowed unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use super::review::{Answer, Request};
 use belay_cluster::project;
 use belay_cluster::project::busy::MIRROR_ANNOTATION;
 
-/// Answers one pod creation.
+/// Handles the review of a pod creation.
 pub fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
     let Some(pod) = read(request) else { return Answer::default() };
     let Some(number) = governing(handlers, &pod.metadata) else { return Answer::default() };
@@ -41,7 +41,7 @@ pub fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
     Answer { patch: encode(adds), ..Answer::default() }
 }
 
-/// The number of the rule that governs a pod.
+/// Returns the index of the first busy rule that selects the pod.
 pub(super) fn governing(handlers: &Handlers, pod: &ObjectMeta) -> Option<usize> {
     let namespace = pod.namespace.as_ref()?;
     if handlers.settings.load().rules.excludes(namespace) {
@@ -52,18 +52,18 @@ pub(super) fn governing(handlers: &Handlers, pod: &ObjectMeta) -> Option<usize> 
     handlers.selects.iter().position(|selects| selects.matches(namespace, labels))
 }
 
-/// The entry by which a governed pod names Belay as a responder.
+/// Returns the operation that adds Belay to the pod's `spec.evictionResponders`.
 fn responder(handlers: &Handlers, pod: &DynamicObject) -> Option<AddOperation> {
     let is_mirror = pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(MIRROR_ANNOTATION));
     if is_mirror || !handlers.is_responding() {
         return None;
     }
-    // Without a spec that is a map there is nothing to add to.
+    // The patch would fail unless `spec` is an object.
     let spec = pod.data.get("spec")?.as_object()?;
     lifecycle::entry(spec.get("evictionResponders"), spec.get("schedulingGroup"))
 }
 
-/// The pod, with its namespace. What has no name, nor one to be made up, is none.
+/// Parses the pod and sets its namespace from the request. Returns `None` if it has neither `name` nor `generateName`.
 fn read(request: &Request<'_>) -> Option<DynamicObject> {
     let mut pod: DynamicObject = serde_json::from_str(request.object?.get()).ok()?;
     let meta = &mut pod.metadata;
@@ -76,7 +76,7 @@ fn read(request: &Request<'_>) -> Option<DynamicObject> {
 
 fn stamp(handlers: &Handlers, number: usize, pod: &DynamicObject) -> Option<BTreeMap<Key, String>> {
     let rule = handlers.index.rules().get(number)?;
-    // A pod that the server is to name has no owner's state that speaks of it by name, and no linked pods.
+    // A pod whose name is not generated yet has no linked pods, and its owner's state cannot refer to it by name.
     let now = handlers.clock.now().wall;
     let pod = project::busy::pod(pod, rule, now);
     Some(handlers.index.owner_of_new(rule, &pod, |owner| {
@@ -84,8 +84,8 @@ fn stamp(handlers: &Handlers, number: usize, pod: &DynamicObject) -> Option<BTre
     }))
 }
 
-/// The API server refuses annotations of more than 256 KiB in all (`apimachinery/pkg/api/validation`,
-/// `TotalAnnotationSizeLimitB`), and with them the pod. Ours are less than 4 KiB.
+/// The API server rejects a pod whose annotations exceed 256 KiB in total (`TotalAnnotationSizeLimitB` in
+/// `apimachinery/pkg/api/validation`). Belay's annotations need less than 4 KiB.
 const ROOM_FOR_ANNOTATIONS: usize = 252 << 10;
 
 pub(super) fn has_room(meta: &ObjectMeta) -> bool {
@@ -93,7 +93,7 @@ pub(super) fn has_room(meta: &ObjectMeta) -> bool {
     annotations.map(|(key, value)| key.len() + value.len()).sum::<usize>() <= ROOM_FOR_ANNOTATIONS
 }
 
-/// What to add; the maps are made where they are absent or null.
+/// Builds the patch that adds `marks`. It creates `labels` and `annotations` if they are missing or null.
 fn patch(meta: &ObjectMeta, marks: &BTreeMap<Key, String>) -> Vec<AddOperation> {
     let field = |key: &Key| match key {
         Key::Label(_) => "labels",

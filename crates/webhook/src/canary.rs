@@ -1,7 +1,7 @@
-//! `POST /validate/canary`: says that the API server reached this replica, to whoever asked for that.
+//! `POST /validate/canary`: confirms to the self-probe that the API server reached this replica.
 //!
-//! Nothing is ever refused here, and nothing looked up or counted among evictions: the entry of the webhook
-//! configuration that leads here matches dry runs alone, and the answer is the same were it another.
+//! The handler never denies a request, reads the cache or counts an eviction. Its webhook entry matches only dry runs,
+//! and any other request would get the same response.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::Handlers;
 use super::review::{Answer, Request};
 
-/// What is read of an Eviction here.
+/// The fields of an Eviction that the handler reads.
 #[derive(Debug, Default, Deserialize)]
 struct Marked {
     #[serde(default)]
@@ -24,7 +24,7 @@ struct Meta {
     annotations: BTreeMap<String, String>,
 }
 
-/// Answers a probe with its own word, and everything else with silence.
+/// Echoes a probe's nonce in a warning, and allows any other request without a warning.
 pub fn answer(handlers: &Handlers, request: &Request<'_>) -> Answer {
     let marked: Marked = request.object.and_then(|object| serde_json::from_str(object.get()).ok()).unwrap_or_default();
     let word = marked.metadata.annotations.get(ANNOTATION);

@@ -1,7 +1,7 @@
-//! `POST /validate/eviction`: may this pod be evicted now?
+//! `POST /validate/eviction`: decides whether a pod can be evicted now.
 //!
-//! The questions and their order are [`belay_decide::eviction`]'s. Here they get this replica's cache and memory, and what
-//! comes of them is remembered, queued for recording, and counted.
+//! [`belay_decide::eviction`] defines the checks and their order. This module passes in the replica's cache and in-memory
+//! state. It then updates that state and the metrics, and queues holds for the recorder.
 
 use std::time::Duration;
 
@@ -22,17 +22,17 @@ use belay_cluster::live::pods::{LiveReader, READ_TIMEOUT};
 use belay_cluster::settings::Settings;
 use belay_cluster::watch;
 
-/// By which entry of the webhook configuration a review came.
+/// The entry of the webhook configuration through which a review arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entry {
     /// `eviction.hold.belay.dev`.
     First,
-    /// It holds as the first one does, and leaves counts and warnings to that. So it remembers no release: the first one,
-    /// asked a moment later, would not know its reason any more.
+    /// A standby entry. It holds pods like the first entry, but emits no metrics or warnings. It does not remember releases,
+    /// because the first entry may be called a moment later and would no longer know the reason for the release.
     Standby,
 }
 
-/// Answers one eviction review.
+/// Handles the review of an eviction.
 pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) -> Answer {
     let eviction: Eviction<'_> =
         request.object.and_then(|object| serde_json::from_str(object.get()).ok()).unwrap_or_default();
@@ -48,7 +48,7 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
         evictor: request.user(),
     };
     let started = Instant::now();
-    // A replica that has just begun may still be asked: endpoints lag behind it. What it lets through it cannot take back.
+    // Endpoints lag, so a replica that just started can receive requests before it syncs. An eviction cannot be undone.
     if !handlers.is_synced() {
         watch::synced_within(&handlers.health, READ_TIMEOUT).await;
     }
@@ -66,7 +66,7 @@ pub async fn answer(handlers: &Handlers, request: &Request<'_>, entry: Entry) ->
     verdict.answer_to(&asked, unseen).map_or_else(Answer::default, |answer| reply(handlers, entry, &asked, answer))
 }
 
-/// Asks the busy rule that governs the pod, with this replica's memory.
+/// Evaluates the busy rule that selects the pod, using this replica's in-memory state.
 async fn check_busy_rule(
     handlers: &Handlers,
     entry: Entry,
@@ -104,7 +104,7 @@ fn decide(
     step
 }
 
-/// Asks the policy that protects the pod's Deployment; absent where handovers are switched off.
+/// Evaluates the policy that protects the pod's Deployment. Returns `None` if handovers are disabled.
 fn check_policy(
     handlers: &Handlers,
     entry: Entry,
@@ -135,8 +135,8 @@ fn check_policy(
     Some(decision)
 }
 
-/// Counts a request for the drain that its pod's handover is in, where there is one. That goes on for as long as anybody
-/// asks: after its release as well, and while a busy rule answers.
+/// Records an eviction request against the drain of the pod's handover, if there is one. The drain stays active as long
+/// as requests arrive, even after the release and while a busy rule decides the response.
 fn note_request(
     handlers: &Handlers,
     settings: &Settings,
@@ -166,7 +166,7 @@ fn reply(handlers: &Handlers, entry: Entry, asked: &hold::Request<'_>, answer: D
         Decided::Hold(held) if entry == Entry::Standby => refusal(held, Pace::after(None, Duration::ZERO), asked),
         Decided::Allow(allowed) => {
             handlers.metrics.eviction("Allow", allowed.reason());
-            tracing::debug!(%namespace, pod = %name, reason = allowed.reason(), "eviction let through");
+            tracing::debug!(%namespace, pod = %name, reason = allowed.reason(), "eviction allowed");
             Answer { warnings: allowed.warning().into_iter().collect(), ..Answer::default() }
         }
         Decided::Hold(held) => {

@@ -1,4 +1,4 @@
-//! This replica's serving certificate: signed in memory or read from files, switched without a dropped connection.
+//! This replica's serving certificate. It is signed in memory or read from files, and rotated without dropping connections.
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -19,18 +19,18 @@ use belay_cluster::metrics::{Metrics, Role};
 use belay_cluster::tasks::Tasks;
 use belay_cluster::watch::mounted;
 
-/// How often the wall clock is looked at. Timers stop while a machine sleeps; a certificate's validity does not.
+/// How often to check the wall clock. Timers stop while a machine is suspended, but certificates still expire.
 const TICK: Duration = Duration::from_secs(30);
 
 /// Where the certificate comes from.
 pub enum Source {
-    /// Signed here, by the authority of the CA Secret.
+    /// Signed by this replica with the CA in the CA Secret.
     Own(LeafRequest),
-    /// Read from this folder, for these DNS names.
+    /// Read from this directory. It must be valid for these DNS names.
     Files(PathBuf, Vec<String>),
 }
 
-/// The certificate and the task that keeps it.
+/// A handle to the serving certificate, shared with the task that renews it.
 #[derive(Clone)]
 pub struct ServingLeaf {
     state: Arc<Mutex<State>>,
@@ -43,35 +43,35 @@ struct State {
     trouble: Option<Trouble>,
 }
 
-/// What is wrong with what the next certificate would be made of.
+/// A problem with the CA Secret or the mounted files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Trouble {
     effect: Effect,
     error: String,
 }
 
-/// What that means for what is served.
+/// How a refresh error affects the served certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Effect {
-    /// There is nothing to serve yet.
+    /// There is no certificate to serve yet.
     NoneYet,
-    /// The certificate stays that is there.
+    /// The current certificate is still served, but cannot be renewed.
     NoNew,
-    /// The CA Secret is damaged; certificates are signed by the authority that it held before.
+    /// The CA Secret is invalid. Certificates are signed with the last valid CA.
     LastAuthority,
 }
 
-/// Who decides what is served.
+/// The state machine that selects the certificate to serve.
 enum Keeper {
     Own(Box<Replica>),
     Files(PathBuf, Mounted),
 }
 
-/// What one look came to.
+/// The result of one refresh.
 struct Refresh {
-    /// Served from now on, and when it is valid.
+    /// The new certificate to serve, and its validity period.
     switched: Option<(Arc<CertifiedKey>, Validity)>,
-    /// When the authority is valid.
+    /// The validity period of the CA.
     authority: Option<Validity>,
     trouble: Option<Trouble>,
 }
@@ -92,7 +92,7 @@ impl Refresh {
 }
 
 impl ServingLeaf {
-    /// Keeps a certificate in `resolver`, until `stop`.
+    /// Spawns a task that keeps a current certificate in `resolver` until `stop` is canceled.
     pub fn keep(
         trust: Trust,
         source: Source,
@@ -114,7 +114,7 @@ impl ServingLeaf {
         Self { state: Arc::new(Mutex::new(State { keeper, trouble: None })), trust, metrics }
     }
 
-    /// Whether the API server accepts what is served.
+    /// Checks that the API server will trust the served certificate.
     pub fn ready(&self) -> Result<(), String> {
         self.trust.ready()?;
         self.state.lock().ready(&self.trust.live(), Clock::wall())
@@ -133,7 +133,7 @@ impl ServingLeaf {
         }
     }
 
-    /// One look. The same trouble is told once.
+    /// Refreshes the certificate. A repeated error is logged only once.
     fn tick(&self, resolver: &CertResolver, now: Timestamp) {
         let mut state = self.state.lock();
         let refresh = state.keeper.refresh(&self.trust, now);
@@ -159,10 +159,10 @@ impl Trouble {
         match self.effect {
             Effect::NoneYet => tracing::error!(%error, "no serving certificate yet"),
             Effect::NoNew => {
-                tracing::error!(%error, "no new serving certificate; the present one goes on being served");
+                tracing::error!(%error, "failed to renew the serving certificate; still serving the current one");
             }
             Effect::LastAuthority => {
-                tracing::error!(%error, "the CA Secret cannot be used; the authority that it held before goes on signing");
+                tracing::error!(%error, "the CA Secret is invalid; signing certificates with the last valid CA");
             }
         }
     }

@@ -1,7 +1,8 @@
-//! The webhook: answers admission reviews from the cache, with a live read where that may be late, and writes nothing on the way.
+//! Belay's admission handlers. They respond from the cache, read from the API server if the cache may be stale, and never
+//! write on the request path.
 //!
-//! Every review that can be read gets a 200 with a valid answer, whatever happens inside: an API server that gets
-//! anything else falls back to `failurePolicy`, and many drainers give up at its errors.
+//! Every review that can be parsed gets HTTP 200 with a valid response, even after an internal failure. On any other
+//! response the API server applies `failurePolicy`, and many eviction clients give up on the resulting error.
 
 pub mod bindings;
 pub mod busy;
@@ -52,64 +53,61 @@ use memory::Victims;
 use recorder::Recorder;
 use review::{Answer, Request, Review};
 
-/// The path of creations of pods that busy rules select.
+/// The path for creations of pods that busy rules select.
 pub const BUSY_PATH: &str = "/mutate/busy";
-/// The path of the entries that hold an eviction where the replica behind the first one has died.
+/// The path for the standby entries, which hold an eviction if the replica behind the first entry has failed.
 pub const STANDBY_PATH: &str = "/validate/eviction/standby";
-/// The path of bindings of pods.
+/// The path for pod bindings.
 pub const BINDINGS_PATH: &str = "/mutate/bindings";
-/// The path of creations of Deployments' pods.
+/// The path for creations of Deployment pods.
 pub const PODS_PATH: &str = "/mutate/pods";
 
-/// Of several refusals the API server passes on the first that comes (`k8s.io/apiserver`
-/// `pkg/admission/plugin/webhook/validating/dispatcher.go`). That is to be the first entry's, whose name people know.
+/// How long standby entries delay a denial. The API server returns the first denial that it receives (`k8s.io/apiserver`
+/// `pkg/admission/plugin/webhook/validating/dispatcher.go`). That should be the first entry's, whose name users know.
 const STANDBY_DELAY: Duration = Duration::from_millis(100);
 
-/// Up to so many bytes an object is read whole within a millisecond; most pods have a quarter of that.
+/// The largest body that can be fully parsed within a millisecond. Most pods are a quarter of this size.
 const LARGE_BODY: usize = 32 << 10;
 
-/// So many answers that take long may be under way before others wait for them. Each has a stack and a heap of its own.
+/// Maximum number of concurrent slow requests before other requests wait. Each thread has its own stack and heap.
 const MOST_THREADS: usize = 16;
 
-/// What the endpoints work with.
+/// The state shared by all endpoints.
 pub struct Handlers {
-    /// The cache.
+    /// The cache of watched objects.
     pub index: Index,
-    /// The watches that fill it.
+    /// Health of the watches that populate `index`.
     pub health: Vec<Health>,
-    /// The watches that only busy rules need.
+    /// Health of the watches that only busy rules need.
     pub rule_health: RuleHealth,
-    /// The configuration in force.
+    /// The current configuration.
     pub settings: Arc<ArcSwap<Settings>>,
-    /// What this replica remembers of victims.
+    /// In-memory state of pods held for a handover.
     pub victims: Victims<belay_decide::drain::Memory>,
-    /// What it remembers of busy ones.
+    /// In-memory state of pods held by a busy rule.
     pub busy_victims: Victims<belay_decide::busy::eviction::Memory>,
-    /// What it remembers of those that its cache was behind with.
+    /// In-memory state of pods held because the cache was stale.
     pub unseen: Victims<memory::Unseen>,
-    /// How each evictor has been asking for each pod that is held.
+    /// The retry rate of each eviction client for each held pod.
     pub paces: Victims<belay_decide::evictors::pace::Pace>,
-    /// What each busy rule selects.
+    /// The selectors of each busy rule.
     pub selects: Arc<Vec<Selects>>,
-    /// What deletion costs at a bind are made of; absent while they are off.
+    /// State for setting deletion costs at bind time. `None` if deletion costs are disabled.
     pub bind_time: Option<BindTime>,
-    /// Reads what an idle pod's state depends on; absent where there is no API server.
+    /// Reads objects directly from the API server. `None` if there is no API server.
     pub live: Option<LiveReader>,
-    /// Which kinds the API server serves.
+    /// The kinds that the API server serves.
     pub resources: Resources,
-    /// Where holds are recorded.
     pub recorder: Recorder,
-    /// The counters.
     pub metrics: Arc<Metrics>,
-    /// The clock.
     pub clock: Clock,
-    /// By what name this replica answers probes: its pod's.
+    /// This replica's pod name, which it reports to the self-probe.
     pub replica: String,
 }
 
 impl Handlers {
-    /// What answers from this cache alone: nothing is remembered yet, no watch is waited for, there is no API server to
-    /// ask, and costs are off.
+    /// Creates handlers that use only `index`. They have no in-memory state, no watches to wait for and no API server, and
+    /// deletion costs are disabled.
     pub fn new(index: Index, settings: Arc<ArcSwap<Settings>>, recorder: Recorder, metrics: Arc<Metrics>) -> Self {
         Self {
             index,
@@ -131,24 +129,23 @@ impl Handlers {
         }
     }
 
-    /// The caches that decisions about handovers need are filled.
+    /// Returns whether the caches that handover decisions need have synced.
     pub fn is_synced(&self) -> bool {
         self.health.iter().all(Health::is_synced)
     }
 
-    /// The API server serves what responders respond to, so that a new pod may name one.
+    /// Returns whether the API server serves the lifecycle API, so that a new pod can list eviction responders.
     pub fn is_responding(&self) -> bool {
         static EVICTION: LazyLock<GroupKind> = LazyLock::new(lifecycle::eviction);
         self.resources.has(&EVICTION)
     }
 
-    /// It is known which pods busy rules govern.
+    /// Returns whether the caches of the pods that busy rules select have synced.
     pub fn are_governed_pods_synced(&self) -> bool {
         self.is_synced() && self.rule_health.are_governed_pods_synced()
     }
 }
 
-/// An endpoint.
 #[derive(Clone, Copy)]
 enum Endpoint {
     Eviction,
@@ -178,7 +175,7 @@ impl Endpoint {
             Self::Eviction => eviction::answer(handlers, request, eviction::Entry::First).await,
             Self::Standby => eviction::answer(handlers, request, eviction::Entry::Standby).await,
             Self::Canary => canary::answer(handlers, request),
-            // Its pod is read with the review. What does not read so is none that could be steered.
+            // `respond` handles every pod that it can parse with the review. Any other object is allowed unchanged.
             Self::Pods => Answer::default(),
             Self::Busy => busy::answer(handlers, request),
             Self::Bindings => bindings::answer(handlers, request).await,
@@ -186,7 +183,7 @@ impl Endpoint {
     }
 }
 
-/// The endpoints.
+/// Builds the router for all endpoints.
 pub fn router(handlers: Arc<Handlers>) -> Router {
     Endpoint::ALL.into_iter().fold(Router::new(), move |routes, endpoint| {
         let seconds = handlers.metrics.review_seconds(endpoint.path());
@@ -203,24 +200,24 @@ pub fn router(handlers: Arc<Handlers>) -> Router {
     })
 }
 
-/// An endpoint with what it needs.
+/// An endpoint and its state.
 struct Route {
     handlers: Arc<Handlers>,
     endpoint: Endpoint,
-    /// How long its answers take.
+    /// The latency of its responses.
     seconds: Histogram,
 }
 
 impl Route {
-    /// Whether the answer may keep a thread for milliseconds: that to a large body, and one by the expressions of busy rules.
-    /// A bind sees to it by itself, since it mostly waits for the API server.
+    /// Returns whether the request may occupy a thread for milliseconds, because its body is large or busy rule expressions
+    /// must be evaluated. The bindings handler covers its own slow steps, because it mostly waits for the API server.
     fn may_take_long(&self, body: &[u8]) -> bool {
         let asks_rules = matches!(self.endpoint, Endpoint::Eviction | Endpoint::Standby | Endpoint::Busy);
         body.len() > LARGE_BODY || asks_rules && !self.handlers.index.rules().is_empty()
     }
 }
 
-/// Whether the content type is JSON's: the one header that is read, and not worth a copy of all.
+/// An extractor for whether the content type is JSON. It avoids copying all headers to read one.
 struct IsJson(bool);
 
 impl<S: Sync> FromRequestParts<S> for IsJson {
@@ -249,7 +246,7 @@ async fn respond(Route { handlers, endpoint, seconds }: &Route, is_json: bool, b
         Err(error) => return refuse(&format!("the body is not an AdmissionReview: {error}")),
     };
     let Some(request) = &review.request else { return refuse("the AdmissionReview has no request") };
-    // Or every request would carry, and copy, the room that the longest way of any endpoint needs.
+    // Without the box, every request would allocate and copy a future as large as the largest of any endpoint.
     let answer = Box::pin(endpoint.answer(handlers, request)).await;
     took();
     if matches!(endpoint, Endpoint::Standby) && answer.refusal.is_some() {
@@ -258,8 +255,8 @@ async fn respond(Route { handlers, endpoint, seconds }: &Route, is_json: bool, b
     reply(&answer, review.api_version.as_deref(), &request.uid)
 }
 
-/// Answers a review that the endpoints did not get to, or not to the end of: overload, a read that hangs or a defect of
-/// ours lets it through, and says so, since an error would end most drains and block pods.
+/// Allows a review with a warning if its handler did not finish, because of overload, a timeout or a panic. An error
+/// response would abort most drains and block pod creation.
 pub fn unserved(unserved: Unserved<'_>) -> Response {
     if !is_json(unserved.content_type) {
         return refuse("the content type must be application/json");
@@ -270,12 +267,12 @@ pub fn unserved(unserved: Unserved<'_>) -> Response {
     };
     let Some(request) = &review.request else { return refuse("the AdmissionReview has no request") };
     let why = match unserved.reason {
-        UnservedReason::Overloaded => "too many requests at once",
-        UnservedReason::Panicked => "internal error, see the webhook's log",
-        UnservedReason::TimedOut => "not answered in time",
+        UnservedReason::Overloaded => "the webhook is overloaded",
+        UnservedReason::Panicked => "internal error (see the webhook's logs)",
+        UnservedReason::TimedOut => "the webhook timed out",
     };
     let api_version = review.api_version.as_deref();
-    reply(&Answer::allow_with(format!("belay: {why}; request let through unlooked at")), api_version, &request.uid)
+    reply(&Answer::allow_with(format!("belay: {why}; request allowed without checks")), api_version, &request.uid)
 }
 
 fn reply(answer: &Answer, api_version: Option<&str>, uid: &str) -> Response {
@@ -290,28 +287,30 @@ fn is_json(content_type: Option<&HeaderValue>) -> bool {
     kind.is_some_and(|kind| kind.trim_ascii().eq_ignore_ascii_case(b"application/json"))
 }
 
-/// Longest problem that is answered and logged, in characters: it may quote what was sent.
+/// Maximum length of an error in responses and logs, in characters. The error may quote the request.
 const MAX_PROBLEM: usize = 200;
 
-/// That something was refused is told by the process, whoever sent it and wherever to.
+/// Throttles the log of rejected requests across all clients and endpoints.
 static REFUSED: LogThrottle = LogThrottle::new();
 
 fn refuse(problem: &str) -> Response {
     let problem: String = problem.chars().take(MAX_PROBLEM).collect();
     if REFUSED.is_due() {
-        tracing::warn!(%problem, "request refused");
+        tracing::warn!(%problem, "rejected a request that is not a valid AdmissionReview");
     }
     (StatusCode::BAD_REQUEST, format!("belay: {problem}\n")).into_response()
 }
 
-/// The limits of the webhook's server.
+/// Returns the limits of the webhook's server.
 pub fn server_options() -> Options {
     Options { name: "belay", ..Options::default() }
 }
 
-/// Where requests are answered: on one thread, which answers tens of times what the largest clusters ask. Threads that wake
-/// each other and free each other's memory take half as long again for each. An answer that may take long keeps the thread,
-/// and a further one goes on with the others ([`without_blocking`]).
+/// Builds the runtime that serves requests.
+///
+/// One worker thread handles tens of times the load of the largest clusters. With more workers, each request takes 50%
+/// longer, because threads wake each other and free each other's memory. A slow request keeps its thread, and another
+/// thread takes over the remaining requests ([`without_blocking`]).
 pub fn runtime() -> std::io::Result<Runtime> {
     Builder::new_multi_thread()
         .worker_threads(1)

@@ -1,7 +1,7 @@
-//! What this replica remembers of the victims that it held.
+//! This replica's in-memory state of the pods that it has held.
 //!
-//! Short-lived by design: everything that must outlive the process is in the API. It bounds a hold whose record
-//! was lost, guards against a wall clock that is set back, and keeps a release.
+//! The state is short-lived: everything that must outlive the process is stored in the API. It limits a hold whose
+//! EvictionHold was lost, guards against the wall clock moving backward, and remembers releases.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,13 +10,13 @@ use belay_decide::evictors::pace::Pace;
 use belay_decide::{busy, drain};
 use parking_lot::{Mutex, MutexGuard};
 
-/// How many victims are remembered. A full drain of the largest clusters Kubernetes supports touches 150,000
-/// pods over hours; held ones at any time are far fewer, and each costs about 150 bytes.
+/// Maximum number of entries. A full drain of the largest clusters that Kubernetes supports evicts 150,000 pods over
+/// hours, but far fewer are held at a time. An entry uses about 150 bytes.
 const CAPACITY: usize = 20_000;
 
-/// What is remembered of one victim.
+/// An entry with an age, which determines the entries to drop when the map is full.
 pub trait Aged: Copy {
-    /// Uptime of this process when it was first asked.
+    /// Returns the process uptime at the first eviction request.
     fn first(&self) -> Duration;
 }
 
@@ -38,7 +38,7 @@ impl Aged for Pace {
     }
 }
 
-/// When this replica was first asked about a pod that it did not see as it is.
+/// The time of the first eviction request for a pod whose cached state was stale.
 #[derive(Clone, Copy, Debug)]
 pub struct Unseen(pub drain::Moment);
 
@@ -48,7 +48,7 @@ impl Aged for Unseen {
     }
 }
 
-/// The memory, by UID of the victim.
+/// A bounded map of per-pod state, keyed by UID.
 #[derive(Debug)]
 pub struct Victims<M> {
     by_uid: Mutex<HashMap<Box<str>, M>>,
@@ -60,26 +60,24 @@ impl<M> Default for Victims<M> {
     }
 }
 
-/// The memory, locked while one request is decided, so that two requests for one victim at once see one first
-/// moment.
+/// A lock on the map. It is held for a whole decision, so that concurrent requests for one pod agree on the time of the
+/// first request.
 pub struct Locked<'a, M> {
     by_uid: MutexGuard<'a, HashMap<Box<str>, M>>,
 }
 
 impl<M> Victims<M> {
-    /// Locks it.
     pub fn lock(&self) -> Locked<'_, M> {
         Locked { by_uid: self.by_uid.lock() }
     }
 }
 
 impl<M: Aged> Locked<'_, M> {
-    /// What is remembered of a victim.
     pub fn get(&self, uid: &str) -> Option<M> {
         self.by_uid.get(uid).copied()
     }
 
-    /// Remembers. Beyond the capacity the victims that were asked for first go: theirs are the holds that ended.
+    /// Inserts or updates an entry. If the map is full, drops the older half first, because those holds have ended.
     pub fn put(&mut self, uid: &str, memory: M) {
         if let Some(known) = self.by_uid.get_mut(uid) {
             *known = memory;

@@ -1,9 +1,9 @@
-//! `POST /mutate/pods`: keeps a replacement off its victim's node while a handover runs, and names Belay as a responder
-//! of pods that are protected, where the API server serves that.
+//! `POST /mutate/pods`: keeps a replacement pod off the held pod's node during a handover. It also registers Belay as an
+//! eviction responder of protected pods, if the API server supports responders.
 //!
-//! Nearly every pod takes the short way: it does not belong to a workload with a hold, nor to a protected one, and is
-//! let through untouched. A patch is made only of operations that cannot be refused; a request that is odd in any way is
-//! let through as it is, since a refused patch would block the pod's creation.
+//! Most pods belong to a workload that has no hold and no policy, and are allowed unchanged. A patch that fails to apply
+//! would block the pod's creation. Patches therefore contain only operations that cannot fail, and a malformed request is
+//! allowed unchanged.
 
 use std::borrow::Cow;
 
@@ -21,11 +21,11 @@ use belay_cluster::cache::index::workload_named_in;
 use belay_cluster::project::busy::MIRROR_ANNOTATION;
 use belay_cluster::settings::Settings;
 
-/// What is read of a pod that is to be created.
+/// The fields of a new pod that the handler reads.
 #[derive(Debug, Default)]
 pub struct Pod<'a> {
     metadata: Meta<'a>,
-    /// Without it there is nothing to add to.
+    /// A pod without a spec is not patched.
     spec: Option<Spec<'a>>,
 }
 
@@ -57,7 +57,7 @@ struct Annotations<'a> {
     mirror: Option<&'a RawValue>,
 }
 
-/// Of all owners the name of the ReplicaSet that controls the pod.
+/// The name of the controlling ReplicaSet, read from `ownerReferences`.
 #[derive(Debug, Default)]
 struct ReplicaSet<'a>(Option<Cow<'a, str>>);
 
@@ -100,7 +100,7 @@ skim_fields! {
     }
 }
 
-/// Answers one pod creation.
+/// Handles the review of a pod creation.
 pub fn answer(handlers: &Handlers, request: &Request<'_, Pod<'_>>) -> Answer {
     let settings = handlers.settings.load();
     if !settings.hold_enabled || !handlers.is_synced() {
@@ -136,7 +136,7 @@ impl Pod<'_> {
         self.metadata.annotations.as_ref().is_some_and(|all| all.mirror.is_some())
     }
 
-    /// The qualified name of its workload.
+    /// Returns the qualified name of the pod's workload.
     fn workload(&self) -> Option<Cow<'_, str>> {
         workload_named_in(self.metadata.replica_set.as_ref()?.0.as_deref()?, |key| {
             self.metadata.labels.as_ref()?.get(key)
@@ -144,7 +144,7 @@ impl Pod<'_> {
     }
 }
 
-/// The node of the pod's victim, and others that go; absent where no handover runs.
+/// Returns the held pod's node and other nodes that are being removed, or `None` if no handover is in progress.
 fn nodes_to_avoid(handlers: &Handlers, request: &Request<'_, Pod<'_>>, pod: &Pod<'_>) -> Option<Vec<String>> {
     if pod.is_mirror() || pod.spec.as_ref()?.node_name.is_some() {
         return None;
@@ -152,13 +152,13 @@ fn nodes_to_avoid(handlers: &Handlers, request: &Request<'_, Pod<'_>>, pod: &Pod
     handlers.index.new_pod(request.namespace.as_deref()?, &pod.workload()?, steer::avoid)
 }
 
-/// What keeps the pod off these nodes; nothing where its affinity is no JSON.
+/// Returns the node affinity that keeps the pod off `nodes`, or `None` if its existing affinity cannot be parsed.
 fn affinity_against<'a>(nodes: &'a [String], pod: &Pod<'_>) -> Option<steer::Adds<'a>> {
     let affinity = pod.spec.as_ref()?.affinity.filter(|_| !nodes.is_empty()).map(|raw| serde_json::from_str(raw.get()));
     steer::patch(nodes, affinity.transpose().ok()?.as_ref())
 }
 
-/// The entry by which a protected pod names Belay as a responder.
+/// Returns the operation that adds Belay to a protected pod's `spec.evictionResponders`.
 fn responder(
     handlers: &Handlers,
     settings: &Settings,
@@ -178,13 +178,13 @@ fn responder(
     lifecycle::entry(responders.as_ref(), group.as_ref())
 }
 
-/// The JSON Patch.
+/// Serializes the operations as a JSON Patch.
 pub(super) fn encode(adds: Vec<AddOperation>) -> Option<Vec<u8>> {
     let operations: Vec<_> = adds.into_iter().map(PatchOperation::Add).collect();
     serde_json::to_vec(&operations).ok()
 }
 
-/// Adds a value below `metadata`, by these keys.
+/// Returns an operation that adds `value` at the path `keys` under `metadata`.
 pub(super) fn add_to_metadata(keys: &[&str], value: Value) -> AddOperation {
     AddOperation { path: PointerBuf::from_tokens(["metadata"].iter().chain(keys).copied()), value }
 }

@@ -1,11 +1,11 @@
-//! Records holds in the API, and that their evictions are asked for still, outside the request path.
+//! Writes EvictionHolds and their `status.lastRequestedAt` outside the request path.
 //!
-//! A request puts the hold into a bounded queue and is answered; this task writes it. The hold's name derives
-//! from the victim's name and UID, so the replicas' writes meet and one object comes of them. What is lost (queue
-//! full, API server away) is asked for again by the drainer's next request.
+//! A handler puts the hold into a bounded queue and responds, and background tasks write it. The hold's name is derived
+//! from the pod's name and UID, so concurrent replicas create only one object. If a write is lost because the queue is
+//! full or the API server is unavailable, the eviction client's next retry queues it again.
 //!
-//! An eviction that is asked for again is noted in its hold's status, seldom, and the last request of all when its turn
-//! has come: a drain is over `abandonAfter` after that.
+//! Retries update `status.lastRequestedAt` at a limited rate. The final request is written once the limit allows it,
+//! because a drain is considered abandoned `abandonAfter` after that request.
 
 #[cfg(test)]
 mod tests;
@@ -32,38 +32,38 @@ use belay_cluster::metrics::Metrics;
 use belay_cluster::rate::TokenBucket;
 use belay_cluster::tasks::Tasks;
 
-/// How many holds may wait to be written. At 20 writes a second this is 50 s of work, longer than a drainer waits
-/// before it asks again; more would only be stale.
+/// Maximum number of queued writes. At 20 writes per second this is 50 s of work, which is longer than an eviction
+/// client's retry interval. Further entries would be stale.
 const QUEUE: usize = 1024;
 
-/// Pauses before the second, third and fourth try: within the half minute for which an unrecorded hold is held.
+/// Delays before the second, third and fourth attempt. They fit in the 30 seconds that an unrecorded hold lasts.
 const RETRIES: [Duration; 3] = [Duration::from_millis(250), Duration::from_secs(1), Duration::from_secs(4)];
 
-/// A write that takes longer has failed: its retries must fit into the unrecorded grace.
+/// Timeout of one attempt. The retries must fit in the grace period of an unrecorded hold.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How often it is noted that an eviction is asked for still. Drainers ask every few seconds, and what reads it counts in
-/// minutes.
+/// Minimum interval between updates of `status.lastRequestedAt`. Eviction clients retry every few seconds, but readers
+/// of the field need only minute precision.
 pub const NOTE_EVERY: SignedDuration = SignedDuration::from_mins(1);
 
-/// How often requests are looked at that wait to be noted: little beside [`NOTE_EVERY`].
+/// How often to flush pending request times. It is short compared with [`NOTE_EVERY`].
 const CATCH_UP_EVERY: Duration = Duration::from_secs(5);
 
-/// How many holds are written at once: a drain asks for all pods of a node at once, and each write waits mostly.
+/// Number of concurrent writers. A drain evicts all pods of a node concurrently, and a write mostly waits for I/O.
 const WRITERS: usize = 8;
 
-/// The way into the queue. Cheap to clone.
+/// A handle to the write queue. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Recorder {
     queue: mpsc::Sender<Entry>,
     waiting: Arc<Mutex<HashSet<Key>>>,
     noted: Arc<Victims<Noted>>,
-    /// The last request for each victim, until its hold says it.
+    /// The latest request time of each pod, until its hold's status shows it.
     unnoted: Arc<Mutex<HashMap<PodKey, Timestamp>>>,
     metrics: Arc<Metrics>,
 }
 
-/// What is to be written.
+/// A queued write.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Entry {
     pub(super) namespace: String,
@@ -72,13 +72,13 @@ pub(super) struct Entry {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum What {
-    /// A hold, and that of an earlier drain whose name it takes.
+    /// Creates a hold. First deletes the hold of an earlier drain that has the same name, if one is given.
     Hold(Box<HoldSpec>, Option<ObjectRef>),
-    /// That the eviction of this hold's victim was asked for at this time.
+    /// Sets the hold's `status.lastRequestedAt`.
     Asked { name: String, uid: String, at: Timestamp },
 }
 
-/// What tells entries apart: the UID of the victim and the reason, or the UID of the hold.
+/// The deduplication key: the pod's UID and the hold reason, or the hold's UID.
 type Key = (String, Option<HoldReason>);
 
 impl Entry {
@@ -90,7 +90,7 @@ impl Entry {
     }
 }
 
-/// Uptime when this replica last had an eviction noted.
+/// The process uptime at which this replica last queued a status update for a hold.
 #[derive(Clone, Copy, Debug)]
 struct Noted(Duration);
 
@@ -101,7 +101,7 @@ impl Aged for Noted {
 }
 
 impl Recorder {
-    /// A queue, and the tasks that write what comes through it until `stop`.
+    /// Creates the queue and spawns its writers, which run until `stop` is canceled.
     pub fn start(
         client: &Client,
         writes_per_second: u32,
@@ -124,30 +124,30 @@ impl Recorder {
         recorder
     }
 
-    /// The queue alone.
+    /// Creates the queue without writers.
     pub(super) fn queue(metrics: Arc<Metrics>) -> (Self, mpsc::Receiver<Entry>) {
         let (queue, entries) = mpsc::channel(QUEUE);
         (Self { queue, waiting: Arc::default(), noted: Arc::default(), unnoted: Arc::default(), metrics }, entries)
     }
 
-    /// Has a hold recorded; returns at once. A hold that waits to be written already is not queued again.
+    /// Queues the creation of a hold, unless it is already queued. Does not block.
     pub fn record(&self, namespace: &str, spec: HoldSpec) {
         self.replace(namespace, None, spec);
     }
 
-    /// The same, in the place of the hold of an earlier drain, where there is one.
+    /// Queues the creation of a hold that replaces the hold of an earlier drain, if there is one.
     pub fn replace(&self, namespace: &str, earlier: Option<ObjectRef>, spec: HoldSpec) {
         self.put(Entry { namespace: namespace.to_owned(), what: What::Hold(Box::new(spec), earlier) });
     }
 
-    /// Has it noted that the eviction of a hold's victim is asked for again; returns at once. Once in [`NOTE_EVERY`],
-    /// whichever replica is asked, as far as this one sees what the others wrote.
+    /// Queues an update of the hold's `status.lastRequestedAt`. Does not block. Updates are limited to one per
+    /// [`NOTE_EVERY`] across all replicas, provided that this replica's cache shows the others' writes.
     pub fn record_retry(&self, hold: &HoldView, now: Moment) {
         self.unnoted.lock().insert(PodKey::new(&hold.namespace, &hold.spec.victim_name), now.wall);
         self.note(hold, now.wall, now);
     }
 
-    /// Has the requests noted after which no other came, until `stop`.
+    /// Periodically writes request times that no later request has flushed, until `stop` is canceled.
     pub async fn flush_periodically(self, index: Index, clock: Clock, stop: CancellationToken) {
         while stop.run_until_cancelled(tokio::time::sleep(CATCH_UP_EVERY)).await.is_some() {
             self.flush_retries(&index, clock.now());
@@ -171,7 +171,7 @@ impl Recorder {
     }
 
     fn note(&self, hold: &HoldView, at: Timestamp, now: Moment) {
-        // What began before anybody asked says nothing of when somebody did.
+        // A hold that started without an eviction request has a `requestedAt` that is not the time of a request.
         let first = (hold.spec.trigger == HoldTrigger::Eviction).then_some(hold.spec.requested_at);
         let known = hold.status.last_requested_at.max(first);
         if known.is_some_and(|known| now.wall.duration_since(known) < NOTE_EVERY) {
@@ -200,7 +200,7 @@ impl Recorder {
     }
 }
 
-/// What writes the queue's entries.
+/// A task that executes queued writes.
 #[derive(Clone)]
 struct Writer {
     client: Client,
@@ -231,14 +231,14 @@ impl Writer {
     }
 }
 
-/// What came of an entry.
+/// The outcome of a successful write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Written {
-    /// The hold is there now.
+    /// The hold was created.
     Created,
-    /// The hold was there already.
+    /// The hold already existed.
     Exists,
-    /// The request is noted.
+    /// `status.lastRequestedAt` was updated.
     Noted,
 }
 
@@ -254,7 +254,7 @@ impl Written {
 
 fn log_hold_write(namespace: &str, spec: &HoldSpec, result: &Result<Written, ApplyError>) {
     match result {
-        // One line an episode, from the replica whose write created the record.
+        // Log each hold once, on the replica that created the EvictionHold.
         Ok(Written::Created) => tracing::info!(
             %namespace,
             victim = %spec.victim_name,
@@ -270,7 +270,8 @@ fn log_hold_write(namespace: &str, spec: &HoldSpec, result: &Result<Written, App
             %error,
             %namespace,
             victim = %spec.victim_name,
-            "hold not recorded; unrecorded, it is let go after half a minute"
+            "hold not recorded: failed to create the EvictionHold; unless a retry succeeds, the eviction is allowed \
+             30s after the first request"
         ),
     }
 }
@@ -278,12 +279,14 @@ fn log_hold_write(namespace: &str, spec: &HoldSpec, result: &Result<Written, App
 fn log_request_write(namespace: &str, hold: &str, result: &Result<Written, ApplyError>) {
     match result {
         Ok(_) => {}
-        Err(error) if error.is_benign() => tracing::debug!(%error, %namespace, hold, "nothing to be noted on"),
+        Err(error) if error.is_benign() => {
+            tracing::debug!(%error, %namespace, hold, "skipped status update: the EvictionHold was deleted or replaced");
+        }
         Err(error) => tracing::warn!(
             %error,
             %namespace,
             hold,
-            "not noted that the eviction is asked for still; a surge may end before it"
+            "failed to update EvictionHold status.lastRequestedAt; surge replicas may be removed early"
         ),
     }
 }
@@ -309,7 +312,7 @@ async fn write(client: &Client, entry: &Entry) -> Result<Written, ApplyError> {
             let object = holds::name_of(namespace, &hold_name(spec.reason, &spec.victim_name, &spec.victim_uid));
             if let Some(earlier) = earlier {
                 match within(WRITE_TIMEOUT, object.clone(), holds::delete(client, earlier)).await {
-                    // Another replica was quicker, or its drain goes on after all.
+                    // Another replica deleted the hold first, or its drain has resumed.
                     Err(error) if error.is_benign() => {}
                     deleted => deleted?,
                 }

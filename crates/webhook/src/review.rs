@@ -1,8 +1,8 @@
-//! AdmissionReviews: what is read of a request, and the answer's bytes.
+//! Parses AdmissionReview requests and encodes responses.
 //!
-//! Only the fields that decisions read are parsed, borrowed from the body: a typed round trip costs five times as
-//! much and drops fields that are newer than the types. Parsing is lenient where servers and clients differ
-//! (policy/v1 and v1beta1 bodies, absent `metadata.namespace`, absent `userInfo`).
+//! Only the fields that decisions need are parsed, and they borrow from the body. A typed round trip costs five times as
+//! much and drops fields that are newer than the types. Parsing is lenient where servers and clients differ: policy/v1
+//! and v1beta1 bodies, a missing `metadata.namespace`, and a missing `userInfo`.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -15,45 +15,40 @@ use serde_json::value::RawValue;
 
 use super::skim::{self, Json, Skim, skim_fields};
 
-/// A review as it comes in, its object unparsed, or read in the same go where one knows what it has to be.
+/// An incoming AdmissionReview. Its object stays unparsed, unless `O` is a type to parse it into in the same pass.
 #[derive(Debug, Deserialize)]
 #[serde(bound(deserialize = "O: Deserialize<'de>"))]
 pub struct Review<'a, O = &'a RawValue> {
-    /// `admission.k8s.io/v1`; echoed.
+    /// Normally `admission.k8s.io/v1`. Echoed in the response.
     #[serde(borrow, default, rename = "apiVersion")]
     pub api_version: Option<Cow<'a, str>>,
-    /// The request.
     pub request: Option<Request<'a, O>>,
 }
 
-/// The request of a review.
+/// The `request` of an AdmissionReview.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", bound(deserialize = "O: Deserialize<'de>"))]
 pub struct Request<'a, O = &'a RawValue> {
-    /// Echoed in the answer; an answer without it is thrown away by the API server.
+    /// Echoed in the response. The API server discards a response without it.
     #[serde(borrow)]
     pub uid: Cow<'a, str>,
-    /// Name of the object; absent where the server is to make one up.
+    /// Name of the object. `None` if the API server will generate it.
     #[serde(borrow, default)]
     pub name: Option<Cow<'a, str>>,
-    /// Namespace of the object.
     #[serde(borrow, default)]
     pub namespace: Option<Cow<'a, str>>,
-    /// The request changes nothing, by its URL.
+    /// Whether the request URL specifies a dry run.
     #[serde(default)]
     pub dry_run: Option<bool>,
-    /// Who asks.
     #[serde(borrow, default)]
     pub user_info: Option<UserInfo<'a>>,
-    /// The object.
     #[serde(default = "Option::default")]
     pub object: Option<O>,
 }
 
-/// Who asks.
+/// The user who made the request.
 #[derive(Debug, Default, Deserialize)]
 pub struct UserInfo<'a> {
-    /// User name.
     #[serde(borrow, default)]
     pub username: Option<Cow<'a, str>>,
 }
@@ -62,10 +57,9 @@ pub struct UserInfo<'a> {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Eviction<'a> {
-    /// Name and perhaps namespace of the pod.
+    /// The pod's name, and optionally its namespace.
     #[serde(borrow, default)]
     pub metadata: Option<EvictionMeta<'a>>,
-    /// How to delete.
     #[serde(borrow, default)]
     pub delete_options: Option<DeleteOptions<'a>>,
 }
@@ -85,10 +79,9 @@ pub struct EvictionMeta<'a> {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DeleteOptions<'a> {
-    /// Non-empty: nothing is to be changed. `kubectl drain --dry-run=server` says it here alone.
+    /// Non-empty for a dry run. `kubectl drain --dry-run=server` sets only this field.
     #[serde(borrow, default)]
     pub dry_run: Option<Vec<Cow<'a, str>>>,
-    /// Which pod is meant.
     #[serde(borrow, default)]
     pub preconditions: Option<UidPrecondition<'a>>,
 }
@@ -96,15 +89,15 @@ pub struct DeleteOptions<'a> {
 /// `preconditions` of a deletion.
 #[derive(Debug, Default, Deserialize)]
 pub struct UidPrecondition<'a> {
-    /// UID of the pod that is meant.
+    /// UID of the pod to evict.
     #[serde(borrow, default)]
     pub uid: Option<Cow<'a, str>>,
 }
 
 impl<'a> Review<'a> {
-    /// Reads a body.
+    /// Parses a request body.
     pub fn parse(body: &'a [u8]) -> Result<Self, serde_json::Error> {
-        // Only serde_json says where something is wrong.
+        // Fall back to serde_json, because only it reports the location of an error.
         Self::parse_whole(body).map_or_else(|| serde_json::from_slice(body), Ok)
     }
 }
@@ -113,9 +106,9 @@ impl<'a, O> Review<'a, O>
 where
     Option<O>: Skim<'a>,
 {
-    /// Reads a body with its object, which a second time would cost as much again; absent where either is odd.
+    /// Parses a body and its object in one pass, which halves the cost. Returns `None` if either is malformed.
     pub fn parse_whole(body: &'a [u8]) -> Option<Self> {
-        // All of it is text, what is passed over, too.
+        // The skipped parts must be valid UTF-8 too.
         simdutf8::basic::from_utf8(body).ok()?;
         skim::from_slice(body)
     }
@@ -166,47 +159,47 @@ where
 skim_fields! { UserInfo { username: "username" } }
 
 impl<O> Request<'_, O> {
-    /// User name of who asks; empty where absent.
+    /// Returns the requester's user name, or an empty string if there is none.
     pub fn user(&self) -> &str {
         self.user_info.as_ref().and_then(|user| user.username.as_deref()).unwrap_or_default()
     }
 }
 
 impl Eviction<'_> {
-    /// The body asks for a dry run.
+    /// Returns whether `deleteOptions` specifies a dry run.
     pub fn is_dry_run(&self) -> bool {
         let options = self.delete_options.as_ref();
         options.and_then(|options| options.dry_run.as_ref()).is_some_and(|dry_run| !dry_run.is_empty())
     }
 
-    /// The UID that the client insists on.
+    /// Returns the UID precondition, if any.
     pub fn uid(&self) -> Option<&str> {
         let preconditions = self.delete_options.as_ref()?.preconditions.as_ref()?;
         preconditions.uid.as_deref().filter(|uid| !uid.is_empty())
     }
 }
 
-/// The answer to a review.
+/// The response to an AdmissionReview.
 #[derive(Clone, Debug, Default)]
 pub struct Answer {
-    /// Refused, with the status that the client gets; absent where allowed.
+    /// The status to return to the client. `None` if the request is allowed.
     pub refusal: Option<Refusal>,
-    /// Printed by the client.
+    /// Warnings for the client to print.
     pub warnings: Vec<String>,
-    /// JSON Patch operations, serialised; absent where nothing is changed.
+    /// The serialized JSON Patch. `None` if the object is not modified.
     pub patch: Option<Vec<u8>>,
 }
 
-/// A refusal like a PodDisruptionBudget's: HTTP 429, which every drainer takes for "not yet".
+/// A denial with HTTP 429, like that of a PodDisruptionBudget. Every eviction client retries on this status.
 #[derive(Clone, Debug)]
 pub struct Refusal {
-    /// The whole message.
+    /// The `message` of the Status.
     pub message: String,
     /// Machine-readable cause, in CamelCase.
     pub cause: &'static str,
-    /// What is awaited.
+    /// What the hold is waiting for. Sent as the message of the cause.
     pub awaited: String,
-    /// Seconds after which the client's library asks again by itself.
+    /// Seconds after which the client library retries automatically.
     pub retry_after_seconds: Option<i32>,
 }
 
@@ -234,13 +227,13 @@ struct WireCause<'a> {
 }
 
 impl Answer {
-    /// Lets the request through with a word to the client.
+    /// Allows the request with a warning.
     pub fn allow_with(warning: String) -> Self {
         Self { warnings: vec![warning], ..Self::default() }
     }
 
-    /// The bytes of the answer to the review with this UID. What every answer says is written as it stands here: to serialise
-    /// it costs as much as to decide it.
+    /// Encodes the response to the review with this UID. The constant parts are written as literals, because serializing
+    /// them costs as much as the decision.
     pub fn encode(&self, api_version: Option<&str>, uid: &str) -> Vec<u8> {
         static BASE64: LazyLock<Simd> = LazyLock::new(|| Simd::standard(PAD));
         let mut json = Vec::with_capacity(USUAL_BYTES);
@@ -260,7 +253,7 @@ impl Answer {
             json.extend_from_slice(br#","patchType":"JSONPatch","patch":""#);
             let start = json.len();
             json.resize(start + patch.len().div_ceil(3) * 4, 0);
-            // There is room for it.
+            // Cannot fail: the buffer was just resized to fit.
             let _ = BASE64.encode_slice(patch, &mut json[start..]);
             json.push(b'"');
         }
@@ -277,16 +270,16 @@ impl Refusal {
     }
 }
 
-/// The version that is asked for.
+/// The AdmissionReview version that the webhook configurations request.
 const V1: &str = "admission.k8s.io/v1";
 
-/// Most answers and patches are shorter, and so are written without being moved.
+/// Initial buffer capacity. Most responses and patches fit without reallocation.
 pub(super) const USUAL_BYTES: usize = 1024;
 
-/// Writes what is JSON already, and then a value.
+/// Appends the raw JSON `before`, and then the serialized `value`.
 pub(super) fn append(json: &mut Vec<u8>, before: &str, value: &(impl Serialize + ?Sized)) {
     json.extend_from_slice(before.as_bytes());
-    // Strings, numbers and what is made of them always serialise.
+    // Strings, numbers and types composed of them always serialize.
     let _ = serde_json::to_writer(json, value);
 }
 

@@ -1,13 +1,14 @@
-//! Reads a few fields of a large JSON text.
+//! Reads a few fields of a large JSON document.
 //!
-//! Nine tenths of a review are of no interest: `managedFields`, containers, volumes. serde_json checks them byte by byte,
-//! which costs more than all the rest of an answer; here it is only found where they end ([`skip`]). One loop walks all
-//! objects and fills fields where they stand. serde's visitors, one for each type, cost half as much again: between two
-//! requests the kernel has the processor, and little of their code stays in its caches.
+//! About 90% of a review is irrelevant: `managedFields`, containers, volumes. serde_json validates those parts byte by
+//! byte, which costs more than the rest of the request. This parser only finds where they end ([`skip`]). One loop walks
+//! all objects and fills fields in place. serde's per-type visitors cost 50% more, because the kernel runs between two
+//! requests and little of their code stays in the CPU caches.
 //!
-//! Of JSON it reads what serde_json reads, but for a list in place of an object. What is no JSON only in a member that nobody asks for, or by a control character
-//! in a string, may be read all the same; an API server sends none such. It does not say what is wrong; serde_json does.
-#![expect(clippy::inline_always, reason = "what is not inlined has only the instructions that every processor has")]
+//! The parser accepts all JSON that serde_json accepts, except for an array in place of an object. It may also accept
+//! invalid JSON inside a skipped member, or a control character in a string. An API server sends neither. The parser
+//! returns no error details; use serde_json for those.
+#![expect(clippy::inline_always, reason = "functions that are not inlined are compiled without the SIMD target features")]
 
 mod skip;
 #[cfg(test)]
@@ -18,16 +19,16 @@ use std::borrow::Cow;
 use fearless_simd::{Level, Simd, dispatch};
 use serde_json::value::RawValue;
 
-/// What can be read so. It must not contain itself: there is no bound on depth but the type's own.
+/// A type that can be skimmed from JSON. It must not be recursive, because only the type limits the parsing depth.
 pub trait Skim<'a> {
-    /// Takes the next value; absent where that is of another shape.
+    /// Consumes the next value. Returns `None` if it has the wrong type.
     fn skim(&mut self, json: &mut Json<'a>) -> Option<()>;
 }
 
-/// The key of a member, and where its value goes.
+/// An object key and the destination of its value.
 pub(super) type Field<'f, 'a> = (&'static str, &'f mut dyn Skim<'a>);
 
-/// Has structs read from objects: each of their fields from the member with this key, where there is one.
+/// Implements [`Skim`] for structs. Each field is read from the member with the given key, if it is present.
 macro_rules! skim_fields {
     ($($name:ident { $($field:ident: $key:expr),+ })+) => {$(
         impl<'a> $crate::skim::Skim<'a> for $name<'a> {
@@ -40,26 +41,26 @@ macro_rules! skim_fields {
 }
 pub(super) use skim_fields;
 
-/// Reads a whole text.
+/// Parses a complete document.
 pub(super) fn from_slice<'a, T: Skim<'a> + Default>(json: &'a [u8]) -> Option<T> {
     read_at(Level::new(), json)
 }
 
-/// The same with the instructions of this level.
+/// Parses a complete document with the given SIMD level.
 fn read_at<'a, T: Skim<'a> + Default>(level: Level, json: &'a [u8]) -> Option<T> {
     let (mut json, mut value) = (Json { rest: json, level }, T::default());
     value.skim(&mut json)?;
     trimmed(json.rest).is_empty().then_some(value)
 }
 
-/// A text that is being read.
+/// A cursor into a JSON document.
 pub struct Json<'a> {
     rest: &'a [u8],
     level: Level,
 }
 
 impl<'a> Json<'a> {
-    /// Reads an object into at most 64 fields, each of which it may name once.
+    /// Reads an object into at most 64 fields. Fails if the key of a field appears twice.
     pub fn object(&mut self, fields: &mut [Field<'_, 'a>]) -> Option<()> {
         dispatch!(self.level, simd => self.members(simd, fields))
     }
@@ -67,7 +68,7 @@ impl<'a> Json<'a> {
     #[inline(always)]
     fn members<S: Simd>(&mut self, simd: S, fields: &mut [Field<'_, 'a>]) -> Option<()> {
         let bit = |number: usize| 1_u64 << (number % 64);
-        // Most keys are told from all fields by their length alone.
+        // Most keys can be ruled out by their length alone.
         let lengths = fields.iter().fold(0, |lengths, (key, _)| lengths | bit(key.len()));
         let (mut rest, mut filled) = (behind(b'{', self.rest)?, 0);
         let mut next = Some(rest).filter(|rest| behind(b'}', rest).is_none());
@@ -100,7 +101,7 @@ impl<'a> Json<'a> {
         Some(())
     }
 
-    /// Reads a list, and hands on one element after the other.
+    /// Reads an array, and passes each element to `take`.
     pub fn list<T: Skim<'a> + Default>(&mut self, mut take: impl FnMut(T)) -> Option<()> {
         self.takes(b"[").then_some(())?;
         let mut is_first = true;
@@ -113,7 +114,7 @@ impl<'a> Json<'a> {
         Some(())
     }
 
-    /// The text of the next value.
+    /// Consumes the next value and returns its raw bytes.
     fn value(&mut self) -> Option<&'a [u8]> {
         self.rest = trimmed(self.rest);
         let length = dispatch!(self.level, simd => skip::value(simd, self.rest))?;
@@ -125,7 +126,7 @@ impl<'a> Json<'a> {
         serde_json::from_slice(self.value()?).ok()
     }
 
-    /// Goes behind this word, if it comes next.
+    /// Consumes `word` if it comes next, and returns whether it did.
     #[inline]
     fn takes<const N: usize>(&mut self, word: &[u8; N]) -> bool {
         trimmed(self.rest).strip_prefix(word).map(|rest| self.rest = rest).is_some()
@@ -134,17 +135,17 @@ impl<'a> Json<'a> {
 
 #[inline(always)]
 fn position(fields: &[Field<'_, '_>], key: &[u8]) -> Option<usize> {
-    // Byte by byte: a call of `memcmp` costs more than all of a key.
+    // Compare byte by byte, because a `memcmp` call costs more than comparing a whole key.
     fields.iter().position(|(field, _)| field.len() == key.len() && field.as_bytes().iter().eq(key))
 }
 
-/// What follows this byte, if it comes next.
+/// Strips leading whitespace and then `byte`. Returns `None` if `byte` does not come next.
 #[inline(always)]
 fn behind(byte: u8, json: &[u8]) -> Option<&[u8]> {
     trimmed(json).strip_prefix(&[byte])
 }
 
-/// Without the white space before it, of which an API server sends none.
+/// Strips leading whitespace. An API server sends none.
 #[inline(always)]
 fn trimmed(json: &[u8]) -> &[u8] {
     #[cold]
@@ -184,7 +185,7 @@ impl<'a, T: Skim<'a> + Default> Skim<'a> for Option<T> {
     }
 }
 
-/// Whatever it is; since it is kept, it is checked.
+/// Accepts any value. The value is validated, because it is kept.
 impl<'a> Skim<'a> for Option<&'a RawValue> {
     fn skim(&mut self, json: &mut Json<'a>) -> Option<()> {
         *self = serde_json::from_slice(json.value()?).ok()?;

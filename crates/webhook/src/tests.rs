@@ -1,4 +1,4 @@
-//! The endpoints as an API server calls them, with reviews that were recorded from one.
+//! Tests that call the endpoints with reviews recorded from an API server.
 
 mod bindings;
 mod busy_evictions;
@@ -34,14 +34,14 @@ const DRY_RUN: &str =
     include_str!("../../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain-dryrun-server.json");
 const CREATION: &str = include_str!("../../../tests/fixtures/admission-reviews/pod-create-by-replicaset.json");
 
-/// A webhook, and what it would record.
+/// A webhook and the receiving end of its recorder's queue.
 pub(super) struct Webhook {
     pub(super) handlers: Arc<Handlers>,
     records: mpsc::Receiver<Entry>,
 }
 
 impl Webhook {
-    /// With this configuration and an empty cache.
+    /// Creates a webhook with this configuration and an empty cache.
     pub(super) fn of(config: &Config) -> Self {
         Self::with(config, |_| {})
     }
@@ -60,8 +60,8 @@ impl Webhook {
         Self { handlers: Arc::new(handlers), records }
     }
 
-    /// Fills the cache with one protected Deployment `web` in `default`: its only pod is the one of the recorded
-    /// eviction, and it is ready.
+    /// Adds the protected Deployment `default/web` to the cache. Its only pod is ready, and is the target of the recorded
+    /// eviction.
     pub(super) fn fill(&self) {
         let owner = |kind: &str, name: &str, uid: &str| json!([{"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": uid, "controller": true}]);
         let deployment = json!({
@@ -91,7 +91,7 @@ impl Webhook {
         self.protect(&json!({"targetRef": {"name": "web"}}));
     }
 
-    /// The Deployment is protected by a policy of this spec.
+    /// Protects the Deployment with a policy that has this spec.
     fn protect(&self, spec: &Value) {
         let policy: belay_api::HandoverPolicy = serde_json::from_value(json!({
             "apiVersion": "belay.dev/v1alpha1", "kind": "HandoverPolicy",
@@ -108,12 +108,12 @@ impl Webhook {
         });
     }
 
-    /// The hold of the recorded victim, as if the API had sent it.
+    /// Adds a hold for the pod of the recorded eviction to the cache.
     fn hold(&self) {
         self.hold_with(&json!({}));
     }
 
-    /// The same with this status.
+    /// Adds that hold to the cache with this status.
     fn hold_with(&self, status: &Value) {
         let requested = Clock::wall() - jiff::SignedDuration::from_mins(2);
         let hold = json!({
@@ -142,7 +142,7 @@ impl Webhook {
         (status, String::from_utf8(bytes.to_vec()).unwrap())
     }
 
-    /// The `response` of the answer to a review that can be read.
+    /// Posts a valid review and returns its `response`.
     async fn review(&self, path: &str, body: impl Into<String>) -> Value {
         let (status, text) = self.post(path, "application/json", body.into()).await;
         assert_eq!(status, StatusCode::OK, "{text}");
@@ -155,7 +155,7 @@ impl Webhook {
     }
 }
 
-/// Begins a request that cannot end yet, and sees that the runtime goes on with another task.
+/// Spawns a request that blocks, and asserts that the runtime still runs another task.
 fn others_pass<T: Send + 'static>(
     runtime: &Runtime,
     request: impl Future<Output = T> + Send + 'static,
@@ -193,7 +193,7 @@ async fn every_review_that_can_be_read_is_answered_with_200_whatever_it_holds() 
     let table = [
         ("nothing but a uid", request(json!({"uid": "u"}))),
         ("nulls", request(json!({"uid": "u", "object": null, "oldObject": null, "userInfo": null, "dryRun": null}))),
-        ("an object that is none", request(json!({"uid": "u", "name": "x", "namespace": "default", "object": "text"}))),
+        ("a string object", request(json!({"uid": "u", "name": "x", "namespace": "default", "object": "text"}))),
         ("a list for an object", request(json!({"uid": "u", "object": [1, 2, {"a": []}]}))),
         ("delete options of another shape", request(json!({"uid": "u", "object": {"deleteOptions": 7}}))),
         ("owners of another shape", request(json!({"uid": "u", "object": {"metadata": {"ownerReferences": {}}}}))),
@@ -250,17 +250,17 @@ fn what_the_endpoints_did_not_get_to_is_let_through_with_its_uid_and_a_word() {
         let answer: Value = serde_json::from_slice(&bytes).unwrap();
         assert_eq!(answer["response"]["uid"], "371e4411-cf51-4018-ae12-4ddcc4b2a6c5");
         assert_eq!(answer["response"]["allowed"], true);
-        assert!(answer["response"]["warnings"][0].as_str().unwrap().contains("let through"), "{answer}");
+        assert!(answer["response"]["warnings"][0].as_str().unwrap().contains("allowed without checks"), "{answer}");
     }
 }
 
-/// The bytes of a patch.
+/// Decodes the patch of a response.
 fn decoded(response: &Value) -> Vec<u8> {
     use base64::Engine as _;
     base64::engine::general_purpose::STANDARD.decode(response["patch"].as_str().expect("a patch")).unwrap()
 }
 
-/// The pod as the API server would store it after our patch.
+/// Returns the pod as the API server would store it after applying the patch.
 fn patched(review: &Value, response: &Value) -> Value {
     let patch: json_patch::Patch = serde_json::from_slice(&decoded(response)).unwrap();
     let mut pod = review["request"]["object"].clone();
@@ -268,7 +268,7 @@ fn patched(review: &Value, response: &Value) -> Value {
     pod
 }
 
-/// Everything of `part` stands in `whole`, lists at their beginning.
+/// Returns whether `whole` contains everything in `part`. Arrays match by prefix.
 fn contains(whole: &Value, part: &Value) -> bool {
     match (whole, part) {
         (_, Value::Null) => true,

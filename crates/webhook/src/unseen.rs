@@ -1,4 +1,4 @@
-//! An eviction that passes by the cache, and would not by what is: the pod is read once more where that may be.
+//! Rechecks a pod against the API server if a stale cache could wrongly allow its eviction.
 
 use belay_decide::answer::{Allowed, Answer as Decided, Held};
 use belay_decide::busy::OnBusy;
@@ -16,10 +16,10 @@ use belay_cluster::project;
 use belay_cluster::settings::Settings;
 use belay_cluster::watch::subset::PodSubset;
 
-/// The hold of a pod that has got further than the cache, by which it was to be let go. `is_allowed_by_rule`: its busy rule let it
-/// go, which has had a look at the API server itself where one was due.
+/// Returns a hold if the cache would allow the eviction, but a live read shows that the pod is protected.
+/// `is_allowed_by_rule` means that the pod's busy rule allowed the eviction, after its own live read if one was needed.
 ///
-/// Where it cannot be read it goes, as the cache says: an API server that does not answer a read will hardly evict it.
+/// If the read fails, the cached decision applies. An API server that cannot serve a read is unlikely to evict the pod.
 pub(super) async fn held(
     handlers: &Handlers,
     settings: &Settings,
@@ -28,7 +28,7 @@ pub(super) async fn held(
     by_cache: &Decided,
     live: Option<&LiveReader>,
 ) -> Option<Held> {
-    // Most evictions that get here are held: the cache is not asked about those again.
+    // Most evictions that reach this point are already held, so skip the second cache lookup.
     if matches!(by_cache, Decided::Hold(_)) {
         return None;
     }
@@ -41,7 +41,12 @@ pub(super) async fn held(
     let live = match live?.read_pod(namespace, name).await {
         Ok(live) => live?,
         Err(problem) => {
-            tracing::warn!(%namespace, pod = %name, %problem, "a pod that is new, or not known, could not be looked at");
+            tracing::warn!(
+                %namespace,
+                pod = %name,
+                %problem,
+                "failed to read a new or uncached pod from the API server; allowing its eviction based on the cache"
+            );
             return None;
         }
     };
@@ -49,7 +54,7 @@ pub(super) async fn held(
     let mut memory = handlers.unseen.lock();
     let first = memory.get(&view.uid).map_or(now, |Unseen(first)| first);
     let mut concern = concern(handlers, settings, asked, is_allowed_by_rule, &live);
-    // The cache knows that it runs, and has judged that.
+    // The cache already shows the pod as running but not ready, and the decision accounted for that.
     concern.unready &= *by_cache != Decided::Allow(Allowed::NotReady);
     let held = unseen::hold(asked, &settings.rules, &view, concern, first, now)?;
     if !asked.dry_run {
@@ -66,7 +71,7 @@ fn may_be_stale(
     now: Timestamp,
 ) -> bool {
     handlers.index.victim(asked.namespace, asked.name, &settings.default_policy, true, |facts| {
-        // One that was held has been seen, and its deadline and its release are not to be doubted.
+        // A pod that was held is already cached. Do not override its deadline or release.
         let is_remembered = |uid: &str| handlers.victims.lock().get(uid).is_some();
         let was_held = || facts.hold.is_some() || facts.victim.is_some_and(|victim| is_remembered(&victim.uid));
         unseen::may_be_stale(by_cache, facts.victim, now) && !was_held()

@@ -1,6 +1,6 @@
-//! A server in a process of its own: the running test once more, told by a variable to serve instead.
+//! Runs a server in a child process, by re-executing the current test with an environment variable set.
 //!
-//! What is limited or measured for a process (file descriptors, memory, time) is the server's alone then.
+//! Per-process limits and measurements (file descriptors, memory, CPU time) then apply only to the server.
 
 use std::process::Stdio;
 
@@ -8,22 +8,22 @@ use super::*;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child as Process, Command};
 
-/// Set for the process that serves.
+/// The environment variable that is set in the child process.
 const ROLE: &str = "WEBHOOK_SERVER_TEST_SERVES";
 
-/// The process that serves; it ends when this is dropped.
+/// The server process. It is killed on drop.
 pub(super) struct Child {
     process: Process,
     pub(super) address: SocketAddr,
     pub(super) connector: TlsConnector,
 }
 
-/// This process is the one that serves.
+/// Returns whether this process is the child.
 pub(super) fn is_child() -> bool {
     std::env::var_os(ROLE).is_some()
 }
 
-/// Tells the parent where this server is, and serves on.
+/// Prints the server's address and CA bundle for the parent, and keeps serving.
 pub(super) async fn serve(server: Running) {
     let bundle = String::from_utf8(server.authority.secret.bundle_pem()).unwrap().replace('\n', "\\n");
     println!("\nLISTENING {} {bundle}", server.address);
@@ -31,7 +31,7 @@ pub(super) async fn serve(server: Running) {
 }
 
 impl Child {
-    /// Runs the test of this full name in another process, after these commands of a shell.
+    /// Runs the test with this full name in a child process, after the shell commands in `after`.
     pub(super) async fn start(test: &str, after: &str) -> Self {
         let mut process = Command::new("sh")
             .args(["-c", &format!("{after} exec \"$0\" --exact \"$1\" --nocapture")])
@@ -54,12 +54,11 @@ impl Child {
         }
     }
 
-    /// Its process.
     pub(super) fn pid(&self) -> u32 {
         self.process.id().expect("it runs")
     }
 
-    /// A figure of its `/proc/PID/status`, in MiB.
+    /// Returns a field of `/proc/PID/status` in MiB.
     pub(super) fn mebibytes(&self, field: &str) -> f64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
         let line = status.lines().find(|line| line.starts_with(field)).expect(field);
@@ -67,12 +66,11 @@ impl Child {
         kibibytes / 1024.0
     }
 
-    /// A client of HTTP/1.1.
+    /// Connects an HTTP/1.1 client.
     pub(super) async fn client(&self) -> Client {
         client_over(connect(self.address, &self.connector).await.unwrap(), "http/1.1").await
     }
 
-    /// Ends it.
     pub(super) async fn end(mut self) {
         self.process.kill().await.unwrap();
     }

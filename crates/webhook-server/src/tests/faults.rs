@@ -1,15 +1,15 @@
-//! Requests and clients that go wrong.
+//! Tests for failing requests and misbehaving clients.
 
 use super::*;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Waits until the peer closes, and says how long that took.
+/// Waits until the peer closes the connection, and returns the elapsed time.
 async fn closed(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Duration {
     let started = Instant::now();
     let mut rest = Vec::new();
-    // Cut off with an error or an end, both are closed.
+    // Both an error and EOF mean that the connection is closed.
     let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut rest)).await.expect("never closed");
     started.elapsed()
 }
@@ -18,7 +18,7 @@ async fn closed(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Duration {
 async fn a_handshake_that_never_finishes_is_cut() {
     let limit = Duration::from_millis(200);
     let server = start(sizes(), Options { handshake_timeout: limit, ..quick() }).await;
-    // Nothing at all, and the beginning of a record that announces 512 bytes of ClientHello.
+    // Send nothing, and then only the start of a record that announces a 512-byte ClientHello.
     for (count, beginning) in [&b""[..], &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01]].into_iter().enumerate() {
         let mut stream = TcpStream::connect(server.address).await.unwrap();
         stream.write_all(beginning).await.unwrap();
@@ -55,7 +55,7 @@ async fn a_head_that_never_ends_is_cut_and_an_idle_connection_is_not() {
     idle.post("/size", "x").await.unwrap();
 
     let mut slow = server.tls("http/1.1").await.unwrap();
-    // A byte now and then does not help.
+    // Sending an occasional byte does not reset the timeout.
     slow.write_all(b"POST /size HTTP/1.1\r\n").await.unwrap();
     let took = {
         let (mut read, mut write) = tokio::io::split(slow);
@@ -85,7 +85,7 @@ async fn a_connection_that_is_idle_for_too_long_is_closed() {
     for client in [&mut first, &mut second] {
         client.post("/size", "x").await.unwrap();
     }
-    // And one that never asks for anything.
+    // Also open a connection that never sends a request.
     let _silent = server.tls("h2").await.unwrap();
     eventually("idle connections are closed", || server.telemetry.open_connections() == 0).await;
 }

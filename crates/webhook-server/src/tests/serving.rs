@@ -1,4 +1,4 @@
-//! Requests that are served.
+//! Tests for normal request handling and its limits.
 
 use super::*;
 use tokio::sync::Notify;
@@ -79,7 +79,7 @@ async fn a_body_of_unknown_length_is_held_to_the_same_limit() {
     }
 }
 
-/// A router whose handler keeps its body until it is released.
+/// Returns a router whose handler keeps its body until `release` is notified.
 fn keeping(entered: &Arc<Notify>, release: &Arc<Notify>) -> Router {
     let (entered, release) = (Arc::clone(entered), Arc::clone(release));
     sizes().route(

@@ -1,4 +1,4 @@
-//! A termination loses nothing.
+//! Tests that graceful shutdown loses no requests.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -6,10 +6,10 @@ use super::*;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// A linger that is not over before a test is: however slow the machine, its own patience ends first.
+/// A linger period that outlasts any test. Even on a slow machine, the test's own timeout expires first.
 const ENDLESS: Duration = Duration::from_hours(1);
 
-/// A handler that waits for `release`, and tells when it is entered.
+/// A handler that notifies `entered` and then waits for `release`.
 struct Gate {
     entered: Notify,
     release: Notify,
@@ -42,7 +42,7 @@ async fn a_request_in_flight_is_answered_after_the_linger() {
         let request = tokio::spawn(async move { client.post("/wait", "").await });
         gate.entered.notified().await;
         server.terminate.cancel();
-        // Until no connection is accepted any more.
+        // Wait until the server stops accepting connections.
         while TcpStream::connect(server.address).await.is_ok() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -73,7 +73,7 @@ async fn after_termination_every_http1_answer_asks_to_close_and_new_connections_
     server.terminate.cancel();
     tokio::task::yield_now().await;
 
-    // The connection that was idle is still good for a request.
+    // The idle connection still serves one more request.
     let got = old.post("/size", "xx").await.unwrap();
     assert_eq!((got.text.as_str(), got.headers.get(header::CONNECTION)), ("2", Some(&"close".parse().unwrap())));
     old.post("/size", "x").await.unwrap_err();
@@ -91,7 +91,7 @@ async fn after_termination_http2_is_told_to_go_away_and_loses_nothing() {
     gate.entered.notified().await;
     server.terminate.cancel();
 
-    // No new request on that connection, at some point soon; those before it are answered.
+    // The connection soon refuses new requests. Earlier requests still get responses.
     let refused = async {
         loop {
             match old.post("/size", "x").await {
@@ -104,7 +104,7 @@ async fn after_termination_http2_is_told_to_go_away_and_loses_nothing() {
     gate.release.notify_one();
     assert_eq!(waiting.await.unwrap().unwrap().text, "served");
 
-    // A new connection serves what it was opened for.
+    // A new connection serves its first request.
     assert_eq!(server.http2().await.post("/size", "xx").await.unwrap().text, "2");
 }
 
@@ -154,8 +154,8 @@ async fn a_termination_under_load_fails_no_request() {
     let server = start(router, Options { linger: ENDLESS, ..quick() }).await;
     let address = server.address;
     let (is_named, answered) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
-    // As API servers behave: connections are used again, and a new one is made where the old one may not be, as long
-    // as an endpoint names the server. The linger is to outlast that, so here it does.
+    // Behave like an API server: reuse connections, and reconnect as long as the server is listed in the endpoints. The
+    // linger period must outlast that, which it does here.
     let workers: Vec<_> = (0..8)
         .map(|worker| {
             let protocol = if worker % 4 == 0 { "h2" } else { "http/1.1" };
@@ -169,8 +169,8 @@ async fn a_termination_under_load_fails_no_request() {
                     while is_named.load(Ordering::Relaxed) && client.is_usable().await {
                         let got = match client.post("/size", "12345678").await {
                             Ok(got) => got,
-                            // HTTP/2 tells a client which requests it has to send elsewhere. That it says so only of
-                            // those that were not handled is what the counts below show.
+                            // HTTP/2 tells the client which requests to retry elsewhere. The counts below verify that none of
+                            // them was handled.
                             Err(_) if protocol == "h2" => break,
                             Err(error) => panic!("{protocol}: {error:?}"),
                         };
@@ -194,12 +194,12 @@ async fn a_termination_under_load_fails_no_request() {
     for worker in workers {
         connections += worker.await.expect("a request failed");
     }
-    eventually("what clients let go of is let go of", || server.telemetry.open_connections() == 0).await;
+    eventually("all connections are closed", || server.telemetry.open_connections() == 0).await;
     let answered = answered.load(Ordering::Relaxed);
     println!(
         "{answered} requests on {connections} connections, {} of them after termination, 0 failed",
         answered - before
     );
     assert_eq!(answered, handled.load(Ordering::Relaxed), "each request that was handled is answered");
-    assert!(connections > 8, "after termination nobody was asked to come again");
+    assert!(connections > 8, "no client was asked to reconnect during shutdown");
 }

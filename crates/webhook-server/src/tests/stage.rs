@@ -1,4 +1,4 @@
-// Words for tests of a server on real sockets, with real TLS. Who serves with this package may `include!` them too.
+// Helpers for testing a server with real sockets and TLS. Crates that use this server can `include!` them too.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use webhook_server::{Drained, Options, Server, Telemetry, UnservedReason, Unserv
 
 const NAME: &str = "webhook.example.svc";
 
-/// Long enough for anything here to happen on a busy machine, and still an end.
+/// A timeout that is long enough for any step on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 #[expect(clippy::disallowed_methods, reason = "a client checks certificates by the real time")]
@@ -35,7 +35,7 @@ fn now() -> jiff::Timestamp {
     jiff::Timestamp::now()
 }
 
-/// A CA and what it signs.
+/// A CA and the resolver that serves its leaf certificate.
 struct Authority {
     secret: CaSecret,
     resolver: Arc<CertResolver>,
@@ -50,19 +50,19 @@ impl Authority {
         authority
     }
 
-    /// Serves a new leaf from now on.
+    /// Signs a new leaf certificate and starts serving it.
     fn swap(&self) {
         let request = LeafRequest { dns_names: vec![NAME.into()], ips: Vec::new(), jitter: Jitter::NONE };
         self.resolver.set(&Leaf::sign(self.secret.active(), &request, now()).unwrap());
     }
 
-    /// A connector that trusts exactly this authority and makes a full handshake each time.
+    /// Returns a connector that trusts only this CA and does not resume sessions.
     fn connector(&self, protocol: &str) -> TlsConnector {
         trusting(&self.secret.bundle_pem(), protocol)
     }
 }
 
-/// A connector that trusts exactly these authorities and makes a full handshake each time.
+/// Returns a connector that trusts only the CAs in `bundle` and does not resume sessions.
 fn trusting(bundle: &[u8], protocol: &str) -> TlsConnector {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(bundle) {
@@ -78,7 +78,7 @@ fn trusting(bundle: &[u8], protocol: &str) -> TlsConnector {
     TlsConnector::from(Arc::new(config))
 }
 
-/// A server that runs.
+/// A running server.
 struct Running {
     authority: Authority,
     address: SocketAddr,
@@ -87,7 +87,7 @@ struct Running {
     task: JoinHandle<Drained>,
 }
 
-/// Limits that a test can wait for; the time of a request is not one that a busy machine can exceed.
+/// Returns options with short shutdown periods, and a request timeout that a busy machine does not exceed.
 fn quick() -> Options {
     Options {
         request_timeout: PATIENCE,
@@ -126,7 +126,7 @@ impl Running {
         client_over(self.tls("h2").await.unwrap(), "h2").await
     }
 
-    /// Both kinds of clients.
+    /// Connects an HTTP/1.1 client and an HTTP/2 client.
     async fn clients(&self) -> [Client; 2] {
         [self.http1().await, self.http2().await]
     }
@@ -158,13 +158,13 @@ async fn client_over(stream: TlsStream<TcpStream>, protocol: &str) -> Client {
     }
 }
 
-/// One connection.
+/// A client with one connection.
 enum Client {
     Http1(http1::SendRequest<Full<Bytes>>),
     Http2(http2::SendRequest<Full<Bytes>>),
 }
 
-/// An answer that was read whole.
+/// A fully read response.
 #[derive(Debug)]
 struct Got {
     status: StatusCode,
@@ -197,7 +197,7 @@ impl Client {
         tokio::time::timeout(PATIENCE, answered).await.expect("neither an answer nor an error")
     }
 
-    /// Whether this connection takes another request: what a client's pool asks before it uses one again.
+    /// Returns whether the connection accepts another request, as a connection pool checks before reusing it.
     async fn is_usable(&mut self) -> bool {
         let ready = async {
             match self {
@@ -208,7 +208,7 @@ impl Client {
         tokio::time::timeout(PATIENCE, ready).await.expect("neither ready nor closed")
     }
 
-    /// Another sender on the same HTTP/2 connection.
+    /// Returns another sender on the same HTTP/2 connection.
     fn sibling(&self) -> Self {
         match self {
             Self::Http2(sender) => Self::Http2(sender.clone()),
@@ -224,24 +224,24 @@ async fn read(response: Response<hyper::body::Incoming>) -> hyper::Result<Got> {
     Ok(Got { status: parts.status, version: parts.version, headers: parts.headers, text })
 }
 
-/// Answers a body's size.
+/// Returns a router that responds with the size of the request body.
 fn sizes() -> Router {
     Router::new().route("/size", post(async |body: Bytes| body.len().to_string()))
 }
 
-/// What a caller would make of a request that was not served: a 200 that names the trouble and the body.
+/// Responds to an unserved request with HTTP 200, echoing the reason, path, content type and body.
 fn fallback_answer(unserved: Unserved<'_>) -> axum::response::Response {
     let body = String::from_utf8_lossy(unserved.body);
     let kind = unserved.content_type.map(|kind| kind.to_str().unwrap()).unwrap_or_default();
     format!("{} {} {kind} {body}", unserved.reason.name(), unserved.uri.path()).into_response()
 }
 
-/// Waits until `check` holds.
+/// Waits until `check` returns true.
 async fn eventually(what: &str, mut check: impl FnMut() -> bool) {
     let waited = async {
         while !check() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waited).await.unwrap_or_else(|_| panic!("never: {what}"));
+    tokio::time::timeout(PATIENCE, waited).await.unwrap_or_else(|_| panic!("timed out waiting until: {what}"));
 }

@@ -1,10 +1,10 @@
-//! The certificate changes under load.
+//! Tests certificate rotation under load.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use super::*;
 
-/// Swaps, each with a new key and certificate.
+/// Number of rotations. Each uses a new key and certificate.
 const SWAPS: usize = 200;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -24,7 +24,7 @@ async fn swapping_the_certificate_under_load_fails_no_request() {
                 leaves.insert(stream.get_ref().1.peer_certificates().unwrap()[0].to_vec());
                 handshakes.fetch_add(1, Ordering::Relaxed);
                 let mut client = client_over(stream, protocol).await;
-                // Swaps happen between these, too.
+                // Rotations also happen between these requests.
                 for _ in 0..5 {
                     assert_eq!(client.post("/size", vec![b'x'; 8192]).await.unwrap().text, "8192");
                     requests.fetch_add(1, Ordering::Relaxed);

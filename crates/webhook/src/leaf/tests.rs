@@ -1,4 +1,4 @@
-//! A replica that serves what it finds in a folder.
+//! Tests for a replica that serves a certificate from a directory.
 
 use jiff::SignedDuration;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -9,7 +9,7 @@ use belay_testing::Folder;
 
 const NAME: &str = "belay-webhook.belay-system.svc";
 
-/// Certificates of rcgen are valid from 1975 to 4096 where nothing else is said.
+/// Returns the test's current time. rcgen certificates are valid from 1975 to 4096 by default.
 fn today() -> Timestamp {
     "2026-03-01T10:00:00Z".parse().unwrap()
 }
@@ -22,7 +22,7 @@ fn authority() -> Authority {
     CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
 }
 
-/// Writes a new pair for this name.
+/// Writes a new key and certificate for this DNS name.
 fn issue(folder: &Folder, authority: &Authority, name: &str) {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
@@ -33,7 +33,7 @@ fn issue(folder: &Folder, authority: &Authority, name: &str) {
     folder.write("ca.crt", &authority.pem());
 }
 
-/// A replica of this folder where one entry trusts this authority.
+/// Creates a replica that reads `folder`, with one webhook entry that trusts the CA `trusted`.
 fn replica(folder: &Folder, trusted: &Authority) -> (ServingLeaf, Arc<CertResolver>) {
     let entry = Entry { kind: ConfigKind::Validating, config: "belay".into(), webhook: "eviction.belay.dev".into() };
     let trust = Trust::with_bundles(vec![LiveCaBundle { entry, ca_bundle: trusted.pem().into_bytes() }]);
@@ -66,7 +66,7 @@ fn it_says_what_is_missing_once_and_serves_as_soon_as_the_files_are_good() {
     let reason = ready(&leaf).unwrap_err();
     assert!(reason.contains("no serving certificate yet: cannot read") && reason.contains("ca.crt"), "{reason}");
     assert!(!resolver.is_set());
-    assert_eq!(told(&leaf, REFUSED), Some(1.0), "the same fault is told once");
+    assert_eq!(told(&leaf, REFUSED), Some(1.0), "a repeated error is counted once");
     assert_eq!(told(&leaf, "belay_certificate_not_after_timestamp_seconds{role=\"Leaf\"}"), None);
 
     issue(&folder, &ours, NAME);
@@ -137,7 +137,7 @@ fn the_last_authority_goes_on_signing_while_the_secret_is_damaged() {
     leaf.tick(&resolver, at(week));
     assert_eq!(effect(&leaf), Some(Effect::LastAuthority));
     assert!(end() > before, "it is renewed");
-    // The authority is over.
+    // The CA has expired.
     leaf.tick(&resolver, at(60 * week));
     assert_eq!(effect(&leaf), Some(Effect::NoNew));
 }

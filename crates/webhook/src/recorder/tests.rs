@@ -1,4 +1,4 @@
-//! What is queued, how often, and what is written of it.
+//! Tests for what the recorder queues, how often, and what it writes.
 
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ fn start() -> Timestamp {
     "2026-11-30T12:00:00Z".parse().unwrap()
 }
 
-/// So many seconds after the start, by both clocks.
+/// Returns the moment `seconds` after the start, on both clocks.
 fn after(seconds: u64) -> Moment {
     let uptime = Duration::from_secs(seconds);
     Moment { wall: start() + uptime, uptime }
@@ -54,12 +54,12 @@ fn queue() -> (Recorder, mpsc::Receiver<Entry>) {
 fn a_request_is_noted_where_the_last_that_is_known_is_a_minute_old() {
     use HoldTrigger::{Eviction, NodeRemoval};
     let table = [
-        ("the record itself tells of the first", Eviction, None, 59, false),
-        ("a minute later it does not", Eviction, None, 60, true),
-        ("another replica noted it meanwhile", Eviction, Some(50), 60, false),
-        ("and has not since", Eviction, Some(50), 110, true),
-        ("nobody asked before", NodeRemoval, None, 1, true),
-        ("somebody did", NodeRemoval, Some(1), 60, false),
+        ("requestedAt is recent", Eviction, None, 59, false),
+        ("requestedAt is a minute old", Eviction, None, 60, true),
+        ("recent update by another replica", Eviction, Some(50), 60, false),
+        ("old update by another replica", Eviction, Some(50), 110, true),
+        ("no earlier request", NodeRemoval, None, 1, true),
+        ("recent earlier request", NodeRemoval, Some(1), 60, false),
     ];
     for (name, trigger, last, at, noted) in table {
         let (recorder, mut entries) = queue();
@@ -85,7 +85,7 @@ fn a_replica_notes_a_hold_once_a_minute_however_late_it_sees_what_was_written() 
     }
     assert_eq!(noted, [60, 120, 180]);
     recorder.record_retry(&other, after(200));
-    assert!(entries.try_recv().is_ok(), "another hold is another's matter");
+    assert!(entries.try_recv().is_ok(), "the rate limit is per hold");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::*;
 fn bodies_of_every_client_are_read() {
     let table = [
         (
-            "kubectl drain --dry-run=server says it in the body alone",
+            "kubectl drain --dry-run=server sets it only in the body",
             r#"{"deleteOptions":{"dryRun":["All"]}}"#,
             true,
             None,

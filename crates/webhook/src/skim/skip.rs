@@ -1,14 +1,14 @@
-//! Where JSON values end, found without reading them.
+//! Finds the end of JSON values without parsing them.
 //!
-//! All of it is inlined into callers that are compiled once for each kind of processor.
+//! The functions are inlined into callers that are compiled once per SIMD level.
 
 use fearless_simd::prelude::*;
 use fearless_simd::u8x64;
 
-/// So many bytes are looked at together, each a bit of one number.
+/// Number of bytes that are scanned together. Each byte maps to one bit of a `u64`.
 const BLOCK: usize = 64;
 
-/// The length of the value that `json` begins with; absent where it does not end.
+/// Returns the length of the value at the start of `json`, or `None` if it is unterminated.
 #[inline(always)]
 pub(super) fn value<S: Simd>(simd: S, json: &[u8]) -> Option<usize> {
     match *json.first()? {
@@ -21,7 +21,7 @@ pub(super) fn value<S: Simd>(simd: S, json: &[u8]) -> Option<usize> {
     }
 }
 
-/// What the string says that `json` begins with, and what follows it; absent also where it has escapes.
+/// Splits `json` into the contents of its leading string and the remainder. Returns `None` if the string has escapes.
 #[inline(always)]
 pub(super) fn plain_string<S: Simd>(simd: S, json: &[u8]) -> Option<(&[u8], &[u8])> {
     let (text, mut start) = (json.strip_prefix(b"\"")?, 0);
@@ -48,11 +48,11 @@ fn string<S: Simd>(simd: S, json: &[u8]) -> Option<usize> {
     }
 }
 
-/// The length of an object or a list: up to where as many brackets of its kind have closed as opened, outside of strings.
+/// Returns the length of an object or array, by balancing its kind of brackets outside of strings.
 #[inline(always)]
 fn container<S: Simd>(simd: S, json: &[u8], open: u8, close: u8) -> Option<usize> {
     let (mut escapes, mut start, mut depth) = (Escapes::default(), 0, 0_usize);
-    // All bits where the block begins inside of a string, else none.
+    // All ones if the block starts inside a string, otherwise zero.
     let mut begins_inside = 0_u64;
     loop {
         let block = Block::at(simd, json, start)?;
@@ -74,8 +74,8 @@ fn container<S: Simd>(simd: S, json: &[u8], open: u8, close: u8) -> Option<usize
     }
 }
 
-/// The places up to which an odd number of bits is set. Of quotation marks that is what is inside of strings: Langdale and
-/// Lemire, "Parsing Gigabytes of JSON per Second", section 3.1.1.
+/// Computes the prefix XOR of a bitmask. For a mask of quotes, the result marks the bytes inside strings. See Langdale
+/// and Lemire, "Parsing Gigabytes of JSON per Second", section 3.1.1.
 #[inline(always)]
 fn behind_odd_number(marks: u64) -> u64 {
     [1, 2, 4, 8, 16, 32].into_iter().fold(marks, |odd, by| odd ^ odd << by)
@@ -85,7 +85,7 @@ fn behind_odd_number(marks: u64) -> u64 {
 struct Block<S: Simd>(u8x64<S>);
 
 impl<S: Simd> Block<S> {
-    /// The bytes from there on, and spaces behind the last; absent where there are none.
+    /// Loads the block at `start`, padded with spaces. Returns `None` at the end of the input.
     #[inline(always)]
     fn at(simd: S, json: &[u8], start: usize) -> Option<Self> {
         let rest = json.get(start..)?;
@@ -96,7 +96,7 @@ impl<S: Simd> Block<S> {
         }
     }
 
-    /// A bit for each place at which this byte stands, the first one lowest.
+    /// Returns a bitmask of the positions of `byte`. The lowest bit is the first position.
     #[inline(always)]
     fn places(self, byte: u8) -> u64 {
         self.0.simd_eq(byte).to_bitmask()
@@ -110,12 +110,12 @@ fn padded(last: &[u8]) -> [u8; BLOCK] {
     block
 }
 
-/// 1 where the first byte of the next block is escaped.
+/// The carry between blocks: 1 if the first byte of the next block is escaped.
 #[derive(Default)]
 struct Escapes(u64);
 
 impl Escapes {
-    /// The quotation marks of the next block that begin or end a string.
+    /// Returns a bitmask of the quotes in the next block that start or end a string.
     #[inline(always)]
     fn marks<S: Simd>(&mut self, block: Block<S>) -> u64 {
         let mut escaping = block.places(b'\\');
@@ -128,7 +128,7 @@ impl Escapes {
     }
 }
 
-/// Of backslashes in a row the first, the third, and so on.
+/// Returns the first, third, fifth (and so on) backslash of each run of backslashes.
 #[cold]
 fn unescaped(mut backslashes: u64) -> u64 {
     let mut found = 0;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// One of each kind of thing that is read of a review.
+/// A struct with one field of each type that is read from a review.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Few<'a> {
@@ -34,7 +34,7 @@ impl<'a> Skim<'a> for Vec<Owner<'a>> {
     }
 }
 
-/// All that was read; a `RawValue` cannot be compared.
+/// Formats the result for comparison, because `RawValue` does not implement `PartialEq`.
 fn said(few: Option<Few<'_>>) -> Option<String> {
     few.map(|few| format!("{few:?}"))
 }
@@ -43,7 +43,7 @@ fn length(level: Level, json: &str) -> Option<usize> {
     Json { rest: json.as_bytes(), level }.value().map(<[u8]>::len)
 }
 
-/// Each set of instructions that this processor has.
+/// Returns every SIMD level that this CPU supports.
 fn levels() -> Vec<Level> {
     let best = Level::new();
     #[cfg(target_arch = "x86_64")]
@@ -53,7 +53,7 @@ fn levels() -> Vec<Level> {
     between.into_iter().flatten().chain([Level::baseline(), best]).collect()
 }
 
-/// Mostly what could be taken for the end of something, and long enough to cross blocks.
+/// Generates strings that consist mostly of delimiters and are long enough to cross blocks.
 fn text() -> impl Strategy<Value = String> {
     prop_oneof![r#"[\\"{}\[\],: aé\n]{0,80}"#, r"[\\]{0,70}", "[a-z]{0,40}"]
 }
@@ -123,7 +123,7 @@ proptest! {
 fn an_escape_may_stand_at_any_place_of_a_block() {
     for before in 0..200 {
         for escape in [r#"\""#, r"\\", r#"\\\""#, r"\\\\"] {
-            // With a bracket in its block, and far from any.
+            // Test both with and without a bracket in the same block.
             for after in [String::new(), format!(r#","{}""#, "x".repeat(200))] {
                 let json = format!(r#"["{}{escape}"{after},"]"]"#, "x".repeat(before));
                 for level in levels() {
@@ -166,5 +166,5 @@ fn what_is_walked_has_to_be_json() {
     ] {
         assert!(from_slice::<Few<'_>>(json.as_bytes()).is_none(), "{json}");
     }
-    assert!(from_slice::<Few<'_>>(b"{\"name\":\"\xff\"}").is_none(), "what is kept has to be text");
+    assert!(from_slice::<Few<'_>>(b"{\"name\":\"\xff\"}").is_none(), "parsed strings must be valid UTF-8");
 }

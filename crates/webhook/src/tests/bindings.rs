@@ -1,4 +1,4 @@
-//! Bindings of pods: `POST /mutate/bindings`, before a real client of an API server on the loopback.
+//! Tests for `POST /mutate/bindings`, with a real client and a fake API server on loopback.
 
 mod cached;
 
@@ -23,7 +23,7 @@ use belay_cluster::watch::discovery::Resources;
 const ZONE: &str = "topology.kubernetes.io/zone";
 const POD: &str = "GET /api/v1/namespaces/shop/pods/web-1";
 
-/// The rule writes costs itself.
+/// A configuration whose busy rule sets deletion costs itself.
 const RULES: &str = "
 busyHints:
   enabled: true
@@ -36,7 +36,7 @@ deletionCost: {enabled: true}
 evictionHold: {excludedNamespaces: [shut]}
 ";
 
-/// Pods as the API server has them, by the request that reads them.
+/// The fake API server's replies, keyed by request.
 type Stored = Arc<Mutex<BTreeMap<String, Reply>>>;
 
 struct Stage {
@@ -46,7 +46,7 @@ struct Stage {
     api: ApiServer,
 }
 
-/// A pod of a ReplicaSet, not bound yet.
+/// Returns an unbound pod of a ReplicaSet.
 fn pod(set: &str, name: &str) -> Value {
     json!({
         "apiVersion": "v1", "kind": "Pod",
@@ -63,7 +63,7 @@ fn merged(mut value: Value, merge: &Value) -> Value {
     value
 }
 
-/// The review of a bind, as the scheduler causes it.
+/// Returns the review of a Binding created by the scheduler.
 fn bind(name: &str, node: &str) -> Value {
     json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": {
         "uid": "u", "kind": {"group": "", "version": "v1", "kind": "Binding"},
@@ -75,8 +75,8 @@ fn bind(name: &str, node: &str) -> Value {
         "oldObject": null, "dryRun": false, "options": {"kind": "CreateOptions", "apiVersion": "meta.k8s.io/v1"}}})
 }
 
-/// Three nodes in three zones, the last of which is not to be emptied; the ReplicaSets `web`, `single`, which has one
-/// pod, and `level`, which is to be spread over zones.
+/// Returns a cluster with three nodes in three zones, the last of which must not be disrupted. It has the ReplicaSets
+/// `web`, `single` (one replica) and `level` (spread across zones).
 fn cluster(options: belay_decide::cost::Options) -> Cluster {
     let mut cluster = Cluster::new(options, SignedDuration::from_mins(10)).only_ranks();
     let now = Clock::wall();
@@ -119,7 +119,7 @@ async fn stage() -> Stage {
 }
 
 impl Stage {
-    /// The API server has this pod.
+    /// Stores the pod in the fake API server.
     fn store(&self, pod: Value) {
         let meta = &pod["metadata"];
         let (namespace, name) = (meta["namespace"].as_str().unwrap(), meta["name"].as_str().unwrap());
@@ -127,7 +127,7 @@ impl Stage {
         self.stored.lock().insert(what, Reply::Json(pod));
     }
 
-    /// The watch brings this pod.
+    /// Adds the pod to the cache, as a watch would.
     fn see(&self, pod: &Value) {
         let left_out = &self.webhook.handlers.bind_time.as_ref().unwrap().left_out;
         let now = Clock::wall();
@@ -141,7 +141,7 @@ impl Stage {
         response
     }
 
-    /// Binds; the value that the pod gets by it.
+    /// Binds a pod and returns the deletion cost that it gets.
     async fn bind(&self, review: &Value) -> Option<i32> {
         let response = self.review(review).await;
         if response["patch"].is_null() {
@@ -159,7 +159,7 @@ impl Stage {
         self.costs.read(|cluster| cluster.ranking().rank_of(node)).expect("it has a rank")
     }
 
-    /// How many pods got their value so.
+    /// Returns the number of pods that got a cost at bind time.
     fn stamps(&self) -> String {
         let text = self.webhook.handlers.metrics.encode().unwrap();
         let line = text.lines().find_map(|line| line.strip_prefix("belay_deletion_cost_stamps_total "));
@@ -187,7 +187,7 @@ async fn a_pods_value_and_its_record_land_in_its_own_binding_whatever_that_carri
             written.insert(MANAGED.to_owned(), json!(json!({COST: rank}).to_string()));
             written.insert(COST.to_owned(), json!(rank));
             expected["metadata"]["annotations"] = written.into();
-            // What somebody writes to the pod from now on makes the bind fail, and is not overwritten.
+            // A concurrent update of the pod makes the bind fail instead of being overwritten.
             expected["metadata"]["resourceVersion"] = json!("1");
             assert_eq!(patched(&review, &response), expected, "{name}, and nothing else: {annotations:?}");
             assert_eq!((stage.asked(), stage.stamps()), (vec![POD.to_owned()], "1".to_owned()));
@@ -206,7 +206,7 @@ async fn a_pod_that_was_not_seen_yet_is_read_and_gets_its_value_all_the_same() {
         review["request"]["object"]["metadata"]["uid"] = uid;
         assert_eq!(stage.bind(&review).await, Some(stage.rank("n2")));
     }
-    // What is bound to nothing that is named is bound to a node.
+    // A target without a kind is a Node.
     for kind in [json!(""), Value::Null] {
         review["request"]["object"]["target"]["kind"] = kind;
         assert_eq!(stage.bind(&review).await, Some(stage.rank("n2")));
@@ -221,21 +221,21 @@ async fn what_the_live_pod_says_goes_before_what_the_cache_knows() {
     let full = "x".repeat(253 << 10);
     let table = [
         ("a user's value", annotated(json!({COST: "7"}))),
-        ("a user's value that is no number", annotated(json!({COST: ""}))),
-        ("a value of ours", annotated(json!({COST: "-7", MANAGED: ours("-7")}))),
-        ("a record of ours, whose value somebody took away", annotated(json!({MANAGED: ours("-7")}))),
-        ("a value that was given up", annotated(json!({MANAGED: json!({COST: null}).to_string()}))),
-        ("annotations without room for more", annotated(json!({"x": full}))),
+        ("a user's value that is not a number", annotated(json!({COST: ""}))),
+        ("a value set by Belay", annotated(json!({COST: "-7", MANAGED: ours("-7")}))),
+        ("a value set by Belay and removed by a user", annotated(json!({MANAGED: ours("-7")}))),
+        ("a value that Belay stopped managing", annotated(json!({MANAGED: json!({COST: null}).to_string()}))),
+        ("annotations at the size limit", annotated(json!({"x": full}))),
         ("another pod of this name", merged(pod("web", "web-1"), &json!({"metadata": {"uid": "other"}}))),
         ("no ReplicaSet", merged(pod("web", "web-1"), &json!({"metadata": {"ownerReferences": null}}))),
-        ("a ReplicaSet that nobody knows", pod("novel", "web-1")),
+        ("an unknown ReplicaSet", pod("novel", "web-1")),
         ("a ReplicaSet of one pod", pod("single", "web-1")),
         (
             "a busy rule that writes costs",
             merged(pod("web", "web-1"), &json!({"metadata": {"labels": {"rule": "worker"}}})),
         ),
         (
-            "a priority so low that Karpenter would take the pod for free",
+            "a priority so low that Karpenter would treat the eviction as free",
             merged(pod("web", "web-1"), &json!({"spec": {"priority": -40_000_000}})),
         ),
     ];
@@ -300,16 +300,16 @@ async fn where_no_value_can_come_of_it_the_api_server_is_not_asked() {
     let single = pod("single", "web-1");
     let bare = merged(pod("web", "web-1"), &json!({"metadata": {"ownerReferences": null}}));
     let table = [
-        ("a node that is to stay", Some(pod("web", "web-1")), bind("web-1", "kept")),
-        ("a node that nobody knows", Some(pod("web", "web-1")), bind("web-1", "n9")),
+        ("a do-not-disrupt node", Some(pod("web", "web-1")), bind("web-1", "kept")),
+        ("an unknown node", Some(pod("web", "web-1")), bind("web-1", "n9")),
         ("a ReplicaSet of one pod", Some(single), bind("web-1", "n1")),
         ("no ReplicaSet", Some(bare), bind("web-1", "n1")),
-        ("a ReplicaSet that nobody knows", Some(pod("novel", "web-1")), bind("web-1", "n1")),
+        ("an unknown ReplicaSet", Some(pod("novel", "web-1")), bind("web-1", "n1")),
         ("an excluded namespace", None, merge(json!({"request": {"namespace": "shut"}}))),
         ("kube-system", None, merge(json!({"request": {"namespace": "kube-system"}}))),
-        ("Belay's own", None, merge(json!({"request": {"namespace": "belay-system"}}))),
-        ("what is no node", None, object(json!({"target": {"kind": "Machine"}}))),
-        ("nothing to be bound to", None, object(json!({"target": null}))),
+        ("Belay's namespace", None, merge(json!({"request": {"namespace": "belay-system"}}))),
+        ("a target that is not a Node", None, object(json!({"target": {"kind": "Machine"}}))),
+        ("no target", None, object(json!({"target": null}))),
         ("metadata of another shape", None, object(json!({"metadata": 7}))),
         ("annotations of another shape", None, object(json!({"metadata": {"annotations": ["x"]}}))),
         ("no object", None, object(Value::Null)),
@@ -327,7 +327,7 @@ async fn where_no_value_can_come_of_it_the_api_server_is_not_asked() {
         assert_eq!(stage.bind(&review).await, None, "{name}");
         assert_eq!(stage.asked(), Vec::<String>::new(), "{name}");
     }
-    // On a node that is to stay, pods that are spread get a value too.
+    // Pods with a topology spread constraint get a cost even on a do-not-disrupt node.
     let stage = stage().await;
     stage.see(&pod("level", "web-1"));
     stage.store(pod("level", "web-1"));
@@ -357,9 +357,9 @@ async fn an_api_server_that_fails_holds_up_no_bind() {
     let failing = [
         ("overloaded", Reply::Status(429, "too many requests"), true),
         ("broken", Reply::Status(500, "etcdserver: leader changed"), true),
-        ("out of reach of our rights", Reply::Status(403, "pods is forbidden"), true),
+        ("forbidden", Reply::Status(403, "pods is forbidden"), true),
         ("gone", Reply::Status(404, "pods \"web-1\" not found"), false),
-        ("of another mind", Reply::Json(json!({"metadata": []})), true),
+        ("malformed response", Reply::Json(json!({"metadata": []})), true),
     ];
     for (name, reply, is_rested) in failing {
         let stage = stage().await;
@@ -368,12 +368,12 @@ async fn an_api_server_that_fails_holds_up_no_bind() {
         assert_eq!((stage.bind(&bind("web-1", "n1")).await, stage.asked().len()), (None, 1), "{name}");
         stage.store(pod("web", "web-1"));
         if is_rested {
-            assert_eq!((stage.bind(&bind("web-1", "n1")).await, stage.asked().len()), (None, 0), "{name}: not at once");
+            assert_eq!((stage.bind(&bind("web-1", "n1")).await, stage.asked().len()), (None, 0), "{name}: backs off");
             tokio::time::pause();
             tokio::time::advance(Duration::from_secs(5)).await;
             tokio::time::resume();
         }
-        assert!(stage.bind(&bind("web-1", "n1")).await.is_some(), "{name}: nothing is left of it");
+        assert!(stage.bind(&bind("web-1", "n1")).await.is_some(), "{name}: recovers");
     }
 }
 
@@ -383,7 +383,7 @@ async fn an_api_server_that_is_slow_or_not_there_is_not_waited_for() {
         let mut stage = stage().await;
         stage.see(&pod("web", "web-1"));
         stage.stored.lock().insert(POD.to_owned(), Reply::Silence);
-        // Not the patient reader of the other tests.
+        // Unlike the other tests, use a reader with the normal timeout.
         let live = LiveReader::new(stage.api.client.clone(), Resources::default());
         Arc::get_mut(&mut stage.webhook.handlers).unwrap().live = Some(live);
         stage
@@ -412,7 +412,7 @@ async fn a_dry_run_is_told_the_value_and_changes_nothing() {
     let dry = merged(bind("web-1", "n1"), &json!({"request": {"dryRun": true}}));
     let first = stage.bind(&dry).await.expect("it is to be spread");
     assert_eq!(stage.bind(&dry).await, Some(first));
-    assert_eq!(stage.bind(&bind("web-2", "n1")).await, Some(first), "as if the other had not been asked for");
+    assert_eq!(stage.bind(&bind("web-2", "n1")).await, Some(first), "the dry run has no effect");
     assert_eq!(stage.stamps(), "1");
     assert!(stage.bind(&bind("web-1", "n1")).await.unwrap() < first, "that one counts");
     assert_eq!(stage.stamps(), "2");
@@ -427,6 +427,6 @@ async fn a_pod_that_is_bound_without_a_value_is_reckoned_with_all_the_same() {
     let alone = merged(bind("web-2", "n1"), &json!({"request": {"dryRun": true}}));
     let alone = stage.bind(&alone).await.unwrap();
     stage.store(merged(pod("level", "web-1"), &json!({"metadata": {"annotations": {COST: "100"}}})));
-    assert_eq!(stage.bind(&bind("web-1", "n1")).await, None, "a user's");
-    assert!(stage.bind(&bind("web-2", "n1")).await.unwrap() < alone, "two lie in that zone now");
+    assert_eq!(stage.bind(&bind("web-1", "n1")).await, None, "a user set the cost");
+    assert!(stage.bind(&bind("web-2", "n1")).await.unwrap() < alone, "the zone has two pods now");
 }

@@ -1,4 +1,4 @@
-//! Evictions of pods that busy rules govern, before a real client of an API server on the loopback.
+//! Tests for evictions of pods that busy rules select, with a real client and a fake API server on loopback.
 
 mod cached;
 mod live;
@@ -16,7 +16,7 @@ use belay_cluster::project;
 use belay_cluster::testing::{ApiServer, Asked, Reply};
 use belay_cluster::watch::Health;
 
-/// A rule for each way to ask.
+/// One busy rule for each source of pod state.
 const RULES: &str = "
 - name: runner
   podSelector: {matchLabels: {rule: runner}}
@@ -54,12 +54,12 @@ const OWNER: &str = "GET /apis/ci.example/v2/namespaces/default/runners/r";
 const SET: &str = "GET /apis/apps/v1/namespaces/default/sets/s";
 const POOL: &str = "GET /apis/ci.example/v1/pools/p";
 
-/// So many minutes ago.
+/// Returns the time `minutes` ago.
 fn ago(minutes: i64) -> Timestamp {
     Timestamp::from_second(Clock::wall().as_second() - minutes * 60).unwrap()
 }
 
-/// The recorded pod, ten hours old and ready, of this controller, with these annotations.
+/// Returns the pod of the recorded eviction, ready and ten hours old, with this controller and these annotations.
 fn pod(uid: &str, controller: &Value, annotations: &Value) -> Value {
     json!({
         "apiVersion": "v1", "kind": "Pod",
@@ -105,7 +105,7 @@ fn list(items: &[Value]) -> Reply {
     Reply::Json(json!({"kind": "PodList", "apiVersion": "v1", "metadata": {"resourceVersion": "1"}, "items": items}))
 }
 
-/// An API server that knows these answers, and says of the rest that it is not there.
+/// Starts a fake API server that returns these replies, and 404 for any other request.
 async fn api(answers: &[(&'static str, Reply)]) -> ApiServer {
     let answers: BTreeMap<_, _> = answers.iter().cloned().collect();
     ApiServer::start(move |asked: &Asked| {
@@ -135,7 +135,7 @@ async fn ruled_with(more: &str, api: Option<&ApiServer>, set_up: impl FnOnce(&mu
 }
 
 impl Webhook {
-    /// The cache knows this pod, by the watch of its rule's pods and by that of all pods.
+    /// Adds the pod to both its rule's cache and the cache of all pods.
     fn knows_pod(&self, rule: usize, pod: Value) {
         let index = self.handlers.index.clone();
         let view = project::pod(&serde_json::from_value::<PodSubset>(pod.clone()).unwrap(), false);
@@ -144,7 +144,7 @@ impl Webhook {
         BusyPodSink { index, rule }.apply(pod);
     }
 
-    /// The cache knows this owner, or what leads to one.
+    /// Adds an owner or an intermediate owner to the cache.
     fn knows_owner(&self, owner: Value) {
         let group = owner["apiVersion"].as_str().unwrap().split('/').next().unwrap();
         let kind = belay_decide::view::GroupKind::new(group, owner["kind"].as_str().unwrap());
@@ -153,7 +153,7 @@ impl Webhook {
         sink.apply(owner);
     }
 
-    /// The cache knows this hold of the recorded pod.
+    /// Adds a hold for the pod of the recorded eviction to the cache.
     fn knows_hold(&self, reason: HoldReason, phase: &str) {
         let hold = json!({
             "apiVersion": "belay.dev/v1alpha1", "kind": "EvictionHold",
@@ -166,7 +166,7 @@ impl Webhook {
         IndexSink(self.handlers.index.clone()).apply(project::hold(&hold));
     }
 
-    /// The pod of this rule, as idle as the cache can know.
+    /// Adds a pod and its owners to the cache, in a state that this rule treats as idle.
     fn knows_idle(&self, rule: usize) {
         let controller = if rule == MEMBER { controller("apps/v1", "Set", "s", "s-1") } else { of_runner() };
         self.knows_pod(rule, pod("p", &controller, &json!({})));
@@ -175,7 +175,7 @@ impl Webhook {
         self.knows_owner(pool(false));
     }
 
-    /// Asks for the recorded eviction; decision and reason, as counted, and the response.
+    /// Posts an eviction review. Returns the decision and reason from the metrics, and the response.
     async fn evict(&self, review: &str) -> (String, Value) {
         let before = self.counted();
         let response = self.review(EVICTION_PATH, review).await;
@@ -198,7 +198,7 @@ impl Webhook {
         lines.map(str::to_owned).collect()
     }
 
-    /// What would be recorded: reason and workload of each hold.
+    /// Drains the recorder's queue, and returns the reason and workload of each hold.
     fn recorded(&mut self) -> Vec<(&'static str, String)> {
         let mut all = Vec::new();
         while let Ok(entry) = self.records.try_recv() {

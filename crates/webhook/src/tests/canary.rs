@@ -1,4 +1,4 @@
-//! Probes, as the API server brings them.
+//! Tests for the self-probe endpoint.
 
 use belay_decide::probe::{ANNOTATION, POD, Reply, Verdict};
 
@@ -6,7 +6,7 @@ use super::*;
 
 const NONCE: &str = "0123456789abcdef";
 
-/// The recorded eviction as a probe asks for it, with these annotations.
+/// Returns the recorded eviction as the self-probe sends it, with these annotations.
 fn probe(annotations: &Value) -> String {
     let mut review: Value = serde_json::from_str(DRY_RUN).unwrap();
     let request = &mut review["request"];
@@ -34,9 +34,9 @@ async fn whatever_else_comes_there_passes_without_a_word() {
         ("the eviction of a pod that is held", EVICTION.to_owned()),
         ("no annotations", probe(&Value::Null)),
         ("another annotation", probe(&json!({ "example.com/probe": NONCE }))),
-        ("a word that is none", probe(&json!({ ANNOTATION: "two words" }))),
-        ("a word of megabytes", probe(&json!({ ANNOTATION: "x".repeat(1 << 20) }))),
-        ("a number for a word", probe(&json!({ ANNOTATION: 7 }))),
+        ("an invalid nonce", probe(&json!({ ANNOTATION: "two words" }))),
+        ("a huge nonce", probe(&json!({ ANNOTATION: "x".repeat(1 << 20) }))),
+        ("a numeric nonce", probe(&json!({ ANNOTATION: 7 }))),
     ];
     for (name, review) in table {
         let response = webhook.review(CANARY_PATH, review).await;
@@ -45,7 +45,7 @@ async fn whatever_else_comes_there_passes_without_a_word() {
     }
     let metrics = webhook.handlers.metrics.encode().unwrap();
     let mut counts = metrics.lines().filter(|line| line.starts_with("belay_eviction_reviews_total{"));
-    assert!(counts.all(|count| count.ends_with(" 0")), "a probe is no eviction: {metrics}");
+    assert!(counts.all(|count| count.ends_with(" 0")), "a probe must not be counted as an eviction: {metrics}");
 }
 
 #[tokio::test]

@@ -1,10 +1,10 @@
-//! Reviews of pods that handover policies protect.
+//! Tests for reviews of pods that a HandoverPolicy protects.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// A webhook with handover policies alone, whose cache holds the protected Deployment.
+/// Returns a webhook without busy rules that has the protected Deployment in its cache.
 fn protecting() -> Webhook {
     let webhook = Webhook::of(&testing::config(""));
     webhook.fill();
@@ -40,7 +40,7 @@ async fn a_recorded_dry_run_passes_with_a_warning_and_leaves_nothing() {
     assert!(webhook.records.try_recv().is_err());
 }
 
-/// What is noted of the recorded hold: nothing, or that its eviction is asked for.
+/// Returns whether an update of the hold's `status.lastRequestedAt` was queued.
 fn is_noted(webhook: &mut Webhook) -> bool {
     match webhook.records.try_recv() {
         Ok(Entry { namespace, what: What::Asked { name, uid, .. } }) => {
@@ -58,9 +58,9 @@ async fn an_eviction_that_is_asked_for_again_is_noted_in_its_hold_also_after_the
     let just_now = Clock::start().now().wall;
     let table = [
         ("a hold that was recorded minutes ago", EVICTION, json!({}), true),
-        ("one that is released, by whose victim somebody still waits", EVICTION, json!({"phase": "Released"}), true),
-        ("one whose victim is gone", EVICTION, json!({"phase": "Completed"}), false),
-        ("one that another replica noted just now", EVICTION, json!({"lastRequestedAt": just_now}), false),
+        ("a released hold whose pod is still being evicted", EVICTION, json!({"phase": "Released"}), true),
+        ("a completed hold", EVICTION, json!({"phase": "Completed"}), false),
+        ("a hold that another replica just updated", EVICTION, json!({"lastRequestedAt": just_now}), false),
         ("a dry run", dry_run.as_str(), json!({}), false),
     ];
     for (name, review, status, noted) in table {
@@ -69,7 +69,7 @@ async fn an_eviction_that_is_asked_for_again_is_noted_in_its_hold_also_after_the
         webhook.review(EVICTION_PATH, review).await;
         assert_eq!(is_noted(&mut webhook), noted, "{name}");
         webhook.review(EVICTION_PATH, review).await;
-        assert!(!is_noted(&mut webhook), "{name}: within the minute it is enough to have said it once");
+        assert!(!is_noted(&mut webhook), "{name}: at most one update per minute");
     }
     let mut webhook = protecting();
     webhook.hold();
@@ -101,10 +101,10 @@ async fn a_standby_entry_holds_and_leaves_the_reason_of_a_release_to_the_first()
     let standby = webhook.review(STANDBY_PATH, EVICTION).await;
     assert!(standby["allowed"] == true && standby["warnings"].is_null(), "{standby}");
     let first = webhook.review(EVICTION_PATH, EVICTION).await;
-    assert!(first["warnings"].to_string().contains("after its deadline"), "{first}");
+    assert!(first["warnings"].to_string().contains("the hold timed out"), "{first}");
 }
 
-/// The recorded creation, of another revision of `web`, with this affinity.
+/// Returns the recorded pod creation, for another revision of `web` and with this affinity.
 fn creation(affinity: Option<Value>) -> Value {
     let text = CREATION.replace("rec-6dbcd878fd", "web-6dbcd878fd");
     let mut review: Value = serde_json::from_str(&text).unwrap();
@@ -138,7 +138,7 @@ async fn a_recorded_creation_is_kept_off_its_victims_node_while_a_handover_runs(
     assert!(webhook.review(PODS_PATH, placed.to_string()).await["patch"].is_null(), "a placed pod cannot avoid");
 }
 
-/// Anything that JSON can hold, with the keys of an affinity made likely.
+/// Generates arbitrary JSON, biased toward the keys of an affinity.
 fn any_affinity() -> impl Strategy<Value = Value> {
     let key = prop_oneof![
         Just("podAntiAffinity".to_owned()),

@@ -1,4 +1,4 @@
-//! Creations of pods that busy rules select: `POST /mutate/busy`.
+//! Tests for `POST /mutate/busy`.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use belay_cluster::cache::index::OwnerSink;
 use belay_cluster::project;
 use belay_cluster::project::busy::OwnerFields;
 
-/// Rules for the recorded pod, which is of a ReplicaSet; that one says whether it is busy. `bare` selects pods without
-/// labels, too.
+/// Busy rules for the recorded pod. `set` reads the state from the pod's ReplicaSet, and `bare` also selects pods that
+/// have no labels.
 const RULES: &str = "
 - name: set
   namespaces: [default, kube-system, ours]
@@ -37,7 +37,7 @@ fn ruled() -> Webhook {
 }
 
 impl Webhook {
-    /// The ReplicaSet of the recorded pod says this.
+    /// Caches the recorded pod's ReplicaSet with this `status.busy`.
     fn set_says(&self, busy: bool) {
         let set = json!({
             "apiVersion": "apps/v1", "kind": "ReplicaSet",
@@ -49,7 +49,7 @@ impl Webhook {
         sink.apply(project::busy::owner(&serde_json::from_value(set).unwrap(), &fields));
     }
 
-    /// How many pods were stamped.
+    /// Returns the number of pods that got hints at creation.
     fn stamped(&self) -> String {
         let text = self.handlers.metrics.encode().unwrap();
         let line = text.lines().find_map(|line| line.strip_prefix("belay_pods_stamped_total "));
@@ -57,14 +57,14 @@ impl Webhook {
     }
 }
 
-/// The recorded creation, bent.
+/// Returns the recorded pod creation, with its request modified by the closure.
 fn creation(bend: impl FnOnce(&mut Value)) -> Value {
     let mut review: Value = serde_json::from_str(CREATION).unwrap();
     bend(&mut review["request"]);
     review
 }
 
-/// The recorded creation with other labels and annotations; absent where nothing is given.
+/// Returns the recorded pod creation with these labels and annotations. `None` removes the field.
 fn marked(labels: Option<Value>, annotations: Option<Value>) -> Value {
     creation(|request| {
         let meta = request["object"]["metadata"].as_object_mut().unwrap();
@@ -81,7 +81,7 @@ fn marked(labels: Option<Value>, annotations: Option<Value>) -> Value {
 async fn a_recorded_creation_gets_the_hints_of_a_pod_that_may_go() {
     let webhook = ruled();
     let review = creation(|_| {});
-    assert_eq!(review["request"]["name"], Value::Null, "the server is to name it");
+    assert_eq!(review["request"]["name"], Value::Null, "the API server generates the name");
     let response = webhook.review(BUSY_PATH, review.to_string()).await;
     assert_eq!((&response["allowed"], &response["patchType"]), (&json!(true), &json!("JSONPatch")));
     let mut expected = review["request"]["object"].clone();
@@ -198,13 +198,13 @@ async fn pods_that_are_not_to_be_touched_pass_as_they_are() {
         ("one in Belay's own namespace", in_namespace("belay-system")),
         ("one in an excluded namespace", in_namespace("ours")),
         ("the mirror of a static pod", annotated("kubernetes.io/config.mirror")),
-        ("one that was looked after elsewhere", annotated(MANAGED)),
-        ("one without a name, nor one to be made up", creation(|request| request["object"] = json!({"metadata": {}}))),
-        ("one without metadata", creation(|request| request["object"] = json!({}))),
-        ("one that is none", creation(|request| request["object"] = json!(["a", "list"]))),
-        ("one that is not there", creation(|request| request["object"] = Value::Null)),
-        ("one whose labels are none", labelled(json!(["app", "rec"]))),
-        ("one whose label is no text", labelled(json!({"app": "rec", "more": 1}))),
+        ("an existing ownership record", annotated(MANAGED)),
+        ("neither name nor generateName", creation(|request| request["object"] = json!({"metadata": {}}))),
+        ("no metadata", creation(|request| request["object"] = json!({}))),
+        ("an array as the object", creation(|request| request["object"] = json!(["a", "list"]))),
+        ("a null object", creation(|request| request["object"] = Value::Null)),
+        ("an array as the labels", labelled(json!(["app", "rec"]))),
+        ("a label that is not a string", labelled(json!({"app": "rec", "more": 1}))),
     ];
     let config = format!(
         "evictionHold: {{excludedNamespaces: [ours]}}\nbusyHints:\n  enabled: true\n  rules:\n    {}",
@@ -220,7 +220,7 @@ async fn pods_that_are_not_to_be_touched_pass_as_they_are() {
     assert!(off.review(BUSY_PATH, CREATION).await["patch"].is_null(), "without rules");
     let named_inside = creation(|request| drop(request.as_object_mut().unwrap().remove("namespace")));
     let response = webhook.review(BUSY_PATH, named_inside.to_string()).await;
-    assert!(response["patch"].is_string(), "the pod tells its namespace where the request does not");
+    assert!(response["patch"].is_string(), "the pod's namespace is used if the request has none");
 }
 
 #[tokio::test]
@@ -235,7 +235,7 @@ async fn a_dry_run_gets_its_hints_and_is_not_counted() {
 #[tokio::test]
 async fn a_pod_whose_annotations_have_no_room_passes_as_it_is() {
     let webhook = ruled();
-    // The API server allows 256 KiB of annotations in all, names included.
+    // The API server allows 256 KiB of annotations in total, including keys.
     let filled = |bytes: usize| marked(Some(json!({"app": "sleeping"})), Some(json!({"a": "x".repeat(bytes - 1)})));
     for (name, bytes, is_stamped) in
         [("half", 128 << 10, true), ("nearly all of it", (256 << 10) - 100, false), ("all of it", 256 << 10, false)]
@@ -252,7 +252,7 @@ async fn a_pod_whose_annotations_have_no_room_passes_as_it_is() {
     }
 }
 
-/// Anything that JSON can hold, with the words of a pod made likely.
+/// Generates arbitrary JSON, biased toward the keys of a pod.
 fn any_object() -> impl Strategy<Value = Value> {
     let mut words: Vec<String> = [
         "metadata",
@@ -294,14 +294,14 @@ fn any_object() -> impl Strategy<Value = Value> {
     prop_oneof![
         1 => object.clone(),
         2 => object.clone().prop_map(|meta| json!({ "metadata": meta })),
-        // What gets as far as a patch.
+        // Pods that are valid enough to be patched.
         3 => (texts(), texts(), object).prop_map(|(labels, annotations, status)| {
             json!({"metadata": {"generateName": "w-", "labels": labels, "annotations": annotations}, "status": status})
         }),
     ]
 }
 
-/// Each operation of the patch adds what was absent.
+/// Checks that each operation of the patch adds a missing value.
 fn only_adds(object: &Value, response: &Value) -> Result<(), String> {
     let mut object = object.clone();
     let operations: Vec<Value> = serde_json::from_slice(&decoded(response)).unwrap();

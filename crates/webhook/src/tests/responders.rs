@@ -1,4 +1,4 @@
-//! Creations of pods where the API server serves `lifecycle.k8s.io`: they name Belay as a responder.
+//! Tests that new pods list Belay as an eviction responder if the API server serves `lifecycle.k8s.io`.
 
 use belay_decide::lifecycle::{self, PRIORITY, RESPONDER};
 use proptest::prelude::*;
@@ -6,14 +6,14 @@ use proptest::prelude::*;
 use super::*;
 use belay_cluster::watch::discovery::Served;
 
-/// A rule for the recorded pod, which is of a ReplicaSet.
+/// A busy rule that selects the recorded pod.
 const RULES: &str = "
 - name: rec
   podSelector: {matchLabels: {app: rec}}
   states: [{state: Busy, when: 'true'}]
 ";
 
-/// A webhook whose cache holds the protected Deployment `web`.
+/// Returns a webhook that has the protected Deployment `web` in its cache.
 fn protecting(more: &str) -> Webhook {
     let webhook = Webhook::of(&testing::config(more));
     webhook.fill();
@@ -28,20 +28,20 @@ fn governing() -> Webhook {
 }
 
 impl Webhook {
-    /// The API server serves Evictions from now on.
+    /// Marks the lifecycle API's Evictions as served.
     fn serve(&self) {
         let served = Served::of(&lifecycle::eviction(), lifecycle::VERSION, "evictions");
         self.handlers.resources.set(&lifecycle::eviction(), Some(served));
     }
 
-    /// How many pods were given the entry.
+    /// Returns the number of pods that got the responder entry.
     fn given(&self) -> String {
         let text = self.handlers.metrics.encode().unwrap();
         let line = text.lines().find_map(|line| line.strip_prefix("belay_pods_given_responder_total "));
         line.expect("counted from the start").to_owned()
     }
 
-    /// The pod as it is created.
+    /// Posts the review and returns the pod as it would be created.
     async fn created(&self, path: &str, review: &Value) -> Value {
         let response = self.review(path, review.to_string()).await;
         assert_eq!(response["allowed"], true);
@@ -49,7 +49,7 @@ impl Webhook {
     }
 }
 
-/// The recorded creation, of a pod of `web`, bent.
+/// Returns the recorded pod creation for a pod of `web`, with its request modified by the closure.
 fn of_web(bend: impl FnOnce(&mut Value)) -> Value {
     let mut review: Value = serde_json::from_str(&CREATION.replace("rec-6dbcd878fd", "web-6dbcd878fd")).unwrap();
     bend(&mut review["request"]);
@@ -119,7 +119,7 @@ async fn no_other_pod_names_anybody() {
     let unserved = protecting("");
     unserved.handlers.resources.set(&lifecycle::eviction(), None);
     let review = of_web(|_| {});
-    assert_eq!(unserved.created(PODS_PATH, &review).await, review["request"]["object"], "where nobody would respond");
+    assert_eq!(unserved.created(PODS_PATH, &review).await, review["request"]["object"], "the API is not served");
     let table = [
         (
             "a mirror pod",
@@ -142,7 +142,7 @@ async fn no_other_pod_names_anybody() {
     }
 }
 
-/// Anything that may stand in the field.
+/// Generates valid and invalid values of `evictionResponders`.
 fn any_responders() -> impl Strategy<Value = Value> {
     let one = prop_oneof![
         3 => "[a-z]{1,2}".prop_map(|name| json!({"name": format!("{name}.io/x"), "priority": 2000})),

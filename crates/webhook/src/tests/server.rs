@@ -1,9 +1,9 @@
-//! The webhook as the program serves it, under what no API server would send.
+//! Tests of the webhook behind its real server, with input that no API server would send.
 
 #![allow(
     dead_code,
     unused_imports,
-    reason = "the words are those of the server's own tests, and not every word is needed here"
+    reason = "the helpers are shared with the webhook-server tests, and not all are used here"
 )]
 
 mod attack;
@@ -18,8 +18,7 @@ use belay_cluster::testing;
 
 include!("../../../webhook-server/src/tests/stage.rs");
 
-/// The webhook itself, as the program serves it, with a pod in its cache whose eviction it holds: the one of the
-/// recorded review.
+/// Starts the webhook as the binary serves it. Its cache has the pod of the recorded eviction, which it will hold.
 async fn start_webhook(options: Options) -> Running {
     let webhook = Webhook::of(&testing::config(""));
     webhook.fill();
@@ -27,7 +26,7 @@ async fn start_webhook(options: Options) -> Running {
     start_with(router, options, |server| server.fallback(webhook::unserved)).await
 }
 
-/// Asks for the eviction, which is held: the webhook works.
+/// Asserts that the webhook works, by checking that it holds the recorded eviction.
 async fn is_held(client: &mut Client) {
     let got = client.post(webhook::EVICTION_PATH, EVICTION).await.unwrap();
     let answer: serde_json::Value = serde_json::from_str(&got.text).unwrap();

@@ -1,4 +1,4 @@
-//! What binds leave in the cache, and the ranks there.
+//! Tests for the effect of binds on the cache, and for the cached node ranks.
 
 use super::*;
 
@@ -13,7 +13,7 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
                 stage.see(&pod("level", name));
             }
         }
-        // All at once, as the scheduler does.
+        // Bind concurrently, as the scheduler does.
         let nodes = ["n1", "n2", "kept"];
         let binds = names.iter().zip(nodes.into_iter().cycle()).map(|(name, node)| {
             let (stage, name) = (Arc::clone(&stage), name.clone());
@@ -24,10 +24,10 @@ async fn a_burst_of_binds_needs_no_write_afterwards() {
         });
         let bound = futures::future::try_join_all(binds).await.unwrap();
         let values: BTreeSet<_> = bound.iter().map(|(_, _, value)| *value).collect();
-        assert_eq!(values.len(), 30, "each height of each zone has a value of its own: {bound:?}");
+        assert_eq!(values.len(), 30, "each position in each zone has a distinct cost: {bound:?}");
         assert_eq!((stage.asked().len(), stage.stamps()), (30, "30".to_owned()), "one small read for each");
 
-        // What the controller makes of it.
+        // The controller must agree with the costs.
         let mut controller = Cluster::new(belay_decide::cost::Options::default(), SignedDuration::from_mins(10));
         let now = Clock::wall();
         let ranked = cluster(belay_decide::cost::Options::default());
@@ -67,7 +67,7 @@ async fn ranks_are_kept_up_to_date_once_all_watches_are_filled_and_until_the_end
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), all).await.expect("the ranks are not as they ought to be");
+        tokio::time::timeout(Duration::from_secs(20), all).await.expect("unexpected ranks");
     };
     sink.apply(node("n2"));
     tokio::time::sleep(Duration::from_millis(300)).await;
@@ -79,7 +79,7 @@ async fn ranks_are_kept_up_to_date_once_all_watches_are_filled_and_until_the_end
     sink.delete(node("n2"));
     ranked(&["n1", "n3"]).await;
     stop.cancel();
-    tokio::time::timeout(Duration::from_secs(20), keeping).await.expect("it goes on").unwrap();
+    tokio::time::timeout(Duration::from_secs(20), keeping).await.expect("the task did not stop").unwrap();
 }
 
 #[test]

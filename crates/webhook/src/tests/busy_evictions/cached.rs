@@ -1,4 +1,4 @@
-//! What the cache knows decides for all but idle pods; and what is asked besides.
+//! Tests for decisions made from the cache, which covers all pods except idle ones, and for how rules and policies combine.
 
 use super::*;
 
@@ -19,13 +19,13 @@ async fn a_busy_pod_is_held_from_the_cache_and_recorded_once() {
         let cause = &response["status"]["details"]["causes"][0];
         assert_eq!(
             (&cause["reason"], &cause["message"]),
-            (&json!("PodBusy"), &json!("it is busy (rule runner, states[1])"))
+            (&json!("PodBusy"), &json!("the pod is busy (busy rule runner, states[1])"))
         );
-        assert!(message(&response).starts_with(&format!("belay: holding {NAME}: it is busy")), "{response}");
+        assert!(message(&response).starts_with(&format!("belay: holding {NAME}: the pod is busy")), "{response}");
         assert!(response["status"]["details"].get("retryAfterSeconds").is_none(), "clients would retry by themselves");
     }
     assert_eq!(webhook.recorded(), [("Busy", "Runner.ci.example r r-1".into())]);
-    assert_eq!(api.asked(), [], "nobody is asked about a pod that is busy anyway");
+    assert_eq!(api.asked(), [], "a busy pod needs no live read");
 }
 
 #[tokio::test]
@@ -33,10 +33,10 @@ async fn what_the_cache_knows_of_a_pod_that_stays_is_enough() {
     let told = |status: Value| runner("r-1", &status);
     let table = [
         ("a job", told(json!({"phase": "Online", "job": 7})), "Hold PodBusy"),
-        ("a start", told(json!({"phase": "Starting"})), "Hold PodStarting"),
-        ("words that the rule does not understand", told(json!({})), "Hold PodStateUnknown"),
+        ("starting", told(json!({"phase": "Starting"})), "Hold PodStarting"),
+        ("a status that the rule cannot evaluate", told(json!({})), "Hold PodStateUnknown"),
         ("another runner of that name", runner("r-2", &json!({"phase": "Online"})), "Hold PodStateUnknown"),
-        ("the end of its work", told(json!({"phase": "Done", "job": 7})), "Allow Idle"),
+        ("done", told(json!({"phase": "Done", "job": 7})), "Allow Idle"),
     ];
     for (name, owner, expected) in table {
         let api = api(&[]).await;
@@ -70,7 +70,7 @@ async fn a_dry_run_warns_and_leaves_nothing() {
     );
     assert_ne!(by_url, EVICTION);
     for (job, awaited) in
-        [(json!({"phase": "Online", "job": 7}), "it is busy"), (json!({"phase": "Online"}), "its owner r")]
+        [(json!({"phase": "Online", "job": 7}), "the pod is busy"), (json!({"phase": "Online"}), "the pod's owner r")]
     {
         for review in [&in_body, &by_url] {
             let mut webhook = ruled(Some(&api)).await;
@@ -81,7 +81,7 @@ async fn a_dry_run_warns_and_leaves_nothing() {
             let warning = response["warnings"][0].as_str().unwrap();
             assert!(warning.contains("would be held") && warning.contains(awaited), "{warning}");
             assert_eq!(webhook.recorded(), []);
-            assert_eq!(webhook.handlers.busy_victims.lock().get("p"), None, "its time does not begin to run");
+            assert_eq!(webhook.handlers.busy_victims.lock().get("p"), None, "the hold's timer must not start");
         }
     }
 }
@@ -95,7 +95,7 @@ async fn a_rule_may_let_busy_pods_go() {
     assert_eq!(webhook.recorded(), []);
 }
 
-/// What is answered where the pod's Deployment is protected by a policy, too: recorded as that.
+/// Returns whether the only recorded hold is a handover of a Deployment.
 fn is_handed_over(recorded: &[(&'static str, String)]) -> bool {
     matches!(recorded, [("Handover", workload)] if workload.starts_with("Deployment."))
 }
@@ -150,7 +150,7 @@ async fn busy_pods_are_held_where_handovers_are_switched_off() {
     let api = api(&[]).await;
     let webhook = ruled_with("evictionHold: {enabled: false}", Some(&api), |_| {}).await;
     webhook.fill();
-    assert_eq!(webhook.evict(EVICTION).await.0, "uncounted", "no rule governs it, and nobody else asks");
+    assert_eq!(webhook.evict(EVICTION).await.0, "uncounted", "no rule selects the pod, and handovers are disabled");
     webhook.knows_idle(PLAIN);
     assert_eq!(webhook.evict(EVICTION).await.0, "Allow Idle");
     webhook.knows_pod(PLAIN, pod("p", &of_runner(), &json!({"work": ""})));
@@ -176,7 +176,7 @@ async fn what_is_not_seen_yet_is_let_through_with_a_word_and_what_one_rule_canno
         health.absent();
         health
     };
-    // Which pods are governed is not known.
+    // The caches of the pods that rules select have not synced.
     let webhook = ruled_with("evictionHold: {enabled: false}", None, |handlers| {
         handlers.rule_health = RuleHealth { pods: vec![seeing(), blind()], inputs: vec![] };
     })
@@ -186,7 +186,7 @@ async fn what_is_not_seen_yet_is_let_through_with_a_word_and_what_one_rule_canno
     assert_eq!(counted, "Allow NotSynced");
     assert!(response["warnings"][0].is_string(), "{response}");
 
-    // One rule cannot see what it asks.
+    // One rule's inputs have not synced.
     let mut webhook = ruled_with("", None, |handlers| {
         let health = blind();
         health.note("missing right", true);
@@ -201,7 +201,7 @@ async fn what_is_not_seen_yet_is_let_through_with_a_word_and_what_one_rule_canno
     assert_eq!(webhook.recorded().len(), 1);
     BusyPodSink { index: webhook.handlers.index.clone(), rule: RUNNER }.replace(Vec::new());
     webhook.knows_pod(PLAIN, pod("p", &of_runner(), &json!({"work": ""})));
-    assert_eq!(webhook.evict(EVICTION).await.0, "Hold PodBusy", "another rule sees all that it asks");
+    assert_eq!(webhook.evict(EVICTION).await.0, "Hold PodBusy", "other rules are not affected");
 }
 
 #[tokio::test]

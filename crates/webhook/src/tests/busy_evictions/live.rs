@@ -1,4 +1,4 @@
-//! An idle pod is looked at once more, live.
+//! Tests for the live read that confirms that a pod is idle.
 
 use super::*;
 use belay_cluster::watch::discovery::Resources;
@@ -19,7 +19,7 @@ async fn an_idle_pod_is_looked_at_once_more_before_it_goes() {
     let refused = Reply::Status(403, "pods is forbidden");
     let leads = || (SET, Reply::Json(set()));
     let table = [
-        ("as idle as was known: its owner is to go", RUNNER, vec![online(), none()], "Hold OwnerRetiring"),
+        ("still idle, so its owner is retired", RUNNER, vec![online(), none()], "Hold OwnerRetiring"),
         ("a job was assigned", RUNNER, vec![owner(json!({"phase": "Online", "job": 7})), none()], "Hold PodBusy"),
         ("its job is a former pod's", RUNNER, vec![(OWNER, Reply::Json(of_former)), none()], "Hold OwnerRetiring"),
         ("a job's pod was made", RUNNER, vec![online(), (LINKED, list(&[job(1, "Pending")]))], "Hold PodBusy"),
@@ -32,7 +32,7 @@ async fn an_idle_pod_is_looked_at_once_more_before_it_goes() {
         ),
         ("it starts again", RUNNER, vec![owner(json!({"phase": "Starting"})), none()], "Hold PodStarting"),
         ("its work is done", RUNNER, vec![owner(json!({"phase": "Done"})), none()], "Allow Idle"),
-        ("its owner goes already", RUNNER, vec![(OWNER, Reply::Json(going)), none()], "Hold OwnerRetiring"),
+        ("its owner is terminating", RUNNER, vec![(OWNER, Reply::Json(going)), none()], "Hold OwnerRetiring"),
         ("its owner is gone", RUNNER, vec![none()], "Hold PodStateUnknown"),
         (
             "its owner is another one",
@@ -41,10 +41,10 @@ async fn an_idle_pod_is_looked_at_once_more_before_it_goes() {
             "Hold PodStateUnknown",
         ),
         ("its owner cannot be read", RUNNER, vec![(OWNER, failed.clone()), none()], "Hold PodStateUnknown"),
-        ("linked pods may not be read", RUNNER, vec![online(), (LINKED, refused)], "Hold PodStateUnknown"),
-        ("two hops away all is idle", MEMBER, vec![leads(), (POOL, Reply::Json(pool(false)))], "Allow Idle"),
-        ("two hops away there is work", MEMBER, vec![leads(), (POOL, Reply::Json(pool(true)))], "Hold PodBusy"),
-        ("what leads to its owner is gone", MEMBER, vec![(POOL, Reply::Json(pool(false)))], "Hold PodStateUnknown"),
+        ("listing linked pods is forbidden", RUNNER, vec![online(), (LINKED, refused)], "Hold PodStateUnknown"),
+        ("indirect owner is idle", MEMBER, vec![leads(), (POOL, Reply::Json(pool(false)))], "Allow Idle"),
+        ("indirect owner is busy", MEMBER, vec![leads(), (POOL, Reply::Json(pool(true)))], "Hold PodBusy"),
+        ("intermediate owner is gone", MEMBER, vec![(POOL, Reply::Json(pool(false)))], "Hold PodStateUnknown"),
         ("the pod is as it was", PLAIN, vec![alive(json!({}))], "Allow Idle"),
         ("the pod works", PLAIN, vec![alive(json!({"work": ""}))], "Hold PodBusy"),
         ("the pod is gone", PLAIN, vec![], "Allow Idle"),
@@ -59,7 +59,7 @@ async fn an_idle_pod_is_looked_at_once_more_before_it_goes() {
         let (counted, response) = webhook.evict(EVICTION).await;
         assert_eq!(counted, expected, "{name}: {response}");
         let workload = match (rule, expected) {
-            // Its owner is not found: then what controls the pod itself is named.
+            // If the owner is not found, the hold refers to the pod's direct controller.
             (MEMBER, "Hold PodStateUnknown") => "Set.apps s s-1",
             (MEMBER, _) => "Pool.ci.example p pool-1",
             _ => "Runner.ci.example r r-1",
@@ -82,17 +82,17 @@ async fn why_a_pod_cannot_be_looked_at_is_told_to_who_evicts_it() {
     let impatient = LiveReader::new(silent.client.clone(), silent.resources(&kinds).await);
     let table = [
         (ruled(Some(&failing)).await, "etcdserver: request timed out"),
-        (ruled(None).await, "there is no API server to ask"),
+        (ruled(None).await, "no connection to an API server"),
         (
             ruled_with("", None, |handlers| handlers.live = Some(impatient)).await,
-            "the API server did not answer in time",
+            "the API server did not respond in time",
         ),
     ];
     for (mut webhook, why) in table {
         webhook.knows_idle(RUNNER);
         let (counted, response) = webhook.evict(EVICTION).await;
         assert_eq!(counted, "Hold PodStateUnknown", "{why}");
-        assert!(message(&response).contains(why) && message(&response).contains("counts as busy"), "{response}");
+        assert!(message(&response).contains(why) && message(&response).contains("treated as busy"), "{response}");
         assert_eq!(webhook.recorded(), [("Busy", "Runner.ci.example r r-1".into())], "{why}");
     }
 }
@@ -104,7 +104,7 @@ async fn just_what_a_rule_asks_is_read() {
             LINKED.to_owned(),
             vec![
                 ("labelSelector", "job-of=web-d7f965486-ppzlz"),
-                // What has ended must not crowd out what works.
+                // Finished pods must not crowd running pods out of the page.
                 ("fieldSelector", "status.phase!=Succeeded,status.phase!=Failed"),
                 ("limit", "50"),
             ],
@@ -131,7 +131,7 @@ async fn just_what_a_rule_asks_is_read() {
             })
             .collect();
         let mut asked = api.asked();
-        // All at once, as far as one does not lead to the other.
+        // Independent reads are concurrent, so their order varies.
         asked.sort_by_key(|one| expected.iter().position(|other| other.what == one.what));
         assert_eq!(asked, expected);
     }

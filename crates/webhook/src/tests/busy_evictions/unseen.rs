@@ -1,8 +1,8 @@
-//! A pod that has got further than the cache does not go by what the cache says.
+//! Tests that a stale cache does not allow the eviction of a protected pod.
 
 use super::*;
 
-/// The recorded pod as the API server knows it, changed.
+/// Returns the pod of the recorded eviction as the API server stores it, modified by `change`.
 fn known(change: impl FnOnce(&mut Value)) -> Value {
     let set = controller("apps/v1", "ReplicaSet", "web-d7f965486", "r");
     let mut pod = pod("p", &set, &json!({}));
@@ -42,29 +42,29 @@ async fn a_pod_that_the_cache_has_not_seen_as_it_is_is_held_where_it_matters() {
     };
     let live = |pod: Value| vec![(POD, Reply::Json(pod))];
     let failed = || vec![(POD, Reply::Status(500, "etcdserver: request timed out"))];
-    // What the watch of all pods has told, what the API server knows, and the answer.
+    // Columns: name, cached pod, API server replies, expected decision.
     for (name, cached, answers, expected) in [
-        ("not known, and selected by a rule", None, live(known(|_| {})), "Hold NotSeenYet"),
-        ("not known, and protected", None, live(known(unruled)), "Hold NotSeenYet"),
-        ("not known, and not there", None, vec![], "Allow UnknownPod"),
-        ("not known, and not to be read", None, failed(), "Allow UnknownPod"),
-        ("not known, and waiting", None, live(known(waiting)), "Allow UnknownPod"),
-        ("waiting, and runs by now", Some(known(waiting)), live(known(unready)), "Hold NotSeenYet"),
-        ("not ready, as it is", Some(both(unruled, unready)), live(both(unruled, unready)), "Allow NotReady"),
+        ("uncached, selected by a rule", None, live(known(|_| {})), "Hold NotSeenYet"),
+        ("uncached, protected", None, live(known(unruled)), "Hold NotSeenYet"),
+        ("uncached, not found", None, vec![], "Allow UnknownPod"),
+        ("uncached, read fails", None, failed(), "Allow UnknownPod"),
+        ("uncached, pending", None, live(known(waiting)), "Allow UnknownPod"),
+        ("cached as pending, now running", Some(known(waiting)), live(known(unready)), "Hold NotSeenYet"),
+        ("still not ready", Some(both(unruled, unready)), live(both(unruled, unready)), "Allow NotReady"),
         (
-            "not ready, and protected and ready by now",
+            "cached as not ready, now ready and protected",
             Some(both(unruled, unready)),
             live(known(unruled)),
             "Hold NotSeenYet",
         ),
         (
-            "ready for a moment, no rule's yet",
+            "just ready, not in the rule's cache yet",
             Some(both(unowned, young)),
             live(both(unowned, young)),
             "Hold NotSeenYet",
         ),
-        ("ready for long, no rule's", Some(known(unowned)), live(known(unowned)), "Allow NotProtected"),
-        ("protected, as was seen", Some(known(unruled)), live(known(unruled)), "Hold AwaitingRestart"),
+        ("long ready, not in the rule's cache", Some(known(unowned)), live(known(unowned)), "Allow NotProtected"),
+        ("protected, cache is current", Some(known(unruled)), live(known(unruled)), "Hold AwaitingRestart"),
     ] {
         let api = api(&answers).await;
         let webhook = ruled(Some(&api)).await;
@@ -142,7 +142,7 @@ async fn an_eviction_that_comes_before_the_caches_are_filled_waits_for_them() {
     let webhook = ruled_with("", None, |handlers| handlers.health = vec![pods.clone()]).await;
     webhook.fill();
     let filling = async {
-        // So that the eviction waits by then.
+        // Let the eviction start waiting first.
         tokio::task::yield_now().await;
         pods.absent();
     };

@@ -1,16 +1,16 @@
-//! A crowd of callers, and the memory that the server needs for it.
+//! Tests of the server's memory use with many concurrent clients.
 
 use super::child::{self, Child};
 use super::*;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::JoinSet;
 
-/// Connections at once.
+/// Number of concurrent connections.
 const CROWD: usize = 1000;
 
-/// What a process that serves may come to need, in MiB: a tenth of what the bodies would take that are sent to it. By the
-/// limits of [`Options`] it is 32 for large bodies, as much for small ones, and 30 for connections; the rest is what the
-/// platform's allocator keeps of that, which differs by as much again from run to run.
+/// Memory limit of the server process in MiB, which is 10% of the total size of the bodies sent to it. [`Options`] allows
+/// 32 MiB for large bodies, 32 MiB for small bodies and 30 MiB for connections. The rest is for memory that the allocator
+/// retains, which varies by as much again between runs.
 const MOST: f64 = 300.0;
 
 const TEST: &str = "tests::server::attack::a_thousand_connections_are_served_in_bounded_memory";
@@ -24,7 +24,7 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
     is_held(&mut server.client().await).await;
     let before = server.mebibytes("VmRSS:");
 
-    // All are open at the same time, and each is served.
+    // All connections are open at the same time, and each is served.
     let mut clients = JoinSet::new();
     for _ in 0..CROWD {
         let (address, connector) = (server.address, server.connector.clone());
@@ -34,12 +34,12 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
     futures::future::join_all(clients.iter_mut().map(is_held)).await;
     let open = server.mebibytes("VmHWM:");
 
-    // On each of them the largest body that is read, but for its last byte; then with its length not said.
+    // On each connection, send a maximum-size body except for its last byte: first with a length, then chunked.
     drop(clients);
     let size = Options::default().body_limit - 1;
     for (name, head) in [
-        ("of a length", format!("content-length: {}\r\n\r\n", size + 1)),
-        ("of no length", format!("transfer-encoding: chunked\r\n\r\n{:x}\r\n", size + 1)),
+        ("with content-length", format!("content-length: {}\r\n\r\n", size + 1)),
+        ("in chunks", format!("transfer-encoding: chunked\r\n\r\n{:x}\r\n", size + 1)),
     ] {
         let head = format!("POST {} HTTP/1.1\r\nhost: w\r\n{head}", webhook::EVICTION_PATH);
         let mut crowd = JoinSet::new();
@@ -54,7 +54,7 @@ async fn a_thousand_connections_are_served_in_bounded_memory() {
                 }
             });
         }
-        // Long enough for what it has room for to have arrived, and for the others to stand in line.
+        // Wait until the bodies that fit in the memory budget have arrived and the others are queued.
         tokio::time::sleep(Duration::from_secs(2)).await;
         crowd.shutdown().await;
         println!("bodies {name}: at most {:.0} MiB so far", server.mebibytes("VmHWM:"));

@@ -1,5 +1,5 @@
-//! HTTP/2 as no client speaks it, frame by frame: the connection is ended, or the streams that are too many refused, and
-//! others are served.
+//! Tests with abusive HTTP/2 frames. The server must close the connection or refuse the excess streams, and keep serving
+//! other clients.
 
 use super::*;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -19,21 +19,21 @@ const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 const REFUSED_STREAM: u32 = 7;
 
-/// A frame (RFC 9113, section 4.1).
+/// Encodes a frame (RFC 9113, section 4.1).
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// `POST https://w/`, in indices of HPACK's static table and one literal (RFC 7541, appendix A).
+/// Encodes `POST https://w/` with indices into HPACK's static table and one literal (RFC 7541, appendix A).
 fn head() -> Vec<u8> {
     [&[0x83, 0x87, 0x84, 0x01, 0x01][..], b"w"].concat()
 }
 
-/// A header of this length that no table keeps.
+/// Encodes a header of this length as a literal without indexing.
 fn long_header(length: usize) -> Vec<u8> {
     let mut field = vec![0x00, 0x01, b'x'];
-    // An integer of seven bits' prefix (RFC 7541, section 5.1).
+    // An integer with a 7-bit prefix (RFC 7541, section 5.1).
     field.push(0x7f);
     let mut rest = length - 0x7f;
     while rest >= 0x80 {
@@ -45,7 +45,7 @@ fn long_header(length: usize) -> Vec<u8> {
     field
 }
 
-/// A frame that was read.
+/// A frame received from the server.
 struct Seen {
     kind: u8,
     stream: u32,
@@ -53,19 +53,19 @@ struct Seen {
 }
 
 impl Seen {
-    /// The error code of a RST_STREAM.
+    /// Returns the error code of a RST_STREAM frame.
     fn code(&self) -> u32 {
         u32::from_be_bytes(self.payload[..4].try_into().unwrap())
     }
 }
 
-/// Says all of this after the preface, and hears what is answered until the server closes, or until `enough`.
+/// Sends the preface and these bytes. Reads frames until the server closes the connection or `enough` returns true.
 async fn talk(server: &Running, said: Vec<u8>, enough: impl Fn(&[Seen]) -> bool) -> Vec<Seen> {
     let stream = server.tls("h2").await.unwrap();
     let (mut read, mut write) = tokio::io::split(stream);
     let saying = tokio::spawn(async move {
         let said = [PREFACE, &frame(SETTINGS, 0, 0, &[]), &said].concat();
-        // The server may end it before everything is said.
+        // The server may close the connection before everything is sent.
         if write.write_all(&said).await.is_ok() {
             let _ = write.flush().await;
         }
@@ -92,7 +92,7 @@ async fn talk(server: &Running, said: Vec<u8>, enough: impl Fn(&[Seen]) -> bool)
     seen
 }
 
-/// Client streams have odd numbers.
+/// Returns `count` client stream IDs, which are odd.
 fn streams(count: u32) -> impl Iterator<Item = u32> {
     (0..count).map(|number| number * 2 + 1)
 }
@@ -107,7 +107,7 @@ async fn streams_that_are_opened_and_reset_without_end_end_the_connection() {
         })
         .collect();
     let seen = talk(&server, said, |_| false).await;
-    assert!(seen.iter().any(|seen| seen.kind == GOAWAY), "it was not told to go");
+    assert!(seen.iter().any(|seen| seen.kind == GOAWAY), "no GOAWAY was sent");
     eventually("the connection is gone", || server.telemetry.open_connections() == 0).await;
     is_held(&mut server.http2().await).await;
 }
@@ -144,13 +144,13 @@ async fn a_head_without_end_or_measure_ends_its_stream_or_the_connection() {
         eventually("the connection is gone", || server.telemetry.open_connections() == 0).await;
     }
 
-    // One that ends, and is longer than may be: that stream alone.
+    // Headers that are complete but too large fail only their stream.
     let mut long = frame(HEADERS, END_STREAM, 1, &head());
     long.extend((0..2).flat_map(|_| frame(CONTINUATION, 0, 1, &piece)));
     long.extend(frame(CONTINUATION, END_HEADERS, 1, &piece));
     let seen = talk(&server, long, |seen| seen.iter().any(|seen| seen.stream == 1)).await;
     let answer = seen.iter().find(|seen| seen.stream == 1 && seen.kind == HEADERS).expect("no answer");
-    // `:status: 431` is in no static table: a literal with the name of index 8.
+    // `:status: 431` is not in the static table, so it is a literal with the name at index 8.
     assert!(answer.payload.windows(3).any(|text| text == b"431") || answer.payload.len() > 4, "{:?}", answer.payload);
     is_held(&mut server.http2().await).await;
 }
@@ -160,11 +160,11 @@ async fn frames_that_make_no_sense_end_the_connection() {
     let server = start_webhook(quick()).await;
     let table = [
         ("noise", (0..5_000_u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect()),
-        ("a frame longer than may be", frame(DATA, 0, 1, &vec![0; 20_000])),
-        ("data of no stream", frame(DATA, 0, 1, b"x")),
-        ("a head of no stream", frame(HEADERS, END_HEADERS, 0, &head())),
-        ("a stream of the server's", frame(HEADERS, END_HEADERS, 2, &head())),
-        ("a head that is no HPACK", frame(HEADERS, END_HEADERS, 1, &[0xff; 100])),
+        ("an oversized frame", frame(DATA, 0, 1, &vec![0; 20_000])),
+        ("DATA on an idle stream", frame(DATA, 0, 1, b"x")),
+        ("HEADERS on stream 0", frame(HEADERS, END_HEADERS, 0, &head())),
+        ("a server stream ID", frame(HEADERS, END_HEADERS, 2, &head())),
+        ("invalid HPACK", frame(HEADERS, END_HEADERS, 1, &[0xff; 100])),
         ("settings of odd length", frame(SETTINGS, 0, 0, &[1, 2, 3])),
         ("a window that overflows", frame(WINDOW_UPDATE, 0, 0, &[0x7f, 0xff, 0xff, 0xff])),
         ("a short ping", frame(PING, 0, 0, b"x")),
@@ -185,7 +185,7 @@ async fn what_has_to_be_acknowledged_without_end_and_is_never_read_ends_the_conn
         stream.write_all(&[PREFACE, &frame(SETTINGS, 0, 0, &[])].concat()).await.unwrap();
         let many = kind.repeat(1000);
         let flood = async { while stream.write_all(&many).await.is_ok() {} };
-        tokio::time::timeout(PATIENCE, flood).await.expect("it takes them for ever");
+        tokio::time::timeout(PATIENCE, flood).await.expect("the server never closed the connection");
         eventually("the connection is gone", || server.telemetry.open_connections() == 0).await;
     }
     is_held(&mut server.http2().await).await;

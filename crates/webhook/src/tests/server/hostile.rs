@@ -1,5 +1,5 @@
-//! What no API server sends, to the webhook as the program serves it: each is answered in few words or closed in time,
-//! and the next good call is served.
+//! Tests with malformed and abusive requests. The server must send a short response or close the connection in time, and
+//! then serve the next valid request.
 
 use super::*;
 use crate::{BINDINGS_PATH, BUSY_PATH, CANARY_PATH, EVICTION_PATH, PODS_PATH};
@@ -9,10 +9,10 @@ use tokio::task::JoinSet;
 
 const PATHS: [&str; 5] = [EVICTION_PATH, CANARY_PATH, PODS_PATH, BUSY_PATH, BINDINGS_PATH];
 
-/// The longest answer that is no review's, in bytes: what a stranger sends is not sent back.
+/// Maximum size of a response to an invalid request. The server must not echo untrusted input in full.
 const FEW_WORDS: usize = 512;
 
-/// So many levels, each of which would be a call in a parser that recurses.
+/// A nesting depth that would overflow the stack of a recursive parser.
 const DEEP: usize = 100_000;
 
 fn nested() -> String {
@@ -49,7 +49,7 @@ async fn what_is_no_review_is_refused_in_few_words_and_the_next_good_call_is_ser
         ("a deep uid", format!(r#"{{"request":{{"uid":{}}}}}"#, nested_maps()).into_bytes()),
         ("lists that are never closed", "[".repeat(3 << 20).into_bytes()),
     ];
-    table.extend((0..8).map(|eighth| ("a review that breaks off", cut(eighth))));
+    table.extend((0..8).map(|eighth| ("a truncated review", cut(eighth))));
     for mut client in server.clients().await {
         for path in PATHS {
             for (name, body) in &table {
@@ -66,7 +66,7 @@ async fn what_is_no_review_is_refused_in_few_words_and_the_next_good_call_is_ser
 async fn reviews_with_things_in_them_that_nobody_reads_are_answered_as_without_them() {
     let server = start_webhook(quick()).await;
     let held = |more: &str| EVICTION.replacen(r#""uid":"#, &format!(r#"{more},"uid":"#), 1);
-    // Its first uid is the request's.
+    // The first `uid` in the review is the request's.
     assert!(held(r#""novel": 1"#).contains(r#""novel": 1,"uid":"#));
     let user = |more: &str| {
         let at = EVICTION.find(r#""userInfo""#).and_then(|at| Some(at + EVICTION[at..].find('{')? + 1)).unwrap();
@@ -135,11 +135,11 @@ async fn a_review_of_three_mebibytes_is_answered_and_one_byte_more_is_not() {
     }
 }
 
-/// One exchange in bytes on a connection of its own: the first line of the answer, empty where there is none.
+/// Sends raw bytes on a new connection. Returns the response's status line, or an empty string if there is no response.
 async fn say(server: &Running, said: &[u8]) -> String {
     let mut stream = server.tls("http/1.1").await.unwrap();
     let talk = async {
-        // The server may close before it has taken everything.
+        // The server may close the connection before it has read everything.
         if stream.write_all(said).await.is_ok() {
             let _ = stream.flush().await;
         }
@@ -163,22 +163,22 @@ async fn heads_that_are_wrong_are_answered_or_closed() {
     let post = |more: &str| head(&format!("POST {EVICTION_PATH} HTTP/1.1"), more);
     let table = [
         ("another method", head(&format!("GET {EVICTION_PATH} HTTP/1.1"), ""), "405"),
-        ("a method that is none", head(&format!("B=D {EVICTION_PATH} HTTP/1.1"), ""), "400"),
+        ("an invalid method", head(&format!("B=D {EVICTION_PATH} HTTP/1.1"), ""), "400"),
         ("another path", head("POST /validate/everything HTTP/1.1", "content-length: 0\r\n"), "404"),
-        ("a path that climbs", head("POST /../../etc/passwd HTTP/1.1", "content-length: 0\r\n"), "404"),
+        ("path traversal", head("POST /../../etc/passwd HTTP/1.1", "content-length: 0\r\n"), "404"),
         ("a huge path", head(&format!("POST /{} HTTP/1.1", "x".repeat(64 << 10)), ""), "431"),
         ("a huge header", post(&format!("x: {}\r\n", "x".repeat(64 << 10))), "431"),
         ("many headers", post(&"x: y\r\n".repeat(5_000)), "431"),
         ("two lengths", post("content-length: 1\r\ncontent-length: 2\r\n"), "400"),
         ("a length and chunks", post("content-length: 5\r\ntransfer-encoding: chunked\r\n"), "408"),
-        ("a length below nothing", post("content-length: -1\r\n"), "400"),
-        ("a length beyond numbers", post("content-length: 99999999999999999999999\r\n"), "400"),
-        ("a length beyond memory", post("content-length: 9999999999999999\r\n"), "413"),
-        ("a chunk beyond memory", post("transfer-encoding: chunked\r\n") + "fffffffffffffff0\r\n", "408"),
-        ("a chunk that is none", post("transfer-encoding: chunked\r\n") + "zz\r\n", "400"),
+        ("a negative length", post("content-length: -1\r\n"), "400"),
+        ("a length that overflows", post("content-length: 99999999999999999999999\r\n"), "400"),
+        ("a huge length", post("content-length: 9999999999999999\r\n"), "413"),
+        ("a huge chunk", post("transfer-encoding: chunked\r\n") + "fffffffffffffff0\r\n", "408"),
+        ("an invalid chunk", post("transfer-encoding: chunked\r\n") + "zz\r\n", "400"),
         ("another version", head(&format!("POST {EVICTION_PATH} HTTP/9.9"), ""), "400"),
     ];
-    // The bodies of the two that are answered 408 never come.
+    // The two requests that get 408 never send their bodies.
     let mut wrong = Vec::new();
     for (name, said, expected) in table {
         let answer = say(&server, said.as_bytes()).await;
@@ -201,7 +201,7 @@ async fn heads_that_are_wrong_are_answered_or_closed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_crowd_that_sends_a_byte_now_and_then_is_closed_and_holds_nobody_up() {
-    /// Of each kind.
+    /// Number of slow clients of each kind.
     const CROWD: usize = 60;
     let limit = Duration::from_millis(500);
     let options = Options { handshake_timeout: limit, head_timeout: limit, request_timeout: limit, ..quick() };
@@ -215,7 +215,7 @@ async fn a_crowd_that_sends_a_byte_now_and_then_is_closed_and_holds_nobody_up() 
         crowd.spawn(drip(server.tls("http/1.1").await.unwrap(), b"POST /x HTTP/1.1\r\nx: ".to_vec()));
         crowd.spawn(drip(server.tls("http/1.1").await.unwrap(), body.clone().into_bytes()));
     }
-    // They are at it, and others are served.
+    // Other clients are served while the slow clients are connected.
     is_held(&mut server.http1().await).await;
     let all = async { while crowd.join_next().await.is_some() {} };
     tokio::time::timeout(PATIENCE, all).await.expect("some are never closed");
@@ -224,7 +224,7 @@ async fn a_crowd_that_sends_a_byte_now_and_then_is_closed_and_holds_nobody_up() 
     is_held(&mut server.http2().await).await;
 }
 
-/// Says the beginning, then a byte now and then, until the other side closes.
+/// Sends `beginning`, and then one byte every 50 ms until the peer closes the connection.
 async fn drip(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin, beginning: Vec<u8>) {
     let (mut read, mut write) = tokio::io::split(stream);
     let said = async {
@@ -245,7 +245,7 @@ async fn drip(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
 async fn a_client_that_never_reads_its_answers_is_closed() {
     let limit = Duration::from_millis(500);
     let server = start_webhook(Options { stall_timeout: limit, ..quick() }).await;
-    // The system keeps little of what it does not read.
+    // Use a small receive buffer, so that unread responses fill it quickly.
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(4096).unwrap();
     let stream = socket.connect(server.address).await.unwrap();
@@ -255,25 +255,25 @@ async fn a_client_that_never_reads_its_answers_is_closed() {
         "POST {EVICTION_PATH} HTTP/1.1\r\nhost: w\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{EVICTION}",
         EVICTION.len()
     );
-    // Requests without end, one upon the other, until the server takes no more: its answers fill what the system keeps.
+    // Pipeline requests until the responses fill the socket buffers and the server closes the connection.
     let flood = async { while stream.write_all(request.as_bytes()).await.is_ok() {} };
-    tokio::time::timeout(3 * PATIENCE, flood).await.expect("it holds a connection for ever");
+    tokio::time::timeout(3 * PATIENCE, flood).await.expect("the server never closed the connection");
     eventually("the connection is gone", || server.telemetry.open_connections() == 0).await;
     is_held(&mut server.http1().await).await;
 }
 
 #[tokio::test]
 async fn a_crowd_that_takes_all_connections_and_does_nothing_keeps_nobody_out() {
-    /// Connections at once; the crowd is twice as many.
+    /// The connection limit. The test opens twice as many idle connections.
     const MOST: usize = 20;
-    /// Longer than a good client needs between its handshake and its request, however busy the machine is.
+    /// Longer than a normal client takes between its handshake and its request, even on a busy machine.
     const SPARE_AFTER: Duration = Duration::from_millis(500);
     let options = Options { max_connections: MOST, spare_after: SPARE_AFTER, ..quick() };
     let server = start_webhook(options).await;
     let [mut first, mut second] = server.clients().await;
     is_held(&mut first).await;
     is_held(&mut second).await;
-    // Of all kinds: those that never speak, that have shaken hands, that have begun to ask.
+    // Mix connections that stall in the handshake with connections that stall in the request head.
     let mut crowd = Vec::new();
     for number in 0..2 * MOST {
         if number % 2 == 0 {
@@ -286,7 +286,7 @@ async fn a_crowd_that_takes_all_connections_and_does_nothing_keeps_nobody_out() 
     }
     is_held(&mut server.http1().await).await;
     is_held(&mut server.http2().await).await;
-    // Those who have asked for something are missed most.
+    // Connections that have served a request are closed last.
     assert!(first.is_usable().await && second.is_usable().await);
     is_held(&mut first).await;
     is_held(&mut second).await;
