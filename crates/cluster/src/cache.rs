@@ -1,9 +1,9 @@
-//! What the watches have seen, kept small: for holds and hints, for deletion costs, for plans, and of certificates.
+//! Compact caches of watched objects, for holds and hints, deletion costs, plans and certificates.
 
 pub mod costs;
 pub mod index;
 pub mod objects;
 pub mod trust;
 
-/// So many objects of a list are taken in before others have their turn: a fraction of what an answer takes.
+/// Number of listed objects to store before yielding the lock. A batch takes a fraction of an admission request's time.
 const AT_ONCE: usize = 32;

@@ -1,4 +1,4 @@
-//! The Kubernetes client, set up once.
+//! Construction of the Kubernetes client.
 
 use std::time::Duration;
 
@@ -6,25 +6,26 @@ use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::{Api, Client, Config};
 use thiserror::Error;
 
-/// Connecting takes milliseconds inside a cluster; an API server that does not answer in this time is away, and
-/// the caller's own retry is the better wait.
+/// Connecting takes milliseconds inside a cluster. An API server that does not respond in this time is unavailable, and
+/// it is better to let the caller retry.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Longest silence on an open watch: kube asks the server to end each after 290 s and bookmarks come every
-/// minute, so a connection that is silent for longer is dead.
+/// Longest silence on an open watch. kube requests a watch timeout of 290 s and bookmarks arrive every minute, so a
+/// connection that is silent for longer is dead.
 const READ_TIMEOUT: Duration = Duration::from_secs(295);
 
-/// Why there is no client.
+/// A failure to create the client.
 #[derive(Debug, Error)]
 pub enum ClientError {
-    /// Neither a kubeconfig nor the environment of a pod.
+    /// Neither a kubeconfig nor an in-cluster configuration is usable.
     #[error(
-        "no way to reach a cluster: not in a pod, and the kubeconfig {kubeconfig} cannot be used: {reason}; set KUBECONFIG"
+        "no cluster is configured: not running in a pod, and the kubeconfig {kubeconfig} cannot be used: {reason}; \
+         set KUBECONFIG"
     )]
     NoCluster {
         /// The file that was tried.
         kubeconfig: String,
-        /// What is wrong with it.
+        /// Why the file cannot be used.
         reason: String,
     },
     /// The client could not be built.
@@ -32,12 +33,12 @@ pub enum ClientError {
     Build(#[from] kube::Error),
 }
 
-/// The innermost cause of an error: what really happened, without the layers that passed it on.
+/// Returns the message of the innermost error in the source chain.
 pub fn root_cause(error: &dyn std::error::Error) -> String {
     std::iter::successors(Some(error), |error| error.source()).last().unwrap_or(error).to_string()
 }
 
-/// One line about an error of the client: the API server's words, or why it is not reached.
+/// Describes a client error in one line: the API server's message, or why the API server is unreachable.
 pub fn describe(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => status.message.clone(),
@@ -45,7 +46,7 @@ pub fn describe(error: &kube::Error) -> String {
     }
 }
 
-/// What says how to reach the cluster that KUBECONFIG names, or that this runs in.
+/// Loads the client configuration from the kubeconfig or the pod's environment.
 pub async fn infer() -> Result<Config, ClientError> {
     Config::infer().await.map_err(|error| ClientError::NoCluster {
         kubeconfig: std::env::var("KUBECONFIG").unwrap_or_else(|_| "~/.kube/config".to_owned()),
@@ -53,7 +54,7 @@ pub async fn infer() -> Result<Config, ClientError> {
     })
 }
 
-/// A client for servers, of the cluster that this runs in, or that KUBECONFIG names.
+/// Creates a client for the webhook and the controller, with connect and read timeouts.
 pub async fn connect() -> Result<Client, ClientError> {
     let mut config = infer().await?;
     config.connect_timeout = Some(CONNECT_TIMEOUT);
@@ -61,26 +62,26 @@ pub async fn connect() -> Result<Client, ClientError> {
     of(config)
 }
 
-/// A client.
+/// Creates a client with kube's retries disabled.
 ///
-/// kube's own retries are off: by default it repeats a 429 or 503 up to fifteen times with growing pauses, so one
-/// write could hang for minutes. Every caller here has its own, shorter idea of when to try again.
+/// By default kube retries a 429 or 503 response up to 15 times with backoff, so one write could hang for minutes.
+/// Every caller has its own, shorter retry policy.
 pub fn of(mut config: Config) -> Result<Client, ClientError> {
     config.default_retry = false;
     Ok(Client::try_from(config)?)
 }
 
-/// Karpenter's NodeClaims.
+/// Returns the API for Karpenter's NodeClaims.
 pub fn node_claims(client: &Client) -> Api<DynamicObject> {
     of_karpenter(client, "NodeClaim", "nodeclaims")
 }
 
-/// Karpenter's NodePools.
+/// Returns the API for Karpenter's NodePools.
 pub fn node_pools(client: &Client) -> Api<DynamicObject> {
     of_karpenter(client, "NodePool", "nodepools")
 }
 
-/// Nodes, with whatever fields they have.
+/// Returns an untyped API for Nodes, which preserves all their fields.
 pub fn nodes(client: &Client) -> Api<DynamicObject> {
     Api::all_with(client.clone(), &ApiResource::erase::<k8s_openapi::api::core::v1::Node>(&()))
 }

@@ -1,28 +1,28 @@
-//! The program's only clock. Decisions take the time as a parameter; what reads it does so here.
+//! Belay's only clock. Decisions take the time as a parameter, and all other code reads it here.
 
 use std::time::Instant;
 
 use belay_decide::drain::Moment;
 use jiff::Timestamp;
 
-/// Reads wall time and uptime.
+/// A source of wall time and uptime.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     started: Instant,
 }
 
 impl Clock {
-    /// A clock whose uptime begins now.
+    /// Creates a clock whose uptime starts now.
     pub fn start() -> Self {
         Self { started: Instant::now() }
     }
 
-    /// Both clocks at once.
+    /// Returns the wall time and the uptime.
     pub fn now(&self) -> Moment {
         Moment { wall: Self::wall(), uptime: self.started.elapsed() }
     }
 
-    /// Wall time.
+    /// Returns the wall time.
     #[expect(clippy::disallowed_methods, reason = "the one place where wall time is read")]
     pub fn wall() -> Timestamp {
         Timestamp::now()

@@ -1,4 +1,4 @@
-//! What the servers watch: what fills the cache.
+//! Starts the watches that populate the caches of the webhook and the controller.
 
 #[cfg(test)]
 mod tests;
@@ -36,35 +36,35 @@ use crate::watch::{Health, RuleHealth, Watches};
 use belay_api::config::{Config, ConsolidationMode, Selects};
 use belay_api::{EvictionHold, HandoverPolicy, HandoverPolicySpec, TargetKind};
 
-/// What the watches of a server are for.
+/// The enabled capabilities, which determine the kinds that a server watches.
 pub struct Purpose {
-    /// Evictions are held for handovers.
+    /// Whether evictions are held for handovers.
     pub handovers: bool,
-    /// Evictions are held, for handovers or for busy pods.
+    /// Whether evictions are held, for handovers or for busy pods.
     pub holds: bool,
-    /// Where nodes are ranked, the cache for that.
+    /// The deletion cost cache, if nodes are ranked.
     pub costs: Option<Costs>,
-    /// Pods that ranks give no value.
+    /// Pods that get no deletion cost from ranking.
     pub left_out: LeftOut,
 }
 
 impl Purpose {
-    /// Derives from the configuration what has to be watched.
+    /// Determines from the configuration what needs to be watched.
     pub fn of(config: &Config, costs: Option<Costs>, left_out: LeftOut) -> Self {
         let busy = config.busy_hints.enabled;
         let plans = config.consolidation.mode != ConsolidationMode::Off;
-        // With every capability off the webhook still answers, and is ready.
+        // With every capability disabled, the webhook must still respond and become ready.
         let handovers = config.eviction_hold.enabled || !busy && costs.is_none() && !plans;
         Self { handovers, holds: handovers || busy, costs, left_out }
     }
 }
 
-/// The watches of what several capabilities read, by who does.
+/// The health of the shared watches, grouped by the capability that needs them.
 #[derive(Default)]
 pub struct WatchHealth {
-    /// What decisions about evictions read: nothing is decided before these have been complete.
+    /// The watches that eviction decisions need. No decision is made until they have synced.
     pub holds: Vec<Health>,
-    /// What deletion costs are made of: the rest goes on without.
+    /// The watches that deletion costs need. Other capabilities work without them.
     pub costs: Vec<Health>,
 }
 
@@ -75,8 +75,8 @@ impl WatchHealth {
     }
 }
 
-/// Watches everything that decisions about evictions read, for handovers or for busy pods alone, and the pods, nodes and
-/// ReplicaSets that deletion costs are made of: each kind once, whoever reads it.
+/// Starts the watches for eviction decisions (for handovers, or only for busy pods), and the pod, node and ReplicaSet
+/// watches for deletion costs. Each kind is watched once, even if several capabilities read it.
 pub fn fill(watches: &Watches, index: &Index, resources: &Resources, purpose: &Purpose) -> WatchHealth {
     let client = || watches.client.clone();
     let autoscalers = |scaler_kind| AutoscalerSink { index: index.clone(), scaler_kind };
@@ -96,7 +96,7 @@ pub fn fill(watches: &Watches, index: &Index, resources: &Resources, purpose: &P
         };
         reading.add(watches.start("pods", Api::all(client()), config(), project, both()), holds, costs);
     }
-    // Busy rules see drains by them, and without take each pod for drained.
+    // Busy rules detect drains from nodes. Without this watch, they assume that every pod's node is being drained.
     if holds || costs {
         let of_nodes = Arc::clone(&interner);
         let project = move |node: &NodeSubset| {
@@ -125,8 +125,8 @@ pub fn fill(watches: &Watches, index: &Index, resources: &Resources, purpose: &P
             Some((view, cost))
         };
         reading.add(watches.start("ReplicaSets", Api::all(client()), config(), project, both()), handovers, costs);
-        // Deletion costs go on without these two kinds, for which roles that were written by hand may have no right: a
-        // ReplicaSet repeats what its Deployment says, and pods of what is not known keep what they have.
+        // Deletion costs do not wait for Deployments or ReplicationControllers, which custom RBAC may not grant. A
+        // ReplicaSet repeats its Deployment's annotations, and pods with an unknown owner keep their current cost.
         let project = move |one: &DeploymentSubset| {
             Some((handovers.then(|| project::deployment(one)), costs.then(|| project::cost::deployment(one))))
         };
@@ -138,7 +138,7 @@ pub fn fill(watches: &Watches, index: &Index, resources: &Resources, purpose: &P
     }
     if holds {
         reading.holds.push(watches.start("EvictionHolds", Api::all(client()), config(), hold, index()));
-        // Roles that were written by hand may have no right to them.
+        // Optional, because custom RBAC may not grant access to namespaces.
         let (api, ignored) = (Api::all(client()), |one: &Namespace| Some(IgnoredNamespace(one.name_any().into())));
         reading.holds.push(watches.start("namespaces", api, config().labels(IGNORED), ignored, index()).optional());
     }
@@ -160,7 +160,7 @@ pub fn fill(watches: &Watches, index: &Index, resources: &Resources, purpose: &P
                 autoscalers(ScalerKind::ScaledObject),
             ),
         ]);
-        // Roles that were written by hand may have no right to these, and Deployments are handed over without them.
+        // Optional, because custom RBAC may not grant these kinds, and Deployment handovers work without them.
         let optional = [
             discovery::follow(watches, resources.clone(), project::rollout::kind(), project::rollout::rollout, index()),
             watches.start(
@@ -183,22 +183,22 @@ pub fn fill(watches: &Watches, index: &Index, resources: &Resources, purpose: &P
     reading
 }
 
-/// The kind that a responder reads, in the version whose meaning is known.
+/// Returns the Eviction kind, pinned to the API version that Belay supports.
 fn evictions() -> Followed {
     Followed::only_in(lifecycle::eviction(), lifecycle::VERSION)
 }
 
-/// Watches what EvictionRequests ask, where the API server serves them.
+/// Watches the Evictions created for EvictionRequests, if the API server serves them.
 pub fn fill_requests(watches: &Watches, index: &Index, resources: &Resources) -> Health {
     discovery::follow(watches, resources.clone(), evictions(), project::lifecycle::eviction, IndexSink(index.clone()))
 }
 
-/// Keeps known whether there may be EvictionRequests, for new pods.
+/// Tracks whether the API server serves EvictionRequests, which the admission of new pods depends on.
 pub fn detect_eviction_requests(watches: &Watches, resources: &Resources) -> Health {
     discovery::track_served(watches, resources.clone(), evictions())
 }
 
-/// Watches what deletion costs read besides: budgets, and what Karpenter says where it is installed.
+/// Watches the additional inputs of deletion costs: PodDisruptionBudgets, and Karpenter's resources if installed.
 pub fn fill_costs(watches: &Watches, resources: &Resources, costs: &Costs) -> Vec<Health> {
     let sink = || CostSink(Some(costs.clone()));
     let budget = |budget: &PodDisruptionBudget| Some(project::cost::budget(budget, Clock::wall()));
@@ -211,13 +211,13 @@ pub fn fill_costs(watches: &Watches, resources: &Resources, costs: &Costs) -> Ve
     ]
 }
 
-/// Watches the plan that deletion costs follow. Each process does, so that all come to the same ranks.
+/// Watches the ConsolidationPlan that deletion costs follow. Every process does, so that all compute the same ranks.
 pub fn fill_planned(watches: &Watches, resources: &Resources, costs: &Costs) -> Health {
     let kind = GroupKind::new("belay.dev", "ConsolidationPlan");
     discovery::follow(watches, resources.clone(), kind, project::cost::plan, CostSink(Some(costs.clone())))
 }
 
-/// Watches what busy rules read: the pods that each selects, whole; the kinds of their owners; linked pods.
+/// Watches the inputs of busy rules: the full pods that each rule selects, their owners, and linked pods.
 pub fn fill_busy(
     watches: &Watches,
     index: &Index,
@@ -282,8 +282,8 @@ fn watch_linked(watches: &Watches, index: &Index, pods: &Api<DynamicObject>, lab
     watches.start_named("linked pods", what, pods.clone(), config, project, sink)
 }
 
-/// A policy that a newer version wrote may hold words that this one does not know: it selects nothing and says why,
-/// and the others are read all the same.
+/// Converts a HandoverPolicy for the cache. A policy written for a newer version of Belay can contain unknown values.
+/// Such a policy selects nothing and reports why, and does not affect other policies.
 pub fn policy(policy: &DeserializeGuard<HandoverPolicy>) -> Policy {
     let (readable, problem) = match &policy.0 {
         Ok(policy) => (policy.clone(), None),
@@ -309,14 +309,14 @@ pub fn policy(policy: &DeserializeGuard<HandoverPolicy>) -> Policy {
     }
 }
 
-/// A hold that a newer version wrote, and that this one cannot read, is passed over.
+/// Converts an EvictionHold for the cache. Skips a hold that cannot be parsed, such as one from a newer version.
 pub fn hold(hold: &DeserializeGuard<EvictionHold>) -> Option<HoldView> {
     match &hold.0 {
         Ok(hold) => Some(project::hold(hold)),
         Err(invalid) => {
             let name = invalid.metadata.name.as_deref().unwrap_or_default();
             let namespace = invalid.metadata.namespace.as_deref().unwrap_or_default();
-            tracing::warn!(%namespace, hold = %name, error = %invalid.error, "EvictionHold passed over");
+            tracing::warn!(%namespace, hold = %name, error = %invalid.error, "ignoring an unparsable EvictionHold");
             None
         }
     }

@@ -1,7 +1,7 @@
 //! Reads from and writes to the cluster.
 //!
-//! Data flows one way: [`watch`] → [`project`] → [`cache`], and after a decision [`apply`]. [`fill`] connects the watches
-//! to the caches. [`live`] reads objects from the API server when a cache could be out of date.
+//! Data flows one way: [`watch`] → [`project`] → [`cache`], and after a decision [`apply`]. [`populate`] connects the
+//! watches to the caches. [`live`] reads objects from the API server when a cache could be out of date.
 
 pub mod apply;
 pub mod cache;

@@ -1,7 +1,6 @@
-//! From API objects to the views that decisions read.
+//! Projects API objects to the views that decisions read.
 //!
-//! Projection never fails: an object that lacks what a view needs projects to a view without it, so one odd
-//! object cannot stop a watch.
+//! Projection never fails. Missing fields are omitted from the view, so one malformed object cannot stop a watch.
 
 pub mod autoscaler;
 pub mod busy;
@@ -42,24 +41,21 @@ use belay_api as api;
 /// A PersistentVolumeClaim.
 #[derive(Clone, Debug)]
 pub struct Claim {
-    /// Its namespace.
     pub namespace: Box<str>,
-    /// Its name.
     pub name: Box<str>,
-    /// Only one node can mount it.
+    /// Whether only one node can mount the volume.
     pub is_exclusive: bool,
 }
 
 /// A StatefulSet.
 #[derive(Clone, Debug)]
 pub struct StatefulSet {
-    /// Which one.
     pub object: ObjectRef,
-    /// What to tell who has opted it in; absent where nobody has.
+    /// The warning to report if the StatefulSet has the opt-in annotation.
     pub mistake: Option<String>,
 }
 
-/// An object as its metadata tells it.
+/// Builds an object reference from metadata.
 pub fn object_ref(meta: &ObjectMeta) -> ObjectRef {
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
     ObjectRef {
@@ -70,20 +66,20 @@ pub fn object_ref(meta: &ObjectMeta) -> ObjectRef {
     }
 }
 
-/// Annotation by which the Deployment controller numbers revisions, on Deployments and ReplicaSets.
+/// The annotation in which the Deployment controller numbers revisions, on Deployments and ReplicaSets.
 pub(super) const REVISION_ANNOTATION: &str = "deployment.kubernetes.io/revision";
 
-/// The same of Argo Rollouts (`utils/annotations/annotations.go`).
+/// The equivalent annotation of Argo Rollouts (`utils/annotations/annotations.go`).
 const ROLLOUT_REVISION_ANNOTATION: &str = "rollout.argoproj.io/revision";
 
-/// Longest text of somebody else's that is passed on, in bytes: whoever writes a webhook's refusal may write a page, and
-/// the note of an Event has 1,024.
+/// Maximum length in bytes of a quoted third-party message. A webhook denial can be very long, and an Event note is
+/// limited to 1,024 bytes.
 const LONGEST_QUOTE: usize = 500;
 
-/// The API server's defaults where a RollingUpdate leaves its bounds out (`pkg/apis/apps/v1/defaults.go`).
+/// The API server's default for `maxSurge` and `maxUnavailable` (`pkg/apis/apps/v1/defaults.go`).
 const DEFAULT_BOUND: IntOrPercent = IntOrPercent::Percent(25);
 
-/// A text of its own; empty where there is none.
+/// Returns an owned copy of the string, or an empty string for `None`.
 pub(super) fn text<T: for<'a> From<&'a str>>(value: Option<&String>) -> T {
     value.map(String::as_str).unwrap_or_default().into()
 }
@@ -104,7 +100,7 @@ fn revision(meta: &ObjectMeta) -> Option<u64> {
         .ok()
 }
 
-/// A manifest that was moved from one kind to the other may carry the annotations of both.
+/// Returns whether Argo's revision annotation applies. A manifest that was migrated between kinds can have both.
 fn is_of_argo(meta: &ObjectMeta) -> bool {
     annotation(meta, REVISION_ANNOTATION).is_none() || controller_uid::<String>(meta, "Rollout").is_some()
 }
@@ -113,18 +109,18 @@ fn template_hash<T: for<'a> From<&'a str>>(meta: &ObjectMeta) -> Option<T> {
     label(meta, TEMPLATE_HASH_LABEL).or_else(|| label(meta, ROLLOUT_HASH_LABEL))
 }
 
-/// As much of somebody else's words as is passed on.
+/// Truncates a third-party message to about [`MAX_QUOTE_BYTES`].
 pub fn quote(words: &str) -> String {
     words.char_indices().take_while(|(at, _)| *at < LONGEST_QUOTE).map(|(_, letter)| letter).collect()
 }
 
-/// The message of a condition that has this status.
+/// Returns the message of the condition with this type and status.
 fn message<'a>(conditions: &'a [WordedCondition], type_: &str, status: &str) -> Option<&'a str> {
     let found = conditions.iter().find(|condition| condition.type_ == type_ && condition.status == status)?;
     Some(found.message.as_deref().unwrap_or_default())
 }
 
-/// The surge of a workload's own replicas, and the copy that it carries of its autoscaler's.
+/// Returns the surge on a workload's own replica count, and the workload's copy of its autoscaler's surge.
 pub fn surges(meta: &ObjectMeta, now: Timestamp) -> (Option<SurgeRecord>, Option<SurgeRecord>) {
     let label: Option<String> = label(meta, SURGE_LABEL);
     let copy = |of: RaisedField| of.read(label.as_deref(), meta.uid.as_deref().unwrap_or_default(), revision(meta));
@@ -133,7 +129,7 @@ pub fn surges(meta: &ObjectMeta, now: Timestamp) -> (Option<SurgeRecord>, Option
     (surge::of_workload(record, copy(RaisedField::Replicas), revision(meta), now), of_autoscaler)
 }
 
-/// UID of the controlling owner, if it is of this kind.
+/// Returns the UID of the controlling owner, if it is of this kind.
 pub(super) fn controller_uid<T: for<'a> From<&'a str>>(meta: &ObjectMeta, kind: &str) -> Option<T> {
     let owners = meta.owner_references.as_ref()?;
     let owner = owners.iter().find(|owner| owner.controller == Some(true))?;
@@ -149,7 +145,7 @@ pub(super) fn condition<'a>(conditions: &'a [Condition], type_: &str) -> Option<
     conditions.iter().find(|condition| condition.type_ == type_)
 }
 
-/// Projects a Pod. Where `costs_are_ranked`, its deletion cost is no hint of a busy rule.
+/// Projects a Pod. If `costs_are_ranked`, its deletion cost is not treated as a busy rule's hint.
 pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
     let meta = &pod.metadata;
     let ready = condition(&pod.status.conditions, "Ready").filter(|ready| ready.status == "True");
@@ -164,7 +160,7 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
         replica_set: controller_uid(meta, "ReplicaSet"),
         template_hash: template_hash(meta),
         phase: PodPhase::parse(pod.status.phase.as_deref()),
-        // A condition without its time is as old as can be: the pod counts as long available.
+        // Without a transition time, the pod is treated as having been ready for a long time.
         ready_since: ready
             .map(|ready| ready.last_transition_time.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0)),
         terminating: meta.deletion_timestamp.is_some(),
@@ -180,7 +176,7 @@ pub fn pod(pod: &PodSubset, costs_are_ranked: bool) -> PodView {
     }
 }
 
-/// Projects a Node. Nearly every node is ready, which says nothing: that condition is left out.
+/// Projects a Node. Omits the Ready condition, which almost every node has.
 pub fn node(node: &NodeSubset) -> NodeView {
     NodeView {
         name: text(node.metadata.name.as_ref()),
@@ -217,7 +213,7 @@ pub fn replica_set(set: &ReplicaSetSubset) -> ReplicaSetView {
     }
 }
 
-/// Projects a PersistentVolumeClaim. What its volume can do counts, where it has one.
+/// Projects a PersistentVolumeClaim. If it is bound, the access modes of its volume also count.
 pub fn claim(claim: &ClaimSubset) -> Claim {
     let mut modes = claim.spec.access_modes.iter().chain(&claim.status.access_modes);
     let meta = &claim.metadata;
@@ -244,8 +240,8 @@ fn bound(value: Option<&IntOrString>) -> IntOrPercent {
     }
 }
 
-/// A selector in a query's words. The API server takes no Deployment whose selector cannot be read; all pods of the
-/// namespace are then too many, and none too few.
+/// Formats a selector as a query string. The API server rejects Deployments with invalid selectors, but the fallback
+/// is the empty selector, which matches too many pods rather than too few.
 fn query(selector: &LabelSelector) -> String {
     Selector::try_from(selector.clone()).map(|selector| selector.to_string()).unwrap_or_default()
 }
@@ -358,7 +354,7 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
                 api::HoldTrigger::EvictionRequest => HoldTrigger::EvictionRequest,
             },
             requested_at: spec.requested_at.0,
-            // The earlier counts for everybody who asks.
+            // Every reader uses the earlier of the two deadlines.
             deadline: status.deadline.as_ref().map_or(spec.deadline.0, |earlier| earlier.0.min(spec.deadline.0)),
         },
         status: HoldStatus {

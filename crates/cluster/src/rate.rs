@@ -1,11 +1,11 @@
-//! A token bucket: many writes at once where few came before, a steady rate in the long run.
+//! A token bucket, which allows bursts of writes but limits their long-term rate.
 
 use std::time::Duration;
 
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// The bucket. Fair: who waits first is served first.
+/// A fair token bucket: waiters are served in FIFO order.
 #[derive(Debug)]
 pub struct TokenBucket {
     per_second: f64,
@@ -19,13 +19,13 @@ struct State {
 }
 
 impl TokenBucket {
-    /// A full bucket of two seconds' worth.
+    /// Creates a full bucket that holds two seconds of tokens.
     pub fn new(per_second: u32) -> Self {
         let per_second = f64::from(per_second.max(1));
         Self { per_second, state: Mutex::new(State { tokens: per_second * 2.0, filled: Instant::now() }) }
     }
 
-    /// Takes a token, waiting for it where there is none.
+    /// Takes a token, and waits if none is available.
     pub async fn take(&self) {
         let mut state = self.state.lock().await;
         loop {

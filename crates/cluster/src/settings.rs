@@ -1,5 +1,5 @@
-//! The part of the configuration that is in force at this moment, in the shape that decisions read, and the task
-//! that keeps it up to date with the file.
+//! The current reloadable settings, in the form that decisions read, and the task that reloads them from the
+//! configuration file.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,30 +15,30 @@ use tokio_util::sync::CancellationToken;
 
 use belay_api::config::Config;
 
-/// How often the file is read. The kubelet takes up to a minute to bring a changed ConfigMap into the pod, so
-/// reading more often gains nothing; comparing contents also sees changes that file notifications miss.
+/// How often the file is read. The kubelet takes up to a minute to update a mounted ConfigMap, so polling faster gains
+/// nothing. Comparing contents also detects changes that file notifications miss.
 const POLL: Duration = Duration::from_secs(5);
 
-/// What can change while the program runs.
+/// The settings that can change while Belay runs.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The eviction hold is on.
+    /// Whether the eviction hold is enabled.
     pub hold_enabled: bool,
-    /// What the eviction decision needs.
+    /// The settings for eviction decisions.
     pub rules: Rules,
-    /// The platform's default.
+    /// The cluster-wide default policy.
     pub default_policy: DefaultPolicy,
-    /// What the handover loop goes by.
+    /// The settings for the handover controller.
     pub handovers: HandoverRules,
-    /// What nodes are judged by besides what is known to everybody.
+    /// Node removal signals in addition to the built-in ones.
     pub signals: Signals,
-    /// Nodes are ranked, so deletion costs are not left to busy rules alone. As it was at the start, when it was decided
-    /// whether they are: a leader that is about to be replaced must not take off what it writes itself.
+    /// Whether nodes are ranked, so that busy rules are not the only writer of deletion costs. Fixed at startup, as
+    /// ranking is. Otherwise a leader that is about to be replaced would remove the costs that it writes itself.
     pub costs_are_ranked: bool,
 }
 
 impl Settings {
-    /// The settings of a configuration, for a program in this namespace.
+    /// Derives the settings from a configuration, for Belay running in `own_namespace`.
     pub fn of(config: &Config, own_namespace: &str) -> Self {
         let history_ttl = SignedDuration::try_from(config.eviction_hold.history_ttl).unwrap_or(SignedDuration::MAX);
         let doom = &config.eviction_hold.doom;
@@ -58,7 +58,7 @@ impl Settings {
     }
 }
 
-/// Reads the file again whenever it changes, until `stop`. A bad file is reported once and the old settings stay.
+/// Reloads the file whenever it changes, until `stop`. An invalid file is reported once, and the old settings remain.
 pub async fn follow(
     path: PathBuf,
     mut current: Config,
@@ -68,7 +68,7 @@ pub async fn follow(
     stop: CancellationToken,
 ) {
     let mut reported: Option<String> = None;
-    // What was read last: the same text need not be understood again, nor its expressions compiled.
+    // The last contents read. Unchanged contents need no parsing and no compiling of expressions.
     let mut seen: Option<String> = None;
     loop {
         tokio::select! {
@@ -89,7 +89,7 @@ pub async fn follow(
                 let fixed = Config { eviction_hold: config.eviction_hold.clone(), ..current.clone() } != config;
                 if fixed {
                     tracing::warn!(
-                        "configuration reloaded; changes outside evictionHold take effect at the next start"
+                        "configuration reloaded; changes outside evictionHold take effect when this pod restarts"
                     );
                 } else {
                     tracing::info!("configuration reloaded");
@@ -100,7 +100,7 @@ pub async fn follow(
             Err(error) => {
                 let error = error.to_string();
                 if reported.as_ref() != Some(&error) {
-                    tracing::error!(%error, "bad new configuration; the old one stays in force");
+                    tracing::error!(%error, "failed to reload the configuration; keeping the previous configuration");
                 }
                 reported = Some(error);
             }

@@ -1,8 +1,7 @@
-//! Background tasks that are missed when they end.
+//! Supervised background tasks.
 //!
-//! A watch or a loop that ended, by a panic say, would leave a process that looks well and does nothing: a cache that
-//! stands still, a leader that leads nowhere. So a task that ends before the process is told to is a failure of the
-//! process, which ends too and is started anew.
+//! If a watch or control loop exits, for example by panicking, the process looks healthy but has a stale cache or an
+//! idle leader. So a task that exits before shutdown fails the whole process, which then exits and is restarted.
 
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
@@ -15,18 +14,18 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// Lets the process' other threads go first where they want the core that this one has. On Linux each thread has a niceness of
-/// its own (`setpriority(2)`).
+/// Lowers this thread's priority, so that the process's other threads run first. On Linux, each thread has its own nice
+/// value (`setpriority(2)`).
 pub fn lower_thread_priority(niceness: i32) {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::nice(niceness) {
-        tracing::debug!(%error, niceness, "a thread keeps its priority");
+        tracing::debug!(%error, niceness, "failed to lower thread priority; continuing at the current priority");
     }
     #[cfg(not(target_os = "linux"))]
     let _ = niceness;
 }
 
-/// Does what may keep this thread for milliseconds. Meanwhile another one goes on with its tasks, where the runtime has others.
+/// Runs work that can block for milliseconds. On a multi-threaded runtime, another thread takes over this one's tasks.
 pub fn without_blocking<R>(work: impl FnOnce() -> R) -> R {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
@@ -34,32 +33,32 @@ pub fn without_blocking<R>(work: impl FnOnce() -> R) -> R {
     }
 }
 
-/// Starts tasks and tells of the first that ended too early. Cheap to clone.
+/// A supervisor that spawns tasks and reports the first one that exits early. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Tasks {
-    /// Cancelled when the process is told to end; then tasks may end.
+    /// Canceled when shutdown starts. After that, tasks are allowed to exit.
     ending: CancellationToken,
     failed: CancellationToken,
     first: Arc<OnceLock<&'static str>>,
-    /// Where they run; absent for the runtime of who starts one.
+    /// The runtime for tasks. `None` means the caller's runtime.
     runtime: Option<Handle>,
-    /// Where they run while they have much to do that is not urgent; absent for the same.
+    /// The runtime for heavy work that is not urgent. `None` means that tasks stay on `runtime`.
     bulk: Option<Handle>,
 }
 
 impl Tasks {
-    /// Tasks that may end once `ending` is cancelled.
+    /// Creates a supervisor whose tasks can exit once `ending` is canceled.
     pub fn new(ending: CancellationToken) -> Self {
         Self { ending, failed: CancellationToken::new(), first: Arc::default(), runtime: None, bulk: None }
     }
 
-    /// The same, whose tasks run there, and on `bulk` [while they say so](Self::spawn_with_bulk).
+    /// Runs tasks on `runtime`, and on `bulk` [while they do bulk work](Self::spawn_with_bulk).
     #[must_use]
     pub fn on(self, runtime: Handle, bulk: Option<Handle>) -> Self {
         Self { runtime: Some(runtime), bulk, ..self }
     }
 
-    /// Starts a task that changes to the runtime for bulk work and back, whenever it waits and `is_bulk` has changed.
+    /// Spawns a task that runs on the bulk runtime while `is_bulk` is true. It switches runtimes only when it yields.
     pub fn spawn_with_bulk(
         &self,
         name: &'static str,
@@ -77,11 +76,11 @@ impl Tasks {
         })
     }
 
-    /// Starts a task.
+    /// Spawns a supervised task.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
         let tasks = self.clone();
         self.runtime.clone().unwrap_or_else(Handle::current).spawn(async move {
-            // A panic is logged by its hook; here it only matters that the task is no more.
+            // The panic hook logs the panic. Only the task's exit matters here.
             let _ = AssertUnwindSafe(task).catch_unwind().await;
             if !tasks.ending.is_cancelled() {
                 let _ = tasks.first.set(name);
@@ -90,14 +89,14 @@ impl Tasks {
         })
     }
 
-    /// Waits until a task has ended too early; its name.
+    /// Waits until a task exits early, and returns its name.
     pub async fn failed(&self) -> &'static str {
         self.failed.cancelled().await;
         self.first.get().copied().unwrap_or("unknown")
     }
 }
 
-/// Runs a task until it waits while something is so, and gives it back; absent where it has ended.
+/// Polls a task until it yields while the condition is true, and returns the task. Returns `None` if it completed.
 async fn run_until<F: Future<Output = ()>>(mut task: Pin<Box<F>>, is_so: impl Fn() -> bool) -> Option<Pin<Box<F>>> {
     let running = &mut task;
     let goes_on = poll_fn(move |cx| match running.as_mut().poll(cx) {

@@ -1,4 +1,4 @@
-//! A fake API server and fixtures for tests, also for those of other crates.
+//! A fake API server and fixtures, for the tests of this and other crates.
 
 #![allow(clippy::expect_used, clippy::unwrap_used, clippy::missing_panics_doc, reason = "only tests call this code")]
 
@@ -20,7 +20,7 @@ use crate::rate::TokenBucket;
 use crate::tasks::Tasks;
 use crate::watch::discovery::Resources;
 
-/// A surge of the Deployment of UID `d` by one replica, from three; the number that was raised was this one.
+/// Returns a surge from three replicas to four for the Deployment with UID `d`. `original` is the value to restore.
 pub fn surge(original: Option<i32>) -> SurgeRecord {
     SurgeRecord {
         workload: "d".into(),
@@ -36,7 +36,7 @@ pub fn surge(original: Option<i32>) -> SurgeRecord {
     }
 }
 
-/// An applier that leads and is held up by no rate, and what it counts.
+/// Returns an applier that is the leader and has a high rate limit, with its leadership and metrics.
 pub fn leading_applier(
     api: &ApiServer,
     resources: Resources,

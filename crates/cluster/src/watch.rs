@@ -1,9 +1,9 @@
-//! Watches that keep going.
+//! Watches that recover from failures.
 //!
-//! kube's watcher recovers from most failures, but not well from a version that is gone (HTTP 410, as after a
-//! restart of the API server, an etcd restore or a long outage). Where the *start* of a watch is refused for it, that
-//! same version is tried again for ever; where a watch that has started is told so, the list that cures it comes only
-//! after the pause that the outage before has grown to. So such a watch is thrown away and begun anew with a list.
+//! kube's watcher recovers from most failures, but handles an expired resourceVersion poorly (HTTP 410, for example
+//! after an API server restart, an etcd restore or a long outage). If the *start* of a watch fails with 410, it retries
+//! the same version forever. If a running watch receives 410, it re-lists only after the backoff that accumulated
+//! during the outage. So this module discards such a watcher and starts a new one with a list.
 
 pub mod discovery;
 pub mod mounted;
@@ -28,40 +28,40 @@ use tokio_util::sync::CancellationToken;
 use crate::metrics::Metrics;
 use crate::tasks::Tasks;
 
-/// First pause after a failed watch.
+/// Initial delay after a watch fails.
 const MIN_BACKOFF: Duration = Duration::from_millis(200);
-/// Longest pause, which jitter may double: an eviction that comes while the cache is blind is answered from old facts,
-/// so the cache must see again soon after the API server is back. One request per watch in so many seconds troubles no
-/// API server.
+/// Maximum delay, which jitter can double. Evictions are decided from stale data while a watch is down, so it must
+/// reconnect soon after the API server recovers. One request per watch at this interval is a negligible load.
 const MAX_BACKOFF: Duration = Duration::from_millis(2500);
 
-/// Trouble that lasts this long is no start or upgrade of an API server, which pass within seconds.
+/// An error that lasts this long is persistent. An API server restart or upgrade takes only seconds.
 const LASTING: Duration = Duration::from_secs(30);
 
-/// A watch that was begun again after a failure says nothing of it where nothing changes. One that is silent for so long
-/// after trouble is begun anew with a list, which tells: before trouble counts as lasting, and seldom enough for an API
-/// server that hangs.
+/// How long a failed watch can be silent before it is restarted with a list.
+///
+/// A reconnected watch sends no event if nothing changes, so only a list confirms the recovery. This is shorter than
+/// [`PERSISTENT_AFTER`], and long enough not to overload an API server that hangs.
 const SILENT: Duration = if cfg!(test) { Duration::from_millis(100) } else { Duration::from_secs(10) };
 
-/// What takes in the objects of a watch.
+/// A receiver for the objects of a watch.
 pub trait Sink<K>: Send {
-    /// The complete set, as listed: replaces everything known before.
+    /// Replaces all objects with the result of a list.
     fn replace(&mut self, objects: Vec<K>);
-    /// An object is new or changed.
+    /// Adds or updates an object.
     fn apply(&mut self, object: K);
-    /// An object is gone.
+    /// Removes a deleted object.
     fn delete(&mut self, object: K);
 }
 
-/// Whether a watch has its objects, and what keeps it from them.
+/// The sync state of a watch, and its current error.
 #[derive(Clone, Debug)]
 pub struct Health {
-    /// What is watched, for people.
+    /// A human-readable name of the watched objects.
     pub what: Arc<str>,
     state: Arc<Mutex<State>>,
-    /// Cancelled when it was complete for the first time.
+    /// Canceled when the first list completes.
     first: CancellationToken,
-    /// Cancelled when it is known for the first time whether it can be complete.
+    /// Canceled once it is known whether the watch can sync.
     known: CancellationToken,
     failing: Gauge,
     /// See [`Health::optional`].
@@ -71,17 +71,17 @@ pub struct Health {
 #[derive(Debug, Default)]
 struct State {
     synced: bool,
-    /// A list is under way, and what is known is from before it.
+    /// Whether a list is in progress, so that the cache predates it.
     is_listing: bool,
     trouble: Option<String>,
-    /// Since when the trouble is of a kind that does not pass by itself.
+    /// Since when the error has been one that needs intervention, such as a missing permission.
     final_since: Option<Instant>,
-    /// Since when there is trouble.
+    /// Since when the watch has been failing.
     since: Option<Instant>,
 }
 
 impl Health {
-    /// A watch that has seen nothing yet; `failing` is 1 while it cannot see.
+    /// Creates the state of a watch that has not synced. The `failing` gauge is 1 while the watch fails.
     pub fn new(what: impl Into<Arc<str>>, failing: Gauge) -> Self {
         Self {
             what: what.into(),
@@ -93,79 +93,79 @@ impl Health {
         }
     }
 
-    /// The same, for who goes on without the objects once it is known that they cannot be seen.
+    /// Makes the watch optional: it is treated as synced once it is known that the objects cannot be listed.
     #[must_use]
     pub fn optional(self) -> Self {
         Self { first: self.known.clone(), optional: true, ..self }
     }
 
-    /// It is optional, and its objects have not been seen.
+    /// Returns whether the watch is optional and has never completed a list.
     pub fn is_skipped(&self) -> bool {
         self.optional && !self.state.lock().synced
     }
 
-    /// The complete set was seen at least once.
+    /// Returns whether a list has completed at least once, or an optional watch is known to be unable to sync.
     pub fn is_synced(&self) -> bool {
         self.state.lock().synced || self.optional && self.known.is_cancelled()
     }
 
-    /// `Err` with one line while the watch has never been complete.
+    /// Returns a one-line error until the watch has synced.
     pub fn ready(&self) -> Result<(), String> {
         let synced = self.is_synced();
         match (&self.state.lock().trouble, synced) {
             (_, true) => Ok(()),
-            (Some(trouble), false) => Err(format!("cache of {} not filled: {trouble}", self.what)),
-            (None, false) => Err(format!("cache of {} not filled yet", self.what)),
+            (Some(trouble), false) => Err(format!("cache of {} has not synced: {trouble}", self.what)),
+            (None, false) => Err(format!("cache of {} has not synced yet", self.what)),
         }
     }
 
-    /// What has kept the watch from seeing for longer than an API server needs to start.
+    /// Returns the current error if it has outlasted an API server restart, or is known to block the first sync.
     pub fn persistent_error(&self) -> Option<String> {
         let state = self.state.lock();
         let lasts = state.since.is_some_and(|since| since.elapsed() >= LASTING);
         state.trouble.as_ref().filter(|_| lasts || self.known.is_cancelled() && !state.synced).cloned()
     }
 
-    /// What was seen is what there is, as far as can be told.
+    /// Returns whether the cache is up to date, as far as the watch can tell.
     pub fn is_current(&self) -> bool {
         let state = self.state.lock();
         state.synced && !state.is_listing && state.trouble.is_none()
     }
 
-    /// All objects come once more, while those from before are still answered from.
+    /// Returns whether a re-list is in progress while the cache still serves the previous objects.
     fn is_listing_anew(&self) -> bool {
         let state = self.state.lock();
         state.synced && state.is_listing
     }
 
-    /// Why the objects may not be seen. Of a watch that has worked only where that lasts: an API server that starts denies
-    /// all rights until it has read the roles.
+    /// Returns the error if access to the objects is denied. After a watch has synced, only a persistent denial counts,
+    /// because a starting API server denies all requests until it has loaded the RBAC roles.
     pub fn refusal(&self) -> Option<String> {
         let state = self.state.lock();
         let is_believed = state.final_since.is_some_and(|since| !state.synced || since.elapsed() >= LASTING);
         state.trouble.as_ref().filter(|_| is_believed).cloned()
     }
 
-    /// It failed, and has not been seen to work since.
+    /// Returns whether the watch has failed and not yet recovered.
     pub(super) fn is_failing(&self) -> bool {
         self.state.lock().trouble.is_some()
     }
 
-    /// `Err` with one line while it is not known yet whether the watch can be complete.
+    /// Returns a one-line error until it is known whether the watch can sync.
     pub fn settled(&self) -> Result<(), String> {
         if self.known.is_cancelled() { Ok(()) } else { self.ready() }
     }
 
-    /// There is nothing to be seen, for now: nothing is missing.
+    /// Marks the watch as synced and healthy, because there are currently no objects to watch.
     pub fn absent(&self) {
         self.failing.set(0);
         self.synced();
     }
 
-    /// Notes trouble, and tells of it where it is news. Trouble that is `final` does not pass by itself.
+    /// Records an error, and logs it if it is new. `is_final` means that the error needs intervention.
     pub fn note(&self, trouble: &str, is_final: bool) {
         if self.record_error(trouble, is_final) {
-            tracing::warn!(what = %self.what, error = %trouble, "watch failed, trying again");
+            tracing::warn!(what = %self.what, error = %trouble, "watch failed; retrying");
         }
     }
 
@@ -175,7 +175,7 @@ impl Health {
         self.known.cancel();
     }
 
-    /// Notes trouble; true where it is news.
+    /// Records an error, and returns whether it differs from the previous one.
     fn record_error(&self, trouble: &str, is_final: bool) -> bool {
         let mut state = self.state.lock();
         let lasts = state.since.get_or_insert_with(Instant::now).elapsed() >= LASTING;
@@ -197,19 +197,19 @@ impl Health {
     }
 }
 
-/// Waits until every watch has been complete once; false where `stop` came first.
+/// Waits until every watch has synced. Returns false if `stop` is canceled first.
 ///
-/// A decision on half-filled caches would take what is not listed yet for gone.
+/// A decision based on a partial cache would treat objects that are not listed yet as deleted.
 pub async fn synced(health: &[Health], stop: &CancellationToken) -> bool {
     all(health.iter().map(|health| &health.first), stop).await
 }
 
-/// Waits until it is known of every watch whether it can be complete; false where `stop` came first.
+/// Waits until it is known for every watch whether it can sync. Returns false if `stop` is canceled first.
 pub async fn settled(health: impl Iterator<Item = &Health>, stop: &CancellationToken) -> bool {
     all(health.map(|health| &health.known), stop).await
 }
 
-/// Waits until every watch has been complete once; false where that takes longer.
+/// Waits until every watch has synced. Returns false on timeout.
 pub async fn synced_within(health: &[Health], patience: Duration) -> bool {
     let never = CancellationToken::new();
     tokio::time::timeout(patience, synced(health, &never)).await.is_ok()
@@ -228,39 +228,38 @@ async fn all(tokens: impl Iterator<Item = &CancellationToken>, stop: &Cancellati
 /// The watches that busy rules need.
 #[derive(Clone, Debug, Default)]
 pub struct RuleHealth {
-    /// The pods that each selects, by the rule's number.
+    /// The watch of each rule's selected pods, by rule index.
     pub pods: Vec<Health>,
-    /// What each asks about its pods, by the rule's number: owners, what leads to them, linked pods.
+    /// The watches of each rule's owners, intermediate owners and linked pods, by rule index.
     pub inputs: Vec<Vec<Health>>,
 }
 
 impl RuleHealth {
-    /// It is known which pods are governed.
+    /// Returns whether the pod watches of all rules have synced.
     pub fn are_governed_pods_synced(&self) -> bool {
         self.pods.iter().all(Health::is_synced)
     }
 
-    /// `Err` with one line while what the rule of this number asks is not known.
+    /// Returns a one-line error until the input watches of this rule have synced.
     pub fn inputs_ready(&self, rule: usize) -> Result<(), String> {
         self.inputs.get(rule).into_iter().flatten().try_for_each(Health::ready)
     }
 }
 
-/// What watches are started with.
+/// The shared context for starting watches.
 #[derive(Clone)]
 pub struct Watches {
-    /// The client.
     pub client: Client,
-    /// What misses a watch that ended.
+    /// The supervisor that detects a watch task that exits.
     pub tasks: Tasks,
-    /// Where a failing watch shows.
+    /// The metrics that report failing watches.
     pub metrics: Arc<Metrics>,
-    /// Ends them all.
+    /// Stops all watches.
     pub stop: CancellationToken,
 }
 
 impl Watches {
-    /// Starts a watch. What `project` makes nothing of is passed over.
+    /// Starts a watch. Skips objects for which `project` returns `None`.
     pub fn start<K, V>(
         &self,
         what: &'static str,
@@ -276,7 +275,7 @@ impl Watches {
         self.start_named(what, what.into(), api, config, project, sink)
     }
 
-    /// Starts a watch of several for one purpose, with a name of its own.
+    /// Starts a watch whose name differs from its task name, for a purpose that needs several watches.
     pub fn start_named<K, V>(
         &self,
         task: &'static str,
@@ -312,7 +311,7 @@ pub async fn run<K, V>(
     while !stop.is_cancelled() {
         let stream = watch_objects(api.clone(), config.clone());
         pin_mut!(stream);
-        // The set being listed, kept beside the one in force until it is complete.
+        // Buffers a list until it completes. The sink keeps the previous objects in the meantime.
         let mut listed = Vec::new();
         loop {
             let event = tokio::select! {
@@ -322,7 +321,7 @@ pub async fn run<K, V>(
             };
             match event {
                 Some(Ok(event)) => {
-                    // The first event of a list comes before the API server is asked for it: it says nothing yet.
+                    // `Init` is emitted before the list request is sent, so it does not indicate recovery.
                     if !matches!(event, Event::Init) {
                         pauses = backoff();
                         if health.recovered() {
@@ -350,7 +349,7 @@ pub async fn run<K, V>(
                 }
                 Some(Err(error)) => {
                     health.note(&describe(&error), is_denied(&error));
-                    // Never in a tight loop, even where an API server calls its own fresh lists too old.
+                    // Always wait, to avoid a tight loop if the API server rejects even a new list as too old.
                     tokio::select! {
                         () = tokio::time::sleep(pauses.next().unwrap_or(MAX_BACKOFF)) => {}
                         () = stop.cancelled() => return,
@@ -365,7 +364,7 @@ pub async fn run<K, V>(
     }
 }
 
-/// The pauses after failures that follow each other. (kube's own back-off begins anew with each list it tries.)
+/// Returns the delays for consecutive failures. kube's own backoff resets with every list attempt.
 pub(super) fn backoff() -> impl Iterator<Item = Duration> {
     backon::ExponentialBuilder::default()
         .with_min_delay(MIN_BACKOFF)
@@ -384,7 +383,7 @@ fn is_gone(error: &watcher::Error) -> bool {
     }
 }
 
-/// A right is missing: it stays so until somebody grants it.
+/// Returns whether the request was denied, which lasts until someone grants the permission.
 fn is_denied(error: &watcher::Error) -> bool {
     match error {
         watcher::Error::InitialListFailed(kube::Error::Api(status))
@@ -393,7 +392,7 @@ fn is_denied(error: &watcher::Error) -> bool {
     }
 }
 
-/// One line that says what to do where it is known.
+/// Describes a watch error in one line, with the fix if it is known.
 fn describe(error: &watcher::Error) -> String {
     let source = match error {
         watcher::Error::InitialListFailed(source)
@@ -404,13 +403,13 @@ fn describe(error: &watcher::Error) -> String {
     match source {
         Some(kube::Error::Api(status)) if status.code == 403 => {
             format!(
-                "missing right: {}; grant it in the chart's ClusterRole or install the chart's RBAC",
+                "missing permission: {}; grant it in the chart's ClusterRole or install the chart's RBAC",
                 status.message
             )
         }
         Some(kube::Error::Api(status)) if status.code == 404 => {
             format!(
-                "{}; is its CustomResourceDefinition installed? (Belay's own: `belay crds | kubectl apply -f -`)",
+                "{}; check that the CRD is installed (to install Belay's CRDs, run `belay crds | kubectl apply -f -`)",
                 status.message
             )
         }

@@ -1,4 +1,4 @@
-//! The cache of deletion costs: a [`Cluster`] that watches fill, and who is told when it changed.
+//! The deletion cost cache: a [`Cluster`] that watches populate, with change notifications.
 
 #[cfg(test)]
 mod tests;
@@ -22,10 +22,10 @@ use crate::clock::Clock;
 use crate::project::cost::{PlannedNodes, Pool, ReplicationController};
 use crate::watch::{Health, Sink, synced};
 
-/// What changes together is ranked together. Shorter than a scheduler needs to bind what comes next.
+/// Delay that batches related changes into one ranking. Shorter than the time the scheduler needs to bind the next pod.
 const GATHER: Duration = Duration::from_millis(100);
 
-/// The cache. Cheap to clone.
+/// The deletion cost cache. Cheap to clone.
 #[derive(Clone)]
 pub struct Costs {
     cluster: Arc<RwLock<Cluster>>,
@@ -33,22 +33,21 @@ pub struct Costs {
 }
 
 impl Costs {
-    /// A cache that begins as this.
     pub fn new(cluster: Cluster) -> Self {
         Self { cluster: Arc::new(RwLock::new(cluster)), changed: Arc::default() }
     }
 
-    /// Asks it.
+    /// Runs a closure under the read lock.
     pub fn read<R>(&self, ask: impl FnOnce(&Cluster) -> R) -> R {
         ask(&self.cluster.read())
     }
 
-    /// Has it note something; nobody is told.
+    /// Runs a closure under the write lock, without sending a change notification.
     pub fn write<R>(&self, change: impl FnOnce(&mut Cluster) -> R) -> R {
         change(&mut self.cluster.write())
     }
 
-    /// The same for each of many, and others have their turn in between.
+    /// Applies `change` to each item, and yields the lock between batches.
     fn write_each<V>(&self, all: Vec<V>, change: impl Fn(&mut Cluster, V)) {
         let mut cluster = self.cluster.write();
         for (at, one) in all.into_iter().enumerate() {
@@ -59,8 +58,8 @@ impl Costs {
         }
     }
 
-    /// Has it look, as [`Cluster::reconcile`] does, but gives way after each step: a bind is answered from the same cache, and
-    /// the scheduler waits for it. Also says how long the reconcile took, without the time in which others had their turn.
+    /// Runs [`Cluster::reconcile`] in steps and yields the lock after each one, because the binding webhook reads this
+    /// cache while the scheduler waits. Also returns the time taken, excluding the time spent waiting for the lock.
     pub fn reconcile(&self, now: Timestamp) -> (ReconcileOutcome, Duration) {
         let (mut progress, mut took) = (ReconcileProgress::default(), Duration::ZERO);
         let mut cluster = self.cluster.write();
@@ -75,7 +74,7 @@ impl Costs {
         }
     }
 
-    /// Keeps the ranks up to date for those who only ask for them, until `stop`. `health` are the watches that fill it.
+    /// Keeps the ranks up to date until `stop`, in a process that only reads them. `health` tracks the cache's watches.
     pub async fn keep_ranked(self, health: Vec<Health>, stop: CancellationToken) {
         if !synced(&health, &stop).await {
             return;
@@ -93,19 +92,19 @@ impl Costs {
         }
     }
 
-    /// Waits until a watch changed it.
+    /// Waits until a watch changes the cache.
     pub async fn changed(&self) {
         self.changed.notified().await;
     }
 }
 
-/// A sink that feeds the cache; one for each kind. Without a cache it swallows what it is given.
+/// A sink that feeds one kind of object into the cache. Discards the objects if there is no cache.
 #[derive(Clone)]
 pub struct CostSink(pub Option<Costs>);
 
-/// What a kind of object does to the cache.
+/// A kind of object that can be stored in the cache.
 trait Cached: Sized {
-    /// By what objects of this kind are told apart.
+    /// The key that identifies an object of this kind.
     type Key: Eq + Hash;
 
     fn key(&self) -> Self::Key;
@@ -141,7 +140,7 @@ impl<V: Cached + Send> Sink<V> for CostSink {
     }
 }
 
-/// Of pods there are so many that a list of them has the cache written to only for those that have changed.
+/// Pods are so numerous that a re-list only takes the write lock for the pods that changed.
 impl Sink<KnownPod> for CostSink {
     fn replace(&mut self, mut pods: Vec<KnownPod>) {
         let Some(costs) = &self.0 else { return };
@@ -149,7 +148,7 @@ impl Sink<KnownPod> for CostSink {
         let pages = (0..).map_while(|page| costs.read(|cluster| cluster.pod_names(page, AT_ONCE)));
         let gone = pages.flatten().filter(|(namespace, name)| !listed.contains(&(namespace, name))).collect();
         costs.write_each(gone, |cluster, (namespace, name): PodName| cluster.remove_pod(&namespace, &name));
-        // Of a pod that is listed twice the last word counts, which may be what is known.
+        // If a pod is listed twice, the last entry wins, even if it equals the cached pod.
         if listed.len() == pods.len() {
             pods.retain(|known| !costs.read(|cluster| cluster.is_up_to_date(known)));
         }
@@ -308,7 +307,7 @@ impl Cached for Pool {
 }
 
 impl Cached for Option<PlannedNodes> {
-    /// It is the one plan.
+    /// Whether this is the ConsolidationPlan that Belay publishes. There is only one.
     type Key = bool;
 
     fn key(&self) -> bool {
@@ -332,7 +331,7 @@ impl Cached for Option<PlannedNodes> {
     }
 }
 
-/// Feeds two caches from one watch. Either may have no use for what it brings.
+/// A sink that feeds two caches from one watch. Each object can go to either cache, both or neither.
 pub struct Pair<A, B>(pub A, pub B);
 
 impl<VA, VB, A: Sink<VA>, B: Sink<VB>> Sink<(Option<VA>, Option<VB>)> for Pair<A, B> {

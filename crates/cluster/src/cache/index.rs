@@ -1,8 +1,8 @@
-//! The lean cache: what Belay knows of the cluster, and the questions that are asked of it.
+//! The main cache of cluster state, and its queries.
 //!
-//! Plain maps of views under one lock. Watches write; the webhook and the controllers read through closures that
-//! run under the read lock and borrow, so a question costs look-ups and no copies. Writes also say which
-//! workloads they concern ([`Dirty`]), so that the controller looks at those alone.
+//! The cache consists of plain maps of views under one lock. Watches write to it. The webhook and the controllers read
+//! it through closures that borrow under the read lock, so a query copies nothing. Each write records the workloads it
+//! affects in [`Dirty`], so the controller reconciles only those.
 
 mod autoscalers;
 mod busy;
@@ -41,70 +41,67 @@ pub use self::workloads::{PolicyState, Selected, Target, workload_named_in};
 use crate::project::StatefulSet;
 use belay_api as api;
 
-/// Objects by namespace and name; looked up by borrowed strings.
+/// Objects by namespace and name. Supports lookup by borrowed strings.
 type Named<V, K = Box<str>> = HashMap<K, HashMap<K, V>>;
 
-/// Pods, of which there are the most by far: the maps have their names from them, and half of a map's places are empty.
+/// Pods, by far the most numerous objects. Keys share the pods' names, and values are boxed because half of a map's
+/// slots are empty.
 type Pods = Named<Box<PodView>, Arc<str>>;
 
-/// A HandoverPolicy with what selects its Deployments.
+/// A cached HandoverPolicy and its target.
 #[derive(Clone, Debug)]
 pub struct Policy {
-    /// What decisions read.
+    /// The fields that decisions read.
     pub view: PolicyView,
-    /// What it selects.
+    /// The workloads that the policy selects.
     pub target: Target,
-    /// `metadata.generation`.
     pub generation: i64,
-    /// `metadata.resourceVersion`.
     pub resource_version: String,
-    /// `metadata.uid`.
     pub uid: String,
-    /// `status`, as last seen.
+    /// The last observed status.
     pub status: Option<api::HandoverPolicyStatus>,
 }
 
 #[derive(Default)]
 struct State {
     pods: Pods,
-    /// Names of pods by the UID of their ReplicaSet (pods live in its namespace).
+    /// Pod names by the UID of their ReplicaSet, which is in the same namespace.
     pods_of: HashMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// UIDs of the ReplicaSets of the pods on each node, one a pod.
+    /// ReplicaSet UIDs of the pods on each node, with one entry per pod.
     sets_on: HashMap<Arc<str>, Vec<Arc<str>>>,
     replica_sets: Named<ReplicaSetView>,
     /// Names of ReplicaSets by the UID of their Deployment.
     sets_of: HashMap<Box<str>, BTreeSet<Box<str>>>,
     /// UID of the Deployment (and its namespace) by the UID of the ReplicaSet.
     set_owner: HashMap<Arc<str>, Box<str>>,
-    /// Rollouts too, by their qualified names.
+    /// Also contains Argo Rollouts, under their qualified names.
     deployments: Named<DeploymentView>,
     /// Name of a Deployment by its UID.
     deployment_names: HashMap<Box<str>, WorkloadKey>,
-    /// What scales Deployments.
     autoscalers: autoscalers::Autoscalers,
-    /// Workloads with replicas that a surge of ours added: they are looked after until it is put back.
+    /// Workloads with surge replicas. They are reconciled until the surge is reverted.
     surged: HashSet<WorkloadKey>,
-    /// Nodes that say something by cordon, taints or conditions.
+    /// Nodes that have a relevant cordon, taint or condition.
     nodes: nodes::Nodes,
-    /// Those that are about to go, or may be.
+    /// Nodes that are being removed, or may be removed soon.
     node_removals: HashMap<Arc<str>, NodeRemoval>,
     /// The PersistentVolumeClaims that only one node can mount.
     exclusive_claims: Named<()>,
     /// The StatefulSets that are opted in.
     stateful_sets: Named<StatefulSet>,
-    /// The namespaces that have taken themselves out.
+    /// Namespaces that opted out.
     ignored: HashSet<Box<str>>,
     policies: Named<Policy>,
     holds: Named<HoldView>,
-    /// Names of holds for a handover by the name of their workload.
+    /// Names of handover holds by workload.
     holds_of: HashMap<WorkloadKey, BTreeSet<Box<str>>>,
-    /// What busy rules read.
+    /// The objects that busy rules read.
     busy: busy::Busy,
-    /// What is asked by EvictionRequests.
+    /// Evictions requested through EvictionRequests.
     requests: eviction_requests::Requests,
 }
 
-/// The cache. Cheap to clone.
+/// The main cache. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Index {
     state: Arc<RwLock<State>>,
@@ -115,18 +112,18 @@ pub struct Index {
 }
 
 impl Index {
-    /// An empty cache that only answers, for these busy rules.
+    /// Creates an empty cache for these busy rules that does not track changes.
     pub fn new(rules: Vec<Rule>) -> Self {
         Self { rules: Arc::new(rules), ..Self::default() }
     }
 
-    /// The same, where this Deployment is the controller's.
+    /// Sets the Deployment of Belay's controller.
     #[must_use]
     pub fn controlled_by(self, controller: WorkloadKey) -> Self {
         Self { controller: Some(Arc::new(controller)), ..self }
     }
 
-    /// An empty cache that also notes what changes, for who takes that in; it would pile up otherwise.
+    /// Creates an empty cache that tracks changes. The caller must drain the [`Dirty`] set, or changes accumulate.
     pub fn following(rules: Vec<Rule>) -> (Self, Dirty) {
         let dirty = Dirty::default();
         (Self { dirty: Some(dirty.clone()), ..Self::new(rules) }, dirty)
@@ -135,9 +132,9 @@ impl Index {
 
 #[cfg(test)]
 impl Index {
-    /// Nothing is known, nor that something was.
+    /// Returns whether the cache is empty, including its secondary indexes.
     pub(crate) fn is_empty(&self) -> bool {
-        // Named one by one, so that none is left out.
+        // Exhaustive destructuring, so that a new field cannot be missed.
         let State {
             pods,
             pods_of,
@@ -194,7 +191,7 @@ fn insert<V>(named: &mut Named<V>, namespace: &str, name: &str, value: V) -> Opt
     named.entry(namespace.into()).or_default().insert(name.into(), value)
 }
 
-/// Takes a value out of the set of a key; no empty set is kept.
+/// Removes a value from a key's set, and removes the set if it becomes empty.
 fn forget<K, L, V, Q>(sets: &mut HashMap<K, BTreeSet<V>>, key: &L, value: &Q)
 where
     K: Borrow<L> + Eq + Hash,

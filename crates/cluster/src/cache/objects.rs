@@ -1,7 +1,7 @@
-//! The planner's cache: each object of the kinds that it reads, as short as a snapshot has it.
+//! The planner's cache: every object of the kinds that the planner reads, trimmed as in a snapshot.
 //!
-//! As values, or even as JSON each for itself, 50,000 pods would take more than the whole controller may. So what the
-//! pods of a workload have in common is kept once.
+//! Stored as values, or even as separate JSON strings, 50,000 pods would exceed the controller's memory budget. So the
+//! fields that the pods of a workload share are stored once.
 
 mod entry;
 #[cfg(test)]
@@ -17,23 +17,23 @@ use tokio::sync::watch;
 pub use self::entry::Entry;
 use crate::watch::Sink;
 
-/// Texts that may lie about unused, beyond as many as are used, before they are looked for.
+/// Garbage collection starts when the pool exceeds twice the last count of used strings by this number.
 const UNUSED: usize = 256;
 
-/// The objects. Cheap to clone.
+/// The planner's cache. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Objects {
     kinds: Arc<Mutex<BTreeMap<Kind, BTreeSet<Entry>>>>,
     common: Arc<Mutex<Common>>,
-    /// Counts the changes of what the planner reads.
+    /// Counts changes to the data that the planner reads.
     changes: watch::Sender<u64>,
 }
 
-/// What pods have in common.
+/// A pool of the JSON strings that pods share.
 #[derive(Debug, Default)]
 struct Common {
     texts: HashSet<Arc<str>>,
-    /// How many were used when that was last asked.
+    /// Number of strings in use at the last garbage collection.
     used: usize,
 }
 
@@ -53,53 +53,52 @@ impl Common {
 }
 
 impl Objects {
-    /// An empty cache, which counts its changes there.
+    /// Creates an empty cache that counts its changes in `changes`.
     pub fn new(changes: watch::Sender<u64>) -> Self {
         Self { kinds: Arc::default(), common: Arc::default(), changes }
     }
 
-    /// An object as it is kept.
+    /// Converts an object to its cached form.
     pub fn entry(&self, object: Object) -> Entry {
         Entry::of(object, |text| self.common.lock().share(text))
     }
 
-    /// What takes in the objects of a kind.
+    /// Returns a sink for objects of one kind.
     pub fn sink(&self, kind: Kind) -> KindSink {
         KindSink { objects: self.clone(), kind }
     }
 
-    /// All objects of this moment. They are shared, not copied, and no watch waits while they are read.
+    /// Returns all current objects. They are shared rather than copied, and reading them does not block the watches.
     pub fn all(&self) -> Vec<Entry> {
         self.kinds.lock().values().flatten().cloned().collect()
     }
 
-    /// Those of a kind.
     pub fn of(&self, kind: Kind) -> Vec<Entry> {
         self.kinds.lock().get(&kind).into_iter().flatten().cloned().collect()
     }
 
-    /// There is one of this kind.
+    /// Returns whether the cache has any object of this kind.
     pub fn has(&self, kind: Kind) -> bool {
         self.kinds.lock().get(&kind).is_some_and(|all| !all.is_empty())
     }
 
-    /// One of them; the namespace is empty where the kind has none.
+    /// Returns one object. `namespace` is empty for cluster-scoped kinds.
     pub fn get(&self, kind: Kind, namespace: &str, name: &str) -> Option<Entry> {
         self.kinds.lock().get(&kind)?.get(&*entry::key(namespace, name)).cloned()
     }
 
-    /// Something that a plan hangs on has changed.
+    /// Signals that an input of the plan has changed.
     pub fn mark_changed(&self) {
         self.changes.send_modify(|count| *count += 1);
     }
 
-    /// Wakes who waits for changes, and counts none.
+    /// Wakes the tasks that wait for changes, without counting a change.
     pub fn wake(&self) {
         self.changes.send_modify(|_| {});
     }
 }
 
-/// Takes in the objects of one kind.
+/// A sink for objects of one kind.
 #[derive(Clone, Debug)]
 pub struct KindSink {
     objects: Objects,

@@ -1,7 +1,7 @@
-//! What is seen of our certificates: the CA Secret, where Belay makes its own, and what each of our webhook
-//! configurations trusts.
+//! Watched certificate state: the CA Secret, if Belay generates its own CA, and the CA bundle of each of Belay's
+//! webhook configurations.
 //!
-//! Both are watched by name, so the rights can be narrowed to exactly these objects.
+//! The objects are watched by name, so RBAC can be limited to exactly these objects.
 
 use std::sync::Arc;
 
@@ -21,14 +21,14 @@ use webhook_certs::{CaSecret, ConfigKind, Entry, LiveCaBundle};
 use crate::watch::{Health, Sink, Watches};
 use belay_api::config::{CertsMode, Config};
 
-/// What is seen. Cheap to clone.
+/// The observed CA Secret and CA bundles. Cheap to clone.
 #[derive(Clone)]
 pub struct Trust {
     sight: WatchState,
     health: Vec<Health>,
 }
 
-/// What the watches write and the rest reads.
+/// The state that the watches write and `Trust` reads.
 #[derive(Clone)]
 struct WatchState {
     seen: Arc<RwLock<Seen>>,
@@ -43,7 +43,7 @@ struct Seen {
 }
 
 impl Trust {
-    /// Begins to watch.
+    /// Starts the watches.
     pub fn watch(watches: &Watches, namespace: &str, config: &Config) -> Self {
         let (seen, changed) = (Arc::default(), watch::Sender::new(()));
         let sight = WatchState { seen, changed };
@@ -78,42 +78,42 @@ impl Trust {
         Self { sight, health: secret.into_iter().chain(configurations).collect() }
     }
 
-    /// As if these entries trusted what they say, and nothing else were there.
+    /// Creates a cache that contains only these CA bundles.
     #[cfg(any(test, feature = "testing"))]
     pub fn with_bundles(live: Vec<LiveCaBundle>) -> Self {
         let seen = Arc::new(RwLock::new(Seen { validating: live, ..Seen::default() }));
         Self { sight: WatchState { seen, changed: watch::Sender::new(()) }, health: Vec::new() }
     }
 
-    /// As if the Secret were this now.
+    /// Simulates a change of the Secret.
     #[cfg(any(test, feature = "testing"))]
     pub fn set_secret(&self, secret: Option<Result<CaSecret, String>>) {
         self.sight.change(|seen| seen.secret = secret);
     }
 
-    /// As if these entries trusted what they say now.
+    /// Simulates a change of the CA bundles.
     #[cfg(any(test, feature = "testing"))]
     pub fn set_bundles(&self, live: Vec<LiveCaBundle>) {
         self.sight.change(|seen| seen.validating = live);
     }
 
-    /// The Secret: absent, unusable and why, or sound.
+    /// Returns the parsed Secret or the reason why it is invalid. Returns `None` if it does not exist.
     pub fn secret(&self) -> Option<Result<CaSecret, String>> {
         self.sight.seen.read().secret.clone()
     }
 
-    /// What each entry of our live configurations trusts.
+    /// Returns the CA bundle of each entry in Belay's webhook configurations.
     pub fn live(&self) -> Vec<LiveCaBundle> {
         let seen = self.sight.seen.read();
         seen.validating.iter().chain(&seen.mutating).cloned().collect()
     }
 
-    /// Everything was listed at least once.
+    /// Succeeds if every watch has completed its initial list.
     pub fn ready(&self) -> Result<(), String> {
         self.health.iter().try_for_each(Health::ready)
     }
 
-    /// Tells of every change.
+    /// Subscribes to changes.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.sight.changed.subscribe()
     }
@@ -126,7 +126,7 @@ impl WatchState {
     }
 }
 
-/// Reads a Secret.
+/// Parses the CA Secret.
 pub fn parse_secret(secret: &Secret) -> Result<CaSecret, String> {
     let data: SecretData = secret.data.iter().flatten().map(|(key, value)| (key.clone(), value.0.clone())).collect();
     CaSecret::parse(&data).map_err(|error| {
@@ -135,7 +135,7 @@ pub fn parse_secret(secret: &Secret) -> Result<CaSecret, String> {
     })
 }
 
-/// What a configuration's entries trust.
+/// Returns the CA bundle of each webhook in the configuration.
 pub fn validating_bundles(config: &ValidatingWebhookConfiguration) -> Vec<LiveCaBundle> {
     let trusts = |webhook: &ValidatingWebhook| {
         live(ConfigKind::Validating, &config.metadata, &webhook.name, &webhook.client_config)
@@ -143,7 +143,7 @@ pub fn validating_bundles(config: &ValidatingWebhookConfiguration) -> Vec<LiveCa
     config.webhooks.iter().flatten().map(trusts).collect()
 }
 
-/// What a configuration's entries trust.
+/// Returns the CA bundle of each webhook in the configuration.
 pub fn mutating_bundles(config: &MutatingWebhookConfiguration) -> Vec<LiveCaBundle> {
     let trusts =
         |webhook: &MutatingWebhook| live(ConfigKind::Mutating, &config.metadata, &webhook.name, &webhook.client_config);

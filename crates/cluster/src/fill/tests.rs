@@ -1,4 +1,4 @@
-//! The watches that busy rules need, against a server on the loopback.
+//! Tests for the started watches, against a fake API server.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ fn list(items: &[Value]) -> Reply {
     Reply::Json(json!({"kind": "List", "apiVersion": "v1", "metadata": {"resourceVersion": "1"}, "items": items}))
 }
 
-/// Lists as an API server does, of the labels that are asked for; what changes later is nothing.
+/// Responds to list requests by label selector. Watches receive no events.
 fn answer(asked: &Asked) -> Reply {
     let query = |key: &str| asked.query.get(key).map(String::as_str);
     if query("watch").is_some() {
@@ -87,7 +87,7 @@ async fn what_each_rule_reads_is_watched_and_what_one_may_not_see_is_its_own_tro
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), known).await.expect("the caches are not filled");
+    tokio::time::timeout(Duration::from_secs(20), known).await.expect("the caches did not sync");
 
     let governed = |namespace: &str| {
         index.busy(&PodKey::new(namespace, "one"), |BusyFacts { governed, .. }| {
@@ -100,22 +100,22 @@ async fn what_each_rule_reads_is_watched_and_what_one_may_not_see_is_its_own_tro
             })
         })
     };
-    assert_eq!(governed("ci"), Some((0, json!({"status": {"busy": true}}), 1)), "with what its rule reads alone");
+    assert_eq!(governed("ci"), Some((0, json!({"status": {"busy": true}}), 1)), "only the fields that the rule reads");
     assert_eq!(governed("other"), None, "its rule is not for that namespace");
-    assert_eq!(governed("shut"), None, "an excluded one");
+    assert_eq!(governed("shut"), None, "an excluded namespace");
 
     assert_eq!((health.pods.len(), health.inputs.iter().map(Vec::len).collect::<Vec<_>>()), (3, vec![2, 2, 0]));
     let trouble = health.inputs_ready(1).unwrap_err();
     assert!(trouble.contains("Pool.ci.example") && trouble.contains("pools is forbidden"), "{trouble}");
-    assert_eq!(health.inputs_ready(2), Ok(()), "it asks nobody");
+    assert_eq!(health.inputs_ready(2), Ok(()), "the rule has no other inputs");
     let served = |group: &str, kind: &str| resources.of(&GroupKind::new(group, kind)).is_some();
     assert!(served("ci.example", "Runner") && served("ci.example", "Pool"));
-    assert!(!served("gone.example", "Set") && health.inputs[1].iter().any(Health::is_synced), "which is no fault");
+    assert!(!served("gone.example", "Set") && health.inputs[1].iter().any(Health::is_synced), "not an error");
 
     let asked = api.asked();
     assert!(asked.iter().all(|asked| asked.what.starts_with("GET ")), "nothing is written");
     let lists_all = |asked: &&Asked| asked.what == "GET /api/v1/pods" && !asked.query.contains_key("labelSelector");
-    assert_eq!(asked.iter().filter(lists_all).count(), 0, "no rule has all pods sent, whole");
+    assert_eq!(asked.iter().filter(lists_all).count(), 0, "no rule lists pods without a selector");
     stop.cancel();
 }
 
@@ -151,17 +151,17 @@ fn a_policy_or_hold_of_a_newer_version_is_passed_over_and_said() {
     assert_eq!(hold(&guarded("Moonlight")), None);
 }
 
-/// What Karpenter and KEDA add to a cluster.
+/// The kinds that Karpenter and KEDA add to a cluster.
 const OTHERS: &[Kind] = &[
     Kind::of_cluster(["karpenter.sh", "v1", "NodeClaim", "nodeclaims"]),
     Kind::of_cluster(["karpenter.sh", "v1", "NodePool", "nodepools"]),
     Kind::in_namespaces(["keda.sh", "v1alpha1", "ScaledObject", "scaledobjects"]),
 ];
 
-/// A surge, by which a workload is being handed over.
+/// A surge record, which marks a handover in progress.
 const SURGE: &str = r#"{"workload": "d", "base": 1, "floor": 1, "surge": 1, "since": "2026-11-30T12:00:00Z"}"#;
 
-/// A cluster of one node, which Karpenter made, with one pod of a ReplicaSet, which KEDA scales. Watches bring nothing.
+/// Serves a cluster with one Karpenter node and one pod of a KEDA-scaled workload. Watches receive no events.
 fn one_of_each(asked: &Asked) -> Reply {
     if asked.query.contains_key("watch") {
         return Reply::Silence;
@@ -205,15 +205,15 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
         "handoverpolicies",
         "horizontalpodautoscalers",
     ];
-    // Without ScaledObjects it is waited for to be known that there are none.
+    // If ScaledObjects are not served, readiness still waits for discovery to confirm that.
     const SCALED: (&str, &str) = ("scaledobject.keda.sh", "scaledobjects");
     const OBSTACLES: [&str; 2] = ["persistentvolumeclaims", "statefulsets"];
     const COSTS: &[&str] = &["poddisruptionbudgets", "nodeclaims", "nodepools"];
     const RANKED: &[&str] = &["pods", "nodes", "replicasets"];
     const BUSY: &[&str] = &["pods", "evictionholds"];
-    // Eviction hold, busy hints, deletion costs; what is listed, and without which of it nothing is decided.
+    // Columns: [eviction hold, busy hints, deletion costs], the listed kinds, and the kinds that decisions wait for.
     let table: [([bool; 3], &[&str], &[&str]); 8] = [
-        // The webhook still answers, and is ready.
+        // The webhook still responds and becomes ready.
         ([false, false, false], ALL, ALL),
         ([true, false, false], ALL, ALL),
         ([false, true, false], &["pods", "nodes", "evictionholds"], BUSY),
@@ -262,7 +262,7 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
                 health.extend(fill_costs(&watches, &resources, costs));
             }
             let filled = crate::watch::synced(&health, &stop);
-            assert!(tokio::time::timeout(Duration::from_secs(20), filled).await.expect("the caches are not filled"));
+            assert!(tokio::time::timeout(Duration::from_secs(20), filled).await.expect("the caches did not sync"));
 
             let mut expected: Vec<_> = expected.iter().flat_map(with_namespaces).collect();
             expected.extend(OBSTACLES.into_iter().filter(|_| hands_over));
@@ -298,7 +298,7 @@ async fn each_kind_that_a_capability_reads_is_listed_once_whoever_reads_it_and_n
     }
 }
 
-/// What was listed, once it is so much: not every kind is waited for.
+/// Waits for `count` list requests and returns them. Syncing is not enough, because it does not wait for every kind.
 async fn lists(api: &ApiServer, count: usize) -> Vec<String> {
     let (began, mut listed) = (std::time::Instant::now(), Vec::new());
     while listed.len() < count && began.elapsed() < Duration::from_secs(20) {

@@ -1,4 +1,4 @@
-//! From HorizontalPodAutoscalers and KEDA's ScaledObjects to what says how many replicas a Deployment has.
+//! Projects HorizontalPodAutoscalers and KEDA ScaledObjects to the view that controls a Deployment's replica count.
 
 #[cfg(test)]
 mod tests;
@@ -11,31 +11,29 @@ use super::{annotation, text};
 use crate::project::object_ref;
 use crate::watch::subset::{AutoscalerSubset, ScaleTarget};
 
-/// KEDA's maximum where a ScaledObject leaves it out (`apis/keda/v1alpha1/scaledobject_types.go`,
+/// KEDA's maximum if a ScaledObject omits it (`apis/keda/v1alpha1/scaledobject_types.go`,
 /// `defaultHPAMaxReplicas`).
 const KEDA_DEFAULT_MAXIMUM: i32 = 100;
 
-/// Annotation by which KEDA holds a ScaledObject at a number, whatever it is set to once the controller took it up
+/// The annotation that pauses a ScaledObject at a fixed replica count. Its presence is enough, whatever its value
 /// (`scaledobject_types.go`, `NeedToBePausedByAnnotation`).
 const KEDA_PAUSED_REPLICAS: &str = "autoscaling.keda.sh/paused-replicas";
 
-/// Annotation by which KEDA stops acting for a ScaledObject; anything but a false counts as true (there,
-/// `getBoolAnnotation`).
+/// The annotation that pauses a ScaledObject. Any value that does not parse as false is treated as true
+/// (`scaledobject_types.go`, `getBoolAnnotation`).
 const KEDA_PAUSED: &str = "autoscaling.keda.sh/paused";
 
 /// What Go's `strconv.ParseBool` reads as false.
 const FALSE: [&str; 6] = ["0", "f", "F", "false", "False", "FALSE"];
 
-/// An autoscaler of either kind, by its name.
+/// A HorizontalPodAutoscaler or ScaledObject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Autoscaler {
-    /// Its kind; never [`ScalerKind::Deployment`].
+    /// Never [`ScalerKind::Deployment`].
     pub scaler_kind: ScalerKind,
-    /// Its namespace.
     pub namespace: Box<str>,
-    /// Its name.
     pub name: Box<str>,
-    /// What it is to a Deployment; absent where it governs none.
+    /// `None` if the autoscaler governs no Deployment.
     pub view: Option<AutoscalerView>,
 }
 
@@ -47,9 +45,10 @@ impl Autoscaler {
 
 /// Projects a HorizontalPodAutoscaler.
 ///
-/// KEDA makes one of each ScaledObject and sets its bounds anew each time, so that one is not the one to write to. A surge
-/// that stands on it is KEDA's copy of the ScaledObject's annotations (`controllers/keda/hpa.go`,
-/// `newHPAForScaledObject`), or anybody's: the chart's admission policy keeps no record there.
+/// KEDA creates one for each ScaledObject and resets its bounds on every reconcile, so Belay must not write to that
+/// one. A surge annotation on it is not trusted. Either KEDA copied it from the ScaledObject
+/// (`controllers/keda/hpa.go`, `newHPAForScaledObject`), or anyone could have set it, because the chart's admission
+/// policy does not protect it there.
 pub fn horizontal(autoscaler: &AutoscalerSubset) -> Autoscaler {
     let (meta, spec) = (&autoscaler.metadata, &autoscaler.spec);
     let surge = surge::parse(annotation(meta, surge::SURGE_ANNOTATION));
@@ -66,19 +65,19 @@ pub fn horizontal(autoscaler: &AutoscalerSubset) -> Autoscaler {
     Autoscaler::of(ScalerKind::HorizontalPodAutoscaler, meta, view)
 }
 
-/// Whether KEDA made the autoscaler.
+/// Returns whether KEDA created the autoscaler.
 pub fn is_of_scaled_object(meta: &ObjectMeta) -> bool {
     let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
     owner.is_some_and(|owner| owner.kind == "ScaledObject" && owner.api_version.starts_with("keda.sh/"))
 }
 
-/// What an autoscaler is taken to scale that governs no Deployment any more while a surge stands on it: a Deployment that
-/// there cannot be, so that the surge is put back as that of one that is gone.
+/// Returns a placeholder target for an autoscaler that has a surge but no longer governs a Deployment. No Deployment
+/// has an empty name, so the surge is reverted as if its Deployment had been deleted.
 fn nameless(surge: Option<&surge::SurgeRecord>) -> Option<String> {
     surge.map(|_| String::new())
 }
 
-/// [Name](WorkloadKind::qualified) of the workload that is scaled.
+/// Returns the [qualified name](WorkloadKind::qualified) of the scaled workload.
 fn deployment(target: &ScaleTarget) -> Option<String> {
     let kind = match (target.api_version.as_deref()?.split_once('/')?.0, target.kind.as_deref()?) {
         ("apps", "Deployment") => WorkloadKind::Deployment,
@@ -88,7 +87,7 @@ fn deployment(target: &ScaleTarget) -> Option<String> {
     (!target.name.is_empty()).then(|| kind.qualified(&target.name).into_owned())
 }
 
-/// Projects a ScaledObject of `keda.sh/v1alpha1`, whose target is a Deployment where it does not say otherwise
+/// Projects a ScaledObject of `keda.sh/v1alpha1`, whose target kind defaults to Deployment
 /// (`apis/keda/v1alpha1/gvkr.go`, `ParseGVKR`).
 pub fn scaled_object(object: &DynamicObject) -> Autoscaler {
     let (meta, spec) = (&object.metadata, &object.data["spec"]);

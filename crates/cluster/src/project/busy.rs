@@ -1,7 +1,7 @@
-//! From whole objects to what busy rules read of them.
+//! Projects full objects to the fields that busy rules read.
 //!
-//! Rules may read any field, so the objects are taken whole off the wire; what no expression of the rule reads is
-//! thrown away at once.
+//! Rules can read any field, so objects are fully deserialized. Fields that no expression reads are then dropped
+//! immediately.
 
 #[cfg(test)]
 mod tests;
@@ -21,33 +21,31 @@ use super::text;
 /// A pod that is linked to another by a label.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Linked {
-    /// `metadata.namespace`, of both.
+    /// The namespace of both pods.
     pub namespace: Box<str>,
-    /// `metadata.name`.
     pub name: Box<str>,
     /// The label's value: the name of the other pod.
     pub to: Box<str>,
-    /// `metadata.creationTimestamp`.
     pub created: Timestamp,
-    /// The pod has ended.
+    /// Whether the pod has succeeded or failed.
     pub finished: bool,
-    /// What rules read of it.
+    /// The fields that rules read.
     pub object: serde_json::Value,
 }
 
-/// The annotation that the kubelet puts on the mirror of a static pod.
+/// The annotation that the kubelet sets on the mirror of a static pod.
 pub const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 
-/// What is kept of owners of one kind.
+/// The fields to cache for owners of one kind.
 #[derive(Clone, Debug, Default)]
 pub struct OwnerFields {
-    /// What the rules that ask this kind read.
+    /// The fields that rules read from this kind.
     pub read: Fields,
-    /// Whose time of writing is wanted.
+    /// The fields whose last write time is needed.
     pub job_fields: Vec<String>,
 }
 
-/// The controller of an object.
+/// Returns the object's controlling owner.
 pub fn controller(meta: &ObjectMeta) -> Option<ControllerRef> {
     let owners = meta.owner_references.as_ref()?;
     let owner = owners.iter().find(|owner| owner.controller == Some(true))?;
@@ -59,7 +57,7 @@ pub fn controller(meta: &ObjectMeta) -> Option<ControllerRef> {
     })
 }
 
-/// The object as an expression sees it: without `managedFields`, which is a ledger and no state.
+/// Returns the object as expressions see it: without `managedFields`, which is bookkeeping rather than state.
 fn whole(object: &DynamicObject) -> Value {
     let mut meta = object.metadata.clone();
     meta.managed_fields = None;
@@ -71,7 +69,7 @@ fn whole(object: &DynamicObject) -> Value {
     value
 }
 
-/// Labels and annotations that Belay may write, as they stand.
+/// Returns the current values of the labels and annotations that Belay can write.
 pub fn marks(meta: &ObjectMeta) -> BTreeMap<Key, String> {
     let present = |key: &Key| {
         let map = match key {
@@ -83,17 +81,18 @@ pub fn marks(meta: &ObjectMeta) -> BTreeMap<Key, String> {
     hints::keys().into_iter().filter_map(|key| present(&key).map(|value| (key, value))).collect()
 }
 
-/// Annotation `belay.dev/managed`.
+/// Returns the `belay.dev/managed` annotation.
 pub fn managed(meta: &ObjectMeta) -> Option<Box<str>> {
     meta.annotations.as_ref()?.get(MANAGED_ANNOTATION).map(|record| record.as_str().into())
 }
 
-/// The phase; of a pod that was deleted while it ran, that it ran: its end says nothing of its job.
+/// Returns the pod's phase. A pod that was deleted while running is reported as `Running`, because its exit status does
+/// not show whether its job finished.
 fn phase(meta: &ObjectMeta, status: &Value) -> PodPhase {
     let phase = PodPhase::parse(status["phase"].as_str());
     let has_ended = matches!(phase, PodPhase::Succeeded | PodPhase::Failed);
     let Some(deletion) = meta.deletion_timestamp.as_ref().filter(|_| has_ended) else { return phase };
-    // The timestamp is when the grace is over.
+    // `deletionTimestamp` is the end of the grace period.
     let grace = SignedDuration::from_secs(meta.deletion_grace_period_seconds.unwrap_or_default());
     let asked_for = deletion.0.saturating_sub(grace).unwrap_or(deletion.0);
     let ended = status["containerStatuses"].as_array().into_iter().flatten();
@@ -101,7 +100,7 @@ fn phase(meta: &ObjectMeta, status: &Value) -> PodPhase {
     if ended.max().is_some_and(|at: Timestamp| at > asked_for) { PodPhase::Running } else { phase }
 }
 
-/// Projects a pod that a rule governs. `now` stands in for the creation of one that is being made.
+/// Projects a pod that a rule governs. `now` is used as the creation time of a pod that is still being created.
 pub fn pod(object: &DynamicObject, rule: &Rule, now: Timestamp) -> BusyPod {
     let meta = &object.metadata;
     let status = &object.data["status"];
@@ -127,7 +126,7 @@ pub fn pod(object: &DynamicObject, rule: &Rule, now: Timestamp) -> BusyPod {
     }
 }
 
-/// Projects a pod that may be linked to others by this label.
+/// Projects a linked pod. Returns `None` if the pod does not have this label.
 pub fn linked(object: &DynamicObject, label: &str, fields: &Fields) -> Option<Linked> {
     let meta = &object.metadata;
     let to = meta.labels.as_ref()?.get(label)?;
@@ -142,7 +141,7 @@ pub fn linked(object: &DynamicObject, label: &str, fields: &Fields) -> Option<Li
     })
 }
 
-/// Projects an owner, or an object on the way to one.
+/// Projects an owner or an intermediate owner.
 pub fn owner(object: &DynamicObject, fields: &OwnerFields) -> Owner {
     let meta = &object.metadata;
     let ledger = meta.managed_fields.as_deref().unwrap_or_default();
@@ -160,8 +159,8 @@ pub fn owner(object: &DynamicObject, fields: &OwnerFields) -> Owner {
     }
 }
 
-/// When a field was last written, by the API server's ledger: the newest entry of a manager that owns it. Its time is
-/// when that manager's fields last changed (`structured-merge-diff`), so it is never too early.
+/// Returns when a field was last written: the time of the newest `managedFields` entry that owns it. That is when any
+/// of the manager's fields last changed (`structured-merge-diff`), so the result can be too late but never too early.
 fn last_written(ledger: &[ManagedFieldsEntry], path: &str) -> Option<Timestamp> {
     let owns = |entry: &&ManagedFieldsEntry| {
         let Some(fields) = &entry.fields_v1 else { return false };

@@ -1,4 +1,4 @@
-//! From API objects to what deletion costs are decided on.
+//! Projects API objects to the inputs of deletion cost decisions.
 
 #[cfg(test)]
 mod tests;
@@ -34,24 +34,24 @@ use crate::watch::subset::{
 };
 use belay_api::config::Selects;
 
-/// Which pods get no value from ranks.
+/// The pods that get no deletion cost from ranking.
 #[derive(Clone, Debug, Default)]
 pub struct LeftOut {
-    /// Namespaces.
+    /// The rules that list the excluded namespaces.
     pub rules: Rules,
-    /// What busy rules that write costs themselves select, after those that come before them.
+    /// Each busy rule's selector, and whether that rule writes deletion costs itself, in rule order.
     pub busy: Arc<Vec<(Selects, bool)>>,
 }
 
 impl LeftOut {
-    /// The busy rules' selections, and whether each writes costs, in their order: the first that selects a pod governs.
+    /// Pairs each busy rule's selector with whether the rule writes costs. The first matching rule governs a pod.
     pub fn of(rules: Rules, selects: &[Selects], busy: &[Rule]) -> Self {
         let writes_cost = busy.iter().map(|rule| rule.spec.hints.deletion_cost);
         Self { rules, busy: Arc::new(selects.iter().cloned().zip(writes_cost).collect()) }
     }
 
     fn writes_cost(&self, namespace: &str, meta: &ObjectMeta) -> bool {
-        // In excluded namespaces no rule governs: what one wrote there before is not its own any more.
+        // No rule governs pods in excluded namespaces, so a rule no longer owns a cost that it wrote there.
         if self.busy.is_empty() || self.rules.excludes(namespace) {
             return false;
         }
@@ -72,14 +72,14 @@ pub fn pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> KnownPod {
     let present = annotation(meta, COST_ANNOTATION);
     let managed = annotation(meta, MANAGED_ANNOTATION);
     let cost_owner = CostOwner::read(present, &managed.map(|record| Record::parse(Some(record))).unwrap_or_default());
-    // What a busy rule writes is as good as a user's: ranks do not touch it.
+    // A cost that a busy rule writes is treated like a user's: ranking does not change it.
     let cost_owner = match cost_owner {
         cost_owner if !left_out.writes_cost(&namespace, meta) => cost_owner,
         CostOwner::Theirs { value, .. } => CostOwner::Theirs { value, replaced: false },
         mine => CostOwner::OtherPart(mine.effective()),
     };
     let ready = condition(&pod.status.conditions, "Ready");
-    // Until the kubelet says anything about it, the pod starts from when it got its node.
+    // Until the kubelet sets the Ready condition, use the time at which the pod was scheduled.
     let scheduled = condition(&pod.status.conditions, "PodScheduled").filter(|scheduled| scheduled.status == "True");
     let ready_since = ready.or(scheduled).and_then(|told| told.last_transition_time.as_ref()).map(|time| time.0);
     let facts = project::removers::pod(pod, now);
@@ -118,7 +118,7 @@ pub fn pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> KnownPod {
     }
 }
 
-/// Projects a Pod that was read from the API just now, for a live read.
+/// Projects a Pod from a live read.
 pub fn live_pod(pod: &PodSubset, left_out: &LeftOut, now: Timestamp) -> LivePod {
     let KnownPod { pod, resource_version, present, managed, .. } = self::pod(pod, left_out, now);
     LivePod { pod, value: present, record: Record::parse(managed.as_deref()), resource_version }
@@ -162,7 +162,7 @@ pub fn set(set: &ReplicaSetSubset) -> KnownSet {
     known_set(SetKind::ReplicaSet, &set.metadata, &set.spec)
 }
 
-/// A ReplicationController. A type of its own, since a list of them says nothing of ReplicaSets.
+/// A ReplicationController. It has its own type so that a re-list of this kind does not replace the ReplicaSets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicationController(pub KnownSet);
 
@@ -204,7 +204,7 @@ fn known_set(kind: SetKind, meta: &ObjectMeta, spec: &ReplicaSetSpec) -> KnownSe
     }
 }
 
-/// Projects a PodDisruptionBudget. One whose selector cannot be read covers nothing.
+/// Projects a PodDisruptionBudget. A budget with an invalid selector covers no pods.
 pub fn budget(budget: &PodDisruptionBudget, now: Timestamp) -> Budget {
     let meta = &budget.metadata;
     let spec = budget.spec.clone().unwrap_or_default();
@@ -215,7 +215,7 @@ pub fn budget(budget: &PodDisruptionBudget, now: Timestamp) -> Budget {
     let denied =
         status.conditions.iter().flatten().find(|one| one.type_ == "DisruptionAllowed" && one.status != "True");
     let since = denied.map_or(created, |denied| denied.last_transition_time.0);
-    // What is not ready disrupts nobody while enough others are (`pkg/registry/core/pod/storage/eviction.go`).
+    // An unready pod can be evicted while enough other pods are healthy (`pkg/registry/core/pod/storage/eviction.go`).
     let (current, wanted) = (status.current_healthy.unwrap_or(0), status.desired_healthy.unwrap_or(0));
     let healthy = current >= wanted && wanted > 0;
     Budget {
@@ -229,7 +229,7 @@ pub fn budget(budget: &PodDisruptionBudget, now: Timestamp) -> Budget {
     }
 }
 
-/// Projects a NodeClaim of Karpenter's.
+/// Projects a Karpenter NodeClaim.
 pub fn claim(claim: &DynamicObject) -> Claim {
     let status = &claim.data["status"];
     let drifted = |condition: &serde_json::Value| condition["type"] == "Drifted" && condition["status"] == "True";
@@ -245,26 +245,25 @@ pub fn claim(claim: &DynamicObject) -> Claim {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlannedNodes(pub Vec<Arc<str>>);
 
-/// Projects a ConsolidationPlan; absent for another than the one.
+/// Projects a ConsolidationPlan. Returns `None` unless it has the name under which Belay publishes its plan.
 pub fn plan(plan: &DynamicObject) -> Option<PlannedNodes> {
     let nodes = plan.data["status"]["command"]["nodes"].as_array().into_iter().flatten();
     let is_the_one = plan.metadata.name.as_deref() == Some(belay_api::consolidation_plan::NAME);
     is_the_one.then(|| PlannedNodes(nodes.filter_map(|node| Some(node.as_str()?.into())).collect()))
 }
 
-/// A NodePool of Karpenter's.
+/// A Karpenter NodePool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pool {
-    /// `metadata.name`.
     pub name: Box<str>,
-    /// It is never consolidated: `spec.disruption.consolidateAfter: Never`, or a static pool (`spec.replicas`).
+    /// Whether the pool is never consolidated: `spec.disruption.consolidateAfter: Never`, or static (`spec.replicas`).
     pub is_still: bool,
 }
 
 /// Projects a NodePool.
 pub fn pool(pool: &DynamicObject) -> Pool {
     let spec = &pool.data["spec"];
-    // One of a fixed number of nodes is never consolidated either (`pkg/controllers/disruption/consolidation.go`).
+    // Karpenter does not consolidate static pools either (`pkg/controllers/disruption/consolidation.go`).
     let is_still = spec["disruption"]["consolidateAfter"] == "Never" || !spec["replicas"].is_null();
     Pool { name: text(pool.metadata.name.as_ref()), is_still }
 }

@@ -1,4 +1,4 @@
-//! Values that many objects have alike, kept once.
+//! Interning of values that many objects share.
 
 use std::collections::HashSet;
 use std::hash::Hash;
@@ -9,17 +9,17 @@ use belay_decide::cost::cluster::{KnownPod, Labels};
 use belay_decide::view::{NodeView, PodView, ReplicaSetView};
 use parking_lot::Mutex;
 
-/// So many are kept before it is asked whether anybody still has them.
+/// Minimum number of entries before unused ones are purged.
 const FEW: usize = 1024;
 
-/// A pool of values.
+/// A pool of interned values.
 #[derive(Debug)]
 pub struct InternSet<T: ?Sized>(Mutex<Inner<T>>);
 
 #[derive(Debug)]
 struct Inner<T: ?Sized> {
     all: HashSet<Arc<T>>,
-    /// When so many are kept, those that nobody has any more go.
+    /// The size at which unused entries are next purged.
     purge_at: usize,
 }
 
@@ -30,7 +30,7 @@ impl<T: ?Sized> Default for InternSet<T> {
 }
 
 impl<T: Eq + Hash + ?Sized> InternSet<T> {
-    /// The one that is like this.
+    /// Returns the pooled value that equals `value`, and adds it to the pool if there is none.
     pub fn share(&self, value: &Arc<T>) -> Arc<T> {
         let mut inner = self.0.lock();
         if let Some(shared) = inner.all.get(value) {
@@ -38,7 +38,7 @@ impl<T: Eq + Hash + ?Sized> InternSet<T> {
         }
         if inner.all.len() >= inner.purge_at {
             inner.all.retain(|kept| Arc::strong_count(kept) > 1);
-            // Half of them are new before it is asked again, so that asking costs each new one little.
+            // Wait until the pool doubles before the next purge, which amortizes its cost.
             inner.purge_at = FEW.max(inner.all.len() * 2);
         }
         inner.all.insert(Arc::clone(value));
@@ -50,9 +50,11 @@ impl<T: Eq + Hash + ?Sized> InternSet<T> {
     }
 }
 
-/// What pods, nodes and ReplicaSets say alike: names of nodes and namespaces, UIDs of ReplicaSets, hashes of templates,
-/// labels. Each pod is seen by two caches, each node is named by thirty pods. What comes through here is kept once, from
-/// the moment on that it is projected: a list of the whole cluster would need room for all of it otherwise.
+/// An interner for the values that pods, nodes and ReplicaSets share: node names, namespaces, ReplicaSet UIDs, template
+/// hashes and labels.
+///
+/// Each pod is in two caches, and about 30 pods refer to each node. Values are interned as soon as an object is
+/// projected. Otherwise a list of the whole cluster would need memory for every duplicate.
 #[derive(Debug, Default)]
 pub struct Interner {
     texts: InternSet<str>,
@@ -60,7 +62,7 @@ pub struct Interner {
 }
 
 impl Interner {
-    /// A pod as both caches see it, or as one of them does.
+    /// Interns a pod's values in one or both of its cached views.
     pub fn pod(&self, view: Option<&mut PodView>, known: Option<&mut KnownPod>) {
         let once = |text: &mut Arc<str>| self.texts.keep_once(text);
         let known = known.map(|known| {
@@ -76,7 +78,7 @@ impl Interner {
                 pod.name = Arc::clone(&view.name);
                 pod.uid = Arc::clone(&view.uid);
                 pod.node.clone_from(&view.node);
-                // One cache may leave the owner out.
+                // The deletion cost view can omit the owner, so do not copy it from the other view.
                 pod.set.iter_mut().for_each(once);
             }
             (None, Some(pod)) => {
@@ -87,25 +89,25 @@ impl Interner {
         }
     }
 
-    /// A node, whose name its pods say.
+    /// Interns a node's name, which its pods repeat.
     pub fn node(&self, view: &mut NodeView) {
         self.texts.keep_once(&mut view.name);
     }
 
-    /// The same with its labels. The zone of a pod's node is then found by keys that stay in the processor's cache.
+    /// Interns a node's name and labels. Shared keys stay in the CPU cache, which speeds up finding a pod's zone.
     pub fn node_facts(&self, facts: &mut NodeFacts) {
         self.node(&mut facts.node);
         let labels = facts.topology.iter().map(|(key, value)| (self.texts.share(key), self.texts.share(value)));
         facts.topology = Arc::new(labels.collect());
     }
 
-    /// A ReplicaSet, whose UID and hash its pods say.
+    /// Interns a ReplicaSet's UID and template hash, which its pods repeat.
     pub fn replica_set(&self, view: &mut ReplicaSetView) {
         self.set(&mut view.uid);
         view.template_hash.iter_mut().for_each(|hash| self.texts.keep_once(hash));
     }
 
-    /// A ReplicaSet's UID, which its pods say.
+    /// Interns a ReplicaSet's UID, which its pods repeat.
     pub fn set(&self, uid: &mut Arc<str>) {
         self.texts.keep_once(uid);
     }

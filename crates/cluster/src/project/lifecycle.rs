@@ -1,4 +1,4 @@
-//! From the Evictions of `lifecycle.k8s.io` to the view that the responder's decisions read.
+//! Projects the Evictions of `lifecycle.k8s.io` to the view that the responder's decisions read.
 
 use belay_decide::lifecycle::{EvictionView, RESPONDER, Reported, State};
 use k8s_openapi::api::lifecycle::v1alpha1::{EvictionSpec, EvictionStatus};
@@ -7,10 +7,10 @@ use serde::de::DeserializeOwned;
 
 use crate::project::object_ref;
 
-/// What a requester wants that has not withdrawn its request.
+/// The intent of a requester that has not withdrawn its request.
 const INTENT: &str = "Eviction";
 
-/// Projects an Eviction. One that cannot be read is none that Belay is a responder of.
+/// Projects an Eviction. If it cannot be parsed, Belay is not treated as one of its responders.
 pub fn eviction(object: &DynamicObject) -> EvictionView {
     let spec: Option<EvictionSpec> = part(object, "spec");
     let status: EvictionStatus = part(object, "status").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! From a pod to what the rules of removers read of it.
+//! Projects a pod to the facts that the rules of eviction clients read.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,8 @@ const GRACE_SECONDS: i64 = 30;
 
 static NONE: BTreeMap<String, String> = BTreeMap::new();
 
-/// Projects a Pod, as one without volumes, tolerations and budgets, whose controller is there and whose eviction would pass.
+/// Projects a Pod. Assumes that it has no volumes, tolerations or PodDisruptionBudgets, that its controller exists, and
+/// that its eviction would be allowed.
 pub fn pod(pod: &PodSubset, now: Timestamp) -> PodFacts<'_> {
     let meta = &pod.metadata;
     let controller = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
@@ -46,7 +47,7 @@ pub fn pod(pod: &PodSubset, now: Timestamp) -> PodFacts<'_> {
     }
 }
 
-/// Whether one of these tolerates `karpenter.sh/disrupted:NoSchedule`, which has no value (`k8s.io/api`
+/// Returns whether any toleration matches `karpenter.sh/disrupted:NoSchedule`, which has no value (`k8s.io/api`
 /// `core/v1/toleration.go`, `ToleratesTaint`).
 pub fn tolerates_disruption(tolerations: &[Value]) -> bool {
     tolerations.iter().any(|toleration| {

@@ -1,4 +1,4 @@
-//! From a Rollout of Argo Rollouts to the Deployment that it is like at rest (argoproj/argo-rollouts
+//! Projects an Argo Rollout to the Deployment that it resembles between rollouts (argoproj/argo-rollouts
 //! `pkg/apis/rollouts/v1alpha1/types.go`).
 
 use belay_decide::steer::ROLLOUT_HASH_LABEL;
@@ -12,16 +12,16 @@ use super::REVISION_ANNOTATION;
 use crate::project;
 use crate::watch::subset::{DeploymentSpec, DeploymentStatus, DeploymentSubset, RollingUpdate, Strategy};
 
-/// Argo's kind.
+/// Returns the group and kind of an Argo Rollout.
 pub fn kind() -> GroupKind {
     GroupKind::new("argoproj.io", "Rollout")
 }
 
-/// A Rollout. A type of its own, since a list of them says nothing of Deployments.
+/// A Rollout. It has its own type so that a re-list of this kind does not replace the Deployments.
 #[derive(Clone, Debug)]
 pub struct Rollout(pub DeploymentView);
 
-/// A field, or its default where it is absent or odd.
+/// Parses a field, or returns its default if it is absent or malformed.
 fn field<'a, T: Deserialize<'a> + Default>(value: &'a Value) -> T {
     T::deserialize(value).unwrap_or_default()
 }
@@ -51,7 +51,7 @@ pub fn rollout(object: &DynamicObject) -> Rollout {
             conditions: Vec::new(),
         },
     });
-    // With `workloadRef` the selector may be the Deployment's.
+    // With `workloadRef`, the selector can be on the referenced Deployment instead.
     let query = if view.query.is_empty() { ROLLOUT_HASH_LABEL.to_owned() } else { view.query };
     Rollout(DeploymentView { kind: WorkloadKind::Rollout, query, ..view })
 }

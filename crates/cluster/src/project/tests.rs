@@ -33,13 +33,13 @@ fn a_surge_is_read_from_its_copy_where_an_undo_has_taken_or_changed_the_record()
     for (name, record, label, expected) in [
         ("both", Some(at(50, Some(4))), &*copy, Some((50, 1))),
         ("the record is gone", None, &copy, Some((50, 1))),
-        ("an earlier one is back in mid-surge", Some(at(9, Some(1))), &copy, Some((50, 1))),
-        ("an earlier one is back at rest", Some(at(9, Some(1))), "", Some((9, 0))),
+        ("an earlier record is restored during a surge", Some(at(9, Some(1))), &copy, Some((50, 1))),
+        ("an earlier record is restored without a surge", Some(at(9, Some(1))), "", Some((9, 0))),
         ("the copy was stripped", Some(at(50, Some(5))), "", Some((50, 1))),
-        ("of a release without copies", Some(at(9, None)), "", Some((9, 1))),
-        ("of such a release, after a rollback", Some(at(70, None)), &copy, Some((70, 1))),
+        ("from a version that writes no copy", Some(at(9, None)), "", Some((9, 1))),
+        ("from such a version, after a rollback", Some(at(70, None)), &copy, Some((70, 1))),
         ("a copy of the autoscaler's", None, "minimum.3.3.1.50", None),
-        ("a copy that has stood alone for days", None, "replicas.3.3.1.9", Some((9, 0))),
+        ("a days-old copy without a record", None, "replicas.3.3.1.9", Some((9, 0))),
         ("a damaged copy", None, "replicas.0.3.1.50", None),
     ] {
         let record = record.as_ref().map(surge::render).unwrap_or_default();

@@ -19,7 +19,7 @@ async fn a_task_that_keeps_its_thread_keeps_none_of_another_runtime() {
     let (tell, told) = tokio::sync::oneshot::channel();
     drop(tasks.spawn("listing", async { tell.send(std::thread::current().id()).unwrap() }));
     assert_ne!(told.await.unwrap(), std::thread::current().id());
-    assert_eq!(tasks.failed().await, "listing", "it is missed there too");
+    assert_eq!(tasks.failed().await, "listing", "an early exit on that runtime is also reported");
     background.shutdown_background();
 }
 

@@ -1,4 +1,4 @@
-//! A server on the loopback that answers as an API server does, for a real client.
+//! A fake API server on the loopback interface, for use with a real client.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,29 +18,29 @@ use tokio::task::JoinHandle;
 
 use crate::watch::discovery::{Resources, look_up};
 
-/// A request as it came in.
+/// A request that the server received.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Asked {
     /// Method and path.
     pub what: String,
-    /// Query, decoded.
+    /// The decoded query parameters.
     pub query: BTreeMap<String, String>,
-    /// What the body is; empty where nothing is said.
+    /// The `Content-Type` header, or an empty string.
     pub content_type: String,
-    /// Body; null where there is none.
+    /// The JSON body, or null.
     pub body: Value,
 }
 
-/// An answer.
+/// A response to send.
 #[derive(Clone, Debug)]
 pub enum Reply {
-    /// 200 with this.
+    /// HTTP 200 with this body.
     Json(Value),
-    /// A `Status` of this code, with these words.
+    /// A `Status` with this code and message.
     Status(u16, &'static str),
-    /// A `Status` that a pod is not found, with these warnings.
+    /// A pod-not-found `Status`, with these warnings.
     NoSuchPod(Vec<String>),
-    /// None at all.
+    /// No response. The request hangs.
     Silence,
 }
 
@@ -52,20 +52,20 @@ pub struct Kind {
 }
 
 impl Kind {
-    /// One whose objects are the cluster's: group, version, kind, plural.
+    /// Creates a cluster-scoped kind from its group, version, kind and plural.
     pub const fn of_cluster(names: [&'static str; 4]) -> Self {
         Self { names, namespaced: false }
     }
 
-    /// One whose objects live in namespaces.
+    /// Creates a namespaced kind from its group, version, kind and plural.
     pub const fn in_namespaces(names: [&'static str; 4]) -> Self {
         Self { names, namespaced: true }
     }
 }
 
-/// The server, until it is dropped.
+/// A fake API server that runs until it is dropped.
 pub struct ApiServer {
-    /// A client of it.
+    /// A client that is configured for this server.
     pub client: Client,
     asked: Arc<Mutex<Vec<Asked>>>,
     task: JoinHandle<()>,
@@ -78,13 +78,13 @@ impl Drop for ApiServer {
 }
 
 impl ApiServer {
-    /// A server that answers so. What is asked of it in discovery it knows by itself: of `ci.example` the kinds
-    /// `Runner` and, of the cluster, `Pool`; of `apps` the kind `Set`.
+    /// Starts a server that responds with `answer`. The server handles discovery itself, and serves `Runner` and the
+    /// cluster-scoped `Pool` in `ci.example`, and `Set` in `apps`.
     pub async fn start(answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Self {
         Self::serving(&[], answer).await
     }
 
-    /// The same, that also serves these kinds.
+    /// Starts a server that also serves these kinds.
     pub async fn serving(more: &'static [Kind], answer: impl Fn(&Asked) -> Reply + Send + Sync + 'static) -> Self {
         let asked: Arc<Mutex<Vec<Asked>>> = Arc::default();
         let (log, answer) = (Arc::clone(&asked), Arc::new(answer));
@@ -118,17 +118,17 @@ impl ApiServer {
         let mut config = Config::new(format!("http://{address}").parse().unwrap());
         // Without this, every client parses the system's CA certificates, which it does not need for plain HTTP.
         config.root_cert = Some(Vec::new());
-        // As the program's own client.
+        // Match Belay's own client.
         config.default_retry = false;
         Self { client: Client::try_from(config).unwrap(), asked, task }
     }
 
-    /// What was asked of it since this was last called, discovery aside.
+    /// Returns the requests received since the last call, except for discovery.
     pub fn asked(&self) -> Vec<Asked> {
         std::mem::take(&mut *self.asked.lock())
     }
 
-    /// The kinds that it serves, looked up.
+    /// Looks up these kinds through discovery.
     pub async fn resources(&self, kinds: &[(&str, &str)]) -> Resources {
         let resources = Resources::default();
         for (group, kind) in kinds {
@@ -183,7 +183,7 @@ fn reason(code: u16) -> &'static str {
     }
 }
 
-/// What an API server tells of the kinds that it serves.
+/// Returns the response to a discovery request, or `None` for any other request.
 fn discovery(what: &str, more: &[Kind]) -> Option<Value> {
     let version =
         |group: &str, version: &str| json!({"groupVersion": format!("{group}/{version}"), "version": version});

@@ -1,8 +1,7 @@
-//! Kinds of object that come with another project's CRD, such as those that busy rules ask: found by discovery, watched,
-//! and read live.
+//! Discovery, watches and live reads for kinds from other projects' CRDs, such as the owners that busy rules read.
 //!
-//! Such a kind may be installed after Belay, change its version, or go. So each is looked up again from time to time, and
-//! its watch begun or ended as the API server serves it. A kind that is not served is no fault: it has no objects.
+//! Such a CRD can be installed after Belay, change its version, or be removed. So each kind is looked up periodically,
+//! and its watch runs while the API server serves it. A kind that is not served has no objects, and is not an error.
 
 #[cfg(test)]
 mod tests;
@@ -23,16 +22,15 @@ use tokio_util::sync::CancellationToken;
 use super::{Health, Sink, Watches};
 use crate::watch;
 
-/// How soon after its CRD a kind is found. One small request in so long, and none while it is there.
+/// Lookup interval for a kind that is not served, which bounds how soon a new CRD is found. Lookups are cheap.
 const LOOK_FOR: Duration = Duration::from_secs(30);
 
-/// How often a kind that is there is looked up again: versions go over months. A watch that fails meanwhile shows.
+/// Lookup interval for a served kind. Versions are removed over months, and a failing watch triggers an earlier lookup.
 const LOOK_AGAIN: Duration = Duration::from_mins(5);
 
-/// A lookup that takes longer has failed.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A kind as the API server serves it now.
+/// A kind as the API server currently serves it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Served {
     resource: ApiResource,
@@ -40,7 +38,7 @@ pub struct Served {
 }
 
 impl Served {
-    /// A kind of Kubernetes' own, whose objects live in namespaces.
+    /// Describes a built-in, namespaced kind.
     pub fn built_in<K>() -> Self
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -48,23 +46,22 @@ impl Served {
         Self { resource: ApiResource::erase::<K>(&()), namespaced: true }
     }
 
-    /// All objects of the cluster.
+    /// Returns the API for all namespaces.
     pub fn all(&self, client: &Client) -> Api<DynamicObject> {
         Api::all_with(client.clone(), &self.resource)
     }
 
-    /// Where its OpenAPI v3 document is, which every user may read (ClusterRole `system:discovery`).
+    /// Returns the path of the kind's OpenAPI v3 document, which every user can read (ClusterRole `system:discovery`).
     pub fn schema_path(&self) -> String {
         let apis = if self.resource.group.is_empty() { "api" } else { "apis" };
         format!("/openapi/v3/{apis}/{}", self.resource.api_version)
     }
 
-    /// Its objects live in namespaces.
     pub fn is_namespaced(&self) -> bool {
         self.namespaced
     }
 
-    /// The objects of a namespace; of the cluster where the kind has none.
+    /// Returns the API for a namespace. Ignores `namespace` if the kind is cluster-scoped.
     pub fn api(&self, client: &Client, namespace: &str) -> Api<DynamicObject> {
         if self.namespaced {
             Api::namespaced_with(client.clone(), namespace, &self.resource)
@@ -76,29 +73,29 @@ impl Served {
 
 #[cfg(any(test, feature = "testing"))]
 impl Served {
-    /// A kind of namespaced objects that is served so.
+    /// Describes a namespaced kind with this version and plural.
     pub fn of(kind: &GroupKind, version: &str, plural: &str) -> Self {
         let gvk = GroupVersionKind::gvk(&kind.group, version, &kind.kind);
         Self { resource: ApiResource::from_gvk_with_plural(&gvk, plural), namespaced: true }
     }
 }
 
-/// What is served, by kind. Cheap to clone.
+/// The kinds that discovery has found. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Resources(Arc<RwLock<HashMap<GroupKind, Served>>>);
 
 impl Resources {
-    /// The kind, where it is served.
+    /// Returns the kind, if it is served.
     pub fn of(&self, kind: &GroupKind) -> Option<Served> {
         self.0.read().get(kind).cloned()
     }
 
-    /// Whether it is served.
+    /// Returns whether the kind is served.
     pub fn has(&self, kind: &GroupKind) -> bool {
         self.0.read().contains_key(kind)
     }
 
-    /// Notes that it is, or is not.
+    /// Records how the kind is served, or that it is not.
     pub fn set(&self, kind: &GroupKind, served: Option<Served>) {
         let mut all = self.0.write();
         match served {
@@ -108,7 +105,7 @@ impl Resources {
     }
 }
 
-/// A kind that is followed.
+/// A kind to discover and watch.
 #[derive(Clone, Debug)]
 pub struct Followed {
     kind: GroupKind,
@@ -118,13 +115,13 @@ pub struct Followed {
 }
 
 impl Followed {
-    /// In this version alone: what another one means is not known. A kind that is served in others only is as if it
-    /// were not served.
+    /// Pins the kind to one version, because other versions can have different semantics. A kind that is served only in
+    /// other versions is treated as not served.
     pub fn only_in(kind: GroupKind, version: &'static str) -> Self {
         Self { version: Some(version), ..kind.into() }
     }
 
-    /// For a purpose that tells its watch from others of the kind: the objects with these fields, so many a page.
+    /// Sets a field selector, a page size, and a purpose that distinguishes this watch from others of the same kind.
     #[must_use]
     pub fn listed(self, purpose: &'static str, fields: Option<&str>, page: u32) -> Self {
         let config = watcher::Config { field_selector: fields.map(str::to_owned), ..self.config }.page_size(page);
@@ -133,13 +130,13 @@ impl Followed {
 }
 
 impl From<GroupKind> for Followed {
-    /// In the version that the API server prefers.
+    /// Uses the API server's preferred version.
     fn from(kind: GroupKind) -> Self {
         Self { kind, version: None, purpose: None, config: watcher::Config::default() }
     }
 }
 
-/// Follows a kind: looks for it, watches it while it is served. Ready when it was seen, or seen not to be served.
+/// Discovers a kind and watches it while it is served. Ready once the kind is listed or is known not to be served.
 pub fn follow<V: Send + 'static>(
     watches: &Watches,
     resources: Resources,
@@ -149,19 +146,19 @@ pub fn follow<V: Send + 'static>(
 ) -> Health {
     let discovery = KindDiscovery::new(watches, resources, kind.into());
     let health = discovery.health.clone();
-    watches.tasks.spawn("followed kind", discovery.follow(project, sink));
+    watches.tasks.spawn("custom resource watch", discovery.follow(project, sink));
     health
 }
 
-/// Keeps known whether a kind is served, without a look at its objects. Ready when that is known.
+/// Tracks whether a kind is served, without watching its objects. Ready once that is known.
 pub fn track_served(watches: &Watches, resources: Resources, kind: impl Into<Followed>) -> Health {
     let discovery = KindDiscovery::new(watches, resources, kind.into());
     let health = discovery.health.clone();
-    watches.tasks.spawn("looked-up kind", discovery.track_served());
+    watches.tasks.spawn("API discovery", discovery.track_served());
     health
 }
 
-/// Looks a kind up, again and again.
+/// The periodic discovery of one kind.
 struct KindDiscovery {
     client: Client,
     resources: Resources,
@@ -199,7 +196,7 @@ impl KindDiscovery {
                     pause
                 }
                 Err(problem) => {
-                    self.health.note(&format!("cannot look up the kind: {problem}"), false);
+                    self.health.note(&format!("API discovery failed: {problem}"), false);
                     pauses.next().unwrap_or(LOOK_FOR)
                 }
             };
@@ -221,7 +218,7 @@ impl KindDiscovery {
         while !self.stop.is_cancelled() {
             let pause = match self.look_up().await {
                 Ok(Some(now)) if served.as_ref() != Some(&now) => {
-                    tracing::info!(kind = %self.kind, version = %now.resource.version, "following kind");
+                    tracing::info!(kind = %self.kind, version = %now.resource.version, "watching discovered kind");
                     self.resources.set(&self.kind, Some(now.clone()));
                     served = Some(now);
                     Duration::ZERO
@@ -229,7 +226,11 @@ impl KindDiscovery {
                 Ok(Some(_)) => LOOK_AGAIN,
                 Ok(None) => {
                     if served.take().is_some() {
-                        tracing::warn!(kind = %self.kind, "the API server does not serve this kind any more");
+                        tracing::warn!(
+                            kind = %self.kind,
+                            "the API server no longer serves this kind; treating its objects as deleted until its CRD \
+                             is reinstalled"
+                        );
                         self.resources.set(&self.kind, None);
                     }
                     sink.replace(Vec::new());
@@ -237,7 +238,7 @@ impl KindDiscovery {
                     LOOK_FOR
                 }
                 Err(problem) => {
-                    self.health.note(&format!("cannot look up the kind: {problem}"), false);
+                    self.health.note(&format!("API discovery failed: {problem}"), false);
                     pauses.next().unwrap_or(LOOK_FOR)
                 }
             };
@@ -257,20 +258,20 @@ impl KindDiscovery {
             let watching = watch::run(api, config, project, sink.clone(), self.health.clone(), stop.clone());
             tokio::select! {
                 () = watching => {}
-                // Looked up again beside the watch; it is begun anew only where something changed.
+                // Discovery continues alongside the watch, which restarts only if the result changes.
                 () = self.changed(now) => {}
             }
             stop.cancel();
         }
     }
 
-    /// Waits until the kind is served otherwise than this.
+    /// Waits until discovery returns something other than `served`.
     async fn changed(&self, served: &Served) {
         let mut waited = Duration::ZERO;
         loop {
             tokio::time::sleep(LOOK_FOR).await;
             waited += LOOK_FOR;
-            // A watch that fails may have lost its kind.
+            // If the watch is failing, the kind may have been removed, so check early.
             if waited < LOOK_AGAIN && !self.health.is_failing() {
                 continue;
             }
@@ -278,15 +279,15 @@ impl KindDiscovery {
             match self.look_up().await {
                 Ok(Some(now)) if now == *served => {}
                 Ok(Some(_)) => return,
-                // Believed only twice: an API server that starts or upgrades may answer so for a moment, and all pods
-                // of the kind would count as of unknown state.
+                // Confirm with a second lookup. An API server that is starting or upgrading can briefly omit the
+                // kind, and the state of every pod whose rule reads it would become unknown.
                 Ok(None) => {
                     tokio::time::sleep(LOOK_FOR).await;
                     if matches!(self.look_up().await, Ok(None)) {
                         return;
                     }
                 }
-                Err(problem) => tracing::debug!(kind = %self.kind, %problem, "kind not looked up"),
+                Err(problem) => tracing::debug!(kind = %self.kind, %problem, "API discovery failed; keeping the watch"),
             }
         }
     }
@@ -295,17 +296,17 @@ impl KindDiscovery {
         match tokio::time::timeout(LOOKUP_TIMEOUT, look_up_in(&self.client, &self.kind, self.version)).await {
             Ok(Ok(served)) => Ok(served),
             Ok(Err(error)) => Err(crate::client::describe(&error)),
-            Err(_) => Err(format!("no answer within {} s", LOOKUP_TIMEOUT.as_secs())),
+            Err(_) => Err(format!("the API server did not respond within {}s", LOOKUP_TIMEOUT.as_secs())),
         }
     }
 }
 
-/// Looks a kind up in its group's versions, the preferred one first.
+/// Looks up a kind in its group's versions, starting with the preferred version.
 pub async fn look_up(client: &Client, kind: &GroupKind) -> kube::Result<Option<Served>> {
     look_up_in(client, kind, None).await
 }
 
-/// Looks a kind up, in one version alone where one is named.
+/// Looks up a kind, restricted to the version `only` if that is set.
 async fn look_up_in(client: &Client, kind: &GroupKind, only: Option<&str>) -> kube::Result<Option<Served>> {
     let versions: Vec<String> = if kind.group.is_empty() {
         client.list_core_api_versions().await?.versions
@@ -324,7 +325,7 @@ async fn look_up_in(client: &Client, kind: &GroupKind, only: Option<&str>) -> ku
         };
         let resources = match resources {
             Ok(resources) => resources.resources,
-            // It went since the group was read.
+            // The version was removed after the group was read.
             Err(kube::Error::Api(status)) if status.code == 404 => continue,
             Err(error) => return Err(error),
         };

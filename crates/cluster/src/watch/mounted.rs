@@ -1,8 +1,8 @@
-//! Certificates from a mounted Secret, read as files.
+//! Reads certificates from a mounted Secret.
 //!
-//! A kubelet brings a changed Secret into the pod by swapping one symbolic link for another, so each file is old or new,
-//! but files that are read one after the other may be of both. They are read until two reads in a row agree; comparing
-//! contents also sees changes that file notifications miss.
+//! The kubelet updates a mounted Secret by swapping a symbolic link. Each file is either old or new, but files that are
+//! read in sequence can be a mix of both. So the files are read until two consecutive reads match. Comparing contents
+//! also detects changes that file notifications miss.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -11,34 +11,31 @@ use std::time::Duration;
 use thiserror::Error;
 use webhook_certs::Files;
 
-/// How often files are read. The kubelet takes up to two minutes to bring a change into the pod, so reading more often
+/// How often the files are read. The kubelet takes up to two minutes to update a mounted Secret, so polling faster
 /// gains nothing.
 pub const POLL: Duration = Duration::from_secs(10);
 
-/// How many reads may differ from the one before: swaps are a minute apart, so more is no kubelet.
+/// Maximum number of re-reads. The kubelet's updates are a minute apart, so more changes indicate another writer.
 const READS: usize = 4;
 
-/// Why files cannot be used.
+/// A failure to read the certificate files.
 #[derive(Debug, Error)]
 pub enum ReadError {
-    /// One cannot be read.
-    #[error("cannot read {path}: {source}; mount the Secret with tls.crt, tls.key and ca.crt there")]
+    /// A file cannot be read.
+    #[error("cannot read {path}: {source}; mount the Secret with tls.crt, tls.key and ca.crt in that directory")]
     Unreadable {
-        /// Which.
         path: PathBuf,
-        /// Why.
         source: std::io::Error,
     },
-    /// They change faster than they can be read.
-    #[error("the files in {folder} change at every read; write each version of them once, all at the same time")]
+    /// The files change faster than they can be read.
+    #[error("the certificate files in {folder} changed on every read; update all of them in one atomic operation")]
     Changing {
-        /// Where.
         folder: PathBuf,
     },
 }
 
-/// Reads `tls.crt`, `tls.key` and `ca.crt`, all of one moment. A `ca.crt` that is not there is read as an empty one: what
-/// that means is for the pair's check to say.
+/// Reads a consistent set of `tls.crt`, `tls.key` and `ca.crt`. A missing `ca.crt` is read as empty, and the validation
+/// of the key pair decides whether that is acceptable.
 pub fn files(folder: &Path) -> Result<Files, ReadError> {
     let once = || {
         let authorities = match read(folder, "ca.crt") {
@@ -55,7 +52,7 @@ pub fn authorities(folder: &Path) -> Result<Vec<u8>, ReadError> {
     read(folder, "ca.crt")
 }
 
-/// What two reads in a row agree on.
+/// Calls `once` until two consecutive results are equal.
 fn agreed<T: PartialEq>(folder: &Path, mut once: impl FnMut() -> Result<T, ReadError>) -> Result<T, ReadError> {
     let mut last = once()?;
     for _ in 0..READS {

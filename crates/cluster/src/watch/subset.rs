@@ -1,7 +1,7 @@
-//! The parts of API objects that are read off the wire.
+//! Partial API object types for deserialization.
 //!
-//! A whole Pod decodes to tens of kilobytes of which decisions read a handful of fields; these types make the
-//! decoder skip the rest. They inherit the real types' group, version and paths.
+//! A full Pod decodes to tens of kilobytes, but decisions read only a few fields. These types make the decoder skip the
+//! rest. They inherit the group, version and paths of the full types.
 
 use belay_decide::steer::TEMPLATE_HASH_LABEL;
 use belay_decide::view::handover::SLOT_ANNOTATION;
@@ -20,7 +20,6 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 #[derive(Resource, Deserialize, Clone, Debug)]
 #[resource(inherit = Pod)]
 pub struct PodSubset {
-    /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
     pub(crate) spec: PodSpec,
@@ -80,7 +79,6 @@ pub(crate) struct Condition {
 #[derive(Resource, Deserialize, Clone, Debug)]
 #[resource(inherit = Node)]
 pub struct NodeSubset {
-    /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
     pub(crate) spec: NodeSpec,
@@ -94,7 +92,7 @@ pub(crate) struct NodeStatus {
     pub(crate) conditions: Vec<WordedCondition>,
 }
 
-/// A condition whose message is read.
+/// A condition that includes its message.
 #[derive(Deserialize, Clone, Debug)]
 pub(crate) struct WordedCondition {
     #[serde(rename = "type")]
@@ -121,7 +119,6 @@ pub(crate) struct Taint {
 #[derive(Resource, Deserialize, Clone, Debug)]
 #[resource(inherit = ReplicationController)]
 pub struct ReplicationControllerSubset {
-    /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
     pub(crate) spec: ReplicaSetSpec,
@@ -131,7 +128,6 @@ pub struct ReplicationControllerSubset {
 #[derive(Resource, Deserialize, Clone, Debug)]
 #[resource(inherit = ReplicaSet)]
 pub struct ReplicaSetSubset {
-    /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
     pub(crate) spec: ReplicaSetSpec,
@@ -198,7 +194,6 @@ pub(crate) struct TemplateMeta {
 #[derive(Resource, Deserialize, Clone, Debug)]
 #[resource(inherit = Deployment)]
 pub struct DeploymentSubset {
-    /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
     pub(crate) spec: DeploymentSpec,
@@ -255,7 +250,6 @@ pub(crate) struct DeploymentStatus {
 #[derive(Resource, Deserialize, Clone, Debug)]
 #[resource(inherit = StatefulSet)]
 pub struct StatefulSetSubset {
-    /// `metadata`.
     pub metadata: ObjectMeta,
 }
 
@@ -263,7 +257,6 @@ pub struct StatefulSetSubset {
 #[derive(Resource, Deserialize, Clone, Debug)]
 #[resource(inherit = PersistentVolumeClaim)]
 pub struct ClaimSubset {
-    /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
     pub(crate) spec: AccessModes,
@@ -282,7 +275,6 @@ pub(crate) struct AccessModes {
 #[derive(Resource, Deserialize, Clone, Debug)]
 #[resource(inherit = HorizontalPodAutoscaler)]
 pub struct AutoscalerSubset {
-    /// `metadata`.
     pub metadata: ObjectMeta,
     #[serde(default)]
     pub(crate) spec: AutoscalerSpec,

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::*;
 use crate::testing::{ApiServer, Asked, Reply};
 
-/// Counts the lists that it is given.
+/// A sink that counts the lists it receives.
 struct Lists(Arc<AtomicUsize>);
 
 impl Sink<()> for Lists {
@@ -55,18 +55,18 @@ fn pauses_grow_to_their_bound_and_stay_there() {
 #[tokio::test(start_paused = true)]
 async fn a_watch_that_has_worked_is_not_refused_by_an_api_server_that_starts() {
     let health = Health::new("things", Gauge::default());
-    health.note("missing right", true);
-    assert_eq!(health.refusal().as_deref(), Some("missing right"), "it has never worked");
+    health.note("missing permission", true);
+    assert_eq!(health.refusal().as_deref(), Some("missing permission"), "the watch has never synced");
     health.synced();
     for _outage in 0..2 {
         health.note("connection refused", false);
         tokio::time::advance(2 * LASTING).await;
-        health.note("missing right", true);
+        health.note("missing permission", true);
         assert_eq!((health.refusal(), health.is_current()), (None, false));
         health.recovered();
     }
-    health.note("missing right", true);
+    health.note("missing permission", true);
     tokio::time::advance(LASTING).await;
-    health.note("missing right", true);
-    assert_eq!(health.refusal().as_deref(), Some("missing right"), "it was taken away");
+    health.note("missing permission", true);
+    assert_eq!(health.refusal().as_deref(), Some("missing permission"), "the permission was revoked");
 }

@@ -10,7 +10,7 @@ fn long_ago() -> Timestamp {
     Clock::wall() - SignedDuration::from_hours(24)
 }
 
-/// Node number `at`, of the pool of that number.
+/// Returns node number `at`, in the pool with the same number.
 fn node(at: usize) -> NodeFacts {
     NodeFacts {
         node: NodeView { name: format!("n{at}").into(), ..NodeView::default() },
@@ -25,7 +25,7 @@ fn node(at: usize) -> NodeFacts {
     }
 }
 
-/// A pod on the node of that number.
+/// Returns a pod on node number `at`.
 fn pod(at: usize) -> KnownPod {
     let name = at.to_string();
     KnownPod {
@@ -69,7 +69,7 @@ fn set(at: usize) -> KnownSet {
     KnownSet { set, deployment: None }
 }
 
-/// Used up, for the pod of that number.
+/// Returns an exhausted PodDisruptionBudget for pod number `at`.
 fn budget(at: usize) -> Budget {
     let name = at.to_string();
     let selects: Selects = Arc::new(move |labels| labels.get("app") == Some(&name));
@@ -84,7 +84,7 @@ fn budget(at: usize) -> Budget {
     }
 }
 
-/// Of the node of that number, which has drifted.
+/// Returns a drifted NodeClaim for node number `at`.
 fn claim(at: usize) -> Claim {
     Claim { name: format!("c{at}").into(), node: Some(format!("n{at}").into()), leaving: false, drifted: true }
 }
@@ -93,7 +93,7 @@ fn pool(at: usize) -> Pool {
     Pool { name: format!("pool{at}").into(), is_still: true }
 }
 
-/// A cache that knows three nodes and three pods.
+/// Returns a cache with three nodes and three pods.
 fn filled() -> Costs {
     let costs = Costs::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
     costs.write(|cluster| {
@@ -109,7 +109,7 @@ fn empty() -> Costs {
     Costs::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)))
 }
 
-/// What comes, changes nothing or goes by the watch of a kind shows in the cache, and is told.
+/// Asserts that each watch event for one kind updates the cache and sends one notification.
 fn shows<V: Send>(what: &str, costs: &Costs, make: impl Fn(usize) -> V, is_seen: impl Fn(&Cluster, usize) -> bool)
 where
     CostSink: Sink<V>,
@@ -119,22 +119,22 @@ where
         costs.write(|cluster| cluster.reconcile(Clock::wall()));
         let seen: Vec<_> = costs.read(|cluster| (1..=3).filter(|at| is_seen(cluster, *at)).collect());
         assert_eq!(seen, expected, "{what}: {step}");
-        assert!(costs.changed().now_or_never().is_some(), "{what}: {step} is told");
-        assert!(costs.changed().now_or_never().is_none(), "{what}: {step} is told once, and looking is not told");
+        assert!(costs.changed().now_or_never().is_some(), "{what}: {step} notifies");
+        assert!(costs.changed().now_or_never().is_none(), "{what}: {step} notifies once; a reconcile does not notify");
     };
     sink.apply(make(1));
     sink.apply(make(2));
-    expect("two that are new", &[1, 2]);
+    expect("two new objects", &[1, 2]);
     sink.apply(make(2));
     expect("the same again", &[1, 2]);
     sink.replace(vec![make(3), make(2)]);
     expect("a list without the first and with another", &[2, 3]);
     sink.delete(make(2));
-    expect("one that is gone", &[3]);
+    expect("a deleted object", &[3]);
     sink.delete(make(1));
-    expect("one that nobody knows", &[3]);
+    expect("a deleted object that was not cached", &[3]);
     sink.replace(Vec::new());
-    expect("a list of none", &[]);
+    expect("an empty list", &[]);
 }
 
 #[test]
@@ -207,7 +207,7 @@ async fn who_waits_for_a_change_is_told_of_one_that_came_before() {
     waiting.await.unwrap();
 }
 
-/// Notes what it is fed.
+/// A sink that records its calls.
 #[derive(Clone, Default)]
 struct Log(Arc<parking_lot::Mutex<Vec<String>>>);
 

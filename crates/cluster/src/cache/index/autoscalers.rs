@@ -1,8 +1,11 @@
-//! Autoscalers, by the Deployment that each scales; and which workloads have replicas of ours for a while.
+//! Autoscalers by the Deployment they scale, and the workloads that have surge replicas.
 //!
-//! Both kinds are watched apart and meet here. Which of several for one Deployment governs it is the same for every
-//! replica of Belay: one that a surge stands on, until it is put back; else KEDA's before Kubernetes' own, which follows
-//! it; else the first by name.
+//! HorizontalPodAutoscalers and KEDA ScaledObjects have separate watches that both write here. If several autoscalers
+//! target one Deployment, every Belay replica selects the same one, in this order:
+//!
+//! 1. The autoscaler that has a surge, until the surge is reverted.
+//! 2. A ScaledObject before a HorizontalPodAutoscaler, because the latter follows the ScaledObject.
+//! 3. The first by name.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -17,20 +20,20 @@ use crate::watch::Sink;
 /// The autoscalers of Deployments.
 #[derive(Default)]
 pub(super) struct Autoscalers {
-    /// By what they scale; rarely more than one.
+    /// Autoscalers by scale target. A target rarely has more than one.
     of: HashMap<WorkloadKey, Vec<AutoscalerView>>,
-    /// What each scales, by kind, namespace and name.
+    /// Scale targets by autoscaler kind, namespace and name.
     targets: BTreeMap<(ScalerKind, Box<str>, Box<str>), Box<str>>,
 }
 
 impl Autoscalers {
-    /// The one that governs this Deployment.
+    /// Returns the autoscaler that governs this Deployment.
     pub(super) fn governing(&self, key: &WorkloadKey) -> Option<&AutoscalerView> {
         let all = self.of.get(key)?.iter();
         all.min_by_key(|one| (one.surge.is_none(), Reverse(one.scaler_kind), one.object.name.as_str()))
     }
 
-    /// Takes in what an autoscaler is now; what it was before.
+    /// Stores an autoscaler and returns its previous view.
     fn put(&mut self, autoscaler: Autoscaler) -> Option<AutoscalerView> {
         let before = self.take(autoscaler.scaler_kind, &autoscaler.namespace, &autoscaler.name);
         if let Some(view) = autoscaler.view {
@@ -42,7 +45,7 @@ impl Autoscalers {
         before
     }
 
-    /// Takes out what is known under this name.
+    /// Removes the autoscaler with this name and returns its view.
     fn take(&mut self, scaler_kind: ScalerKind, namespace: &str, name: &str) -> Option<AutoscalerView> {
         let target = self.targets.remove(&(scaler_kind, namespace.into(), name.into()))?;
         let key = WorkloadKey { namespace: namespace.into(), name: target };
@@ -62,7 +65,7 @@ impl Autoscalers {
 }
 
 impl Index {
-    /// The autoscaler of a Deployment that is gone, where a surge still stands on it.
+    /// Returns the autoscaler of a deleted Deployment, if it still has a surge.
     pub fn leftover(&self, key: &WorkloadKey) -> Option<AutoscalerView> {
         let state = self.state.read();
         let is_gone = get(&state.deployments, &key.namespace, &key.name).is_none();
@@ -71,7 +74,7 @@ impl Index {
 }
 
 impl State {
-    /// Notes whether the workload has a surge, after its Deployment or an autoscaler of it changed.
+    /// Records whether the workload has a surge. Call it after the Deployment or one of its autoscalers changes.
     pub(super) fn note_surge(&mut self, key: &WorkloadKey) {
         let deployment = get(&self.deployments, &key.namespace, &key.name);
         let is_surged = deployment
@@ -87,8 +90,8 @@ impl State {
     fn put_autoscaler(&mut self, autoscaler: Autoscaler, touched: &mut Affected) {
         let now = autoscaler.view.clone();
         let before = self.autoscalers.put(autoscaler);
-        // An autoscaler reports to its status all the time, which gives it a new version and concerns nobody but those
-        // who are about to write to it.
+        // An autoscaler updates its status constantly. The new resourceVersion only matters to a reconcile that is
+        // about to write to the autoscaler.
         let is_news = before.as_ref().map(unversioned) != now.as_ref().map(unversioned);
         self.autoscaler_changed(before.iter().chain(&now), is_news, touched);
     }
@@ -117,17 +120,15 @@ impl State {
     }
 }
 
-/// What an autoscaler is, whatever its version.
+/// Returns the view without its resourceVersion.
 fn unversioned(view: &AutoscalerView) -> AutoscalerView {
     AutoscalerView { object: ObjectRef { resource_version: String::new(), ..view.object.clone() }, ..view.clone() }
 }
 
-/// Takes in the autoscalers of one kind.
+/// A sink for autoscalers of one kind.
 #[derive(Clone)]
 pub struct AutoscalerSink {
-    /// The cache.
     pub index: Index,
-    /// The kind.
     pub scaler_kind: ScalerKind,
 }
 

@@ -1,4 +1,4 @@
-//! What is known for busy rules: the pods they govern, their owners, the pods linked to them.
+//! The objects that busy rules read: governed pods, their owners and their linked pods.
 
 mod sinks;
 #[cfg(test)]
@@ -19,32 +19,31 @@ use super::{Index, Named, PodKey, State, forget, get, insert, remove};
 use crate::project::busy::Linked;
 
 impl Linked {
-    /// It counts for this pod. One that is older than the pod belongs to a former pod of that name.
+    /// Returns whether this linked pod applies to `pod`. An older one belongs to an earlier pod with the same name.
     pub fn counts_for(&self, pod: &BusyPod) -> bool {
         !self.finished && self.created >= pod.created && self.name != pod.name
     }
 }
 
-/// By UIDs, since those alone say which object is meant: an owner may be of the cluster, and a successor may bear its
-/// name.
+/// Sets keyed by UID. A name is ambiguous, because an owner can be cluster-scoped or recreated with the same name.
 type ByUid<V> = HashMap<Box<str>, BTreeSet<V>>;
 
 #[derive(Default)]
 pub(super) struct Busy {
-    /// By the number of the rule that selects it; the first one governs.
+    /// Each pod's views, by the index of the rule that selects the pod. The first rule governs.
     pods: Named<BTreeMap<usize, BusyPod>>,
     /// Governed pods by their controller.
     pods_of: ByUid<PodKey>,
-    /// Owners, and what leads to them.
+    /// Owners, including intermediate owners.
     owners: HashMap<GroupKind, Named<Owner>>,
-    /// Those that have a controller, by that one.
+    /// UIDs of owners that have a controller, by that controller.
     owned: ByUid<Box<str>>,
     linked: HashMap<Box<str>, Named<Linked>>,
     /// Names of linked pods by label and the pod that they are linked to.
     linked_to: HashMap<(Box<str>, PodKey), BTreeSet<Box<str>>>,
-    /// Names of holds for another reason than a handover, by their victim.
+    /// Names of non-handover holds, by held pod.
     pub(super) holds_of: HashMap<PodKey, BTreeSet<Box<str>>>,
-    /// Pods that carry hints of ours, governed or not.
+    /// Pods that have Belay's hints, whether or not a rule governs them.
     pub(super) with_hints: BTreeSet<PodKey>,
 }
 
@@ -84,7 +83,7 @@ impl Busy {
         }
     }
 
-    /// Pods that ask this object, directly or through another.
+    /// Enqueues the pods that this object owns, directly or through an intermediate owner.
     fn enqueue_pods_of_owner(&self, uid: &str, touched: &mut Affected) {
         let through = self.owned.get(uid).into_iter().flatten();
         for uid in through.map(|uid| &**uid).chain([uid]) {
@@ -107,7 +106,7 @@ impl Busy {
         insert(self.owners.entry(kind.clone()).or_default(), &namespace, &name, owner);
     }
 
-    /// What is known under its name goes, whatever the object says at its end.
+    /// Removes the owner cached under this name, regardless of the deleted object's final state.
     fn take_owner(&mut self, kind: &GroupKind, owner: &Owner, touched: &mut Affected) {
         let Some(owners) = self.owners.get_mut(kind) else { return };
         let Some(gone) = remove(owners, &owner.namespace, &owner.name) else { return };
@@ -131,7 +130,7 @@ impl Busy {
 
     fn take_linked(&mut self, label: &str, pod: &Linked, touched: &mut Affected) {
         let Some(named) = self.linked.get_mut(label) else { return };
-        // The label may have been changed: the one that was known counts.
+        // The label may have changed, so use the cached value.
         if let Some(gone) = remove(named, &pod.namespace, &pod.name) {
             let to = PodKey::new(&gone.namespace, &gone.to);
             forget(&mut self.linked_to, &(label.into(), to.clone()), &gone.name);
@@ -142,7 +141,7 @@ impl Busy {
     fn owner_of(&self, kind: &GroupKind, namespace: &str, controller: Option<&ControllerRef>) -> Option<&Owner> {
         let controller = controller.filter(|controller| controller.kind == *kind)?;
         let owners = self.owners.get(kind)?;
-        // An object of the cluster has no namespace.
+        // A cluster-scoped object has no namespace.
         let owner = get(owners, namespace, &controller.name).or_else(|| get(owners, "", &controller.name))?;
         (owner.uid == controller.uid).then_some(owner)
     }
@@ -167,7 +166,8 @@ impl Busy {
         pods.filter(|linked| linked.counts_for(pod)).map(|linked| &linked.object).collect()
     }
 
-    /// Asked only where an owner may be deleted: elsewhere thousands of pods may share one.
+    /// Counts the other unfinished pods with the same controller. Returns 0 unless the rule can delete the owner,
+    /// because with other rules thousands of pods can share an owner.
     fn siblings(&self, rule: &Rule, pod: &BusyPod) -> usize {
         let Some(controller) = pod.controller.as_ref().filter(|_| rule.spec.on_idle == OnIdle::DeleteOwner) else {
             return 0;
@@ -182,45 +182,42 @@ impl Busy {
         get(&self.pods, namespace, name)?.first_key_value().map(|(rule, pod)| (*rule, pod))
     }
 
-    /// Names of the pods of a namespace that a rule selects.
+    /// Returns the names of the pods in a namespace that a rule selects.
     pub(super) fn selected_in(&self, namespace: &str) -> impl Iterator<Item = &str> {
         self.pods.get(namespace).into_iter().flatten().map(|(name, _)| &**name)
     }
 }
 
-/// What is known of a pod for busy rules.
+/// The cached data that busy rules need for one pod.
 pub struct BusyFacts<'a> {
-    /// The rule that governs it; absent where none does, or the pod is not there.
+    /// The rule that governs the pod. `None` if no rule does, or if the pod does not exist.
     pub governed: Option<Governed<'a>>,
-    /// UID of the pod of this name, governed or not; absent where it has ended or is about to go, since the watch that
-    /// tells so may be behind that of governed pods.
+    /// UID of the pod with this name, governed or not. `None` if the pod has finished or is terminating, because the
+    /// watch that reports this can lag behind the watch of governed pods.
     pub living: Option<&'a str>,
-    /// Holds of a pod of this name for another reason than a handover.
+    /// Non-handover holds for a pod with this name.
     pub holds: Vec<&'a HoldView>,
 }
 
-/// A pod's rule.
+/// The rule that governs a pod, and the rule's inputs.
 pub struct Governed<'a> {
-    /// Its number.
+    /// The rule's index.
     pub number: usize,
-    /// The rule.
     pub rule: &'a Rule,
-    /// What the pod's state is read from.
+    /// The objects from which the rule computes the pod's state.
     pub seen: StateInputs<'a>,
-    /// How many other governed pods that have not ended have the same controller, where the rule may have that one
-    /// deleted.
+    /// Number of other unfinished, governed pods with the same controller. 0 unless the rule can delete the controller.
     pub siblings: usize,
-    /// What its node shows of a drain.
+    /// The drain state of the pod's node.
     pub node: NodeDrain,
 }
 
 impl Index {
-    /// The busy rules.
     pub fn rules(&self) -> &Arc<Vec<Rule>> {
         &self.rules
     }
 
-    /// Asks about a pod.
+    /// Calls `ask` with a pod's busy facts, under the read lock.
     pub fn busy<R>(&self, key: &PodKey, ask: impl FnOnce(BusyFacts<'_>) -> R) -> R {
         let state = self.state.read();
         let selected =
@@ -237,22 +234,22 @@ impl Index {
         ask(BusyFacts { governed, living, holds })
     }
 
-    /// Asks about the owner of a pod that is being made, as far as it is known already.
+    /// Calls `ask` with the cached owner of a pod that is being created.
     pub fn owner_of_new<R>(&self, rule: &Rule, pod: &BusyPod, ask: impl FnOnce(OwnerLookup<'_>) -> R) -> R {
         ask(self.state.read().busy.found(rule, pod))
     }
 
-    /// The pod has holds for another reason than a handover.
+    /// Returns whether the pod has non-handover holds.
     pub fn has_busy_holds(&self, key: &PodKey) -> bool {
         self.state.read().busy.holds_of.contains_key(key)
     }
 
-    /// The pod carries hints of ours, governed or not.
+    /// Returns whether the pod has Belay's hints, whether or not a rule governs it.
     pub fn has_busy_hints(&self, key: &PodKey) -> bool {
         self.state.read().busy.with_hints.contains(key)
     }
 
-    /// Has every pod looked at that busy rules, hints of ours or holds concern.
+    /// Enqueues every pod that a busy rule selects, or that has Belay's hints or a non-handover hold.
     pub fn enqueue_busy_pods(&self) {
         let Some(dirty) = &self.dirty else { return };
         for key in self.busy_pods() {
@@ -260,7 +257,7 @@ impl Index {
         }
     }
 
-    /// The pods that are busy or starting, and those of rules of which `is_known` says that it cannot be told.
+    /// Returns the pods that are busy or starting, and all pods of the rules for which `is_known` returns false.
     pub fn busy_or_starting_pods(&self, is_known: impl Fn(usize) -> bool, now: Timestamp) -> Vec<(String, String)> {
         use belay_decide::busy::State::{Busy, Starting};
         let works = |Governed { number, rule, seen, .. }: Governed<'_>| {
@@ -278,26 +275,26 @@ impl Index {
     }
 }
 
-/// The UID of a pod that is not about to go.
+/// Returns the pod's UID, unless the pod is terminating or has finished.
 pub(super) fn living(pod: &PodView) -> Option<&str> {
     (!pod.terminating && !pod.is_finished()).then_some(&*pod.uid)
 }
 
-/// The hold of a victim for this reason, among its holds.
+/// Finds the pod's hold with this reason.
 pub fn hold_of<'a>(holds: &[&'a HoldView], reason: HoldReason, pod: &BusyPod) -> Option<&'a HoldView> {
     let name = hold_name(reason, &pod.name, &pod.uid);
     holds.iter().copied().find(|hold| hold.name == name && hold.is_of(reason, &pod.uid))
 }
 
 impl State {
-    /// Whether a pod lives matters to its holds.
+    /// Enqueues the pod if it has non-handover holds, which depend on whether the pod is still active.
     pub(super) fn enqueue_if_held(&self, key: &PodKey, touched: &mut Affected) {
         if self.busy.holds_of.contains_key(key) {
             touched.pods.push(key.clone());
         }
     }
 
-    /// Notes whether a pod carries hints of ours.
+    /// Records whether a pod has Belay's hints.
     pub(super) fn mark(&mut self, key: PodKey, with_hints: bool, touched: &mut Affected) {
         if with_hints {
             touched.pods.push(key.clone());
@@ -310,9 +307,9 @@ impl State {
 
 #[cfg(test)]
 impl Busy {
-    /// Nothing is known, nor that something was.
+    /// Returns whether every map is empty, including the secondary indexes.
     pub(super) fn is_empty(&self) -> bool {
-        // Named one by one, so that none is left out.
+        // Exhaustive destructuring, so that a new field cannot be missed.
         let Self { pods, pods_of, owners, owned, linked, linked_to, holds_of, with_hints } = self;
         pods.is_empty()
             && pods_of.is_empty()

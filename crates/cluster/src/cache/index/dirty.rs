@@ -1,7 +1,7 @@
-//! Which workloads, pods, Evictions and policies (of which namespaces) changed since the controller last looked.
+//! The workloads, pods, Evictions and policy namespaces that changed since the controller last reconciled them.
 //!
-//! A set, not a queue: a workload that changes a hundred times while the controller is busy is looked at once,
-//! and memory is bounded by the number of workloads.
+//! These are sets rather than queues. A workload that changes a hundred times while the controller is busy is
+//! reconciled once, and memory is bounded by the number of workloads.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,14 +13,11 @@ use tokio::sync::Notify;
 /// A workload by namespace and [qualified name](belay_decide::view::WorkloadKind::qualified).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WorkloadKey {
-    /// Its namespace.
     pub namespace: Box<str>,
-    /// Its name.
     pub name: Box<str>,
 }
 
 impl WorkloadKey {
-    /// That of a workload.
     pub fn of(workload: &DeploymentView) -> Self {
         Self::new(&workload.namespace, &workload.kind.qualified(&workload.name))
     }
@@ -30,7 +27,7 @@ impl WorkloadKey {
         Self::new(own_namespace, &config.leader_election.lease_name)
     }
 
-    /// The Deployment of that name.
+    /// Creates a key from a qualified name. For a Deployment, that is its plain name.
     pub fn new(namespace: &str, name: &str) -> Self {
         Self { namespace: namespace.into(), name: name.into() }
     }
@@ -45,14 +42,11 @@ impl std::fmt::Display for WorkloadKey {
 /// A pod by namespace and name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PodKey {
-    /// Its namespace.
     pub namespace: Box<str>,
-    /// Its name.
     pub name: Box<str>,
 }
 
 impl PodKey {
-    /// The pod of that name.
     pub fn new(namespace: &str, name: &str) -> Self {
         Self { namespace: namespace.into(), name: name.into() }
     }
@@ -64,7 +58,7 @@ impl std::fmt::Display for PodKey {
     }
 }
 
-/// The changed ones.
+/// The sets of keys that need to be reconciled.
 #[derive(Clone, Debug, Default)]
 pub struct Dirty {
     inner: Arc<Inner>,
@@ -83,19 +77,17 @@ struct Inner {
 }
 
 impl Dirty {
-    /// This workload is to be looked at.
     pub fn workload(&self, key: WorkloadKey) {
         self.inner.workloads.lock().insert(key);
         self.inner.workloads_changed.notify_one();
     }
 
-    /// This pod is to be looked at.
     pub fn pod(&self, key: PodKey) {
         self.inner.pods.lock().insert(key);
         self.inner.pods_changed.notify_one();
     }
 
-    /// The Evictions of the pod of this name are to be looked at.
+    /// Marks the Evictions of the pod with this name for reconciliation.
     pub fn request(&self, key: PodKey) {
         self.inner.requests.lock().insert(key);
         self.inner.requests_changed.notify_one();
@@ -111,7 +103,7 @@ impl Dirty {
         self.inner.requests_changed.notified().await;
     }
 
-    /// The policies of this namespace are to be looked at.
+    /// Marks the policies in this namespace for reconciliation.
     pub fn policies(&self, namespace: &str) {
         let mut policies = self.inner.policies.lock();
         if !policies.contains(namespace) {
@@ -135,7 +127,7 @@ impl Dirty {
         self.inner.pods_changed.notified().await;
     }
 
-    /// Takes all namespaces whose policies are to be looked at.
+    /// Takes all namespaces whose policies need to be reconciled.
     pub fn take_policies(&self) -> BTreeSet<Box<str>> {
         std::mem::take(&mut *self.inner.policies.lock())
     }
@@ -145,7 +137,7 @@ impl Dirty {
         self.inner.workloads_changed.notified().await;
     }
 
-    /// Waits until policies are to be looked at.
+    /// Waits until policies need to be reconciled.
     pub async fn policies_changed(&self) {
         self.inner.policies_changed.notified().await;
     }

@@ -1,7 +1,7 @@
-//! What is known of Evictions (`lifecycle.k8s.io`), for the responder.
+//! Cached Evictions (`lifecycle.k8s.io`), for the responder.
 //!
-//! By the name of the pod that is to go: its Evictions, and the holds that one of them began. A hold outlives its
-//! Eviction, and then has to be found without it.
+//! Evictions, and the holds they triggered, are indexed by the name of the pod to evict. A hold outlives its Eviction,
+//! so the index must find the hold without it.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -17,12 +17,12 @@ pub(super) struct Requests {
     evictions: Named<EvictionView>,
     /// Names of Evictions by their pod.
     of: HashMap<PodKey, BTreeSet<Box<str>>>,
-    /// Names of holds that an Eviction began, by their victim.
+    /// Names of the holds that an Eviction triggered, by held pod.
     holds_of: HashMap<PodKey, BTreeSet<Box<str>>>,
 }
 
 impl Requests {
-    /// Pods that Evictions or what they began concern.
+    /// Returns the pods that have an Eviction, or a hold that an Eviction triggered.
     pub(super) fn pods(&self) -> impl Iterator<Item = PodKey> + use<'_> {
         self.of.keys().chain(self.holds_of.keys()).cloned()
     }
@@ -31,7 +31,6 @@ impl Requests {
         self.holds_of.clear();
     }
 
-    /// Takes a hold in.
     pub(super) fn put_hold(&mut self, hold: &HoldView, touched: &mut Affected) {
         let victim = victim_of(hold);
         if hold.spec.trigger == HoldTrigger::EvictionRequest {
@@ -40,7 +39,6 @@ impl Requests {
         self.enqueue(victim, touched);
     }
 
-    /// Takes a hold out.
     pub(super) fn take_hold(&mut self, hold: &HoldView, touched: &mut Affected) {
         let victim = victim_of(hold);
         self.enqueue(victim.clone(), touched);
@@ -74,7 +72,7 @@ impl Kind for EvictionView {
 
     fn put(self, state: &mut State, touched: &mut Affected) {
         state.requests.forget_eviction(&self, touched);
-        // Most Evictions of a cluster are of pods that are none of ours.
+        // Belay is not a responder for most Evictions in a cluster.
         if self.state.is_none() {
             return;
         }
@@ -93,18 +91,18 @@ impl Kind for EvictionView {
     }
 }
 
-/// What is known of the Evictions of pods of one name.
+/// The cached Evictions, holds and workload for one pod name.
 pub struct Requested<'a> {
-    /// Those that Belay is a responder of, in the order of their names.
+    /// The Evictions for which Belay is a responder, sorted by name.
     pub evictions: Vec<&'a EvictionView>,
-    /// The holds of these pods, for any reason, in the order of their names.
+    /// The holds of pods with this name, for any reason, sorted by hold name.
     pub holds: Vec<&'a HoldView>,
-    /// The workload of the pod of this name, where it is a Deployment's.
+    /// The pod's workload, if the pod belongs to a Deployment.
     pub workload: Option<&'a Workload<'a>>,
 }
 
 impl Index {
-    /// Asks about the Evictions of pods of this name.
+    /// Calls `ask` with the Evictions of pods with this name, under the read lock.
     pub fn requested<R>(&self, key: &PodKey, ask: impl FnOnce(&Requested<'_>) -> R) -> R {
         let state = self.state.read();
         let requests = &state.requests;
@@ -121,7 +119,7 @@ impl Index {
         ask(&Requested { evictions, holds, workload: workload.as_ref() })
     }
 
-    /// Has every pod looked at that Evictions concern.
+    /// Enqueues every pod that has an Eviction, or a hold that an Eviction triggered.
     pub fn enqueue_eviction_requests(&self) {
         let Some(dirty) = &self.dirty else { return };
         let pods: BTreeSet<_> = self.state.read().requests.pods().collect();
@@ -133,9 +131,9 @@ impl Index {
 
 #[cfg(test)]
 impl Requests {
-    /// Nothing is known, nor that something was.
+    /// Returns whether every map is empty, including the secondary indexes.
     pub(super) fn is_empty(&self) -> bool {
-        // Named one by one, so that none is left out.
+        // Exhaustive destructuring, so that a new field cannot be missed.
         let Self { evictions, of, holds_of } = self;
         evictions.is_empty() && of.is_empty() && holds_of.is_empty()
     }

@@ -1,25 +1,25 @@
-//! Namespaces that take themselves out by a label. The API server does not ask the webhook about them; this keeps the
-//! controller from acting there, and from calling anything protected.
+//! Namespaces that opt out with a label. The API server does not call the webhook for them. This module stops the
+//! controller from acting in them, and from reporting their workloads as protected.
 
 use std::collections::BTreeMap;
 
 use super::sinks::{Affected, Kind};
 use super::{Index, PodKey, State};
 
-/// The label, with its value, as a selector. The chart's webhook configurations have the same.
+/// The label selector for ignored namespaces. The chart's webhook configurations use the same label.
 pub const IGNORED: &str = "belay.dev/ignore=true";
 
-/// A namespace that has the label, by its name.
+/// The name of a namespace that has the ignore label.
 #[derive(Clone, Debug)]
 pub struct IgnoredNamespace(pub Box<str>);
 
-/// These labels of a namespace take it out.
+/// Returns whether these namespace labels include the ignore label.
 pub fn is_ignored(labels: &BTreeMap<String, String>) -> bool {
     IGNORED.split_once('=').is_some_and(|(key, value)| labels.get(key).is_some_and(|found| found == value))
 }
 
 impl Index {
-    /// The namespace has taken itself out.
+    /// Returns whether the namespace has opted out.
     pub fn ignores(&self, namespace: &str) -> bool {
         self.state.read().ignored.contains(namespace)
     }

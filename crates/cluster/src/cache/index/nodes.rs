@@ -1,7 +1,7 @@
-//! Nodes that are about to go: what is known of them, and whom a change concerns.
+//! Nodes that are being removed, and the workloads that a node change affects.
 //!
-//! Few nodes say anything at all, so only those are kept. Since when each of them says so is this process' own
-//! knowledge: it outlives a list of all nodes that is read anew, and not the process.
+//! Only the few nodes with a cordon, taint or condition are cached. The time at which a removal signal was first
+//! observed exists only in memory, so it survives a re-list but not a restart.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -15,23 +15,22 @@ use jiff::Timestamp;
 use super::sinks::{Affected, Kind};
 use super::{Index, State};
 
-/// A node, and when it was seen so.
+/// A node and the time at which it was observed.
 #[derive(Clone, Debug)]
 pub struct SeenNode {
-    /// The node.
     pub view: NodeView,
-    /// By wall clock.
+    /// Wall-clock time of the observation.
     pub at: Timestamp,
 }
 
-/// What nodes say.
+/// The cached nodes and the configured removal signals.
 #[derive(Default)]
 pub(super) struct Nodes {
-    /// Signals of the platform's own.
+    /// Additional, platform-specific removal signals.
     signals: Signals,
-    /// Nodes that say anything, by name.
+    /// Nodes that are cordoned or unreachable, or have a taint or condition, by name.
     signalled: HashMap<Arc<str>, NodeView>,
-    /// All nodes were listed once.
+    /// Whether the initial list of nodes has completed.
     is_listed: bool,
 }
 
@@ -40,7 +39,7 @@ impl Nodes {
         self.signalled.get(name).is_some_and(|node| node.unreachable)
     }
 
-    /// What a node shows of a drain.
+    /// Returns a node's drain state.
     pub(super) fn drain(&self, name: Option<&str>) -> NodeDrain {
         match name.and_then(|name| self.signalled.get(name)) {
             Some(node) if node.taints.iter().any(|taint| REMOVING.contains(&&**taint)) => NodeDrain::Removing,
@@ -59,7 +58,7 @@ impl Nodes {
 }
 
 impl State {
-    /// The pod is on its node.
+    /// Indexes the pod by its node and by its ReplicaSet.
     pub(super) fn add_pod_to_node(&mut self, set: &Arc<str>, pod: &PodView) {
         if let Some(node) = &pod.node {
             self.sets_on.entry(Arc::clone(node)).or_default().push(Arc::clone(set));
@@ -67,7 +66,7 @@ impl State {
         self.pods_of.entry(Arc::clone(set)).or_default().insert(Arc::clone(&pod.name));
     }
 
-    /// The pod is not there any more, or not as it was known.
+    /// Removes a deleted pod, or the previous version of a changed pod, from the node index.
     pub(super) fn remove_pod_from_node(&mut self, pod: &PodView) {
         let (Some(node), Some(set)) = (&pod.node, &pod.replica_set) else { return };
         let Some(sets) = self.sets_on.get_mut(node) else { return };
@@ -79,18 +78,18 @@ impl State {
         }
     }
 
-    /// What is known of these nodes, where they are about to go or may be.
+    /// Returns the removal state of each of these pods' nodes that is being removed or may be removed soon.
     pub(super) fn node_removals<'a>(&'a self, pods: &[&'a PodView]) -> BTreeMap<&'a str, &'a NodeRemoval> {
         let nodes = pods.iter().filter_map(|pod| pod.node.as_deref());
         nodes.filter_map(|node| Some((node, self.node_removals.get(node)?))).collect()
     }
 
-    /// Names of the nodes that are about to go, in their order.
+    /// Returns the sorted names of the nodes that are being removed.
     pub(super) fn nodes_being_removed(&self) -> BTreeSet<&str> {
         self.node_removals.iter().filter(|(_, removal)| !removal.soft).map(|(name, _)| &**name).collect()
     }
 
-    /// Every workload with a pod on a node that is about to go, or may be.
+    /// Enqueues every workload that has a pod on a node that is being removed or may be removed soon.
     pub(super) fn enqueue_on_leaving_nodes(&self, touched: &mut Affected) {
         for node in self.node_removals.keys() {
             self.enqueue_on_node(node, touched);
@@ -113,7 +112,7 @@ impl State {
         }
         let is_going = |removal: Option<&NodeRemoval>| removal.is_some_and(|removal| !removal.soft);
         if is_going(before) != is_going(now.as_ref()) {
-            // A replacement there counts for nothing, whose ever it is.
+            // This can affect any handover, because a replacement pod does not count if its node is being removed.
             touched.all_with_holds(self, None);
         }
         match now {
@@ -125,7 +124,7 @@ impl State {
 }
 
 impl Index {
-    /// Has nodes judged by these signals besides those that are known to everybody.
+    /// Sets the node removal signals that apply in addition to the built-in ones, and re-evaluates the cached nodes.
     pub fn set_signals(&self, signals: &Signals, now: Timestamp) {
         self.change(|state, touched| {
             if state.nodes.signals == *signals {
@@ -167,7 +166,7 @@ impl Kind for SeenNode {
         touched.all_with_holds(state, None);
     }
 
-    /// One by one, so that it stays known since when a node is about to go.
+    /// Updates nodes individually, to preserve the time at which each removal was first observed.
     fn replace(all: Vec<Self>, state: &mut State, touched: &mut Affected) {
         Self::known(state, touched);
         state.nodes.is_listed = true;

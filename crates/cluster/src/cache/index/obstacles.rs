@@ -1,5 +1,5 @@
-//! What is known only to tell people why a handover will not work: volumes that one node has at a time, and annotations
-//! that protect nothing.
+//! State that is cached only to explain why a handover cannot work: volumes that only one node can mount, and opt-in
+//! annotations that have no effect.
 
 use belay_decide::action::Reference;
 use belay_decide::policy;
@@ -15,7 +15,8 @@ impl State {
         claims.find(|claim| get(&self.exclusive_claims, &deployment.namespace, claim).is_some())
     }
 
-    /// Why the annotation of a pod's workload does not protect it. A StatefulSet's pods have its name and a number.
+    /// Returns why the annotation on a pod's workload does not protect it. A StatefulSet is found through the pod's
+    /// name, which is `<set>-<ordinal>`.
     pub(super) fn mistake_about(&self, pod: &PodView) -> Option<String> {
         if pod.replica_set.is_some() {
             return policy::annotation_error(self.deployment_of(pod)?);
@@ -26,7 +27,7 @@ impl State {
 }
 
 impl Index {
-    /// The workloads of a namespace whose annotation protects nothing, and why.
+    /// Returns the workloads in a namespace whose opt-in annotation has no effect, each with the reason.
     pub fn mistakes(&self, namespace: &str) -> Vec<(Reference, String)> {
         let state = self.state.read();
         let deployments = state.deployments.get(namespace).into_iter().flatten();

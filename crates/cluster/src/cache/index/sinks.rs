@@ -1,4 +1,4 @@
-//! How watched objects get into the cache, and whom each change concerns.
+//! Sinks that store watched objects in the cache and record the keys that each change affects.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -13,21 +13,21 @@ use crate::cache::AT_ONCE;
 use crate::project::rollout::Rollout;
 use crate::watch::Sink;
 
-/// A sink that feeds the cache; one for each kind of view.
+/// A sink that feeds one kind of view into the cache.
 #[derive(Clone)]
 pub struct IndexSink(pub Index);
 
-/// What a kind of view does to the cache.
+/// A kind of view that can be stored in the cache.
 pub(super) trait Kind: Sized {
-    /// Forgets all of this kind.
+    /// Removes all objects of this kind.
     fn clear(state: &mut State);
-    /// Takes one in.
+    /// Inserts or updates the object.
     fn put(self, state: &mut State, touched: &mut Affected);
-    /// Takes one out.
+    /// Removes the object.
     fn take(self, state: &mut State, touched: &mut Affected);
-    /// All of this kind that are known, as whom a complete new set concerns.
+    /// Adds to `touched` the cached keys that a re-list of this kind affects.
     fn known(state: &State, touched: &mut Affected);
-    /// Takes in a complete new set.
+    /// Replaces all objects of this kind after a re-list.
     fn replace(all: Vec<Self>, state: &mut State, touched: &mut Affected) {
         Self::known(state, touched);
         Self::clear(state);
@@ -36,13 +36,13 @@ pub(super) trait Kind: Sized {
         }
         Self::known(state, touched);
     }
-    /// The same, for the whole cache.
+    /// Takes the write lock and replaces all objects of this kind.
     fn replace_in(index: &Index, all: Vec<Self>) {
         index.change(|state, touched| Self::replace(all, state, touched));
     }
 }
 
-/// Whom a change concerns.
+/// The keys that a change affects.
 #[derive(Default)]
 pub(super) struct Affected {
     pub(super) workloads: Vec<WorkloadKey>,
@@ -62,7 +62,7 @@ impl Affected {
         self.workloads.extend(state.deployment_names.get(uid).cloned());
     }
 
-    /// Only workloads that are being handed over care about nodes and policies as such.
+    /// Adds the workloads with a handover in progress. Only those depend directly on nodes and policies.
     pub(super) fn all_with_holds(&mut self, state: &State, namespace: Option<&str>) {
         let concerned =
             state.handed_over().filter(|key| namespace.is_none_or(|namespace| &*key.namespace == namespace));
@@ -75,7 +75,7 @@ impl Index {
         let mut touched = Affected::default();
         let mut state = self.state.write();
         let result = change(&mut state, &mut touched);
-        // Else the next piece of a list has the lock again before a request that waits for it is awake.
+        // Unlock fairly. Otherwise the next batch of a list takes the lock again before a waiting request wakes up.
         RwLockWriteGuard::unlock_fair(state);
         if let Some(dirty) = &self.dirty {
             for key in touched.workloads {
@@ -129,7 +129,7 @@ impl Kind for PodView {
         }
         let (namespace, name) = (Arc::clone(&self.namespace), Arc::clone(&self.name));
         let before = state.pods.entry(Arc::clone(&namespace)).or_default().insert(Arc::clone(&name), Box::new(self));
-        // A pod may leave its ReplicaSet (its labels were changed) or be another one of the same name.
+        // A pod can be relabeled out of its ReplicaSet, or recreated with the same name.
         if let Some(before) = before {
             let now =
                 state.pods.get(&namespace).and_then(|pods| pods.get(&name)).and_then(|pod| pod.replica_set.clone());
@@ -144,11 +144,11 @@ impl Kind for PodView {
         take_pod(state, &self.namespace, &self.name, touched);
     }
 
-    /// Piece by piece, as if each came by itself: no answer should wait for a hundred thousand pods.
+    /// Applies the list in batches, so that no admission request waits for 100,000 pods to be stored.
     fn replace_in(index: &Index, mut all: Vec<Self>) {
         index.change(|state, touched| Self::known(state, touched));
         let names: HashSet<_> = all.iter().map(|pod| (&pod.namespace, &pod.name)).collect();
-        // A long read keeps answers waiting too, behind any write that comes meanwhile.
+        // Read one namespace at a time. A long read also blocks requests, which queue behind any waiting writer.
         let namespaces: Vec<Arc<str>> = index.state.read().pods.keys().cloned().collect();
         let mut gone = Vec::new();
         for namespace in namespaces {
@@ -164,8 +164,8 @@ impl Kind for PodView {
                 }
             });
         }
-        // Most are as they were. A thread that loses its core while it writes keeps all answers waiting until it has it back.
-        // Of a pod that is listed twice the last word counts, which may be what is known.
+        // Skip unchanged pods, which are the majority: a thread that is preempted while it holds the write lock blocks
+        // all requests. If a pod is listed twice, the last entry wins, even if it equals the cached pod.
         if names.len() == all.len() {
             all.retain(|pod| {
                 get(&index.state.read().pods, &pod.namespace, &pod.name).is_none_or(|known| **known != *pod)
@@ -192,7 +192,7 @@ fn take_pod(state: &mut State, namespace: &str, name: &str, touched: &mut Affect
         state.remove_pod_from_node(&pod);
         forget_pod_of(state, &pod, touched);
     }
-    // The hold of a pod outlives its ReplicaSet's knowledge of it.
+    // A hold can outlive the link from its pod to the ReplicaSet.
     touched.all_with_holds(state, Some(namespace));
 }
 
@@ -218,7 +218,7 @@ impl Kind for ReplicaSetView {
         let (namespace, name) = (self.namespace.clone(), self.name.clone());
         let uid = self.uid.clone();
         let deployment = self.deployment.clone();
-        // A ReplicaSet may leave its Deployment (its labels were changed) or be another one of the same name.
+        // A ReplicaSet can be relabeled out of its Deployment, or recreated with the same name.
         if let Some(before) = insert(&mut state.replica_sets, &namespace, &name, self)
             && (before.uid != uid || before.deployment != deployment)
         {
@@ -306,7 +306,7 @@ impl Kind for Rollout {
         self.0.take(state, touched);
     }
 
-    /// Only those: where the kind is not served, an empty set comes every half minute.
+    /// Adds only Rollouts, because an empty list arrives every 30 seconds if the kind is not served.
     fn known(state: &State, touched: &mut Affected) {
         let all = state.deployments.values().flatten();
         for (_, rollout) in all.filter(|(_, workload)| workload.kind == WorkloadKind::Rollout) {
@@ -325,7 +325,7 @@ impl Kind for Policy {
         let namespace = self.view.namespace.clone();
         touched.policies.push(namespace.as_str().into());
         touched.all_with_holds(state, Some(&namespace));
-        // It may have handovers begin by themselves, or not any more.
+        // The policy can enable or disable handovers on node removal.
         state.enqueue_on_leaving_nodes(touched);
         let name = self.view.name.clone();
         insert(&mut state.policies, &namespace, &name, self);
@@ -385,7 +385,7 @@ pub(super) fn victim_of(hold: &HoldView) -> PodKey {
     PodKey::new(&hold.namespace, &hold.spec.victim_name)
 }
 
-/// What is known under its name goes, whatever the object says: another one may have taken the name.
+/// Removes the hold cached under this name. Uses the cached spec, because `hold` may be a new object with that name.
 fn forget_hold(state: &mut State, hold: &HoldView, touched: &mut Affected) {
     let Some(gone) = remove(&mut state.holds, &hold.namespace, &hold.name) else { return };
     enqueue_for_hold(&gone, touched);

@@ -1,4 +1,4 @@
-//! Whatever comes and goes, nothing is kept of what is gone.
+//! Tests that the cache keeps no entries for deleted objects, after any sequence of events.
 
 mod autoscalers;
 mod nodes;
@@ -34,7 +34,7 @@ fn names() -> impl Strategy<Value = &'static str> {
     select(NAMES.to_vec())
 }
 
-/// The UID of the object of this name, which a later one of the name does not share.
+/// Returns a UID that differs for each generation of a name.
 fn uid(what: &str, name: &str, generation: u8) -> String {
     format!("{what} {name} {generation}")
 }
@@ -85,7 +85,7 @@ fn deployment(name: &str, generation: u8, surged: bool) -> DeploymentView {
     project::deployment(&serde_json::from_value::<DeploymentSubset>(json!({ "metadata": meta })).unwrap())
 }
 
-/// An autoscaler of the Deployment of that name; of none where that is absent.
+/// Returns an autoscaler for the Deployment `target`, or for no Deployment if `target` is `None`.
 fn autoscaler(scaler_kind: ScalerKind, name: &str, target: Option<&str>, surged: bool) -> Autoscaler {
     let view = target.map(|target| AutoscalerView {
         scaler_kind,
@@ -154,7 +154,7 @@ fn put(index: &Index, object: Object) {
     }
 }
 
-/// The object of that name is gone; what the watch sends for it may differ from what was last known.
+/// Deletes the object with this name. The object in a delete event can differ from the cached one.
 fn take(index: &Index, object: Object) {
     let mut sink = IndexSink(index.clone());
     match object {
@@ -191,6 +191,6 @@ proptest! {
                 take(&index, Object::Autoscaler(autoscaler(scaler_kind, name, Some(name), false)));
             }
         }
-        prop_assert!(index.is_empty(), "something is kept of what is gone");
+        prop_assert!(index.is_empty(), "the cache still has entries for deleted objects");
     }
 }

@@ -1,4 +1,4 @@
-//! The questions that are asked of the cache, each answered under the read lock.
+//! Workload and policy queries. Each runs under the read lock.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
@@ -21,16 +21,16 @@ use super::{
 /// What a HandoverPolicy selects.
 #[derive(Clone, Debug)]
 pub enum Target {
-    /// The workload of this qualified name.
+    /// The workload with this qualified name.
     Name(String),
     /// Deployments with these labels.
     Labels(Selector),
-    /// Nothing: the policy is invalid, and why.
+    /// Nothing, because the policy is invalid. Contains the reason.
     Invalid(String),
 }
 
 impl Target {
-    /// Reads a policy's target.
+    /// Parses a policy's `targetRef` and `selector`.
     pub fn of(name: Option<&str>, selector: Option<&LabelSelector>) -> Self {
         match (name, selector) {
             (Some(_), Some(_)) => Self::Invalid("targetRef and selector are both set; set exactly one".to_owned()),
@@ -57,22 +57,21 @@ impl Target {
     }
 }
 
-/// A Deployment with what decides how it is handed over.
+/// A Deployment and the state that determines how its handovers work.
 #[derive(Clone, Debug)]
 pub struct Selected<'a> {
-    /// It.
     pub deployment: &'a DeploymentView,
-    /// What protects it.
+    /// The Deployment's protection settings, if it is protected.
     pub protection: Option<Protection>,
-    /// What governs its replicas, where that is not itself.
+    /// The autoscaler that controls its replica count, if any.
     pub autoscaler: Option<&'a AutoscalerView>,
     exclusive_claim: Option<&'a str>,
-    /// The holds of its pods that are not going.
+    /// The holds whose pods exist and are not terminating.
     standing: Vec<&'a HoldView>,
 }
 
 impl Selected<'_> {
-    /// As a policy's status is made from it.
+    /// Returns the input from which a policy's status is computed.
     pub fn target(&self, abandon_after: SignedDuration, now: Timestamp) -> policy_status::Target<'_> {
         policy_status::Target {
             abandon_after,
@@ -88,16 +87,15 @@ impl Selected<'_> {
 /// A policy with the Deployments that it selects, and the policy that governs each.
 #[derive(Clone, Debug)]
 pub struct PolicyState<'a> {
-    /// The policy.
     pub policy: &'a Policy,
-    /// Its Deployments, in the order of their names.
+    /// The selected Deployments, sorted by name.
     pub deployments: Vec<Selected<'a>>,
-    /// The newest released hold of one of its Deployments.
+    /// The most recently released hold of any selected Deployment.
     pub last: Option<&'a HoldView>,
 }
 
-/// The qualified name of the workload that a new pod is of, by the name of its ReplicaSet and its labels: the ReplicaSet
-/// may be too new to be known, but its name is the workload's and the template hash.
+/// Derives the qualified name of a new pod's workload from the pod's labels and its ReplicaSet's name, which is
+/// `<workload>-<template hash>`. The ReplicaSet can be too new to be cached.
 pub fn workload_named_in<'a>(replica_set: &'a str, label: impl Fn(&str) -> Option<&'a str>) -> Option<Cow<'a, str>> {
     let kinds = [(WorkloadKind::Deployment, TEMPLATE_HASH_LABEL), (WorkloadKind::Rollout, ROLLOUT_HASH_LABEL)];
     kinds
@@ -142,13 +140,13 @@ impl State {
         names.filter_map(move |name| namespace?.get(name))
     }
 
-    /// The workloads that are being handed over: those with holds, or with a surge that is to be put back. One may come
-    /// twice.
+    /// Returns the workloads with a handover in progress: those with holds, or with a surge to revert. A workload can
+    /// appear twice.
     pub(super) fn handed_over(&self) -> impl Iterator<Item = &WorkloadKey> {
         self.holds_of.keys().chain(&self.surged)
     }
 
-    /// The Deployment with its ReplicaSets and pods, in the order of their names.
+    /// Returns the Deployment with its ReplicaSets and pods, sorted by name.
     pub(super) fn workload<'a>(&'a self, deployment: &'a DeploymentView) -> Workload<'a> {
         let namespace = deployment.namespace.as_str();
         let replica_sets: Vec<_> = self
@@ -166,7 +164,7 @@ impl State {
             .map(|pod| &**pod)
             .collect();
         let key = WorkloadKey::of(deployment);
-        // A node whose victim was let go takes pods again, unless more than an eviction speaks against it.
+        // After a hold is released, its node can receive pods again, unless the node also has a removal signal.
         let victims = self
             .holds_of(&key)
             .filter(|hold| !hold.status.phase.is_released())
@@ -191,10 +189,10 @@ impl State {
         }
     }
 
-    /// A handover may begin by itself: it does for this Deployment, and one of its pods is on a node that is about to go,
-    /// or may be.
+    /// Returns whether node removal can start a handover: the Deployment uses that trigger, and one of its pods is on a
+    /// node that is being removed or may be removed soon.
     fn may_begin(&self, deployment: &DeploymentView, default: &DefaultPolicy) -> bool {
-        // Asked for nearly every change in the cluster: what is seldom true comes first.
+        // This runs for almost every change in the cluster, so check the rarest condition first.
         let starts_on_node_removal = |protection: Protection| protection.settings.trigger == Trigger::OnNodeRemoval;
         !self.node_removals.is_empty()
             && self.protection(deployment, default).is_some_and(starts_on_node_removal)
@@ -213,7 +211,7 @@ impl State {
 }
 
 impl Index {
-    /// Asks about the victim of an eviction. `synced` is passed on.
+    /// Calls `ask` with the facts about a pod that is being evicted. `synced` is copied into the facts.
     pub fn victim<R>(
         &self,
         namespace: &str,
@@ -244,8 +242,8 @@ impl Index {
         })
     }
 
-    /// Asks about a workload that is being handed over, or may be soon by itself; `None` where it has neither holds nor a
-    /// surge, and where none of its pods that are handed over by themselves is on a node that is about to go.
+    /// Calls `ask` with a workload whose handover is in progress or can start because of node removal. Returns `None`
+    /// if the workload has no holds, no surge, and no pod whose node's removal can start a handover.
     pub fn workload<R>(
         &self,
         key: &WorkloadKey,
@@ -266,11 +264,11 @@ impl Index {
         }
         let protection = deployment.and_then(|deployment| state.protection(deployment, default));
         let workload = deployment.map(|deployment| state.workload(deployment));
-        // A Deployment of the same name but another UID is another workload: to its predecessor's holds it is gone.
+        // A Deployment recreated with the same name is a different workload. The old one's holds treat it as deleted.
         Some(ask(workload.as_ref(), protection.as_ref(), holds))
     }
 
-    /// Asks about a Deployment, whether anything is handed over or not; `None` where there is none.
+    /// Calls `ask` with a Deployment, whether or not it has a handover. Returns `None` if it is not cached.
     pub fn deployment<R>(
         &self,
         key: &WorkloadKey,
@@ -283,7 +281,8 @@ impl Index {
         Some(ask(&state.selected(deployment, default), &state.workload(deployment), holds))
     }
 
-    /// Asks about the holds of the workload that a new pod is of ([`workload_named_in`]); `None` where no handover runs.
+    /// Calls `ask` with the holds of a new pod's workload (see [`derive_workload_name`]). Returns `None` if no
+    /// handover is in progress.
     pub fn new_pod<R>(&self, namespace: &str, workload: &str, ask: impl FnOnce(&Replacing<'_>) -> R) -> Option<R> {
         let state = self.state.read();
         let holds: Vec<_> = state.holds_of(&WorkloadKey::new(namespace, workload)).collect();
@@ -291,14 +290,14 @@ impl Index {
         runs.then(|| ask(&Replacing { holds: &holds, going: &state.nodes_being_removed() }))
     }
 
-    /// Whether the workload of a new pod is protected. One that is not known yet is not known to be.
+    /// Returns whether a new pod's workload is protected. Returns false if the workload is not cached yet.
     pub fn protects_new_pod(&self, namespace: &str, workload: &str, default: &DefaultPolicy) -> bool {
         let state = self.state.read();
         get(&state.deployments, namespace, workload)
             .is_some_and(|deployment| state.protection(deployment, default).is_some())
     }
 
-    /// The strategy of the workload of a new pod, where its pods are held against this evictor.
+    /// Returns the strategy of a new pod's workload, if Belay would hold this eviction client's evictions of its pods.
     pub fn holds_new_pod(
         &self,
         namespace: &str,
@@ -314,7 +313,7 @@ impl Index {
         (!evictor_matches(&settings.ignore_evictors, evictor)).then_some(deployment.strategy)
     }
 
-    /// Asks about each policy of a namespace, in the order of their names.
+    /// Calls `ask` for each policy in a namespace, sorted by name.
     pub fn policies<R>(
         &self,
         namespace: &str,
@@ -345,7 +344,7 @@ impl Index {
         answers
     }
 
-    /// Has every workload looked at that is being handed over, or may be soon by itself.
+    /// Enqueues every workload whose handover is in progress or can start because of node removal.
     pub fn enqueue_workloads_with_holds(&self) {
         self.change(|state, touched| {
             touched.all_with_holds(state, None);
@@ -353,7 +352,7 @@ impl Index {
         });
     }
 
-    /// Has every policy and every annotation looked at.
+    /// Enqueues every policy and every opt-in annotation.
     pub fn enqueue_policies(&self) {
         let Some(dirty) = &self.dirty else { return };
         let namespaces: BTreeSet<_> = {
@@ -365,7 +364,7 @@ impl Index {
         }
     }
 
-    /// How many holds are in each phase, and the earliest deadline of an open one.
+    /// Returns the number of holds in each phase, and the earliest deadline of an unreleased hold.
     pub fn hold_phases(&self) -> ([(&'static str, i64); 4], Option<Timestamp>) {
         let state = self.state.read();
         let mut counts =

@@ -9,13 +9,13 @@ use belay_simulate::objects::{Annotations, Kind, Object, Pod};
 use jiff::Timestamp;
 use serde::de::{DeserializeSeed as _, Error as _};
 
-/// What stands between a namespace and a name, and is in neither.
+/// The separator between namespace and name. Neither can contain it.
 const BETWEEN: char = '/';
 
-/// What a pod does not have in common with others of its workload: UID, node, creation, start, annotations.
+/// The fields that differ between the pods of a workload: UID, node, creation time, start time and annotations.
 type Own = (String, String, Option<Timestamp>, Option<Timestamp>, Annotations);
 
-/// An object. Two are equal where they have the same name. Cheap to clone.
+/// A cached object. Entries are equal if they have the same namespace and name. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Entry(Arc<Kept>);
 
@@ -24,9 +24,9 @@ struct Kept {
     kind: Kind,
     key: Box<str>,
     version: Box<str>,
-    /// As JSON: the object, or of a pod its [`Own`]. Or why it cannot be read.
+    /// The object as JSON, or only the [`PerPodFields`] of a pod. The error explains why the object cannot be read.
     own: Result<Box<str>, Box<str>>,
-    /// The rest of a pod.
+    /// The remaining fields of a pod, shared with other pods.
     common: Option<Arc<str>>,
 }
 
@@ -49,28 +49,27 @@ impl Entry {
             }
             other => (serde_json::to_string(other), None),
         };
-        // A copy, since what is cut short may keep its room.
+        // Copy the string, because shrinking it in place may not free the excess capacity.
         let own = own.map(|json| json.as_str().into()).map_err(|error| error.to_string().into());
         Self(Arc::new(Kept { kind, key, version, own, common }))
     }
 
-    /// An object that makes no sense. It is kept, since a plan without it would be one of another cluster.
+    /// Creates an entry for an object that cannot be parsed. Without it, a plan would describe a different cluster.
     pub fn unreadable(kind: Kind, namespace: &str, name: &str, why: &str) -> Self {
         let (key, own) = (key(namespace, name), Err(why.into()));
         Self(Arc::new(Kept { kind, key, version: Box::default(), own, common: None }))
     }
 
-    /// Its kind.
     pub fn kind(&self) -> Kind {
         self.0.kind
     }
 
-    /// `NAMESPACE/NAME`, or the name alone.
+    /// Returns `NAMESPACE/NAME`, or only the name of a cluster-scoped object.
     pub fn name(&self) -> &str {
         self.0.key.trim_start_matches(BETWEEN)
     }
 
-    /// The object, with its `resourceVersion`.
+    /// Deserializes the object, including its `resourceVersion`.
     pub fn object(&self) -> serde_json::Result<Object> {
         let Kept { kind, key, version, own, common } = &*self.0;
         let own = own.as_ref().map_err(serde_json::Error::custom)?;
@@ -85,7 +84,7 @@ impl Entry {
         Ok(object)
     }
 
-    /// They differ in nothing that the planner reads.
+    /// Returns whether the entries are equal in every field that the planner reads.
     pub(super) fn is_equivalent(&self, other: &Self) -> bool {
         self == other && self.0.own == other.0.own && self.0.common == other.0.common
     }
@@ -97,9 +96,9 @@ fn take_own(Pod { metadata: meta, spec, status }: &mut Pod) -> Own {
     (uid, node, meta.creation_timestamp.take(), status.start_time.take(), take(&mut meta.annotations))
 }
 
-/// Takes off what differs from pod to pod or from minute to minute, and means nothing for a plan.
+/// Removes fields that vary between pods or over time and do not affect a plan.
 fn forget_unread(pod: &mut Pod) {
-    // That of the ServiceAccount's token has another name in each pod.
+    // The ServiceAccount token volume has a different name in each pod.
     pod.spec.volumes.retain(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some());
     pod.status.conditions.retain(|condition| belay_simulate::objects::POD_CONDITIONS.contains(&&*condition.type_));
     for condition in &mut pod.status.conditions {

@@ -1,4 +1,4 @@
-//! Which autoscalers govern a Deployment, and by which numbers.
+//! Tests for which autoscalers govern a Deployment, and with which bounds.
 
 use serde_json::{Value, json};
 
@@ -39,7 +39,7 @@ fn an_autoscaler_governs_the_deployment_that_its_target_names() {
         assert_eq!(
             (&*surged.target, surged.surge),
             ("", Some(testing::surge(Some(2)))),
-            "what is left on it is still looked after"
+            "a leftover surge is still tracked"
         );
     }
 }

@@ -5,7 +5,6 @@ fn at(time: &str) -> Timestamp {
     time.parse().unwrap()
 }
 
-/// When the tests look.
 fn now() -> Timestamp {
     at("2026-11-30T12:00:00Z")
 }
@@ -14,12 +13,12 @@ fn object(json: Value) -> DynamicObject {
     serde_json::from_value(json).unwrap()
 }
 
-/// The rule that the chart's preset has for runners of the Actions Runner Controller.
+/// Returns the rule from the chart's preset for Actions Runner Controller.
 fn runner_rule() -> Rule {
     testing::rules(include_str!("../../../../../charts/belay/files/presets/arc.yaml")).0.remove(0)
 }
 
-/// A runner as its controllers leave it: each writes fields of its own, at times of its own.
+/// Returns a runner whose fields were written by several managers at different times.
 fn runner() -> DynamicObject {
     object(json!({
         "apiVersion": "actions.github.com/v1alpha1",
@@ -69,7 +68,7 @@ fn an_owner_keeps_what_is_read_and_when_its_job_was_written() {
     assert_eq!(owner.object, expected);
     let written = at("2026-11-30T10:20:00Z");
     let expected = ["status.jobId", "status.jobRequestId", "status.workflowRunId"].map(|field| (field.into(), written));
-    assert_eq!(owner.written, BTreeMap::from(expected), "by the latest of those who own it");
+    assert_eq!(owner.written, BTreeMap::from(expected), "the latest of the field's managers");
     assert_eq!((&*owner.namespace, &*owner.name), ("ci", "linux-x64-abcde-runner-f7k2p"));
     assert_eq!(&*owner.uid, "8a0f7f52-3f0c-4a9e-9f0d-0b9d3c1d2e4f");
     assert!(!owner.terminating);
@@ -101,13 +100,13 @@ fn a_field_was_last_written_when_the_latest_of_its_managers_was() {
     ]))
     .unwrap();
     let table = [
-        ("one manager's", "status.job.id", Some("2026-11-30T10:00:00Z")),
-        ("two managers'", "status.run", Some("2026-11-30T11:00:00Z")),
-        ("a whole object's, by what is below", "status.job", Some("2026-11-30T11:00:00Z")),
-        ("nobody's", "status.phase", None),
-        ("one whose time nobody noted", "status.untold", None),
-        ("a path that goes on below a value", "status.run.more", None),
-        ("a path of one word", "spec", Some("2026-11-30T12:00:00Z")),
+        ("one manager", "status.job.id", Some("2026-11-30T10:00:00Z")),
+        ("two managers", "status.run", Some("2026-11-30T11:00:00Z")),
+        ("an object, through its fields", "status.job", Some("2026-11-30T11:00:00Z")),
+        ("no manager", "status.phase", None),
+        ("a manager without a time", "status.untold", None),
+        ("a path below a leaf value", "status.run.more", None),
+        ("a path with one segment", "spec", Some("2026-11-30T12:00:00Z")),
     ];
     for (name, path, expected) in table {
         assert_eq!(last_written(&ledger, path), expected.map(at), "{name}");
@@ -115,7 +114,7 @@ fn a_field_was_last_written_when_the_latest_of_its_managers_was() {
     assert_eq!(last_written(&[], "status"), None);
 }
 
-/// A runner's pod as a cluster has it, cut where it only gets longer.
+/// Returns an abridged runner pod from a real cluster.
 fn runner_pod() -> Value {
     json!({
         "apiVersion": "v1",
@@ -187,7 +186,7 @@ fn a_pod_keeps_what_its_rule_reads_and_what_belay_writes() {
     };
     assert_eq!(pod, expected);
     let of_runner = super::pod(&object(runner_pod()), &runner_rule(), now());
-    assert_eq!(of_runner, BusyPod { object: json!({}), ..expected }, "its rule asks others alone");
+    assert_eq!(of_runner, BusyPod { object: json!({}), ..expected }, "the rule reads no pod fields");
 }
 
 #[test]
@@ -227,21 +226,21 @@ fn an_odd_pod_is_read_as_far_as_it_goes() {
             json!({"spec": [], "status": {"phase": 7, "conditions": {"Ready": true}}}),
             nothing.clone(),
         ),
-        ("a node of no name", json!({"spec": {"nodeName": ""}}), nothing.clone()),
-        ("a phase of the future", json!({"status": {"phase": "Dreaming"}}), nothing.clone()),
+        ("an empty node name", json!({"spec": {"nodeName": ""}}), nothing.clone()),
+        ("an unknown phase", json!({"status": {"phase": "Dreaming"}}), nothing.clone()),
         ("not ready", ready(json!({"type": "Ready", "status": "False"})), nothing.clone()),
         (
-            "ready, and nobody knows since when",
+            "ready without a transition time",
             ready(json!({"type": "Ready", "status": "True"})),
             since(Timestamp::UNIX_EPOCH),
         ),
         (
-            "ready since a time that is none",
+            "ready with an invalid transition time",
             ready(json!({"type": "Ready", "status": "True", "lastTransitionTime": "yesterday"})),
             since(Timestamp::UNIX_EPOCH),
         ),
         (
-            "an owner that is no controller",
+            "an owner that is not a controller",
             json!({"metadata": {"ownerReferences": [
                 {"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "u", "controller": false},
                 {"apiVersion": "v1", "kind": "Node", "name": "n", "uid": "u", "controller": null}]}}),
@@ -266,7 +265,7 @@ fn an_odd_pod_is_read_as_far_as_it_goes() {
             BusyPod { mirror: true, ..nothing.clone() },
         ),
         (
-            "one that goes",
+            "terminating",
             json!({"metadata": {"deletionTimestamp": "2026-11-30T12:00:00Z"}}),
             BusyPod { terminating: true, ..nothing.clone() },
         ),
@@ -287,7 +286,7 @@ fn an_odd_owner_is_read_as_far_as_it_goes() {
             json!({"metadata": {}, "status": null}),
         ),
         (
-            "one of the cluster",
+            "cluster-scoped",
             json!({"metadata": {"name": "p", "managedFields": [{"manager": "m"}]}, "status": {"jobId": 1}}),
             json!({"metadata": {"name": "p"}, "status": {"jobId": 1}}),
         ),
@@ -322,8 +321,8 @@ fn a_linked_pod_names_the_other_by_its_label() {
     };
     let to_w = || json!({"runner-pod": "w", "more": ""});
     assert_eq!(of(to_w(), json!("Running")), Some(expected.clone()));
-    assert_eq!(of(to_w(), json!(null)), Some(expected.clone()), "one that has not begun works already");
-    assert_eq!(of(to_w(), json!("Unknown")), Some(expected.clone()), "one whose node is silent may still work");
+    assert_eq!(of(to_w(), json!(null)), Some(expected.clone()), "a pod that has not started is active");
+    assert_eq!(of(to_w(), json!("Unknown")), Some(expected.clone()), "a pod on an unreachable node may be active");
     for phase in ["Succeeded", "Failed"] {
         assert_eq!(of(to_w(), json!(phase)), Some(Linked { finished: true, ..expected.clone() }), "{phase}");
     }
@@ -332,14 +331,14 @@ fn a_linked_pod_names_the_other_by_its_label() {
     }
     let bare =
         linked(&object(json!({"metadata": {"labels": {"runner-pod": "w"}}})), "runner-pod", &Fields::All).unwrap();
-    assert_eq!(bare.created, Timestamp::UNIX_EPOCH, "of an unknown age, so of no pod's");
+    assert_eq!(bare.created, Timestamp::UNIX_EPOCH, "without a creation time, it applies to no pod");
     assert_eq!(bare.object, json!({"metadata": {"labels": {"runner-pod": "w"}}}));
 }
 
 #[test]
 fn of_labels_and_annotations_those_are_kept_that_belay_may_write() {
     let meta = |json: Value| serde_json::from_value::<ObjectMeta>(json).unwrap();
-    // Each word is a key of one of the two alone.
+    // Belay writes each key as either a label or an annotation, never both.
     let both = meta(json!({
         "labels": {"belay.dev/busy": "l", "karpenter.sh/do-not-disrupt": "l", "app": "x"},
         "annotations": {"belay.dev/busy": "a", "karpenter.sh/do-not-disrupt": "a", "note": "x"},
@@ -369,7 +368,7 @@ fn a_pod_that_is_killed_while_it_runs_has_not_ended() {
         ("ended in the same second", deleted(), &["2026-11-30T12:00:00Z"], PodPhase::Succeeded),
         ("ended by the deletion", deleted(), &["2026-11-30T12:00:01Z"], PodPhase::Running),
         ("one of two ended before", deleted(), &["2026-11-30T11:00:00Z", "2026-11-30T12:00:01Z"], PodPhase::Running),
-        ("nobody tells when", deleted(), &[], PodPhase::Succeeded),
+        ("no finish time", deleted(), &[], PodPhase::Succeeded),
     ];
     for (name, meta, finished, expected) in table {
         assert_eq!(of(meta, finished), expected, "{name}");

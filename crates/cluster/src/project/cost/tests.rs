@@ -1,4 +1,4 @@
-//! Pods, and what the tests of the other kinds share.
+//! Tests for pod projection, and helpers shared with the tests of other kinds.
 
 mod objects;
 
@@ -19,12 +19,11 @@ fn at(time: &str) -> Timestamp {
     time.parse().unwrap()
 }
 
-/// When the tests look.
 fn now() -> Timestamp {
     at("2026-11-30T12:00:00Z")
 }
 
-/// What Belay records of this value.
+/// Returns the `belay.dev/managed` record for this cost.
 fn record(value: &str) -> String {
     json!({COST: value}).to_string()
 }
@@ -33,7 +32,7 @@ fn owner(api_version: &str, kind: &str, controller: bool) -> Value {
     json!([{"apiVersion": api_version, "kind": kind, "name": "o", "uid": "o-1", "controller": controller}])
 }
 
-/// A pod of a ReplicaSet, that came at 9 and runs since a minute later.
+/// Returns a ReplicaSet's pod that was created at 09:00 and started a minute later.
 fn raw_pod() -> Value {
     json!({
         "metadata": {
@@ -105,7 +104,7 @@ fn a_pod_that_says_nothing_is_new_unbound_and_nobodys() {
     assert_eq!((&pod.set, &pod.node, pod.phase, pod.created), (&None, &None, PodPhase::Pending, now()));
     assert_eq!((pod.readiness, pod.priority, pod.cost_owner), (Readiness::NotReady(None), 0, CostOwner::Absent));
     assert_eq!((known.present, known.managed), (None, None));
-    assert_eq!(read(with(&json!({"spec": {"nodeName": ""}}))).pod.node, None, "an empty name is none");
+    assert_eq!(read(with(&json!({"spec": {"nodeName": ""}}))).pod.node, None, "an empty name means unbound");
 }
 
 #[test]
@@ -116,7 +115,7 @@ fn what_is_not_ready_says_since_when() {
     let other = json!([{"type": "ContainersReady", "status": "True"}]);
     let table = [
         ("true", of("True"), Readiness::Ready(nine)),
-        ("true since nobody knows when", json!([{"type": "Ready", "status": "True"}]), Readiness::Ready(None)),
+        ("true without a time", json!([{"type": "Ready", "status": "True"}]), Readiness::Ready(None)),
         ("false", of("False"), Readiness::NotReady(nine)),
         ("unknown", of("Unknown"), Readiness::NotReady(nine)),
         ("another condition", other, Readiness::NotReady(None)),
@@ -140,7 +139,7 @@ fn a_priority_is_read_as_it_is() {
     }
 }
 
-/// The rule of `costs` writes costs, that of `hints` does not and comes first where both select.
+/// The `costs` rule writes deletion costs. The `hints` rule does not, and takes precedence if both select a pod.
 const BUSY: &str = "
 - name: hints
   podSelector: {matchLabels: {hints: 'yes'}}
@@ -162,7 +161,7 @@ fn left_out() -> LeftOut {
 fn whose_a_value_is_the_record_says_and_a_busy_rule_that_writes_costs_as_a_user_would() {
     let theirs = |value, replaced| CostOwner::Theirs { value, replaced };
     let given_up = json!({COST: null}).to_string();
-    // Annotations; whose the value is where ranks are its only writer; and where a busy rule writes it.
+    // Columns: annotations, the cost's owner if only ranking writes it, and its owner if a busy rule writes it.
     let table = [
         ("nothing", json!({}), CostOwner::Absent, CostOwner::OtherPart(0)),
         ("a user's", json!({COST: "100"}), theirs(100, false), theirs(100, false)),
@@ -177,7 +176,7 @@ fn whose_a_value_is_the_record_says_and_a_busy_rule_that_writes_costs_as_a_user_
             theirs(-9, false),
             theirs(-9, false),
         ),
-        ("a record that is none", json!({COST: "-9", MANAGED: "-9"}), theirs(-9, false), theirs(-9, false)),
+        ("an invalid record", json!({COST: "-9", MANAGED: "-9"}), theirs(-9, false), theirs(-9, false)),
     ];
     let left_out = left_out();
     for (name, annotations, ranked, busy) in table {
@@ -205,7 +204,7 @@ fn a_pod_is_of_its_replica_set_unless_its_namespace_is_excluded() {
         ("owned, not controlled", owner("apps/v1", "ReplicaSet", false), "shop", false),
         ("a StatefulSet's", owner("apps/v1", "StatefulSet", true), "shop", false),
         ("a ReplicaSet's of another group", owner("apps.example/v1", "ReplicaSet", true), "shop", false),
-        ("nobody's", json!([]), "shop", false),
+        ("no owner", json!([]), "shop", false),
     ];
     for (name, owners, namespace, is_of_set) in table {
         let raw = with(&json!({"metadata": {"ownerReferences": owners, "namespace": namespace}}));
@@ -229,7 +228,7 @@ fn containers_and_sidecars_are_counted_by_the_one_that_restarted_most() {
         },
     }));
     let pod = read(raw).pod;
-    assert_eq!((pod.restarts, pod.sidecar_restarts), (5, 3), "what only runs at the start is no sidecar");
+    assert_eq!((pod.restarts, pod.sidecar_restarts), (5, 3), "a regular init container is not a sidecar");
     let untold = read(with(&json!({"status": {"containerStatuses": [{"name": "a"}]}}))).pod;
     assert_eq!((untold.restarts, untold.sidecar_restarts), (0, 0));
 }
@@ -241,7 +240,7 @@ fn a_pod_keeps_its_node_for_reasons_of_its_own_and_some_of_them_end() {
     let nothing = (None, None);
     let disrupt = |value: &str| json!({DO_NOT_DISRUPT: value});
     let table = [
-        ("nothing said", json!({}), nothing),
+        ("no annotation", json!({}), nothing),
         ("not to be disrupted", disrupt("true"), forever(PodHold::DoNotDisrupt)),
         ("false", disrupt("false"), nothing),
         ("true in another spelling", disrupt("True"), nothing),
@@ -256,12 +255,12 @@ fn a_pod_keeps_its_node_for_reasons_of_its_own_and_some_of_them_end() {
         ("a time that Go does not read, in words", disrupt("4 hours"), nothing),
         ("in ISO 8601", disrupt("PT4H"), nothing),
         ("in days", disrupt("1d"), nothing),
-        ("of nothing", disrupt("0"), nothing),
-        ("before its start", disrupt("-3h"), nothing),
+        ("zero", disrupt("0"), nothing),
+        ("negative", disrupt("-3h"), nothing),
         ("not safe to evict", json!({SAFE: "false"}), forever(PodHold::NotSafeToEvict)),
         ("safe to evict", json!({SAFE: "true"}), nothing),
-        ("a time and for good", json!({DO_NOT_DISRUPT: "4h", SAFE: "false"}), forever(PodHold::NotSafeToEvict)),
-        ("garbage and for good", json!({DO_NOT_DISRUPT: "x", SAFE: "false"}), forever(PodHold::NotSafeToEvict)),
+        ("a duration, and not safe", json!({DO_NOT_DISRUPT: "4h", SAFE: "false"}), forever(PodHold::NotSafeToEvict)),
+        ("invalid, and not safe", json!({DO_NOT_DISRUPT: "x", SAFE: "false"}), forever(PodHold::NotSafeToEvict)),
     ];
     for (name, annotations, expected) in table {
         let known = read(annotated(&annotations));

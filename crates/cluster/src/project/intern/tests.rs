@@ -33,7 +33,7 @@ fn two_pods_and_both_caches_have_their_texts_in_common() {
         let mut known = project::cost::pod(&pod, &LeftOut::default(), Clock::wall());
         let before = (view.clone(), known.clone());
         interner.pod(Some(&mut view), Some(&mut known));
-        assert_eq!((&view, &known), (&before.0, &before.1), "nothing is said otherwise");
+        assert_eq!((&view, &known), (&before.0, &before.1), "interning changes no value");
         (view, known)
     };
     let ((one, of_one), (other, of_other)) = (see("web-1"), see("web-2"));
@@ -54,7 +54,7 @@ fn two_pods_and_both_caches_have_their_texts_in_common() {
         assert!(Arc::ptr_eq(view, known), "{view}");
     }
     assert!(Arc::ptr_eq(&of_one.labels, &of_other.labels));
-    // One that only the deletion costs see, and a node.
+    // A pod that is only in the deletion cost cache, and a node.
     let mut alone = of_other.clone();
     alone.pod.node = Some("n1".into());
     interner.pod(None, Some(&mut alone));

@@ -7,7 +7,7 @@ fn project(object: &Value) -> EvictionView {
     eviction(&serde_json::from_value(object.clone()).expect("an object"))
 }
 
-/// As the API server keeps it.
+/// Returns a complete Eviction, as the API server stores it.
 fn whole() -> Value {
     json!({
         "apiVersion": "lifecycle.k8s.io/v1alpha1", "kind": "Eviction",

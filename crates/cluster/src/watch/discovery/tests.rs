@@ -6,11 +6,11 @@ async fn a_kind_is_found_where_it_is_served_and_missed_without_an_error_where_it
     let api = ApiServer::start(|_| Reply::Status(404, "the server could not find the requested resource")).await;
     let table = [
         ("in its group's preferred version", "ci.example", "Runner", Some(("ci.example/v2", "runners", true))),
-        ("in an older version alone, of the cluster", "ci.example", "Pool", Some(("ci.example/v1", "pools", false))),
-        ("of the core group", "", "Pod", Some(("v1", "pods", true))),
-        ("of no group", "ci.example", "Job", None),
-        ("of a group that is not there", "gone.example", "Runner", None),
-        ("of the core group, and unknown", "", "Runner", None),
+        ("cluster-scoped, in an older version", "ci.example", "Pool", Some(("ci.example/v1", "pools", false))),
+        ("in the core group", "", "Pod", Some(("v1", "pods", true))),
+        ("an unknown kind", "ci.example", "Job", None),
+        ("an unknown group", "gone.example", "Runner", None),
+        ("an unknown kind in the core group", "", "Runner", None),
     ];
     for (name, group, kind, expected) in table {
         let served = look_up(&api.client, &GroupKind::new(group, kind)).await.expect(name);
@@ -21,7 +21,7 @@ async fn a_kind_is_found_where_it_is_served_and_missed_without_an_error_where_it
     }
 }
 
-/// An API server that serves `Runner` of `ci.example` in v1 and v2, and a process that watches it.
+/// Returns an API server that serves `Runner` in `ci.example` v1 and v2, and a watch context for it.
 async fn watches() -> (ApiServer, Watches) {
     let api = ApiServer::start(|_| Reply::Status(404, "the server could not find the requested resource")).await;
     let stop = CancellationToken::new();
@@ -52,7 +52,7 @@ async fn it_is_kept_known_what_is_served_without_a_look_at_objects() {
     for (kind, version, expected) in [("Runner", "v1", true), ("Pool", "v1", true), ("Pool", "v2", false)] {
         let (kind, health) = known(kind, version);
         assert!(watch::settled([&health].into_iter(), &watches.stop).await);
-        assert!(health.is_synced(), "{version}: nothing is missing where there is nothing");
+        assert!(health.is_synced(), "{version}: synced whether or not the kind is served");
         assert_eq!(resources.of(&kind).is_some(), expected, "{kind} in {version}");
     }
     assert_eq!(api.asked(), [], "nothing but discovery");

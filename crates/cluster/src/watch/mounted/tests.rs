@@ -2,7 +2,7 @@ use std::os::unix::fs::symlink;
 
 use super::*;
 
-/// A folder as a kubelet keeps it (kubernetes, `pkg/volume/util/atomic_writer.go`).
+/// A directory with the kubelet's volume layout (kubernetes, `pkg/volume/util/atomic_writer.go`).
 struct Volume(PathBuf);
 
 impl Volume {

@@ -1,4 +1,4 @@
-//! How watched objects get in.
+//! Sinks that store the watched objects that busy rules read.
 
 use belay_decide::busy::{BusyPod, Fields, Owner, Rule};
 use belay_decide::view::GroupKind;
@@ -8,12 +8,11 @@ use crate::cache::index::{Index, PodKey};
 use crate::project::busy::OwnerFields;
 use crate::watch::Sink;
 
-/// Takes in the pods that a rule selects.
+/// A sink for the pods that one rule selects.
 #[derive(Clone)]
 pub struct BusyPodSink {
-    /// The cache.
     pub index: Index,
-    /// The rule's number.
+    /// The rule's index.
     pub rule: usize,
 }
 
@@ -45,17 +44,15 @@ impl Sink<BusyPod> for BusyPodSink {
     }
 }
 
-/// Takes in owners of one kind, and what leads to them.
+/// A sink for owners or intermediate owners of one kind.
 #[derive(Clone)]
 pub struct OwnerSink {
-    /// The cache.
     pub index: Index,
-    /// The kind.
     pub kind: GroupKind,
 }
 
 impl OwnerSink {
-    /// What is kept of an owner of this kind: what any rule reads.
+    /// Returns the fields to cache for owners of this kind: all fields that any rule reads.
     pub fn fields(&self) -> OwnerFields {
         let asks = |rule: &&Rule| rule.spec.owner.as_ref().is_some_and(|owner| owner.kind == self.kind);
         let rules: Vec<_> = self.index.rules.iter().filter(asks).collect();
@@ -97,17 +94,15 @@ impl Sink<Owner> for OwnerSink {
     }
 }
 
-/// Takes in pods that are linked to others by one label.
+/// A sink for pods that one label links to other pods.
 #[derive(Clone)]
 pub struct LinkedSink {
-    /// The cache.
     pub index: Index,
-    /// The label.
     pub label: Box<str>,
 }
 
 impl LinkedSink {
-    /// What is kept of a linked pod: what any rule reads.
+    /// Returns the fields to cache for linked pods: all fields that any rule reads.
     pub fn fields(&self) -> Fields {
         let rules = self.index.rules.iter().filter(|rule| rule.spec.linked_label.as_deref() == Some(&*self.label));
         Fields::union(rules.map(|rule| &rule.linked_fields))

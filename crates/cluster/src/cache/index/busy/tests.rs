@@ -1,4 +1,4 @@
-//! What the cache answers about busy pods, and which of them it has looked at.
+//! Tests for busy pod queries, and for which pods a change enqueues.
 
 mod answers;
 mod properties;
@@ -13,7 +13,7 @@ use super::*;
 use crate::testing;
 use crate::watch::Sink as _;
 
-/// Rules of every shape: an owner of the namespace with linked pods, an owner two hops away, one of the cluster, none.
+/// One rule of each shape: a namespaced owner with linked pods, an indirect owner, a cluster-scoped owner, no owner.
 const RULES: &str = "
 - name: runner
   podSelector: {matchLabels: {rule: runner}}
@@ -43,7 +43,7 @@ fn runner() -> GroupKind {
     GroupKind::new("ci.example", "Runner")
 }
 
-/// A kind of the cluster: its objects have no namespace.
+/// Returns a cluster-scoped kind.
 fn pool() -> GroupKind {
     GroupKind::new("ci.example", "Pool")
 }
@@ -56,21 +56,21 @@ fn at(second: i64) -> Timestamp {
     Timestamp::from_second(1_800_000_000 + second).unwrap()
 }
 
-/// A cache and what it says has changed.
+/// A cache and its dirty set.
 struct Cluster {
     index: Index,
     dirty: Dirty,
 }
 
-/// What the cache answers about a pod, in words.
+/// The result of a pod query, as strings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Answer {
     /// Rule and UID of the pod that it governs.
     governed: Option<String>,
-    /// UID of the owner; nothing where it is missing or not asked for.
+    /// UID of the owner. `None` if the owner is missing or the rule reads no owner.
     owner: Option<String>,
     linked: BTreeSet<String>,
-    /// UID of the pod that is there.
+    /// UID of the pod, if it is active.
     living: Option<String>,
     holds: BTreeSet<String>,
 }
@@ -97,7 +97,7 @@ impl Cluster {
         IndexSink(self.index.clone())
     }
 
-    /// Which pods are to be looked at since this was last asked.
+    /// Returns the pods enqueued since the last call.
     fn touched(&self) -> Vec<String> {
         self.dirty.take_pods().iter().map(ToString::to_string).collect()
     }
@@ -122,14 +122,14 @@ impl Cluster {
         })
     }
 
-    /// How many other pods the pod's owner has.
+    /// Counts the other pods of the pod's owner.
     fn siblings(&self, namespace: &str, name: &str) -> usize {
         let key = PodKey::new(namespace, name);
         self.index.busy(&key, |facts| facts.governed.map_or(0, |governed| governed.siblings))
     }
 }
 
-/// The pod of this name in `ci`, made at this second.
+/// Returns a pod in `ci` that was created at `second`.
 fn pod(name: &str, uid: &str, second: i64) -> BusyPod {
     BusyPod {
         namespace: "ci".into(),
@@ -153,7 +153,7 @@ fn controlled(pod: BusyPod, kind: GroupKind, name: &str, uid: &str) -> BusyPod {
     BusyPod { controller: Some(ControllerRef { kind, name: name.into(), uid: uid.into() }), ..pod }
 }
 
-/// An owner of this name: in `ci`, or of the cluster where the namespace is empty.
+/// Returns an owner, which is cluster-scoped if `namespace` is empty.
 fn owner(namespace: &str, name: &str, uid: &str) -> Owner {
     Owner {
         namespace: namespace.into(),
@@ -166,7 +166,7 @@ fn owner(namespace: &str, name: &str, uid: &str) -> Owner {
     }
 }
 
-/// A pod in `ci` that is linked to another.
+/// Returns a pod in `ci` that is linked to the pod `to`.
 fn linked(name: &str, to: &str, second: i64) -> Linked {
     Linked {
         namespace: "ci".into(),

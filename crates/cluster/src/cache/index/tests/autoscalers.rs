@@ -1,4 +1,4 @@
-//! Which autoscaler governs a workload, and which workloads are looked after for a surge.
+//! Tests for which autoscaler governs a workload, and which workloads are reconciled because of a surge.
 
 use std::collections::BTreeSet;
 
@@ -10,13 +10,13 @@ fn key(name: &str) -> WorkloadKey {
     WorkloadKey::new("n", name)
 }
 
-/// The workload is in nobody's hands.
+/// The workload has no handover in progress.
 const AT_REST: &str = "";
 
-/// The workload is being handed over, and its Deployment governs itself.
+/// The workload has a handover in progress and no autoscaler.
 const ITSELF: &str = "itself";
 
-/// Name of the autoscaler that governs a workload; else one of the above.
+/// Returns the name of the autoscaler that governs a workload, or one of the constants above.
 fn governing(index: &Index, name: &str) -> String {
     let asked = index.workload(&key(name), &DefaultPolicy::default(), |workload, _, holds| {
         assert!(holds.is_empty());
@@ -32,7 +32,7 @@ fn sink(index: &Index, scaler_kind: ScalerKind) -> AutoscalerSink {
 
 #[test]
 fn one_of_several_governs_whatever_order_they_come_in() {
-    // In the order in which they govern.
+    // In order of precedence.
     let all = [
         autoscaler(HorizontalPodAutoscaler, "y", Some("web"), true),
         autoscaler(ScaledObject, "y", Some("web"), false),
@@ -42,7 +42,7 @@ fn one_of_several_governs_whatever_order_they_come_in() {
     ];
     for turned in 0..all.len() {
         let index = Index::default();
-        // Its own surge keeps the workload in view, whatever governs it.
+        // The Deployment's own surge keeps the workload tracked, whichever autoscaler governs it.
         put(&index, Object::Deployment(deployment("web", 0, true)));
         let mut coming = all.to_vec();
         coming.rotate_left(turned);
@@ -71,7 +71,7 @@ fn a_surge_that_outlived_its_deployment_is_looked_at() {
     take(&index, Object::Deployment(deployment("web", 0, false)));
     assert_eq!(dirty.take_workloads(), BTreeSet::from([key("web")]));
     assert_eq!(left("web"), Some("h".into()));
-    assert_eq!(governing(&index, "web"), ITSELF, "it is asked about");
+    assert_eq!(governing(&index, "web"), ITSELF, "the workload is still tracked");
 }
 
 #[test]
@@ -86,11 +86,11 @@ fn a_workload_with_a_surge_and_no_hold_is_looked_at_until_it_is_put_back() {
     index.enqueue_workloads_with_holds();
     assert_eq!(dirty.take_workloads(), BTreeSet::from([key("web"), key("shop")]));
     assert_eq!(governing(&index, "shop"), "h");
-    assert_eq!(governing(&index, "idle"), AT_REST, "nobody hands it over");
+    assert_eq!(governing(&index, "idle"), AT_REST, "no handover is in progress");
 
     put(&index, Object::Deployment(deployment("web", 0, false)));
     put(&index, Object::Autoscaler(autoscaler(HorizontalPodAutoscaler, "h", Some("shop"), false)));
-    assert_eq!(dirty.take_workloads(), BTreeSet::from([key("web"), key("shop")]), "what changed is looked at");
+    assert_eq!(dirty.take_workloads(), BTreeSet::from([key("web"), key("shop")]), "changed workloads are enqueued");
     assert_eq!((governing(&index, "web"), governing(&index, "shop")), (AT_REST.into(), AT_REST.into()));
     index.enqueue_workloads_with_holds();
     assert_eq!(dirty.take_workloads(), BTreeSet::new());
@@ -111,15 +111,15 @@ fn a_change_concerns_the_workload_and_a_new_version_only_one_that_is_being_hande
         put(&index, Object::Autoscaler(one));
         (dirty.take_workloads().len(), dirty.take_policies().len())
     };
-    assert_eq!(touched(versioned("1", false)), (1, 1), "a policy may be supported or not by it");
+    assert_eq!(touched(versioned("1", false)), (1, 1), "an autoscaler affects whether a policy is supported");
     assert_eq!(touched(versioned("2", false)), (0, 0));
     assert_eq!(touched(versioned("3", true)), (1, 1));
     assert_eq!(touched(versioned("4", true)), (1, 0), "the next write needs its version");
     let mut other = versioned("5", true);
     other.view.as_mut().unwrap().target = "shop".into();
-    assert_eq!(touched(other), (2, 1), "the one that it leaves, and the one that it scales now");
+    assert_eq!(touched(other), (2, 1), "the old target and the new target");
     assert_eq!(governing(&index, "web"), AT_REST);
-    assert_eq!(governing(&index, "shop"), ITSELF, "a surge of what is not there is not lost sight of");
+    assert_eq!(governing(&index, "shop"), ITSELF, "a surge is tracked even if the Deployment does not exist");
 }
 
 #[test]
@@ -131,12 +131,12 @@ fn a_new_list_of_one_kind_leaves_the_other_alone() {
     sink(&index, HorizontalPodAutoscaler)
         .replace(vec![of(HorizontalPodAutoscaler, "a"), of(HorizontalPodAutoscaler, "b")]);
     assert_eq!(governing(&index, "web"), "s");
-    // KEDA is taken out of the cluster.
+    // KEDA is uninstalled.
     sink(&index, ScaledObject).replace(Vec::new());
     assert_eq!(governing(&index, "web"), "a");
     sink(&index, HorizontalPodAutoscaler).replace(vec![of(HorizontalPodAutoscaler, "b")]);
     assert_eq!(governing(&index, "web"), "b");
-    // One that was listed before scales nothing of ours any more.
+    // A previously listed autoscaler no longer targets a Deployment.
     sink(&index, HorizontalPodAutoscaler).replace(vec![autoscaler(HorizontalPodAutoscaler, "b", None, false)]);
     assert_eq!(governing(&index, "web"), ITSELF);
 }

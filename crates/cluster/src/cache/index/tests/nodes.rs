@@ -1,4 +1,4 @@
-//! Nodes that are about to go, and whom that concerns.
+//! Tests for nodes that are being removed, and the workloads they affect.
 
 use belay_decide::busy::reconcile::NodeDrain;
 use belay_decide::node_removal::Signals;
@@ -14,7 +14,7 @@ fn later(seconds: i64) -> Timestamp {
     START + SignedDuration::from_secs(seconds)
 }
 
-/// A node with this taint, seen so many seconds after the start.
+/// Returns a node with this taint, observed `seconds` after the start.
 fn tainted(name: &str, taint: &str, seconds: i64) -> SeenNode {
     let mut node = node(name, false);
     node.view.taints.push(taint.into());
@@ -25,7 +25,7 @@ fn staying(name: &str) -> SeenNode {
     node(name, false)
 }
 
-/// Workloads `x` and `y` with a pod each, on the nodes `a` and `b`.
+/// Returns a cache with workloads `x` and `y`, which have one pod each, on nodes `a` and `b`.
 fn two() -> (Index, Dirty) {
     let (index, dirty) = Index::following(Vec::new());
     for (name, node) in [("x", "a"), ("y", "b")] {
@@ -46,7 +46,7 @@ fn starts_on_node_removal() -> DefaultPolicy {
     DefaultPolicy { enabled: true, namespaces: vec!["*".into()], settings }
 }
 
-/// What is known of the node of `x`: since when, whether softly, and whether it counts for placement.
+/// Returns the removal state of the node of `x`: its start time, whether it is soft, and whether it affects placement.
 fn known(index: &Index, default: &DefaultPolicy) -> Option<(Timestamp, bool, bool)> {
     index.workload(&WorkloadKey::new("n", "x"), default, |workload, _, _| {
         let workload = workload.unwrap();
@@ -60,7 +60,7 @@ fn a_node_that_is_about_to_go_touches_the_workloads_on_it_alone() {
     let (index, dirty) = two();
     let mut sink = IndexSink(index.clone());
     sink.apply(staying("a"));
-    assert_eq!(touched(&dirty), [""; 0], "a node that stays concerns nobody");
+    assert_eq!(touched(&dirty), [""; 0], "a node without a removal signal affects no workload");
     sink.apply(tainted("a", "karpenter.sh/disrupted", 0));
     assert_eq!(touched(&dirty), ["n/x"]);
     sink.apply(tainted("a", "karpenter.sh/disrupted", 9));
@@ -73,9 +73,9 @@ fn a_node_that_is_about_to_go_touches_the_workloads_on_it_alone() {
 fn a_workload_is_asked_about_while_a_handover_of_it_may_begin_by_itself() {
     let (index, _) = two();
     let mut sink = IndexSink(index.clone());
-    assert_eq!(known(&index, &starts_on_node_removal()), None, "no node is going");
+    assert_eq!(known(&index, &starts_on_node_removal()), None, "no node is being removed");
     sink.apply(tainted("b", "karpenter.sh/disrupted", 0));
-    assert_eq!(known(&index, &starts_on_node_removal()), None, "its node is not");
+    assert_eq!(known(&index, &starts_on_node_removal()), None, "another node is being removed");
     sink.apply(tainted("a", "karpenter.sh/disrupted", 5));
     assert_eq!(known(&index, &starts_on_node_removal()), Some((later(5), false, true)));
     let by_evictions = DefaultPolicy { settings: Settings::default(), ..starts_on_node_removal() };
@@ -84,7 +84,7 @@ fn a_workload_is_asked_about_while_a_handover_of_it_may_begin_by_itself() {
     assert_eq!(
         known(&index, &starts_on_node_removal()),
         Some((later(7), true, false)),
-        "a soft signal keeps nobody off"
+        "a soft signal does not affect placement"
     );
 }
 
@@ -98,7 +98,7 @@ fn since_when_a_node_is_about_to_go_outlives_a_list_that_is_read_anew() {
     sink.replace(vec![staying("a"), staying("b")]);
     assert_eq!(known(&index, &starts_on_node_removal()), None);
     sink.replace(vec![tainted("a", "karpenter.sh/disrupted", 90), staying("b")]);
-    assert_eq!(known(&index, &starts_on_node_removal()), Some((later(90), false, true)), "it began anew");
+    assert_eq!(known(&index, &starts_on_node_removal()), Some((later(90), false, true)), "a new removal started");
     sink.replace(vec![staying("b")]);
     assert_eq!(known(&index, &starts_on_node_removal()), None, "the node is gone");
 }
@@ -111,7 +111,7 @@ fn whoever_leads_anew_looks_at_the_workloads_on_nodes_that_are_going() {
     index.enqueue_workloads_with_holds();
     assert_eq!(touched(&dirty), ["n/y"]);
     IndexSink(index).apply(policy("p"));
-    assert_eq!(touched(&dirty), ["n/y"], "a policy may have them begin");
+    assert_eq!(touched(&dirty), ["n/y"], "a policy can start handovers");
 }
 
 #[test]

@@ -1,11 +1,11 @@
-//! Evictions and holds that come and go.
+//! Tests for adding and removing Evictions and holds.
 
 use belay_decide::lifecycle::{EvictionView, Reported, State};
 use belay_decide::view::hold::{HoldReason, HoldSpec, HoldStatus, HoldTrigger, HoldView, WorkloadRef, hold_name};
 
 use super::*;
 
-/// An Eviction of the pod of that name; Belay is a responder of it or not.
+/// Returns an Eviction of this pod. `ours` specifies whether Belay is one of its responders.
 fn eviction(name: &str, pod: &str, generation: u8, ours: bool) -> EvictionView {
     EvictionView {
         object: ObjectRef {
@@ -88,7 +88,7 @@ proptest! {
         for (_, one) in all {
             change(&index, false, one);
         }
-        prop_assert!(index.is_empty(), "something is kept of what is gone");
+        prop_assert!(index.is_empty(), "the cache still has entries for deleted objects");
     }
 }
 
@@ -110,7 +110,7 @@ fn an_eviction_finds_the_holds_of_its_pod_and_those_that_an_eviction_of_its_name
     }
     index.requested(&PodKey::new("n", "x"), |known| {
         let evictions: Vec<_> = known.evictions.iter().map(|one| one.object.name.as_str()).collect();
-        assert_eq!(evictions, ["e"], "what is none of ours is not kept");
+        assert_eq!(evictions, ["e"], "Evictions for other responders are not cached");
         let mut expected = [&ours, &busy, &left];
         expected.sort_by_key(|hold| &hold.name);
         assert_eq!(known.holds, expected);
@@ -123,9 +123,9 @@ fn the_evictions_of_a_pod_are_looked_at_when_one_of_them_or_a_hold_of_it_changes
     let looked_at = || dirty.take_requests().into_iter().map(|key| key.name.to_string()).collect::<Vec<_>>();
     let by_drain = Change::Hold(hold("y", 0, HoldReason::Handover, HoldTrigger::Eviction));
     change(&index, true, by_drain.clone());
-    assert_eq!(looked_at(), Vec::<String>::new(), "nobody requests it");
+    assert_eq!(looked_at(), Vec::<String>::new(), "the pod has no Eviction");
     change(&index, true, Change::Eviction(eviction("e", "x", 0, false)));
-    assert_eq!(looked_at(), Vec::<String>::new(), "Belay is no responder of it");
+    assert_eq!(looked_at(), Vec::<String>::new(), "Belay is not a responder");
     change(&index, true, Change::Eviction(eviction("e", "y", 0, true)));
     assert_eq!(looked_at(), ["y"]);
     change(&index, true, by_drain);

@@ -1,4 +1,4 @@
-//! Nodes, ReplicaSets, PodDisruptionBudgets, and what Karpenter says.
+//! Tests for the projection of nodes, ReplicaSets, PodDisruptionBudgets and Karpenter's resources.
 
 use super::*;
 
@@ -20,7 +20,7 @@ fn a_nodes_pool_is_what_the_first_label_that_names_one_says() {
     ] {
         labels.insert(key.to_owned(), json!(pool));
         let facts = read_node(&json!({"labels": labels}), &json!({}));
-        assert_eq!(facts.pool.as_deref(), Some(pool), "{key} goes before those below it");
+        assert_eq!(facts.pool.as_deref(), Some(pool), "{key} takes precedence over the earlier labels");
     }
 }
 
@@ -34,9 +34,9 @@ fn a_node_is_kept_for_the_first_reason_that_it_has() {
         "labels": {"node-role.kubernetes.io/control-plane": ""},
     });
     let table = [
-        ("nothing said", json!({}), None),
+        ("no annotation", json!({}), None),
         ("not to be disrupted", disrupt("true"), Some(Keep::DoNotDisrupt)),
-        ("for a time, which is not for nodes", disrupt("1h"), None),
+        ("a duration, which is not valid on nodes", disrupt("1h"), None),
         ("to be disrupted", disrupt("false"), None),
         ("not to be scaled down", disabled("true"), Some(Keep::ScaleDownDisabled)),
         ("to be scaled down", disabled("false"), None),
@@ -60,7 +60,7 @@ fn a_node_tells_its_domains_its_age_and_that_it_is_leaving() {
     }
     assert_eq!((facts.created, facts.leaving), (at("2026-11-30T09:00:00Z"), true));
     assert_eq!((&*facts.node.name, facts.node.unschedulable, facts.node.taints.len()), ("n1", true, 1));
-    // What only others know of it.
+    // These fields do not come from the Node object.
     assert_eq!((facts.drifted, facts.stood_down), (false, false));
     assert!(!read_node(&json!({}), &json!({})).leaving);
 }
@@ -81,7 +81,7 @@ fn a_replica_set_tells_its_size_and_whose_it_is() {
     assert_eq!((&*set.namespace, &*set.name, &*set.uid, set.replicas), ("shop", "web-1", "s-1", 3));
     assert_eq!((known.deployment.as_deref(), set.stood_down, set.constraints.len()), (Some("o-1"), false, 0));
     assert_eq!(read_set(&json!({"replicas": 0})).set.replicas, 0);
-    assert_eq!(read_set(&json!({})).set.replicas, 1, "as the API server fills it in");
+    assert_eq!(read_set(&json!({})).set.replicas, 1, "the API server's default");
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn a_constraint_is_a_sets_own_where_it_selects_the_sets_own_pods() {
         ("one that does not", expression("tier", "NotIn", &["front"]), false),
         ("everything", json!({}), true),
         ("nothing", Value::Null, false),
-        ("what cannot be read", expression("tier", "Near", &["front"]), false),
+        ("an invalid selector", expression("tier", "Near", &["front"]), false),
     ];
     for (name, selector, expected) in table {
         assert_eq!(own(&selector), expected, "{name}");
@@ -129,7 +129,7 @@ fn constraints_are_read_in_their_order_with_their_skew_and_how_hard_they_are() {
         "spec": {"topologySpreadConstraints": constraints}});
     let expected = [("zone", 2, true), ("kubernetes.io/hostname", 1, false), ("rack", 1, true)];
     let expected = expected.map(|(key, max_skew, hard)| Constraint { key: key.into(), max_skew, hard });
-    assert_eq!(read_set(&json!({"template": template})).set.constraints, expected, "a skew is one at least");
+    assert_eq!(read_set(&json!({"template": template})).set.constraints, expected, "maxSkew is at least 1");
 }
 
 fn read_budget(spec: &Value, status: &Value) -> Budget {
@@ -148,14 +148,14 @@ fn a_budget_covers_what_its_selector_matches() {
         ("by label", json!({"matchLabels": {"app": "web"}}), true, false),
         ("everything", json!({}), true, true),
         ("nothing", Value::Null, false, false),
-        ("what cannot be read", near, false, false),
+        ("an invalid selector", near, false, false),
     ];
     let mut written = std::collections::BTreeSet::new();
     for (name, selector, web, api) in table {
         let budget = read_budget(&json!({"selector": selector}), &json!({"disruptionsAllowed": 1}));
         let covers = ((budget.selects)(&labels("web")), (budget.selects)(&labels("api")));
         assert_eq!(covers, (web, api), "{name}");
-        assert!(written.insert(budget.selector), "{name}: another selector is told from the others");
+        assert!(written.insert(budget.selector), "{name}: different selectors serialize differently");
     }
 }
 
@@ -175,10 +175,10 @@ fn a_budget_is_used_up_since_the_controller_said_so_last() {
         ("it allows one, whatever an old condition says", conditions(1, &[denied("False")]), None),
         ("it allows none", conditions(0, &[other.clone(), denied("False")]), eleven),
         ("less than none", conditions(-1, &[denied("False")]), eleven),
-        ("that is not known any more", conditions(0, &[denied("Unknown")]), eleven),
+        ("the condition is Unknown", conditions(0, &[denied("Unknown")]), eleven),
         ("none, and the condition is late", conditions(0, &[denied("True")]), nine),
         ("none, and no such condition", conditions(0, &[other]), nine),
-        ("nothing is said yet", Value::Null, nine),
+        ("no status yet", Value::Null, nine),
     ];
     for (name, status, expected) in table {
         assert_eq!(read_budget(&json!({"selector": {}}), &status).exhausted_since, expected, "{name}");

@@ -1,4 +1,4 @@
-//! What is answered about a pod.
+//! Tests for the results of pod queries.
 
 use super::*;
 
@@ -25,9 +25,9 @@ fn an_owner_is_the_pods_by_its_uid() {
     cluster.owners(runner()).apply(owner("ci", "r", "r-1"));
     assert_eq!(cluster.ask("ci", "w").owner, Some("r-1".into()));
     cluster.owners(runner()).apply(owner("ci", "r", "r-2"));
-    assert_eq!(cluster.ask("ci", "w").owner, None, "another one of the same name is not the pod's");
+    assert_eq!(cluster.ask("ci", "w").owner, None, "a recreated owner does not own the old pod");
     cluster.pods(RUNNER).apply(controlled(pod("w", "p-2", 5), runner(), "r", "r-2"));
-    assert_eq!(cluster.ask("ci", "w").owner, Some("r-2".into()), "but that of its successor");
+    assert_eq!(cluster.ask("ci", "w").owner, Some("r-2".into()), "it owns the recreated pod");
     cluster.owners(runner()).delete(owner("ci", "r", "r-2"));
     assert_eq!(cluster.ask("ci", "w").owner, None);
 }
@@ -37,7 +37,7 @@ fn an_owner_of_another_kind_or_namespace_is_not_asked() {
     let cluster = Cluster::new();
     cluster.pods(RUNNER).apply(controlled(pod("w", "p-1", 0), pool(), "r", "r-1"));
     cluster.owners(pool()).apply(owner("ci", "r", "r-1"));
-    assert_eq!(cluster.ask("ci", "w").owner, None, "its rule asks a Runner");
+    assert_eq!(cluster.ask("ci", "w").owner, None, "the rule reads a Runner");
     cluster.pods(RUNNER).apply(controlled(pod("w", "p-1", 0), runner(), "r", "r-1"));
     cluster.owners(runner()).apply(owner("other", "r", "r-1"));
     assert_eq!(cluster.ask("ci", "w").owner, None);
@@ -48,7 +48,7 @@ fn an_owner_two_hops_away_is_found_through_what_it_controls() {
     let cluster = Cluster::new();
     cluster.pods(MEMBER).apply(controlled(pod("w", "p-1", 0), set(), "s", "s-1"));
     cluster.owners(pool()).apply(owner("", "p", "pool-1"));
-    assert_eq!(cluster.ask("ci", "w").owner, None, "what leads there is not seen yet");
+    assert_eq!(cluster.ask("ci", "w").owner, None, "the intermediate owner is not cached yet");
     let led_by = |uid: &str| Owner {
         controller: Some(ControllerRef { kind: pool(), name: "p".into(), uid: uid.into() }),
         ..owner("ci", "s", "s-1")
@@ -85,12 +85,12 @@ fn a_new_pod_is_asked_about_before_it_is_known() {
 #[test]
 fn linked_pods_count_as_long_as_they_work_for_this_very_pod() {
     let table = [
-        ("one that was made after the pod", linked("job", "w", 10), words(["job"])),
-        ("one of the same second", linked("job", "w", 0), words(["job"])),
-        ("one that is older: of a former pod of that name", linked("job", "w", -1), words([])),
-        ("one that has ended", Linked { finished: true, ..linked("job", "w", 10) }, words([])),
-        ("one of another pod", linked("job", "v", 10), words([])),
-        ("one in another namespace", Linked { namespace: "other".into(), ..linked("job", "w", 10) }, words([])),
+        ("created after the pod", linked("job", "w", 10), words(["job"])),
+        ("created in the same second", linked("job", "w", 0), words(["job"])),
+        ("older, so linked to an earlier pod with that name", linked("job", "w", -1), words([])),
+        ("finished", Linked { finished: true, ..linked("job", "w", 10) }, words([])),
+        ("linked to another pod", linked("job", "v", 10), words([])),
+        ("in another namespace", Linked { namespace: "other".into(), ..linked("job", "w", 10) }, words([])),
         ("the pod itself", linked("w", "w", 10), words([])),
     ];
     for (name, one, expected) in table {
@@ -116,7 +116,7 @@ fn a_linked_pod_that_is_relabelled_is_linked_to_the_other_alone() {
     assert_eq!(cluster.ask("ci", "v").linked, words([]));
     assert_eq!(cluster.ask("ci", "w").linked, words(["job"]));
     assert_eq!(cluster.touched(), ["ci/v", "ci/w"]);
-    // What is known of it counts, whatever the object says at its end.
+    // The cached link is removed, regardless of the deleted object's final state.
     cluster.linked("job-of").delete(linked("job", "v", 10));
     assert_eq!(cluster.ask("ci", "w").linked, words([]));
     assert_eq!(cluster.touched(), ["ci/w"]);
@@ -152,7 +152,7 @@ fn a_hold_that_another_one_of_its_name_replaces_is_forgotten() {
     assert!(cluster.ask("ci", "v").holds.is_empty());
     assert_eq!(cluster.ask("ci", "w").holds, ["one".into()].into());
     assert_eq!(cluster.touched(), ["ci/v", "ci/w"]);
-    // It says at its end what it never was.
+    // The deleted object's final state differs from the cached one.
     cluster.views().delete(hold("one", HoldReason::Handover, "v", "r"));
     assert!(cluster.index.is_empty());
 }
@@ -182,19 +182,19 @@ fn of_owners_and_linked_pods_is_kept_what_any_rule_reads() {
     let cluster = Cluster::new();
     let whole = json!({"status": {"busy": true, "more": 1}, "spec": {}});
     assert_eq!(cluster.owners(pool()).fields().read.of(&whole), json!({"status": {"busy": true}}));
-    assert_eq!(cluster.owners(set()).fields().read.of(&whole), json!({}), "nothing is read on the way");
+    assert_eq!(cluster.owners(set()).fields().read.of(&whole), json!({}), "no rule reads an intermediate owner");
     assert_eq!(cluster.linked("job-of").fields().of(&whole), json!({"status": {"busy": true}}));
-    assert_eq!(cluster.linked("task-of").fields().of(&whole), json!({}), "only that they are there");
+    assert_eq!(cluster.linked("task-of").fields().of(&whole), json!({}), "the rule only counts them");
 }
 
 #[test]
 fn a_pod_lives_until_it_is_about_to_go() {
     let table = [
-        ("it runs", view("w", false), Some("p-1")),
-        ("it is about to begin", PodView { phase: PodPhase::Pending, ..view("w", false) }, Some("p-1")),
-        ("it is told to go", PodView { terminating: true, ..view("w", false) }, None),
-        ("it has ended", PodView { phase: PodPhase::Succeeded, ..view("w", false) }, None),
-        ("it has failed", PodView { phase: PodPhase::Failed, ..view("w", false) }, None),
+        ("running", view("w", false), Some("p-1")),
+        ("pending", PodView { phase: PodPhase::Pending, ..view("w", false) }, Some("p-1")),
+        ("terminating", PodView { terminating: true, ..view("w", false) }, None),
+        ("succeeded", PodView { phase: PodPhase::Succeeded, ..view("w", false) }, None),
+        ("failed", PodView { phase: PodPhase::Failed, ..view("w", false) }, None),
     ];
     for (name, view, expected) in table {
         let cluster = Cluster::new();
@@ -212,7 +212,7 @@ fn the_other_pods_of_an_owner_are_counted_where_it_may_be_deleted() {
     cluster.pods(PLAIN).apply(of_owner("w", "p-2"));
     assert_eq!(cluster.siblings("ci", "v"), 1, "whichever rule governs it");
     cluster.pods(PLAIN).apply(BusyPod { phase: PodPhase::Failed, ..of_owner("w", "p-2") });
-    assert_eq!(cluster.siblings("ci", "v"), 0, "what has ended loses nothing");
+    assert_eq!(cluster.siblings("ci", "v"), 0, "a finished pod is not counted");
     cluster.pods(RUNNER).apply(controlled(pod("w", "p-3", 0), runner(), "r", "r-2"));
     assert_eq!(cluster.siblings("ci", "v"), 0, "another owner of that name");
     cluster.pods(PLAIN).apply(of_owner("x", "p-4"));

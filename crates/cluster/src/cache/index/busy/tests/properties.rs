@@ -1,4 +1,4 @@
-//! The cache against a model that keeps plain lists and looks everything up anew.
+//! Property tests that compare the cache with a model that searches plain lists on every query.
 
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -6,19 +6,19 @@ use proptest::sample::select;
 use super::*;
 use crate::watch::Sink;
 
-/// A kind by its place in [`kinds`].
+/// An index into [`kinds`].
 type KindNumber = usize;
 
 fn kinds() -> [GroupKind; 3] {
     [runner(), pool(), set()]
 }
 
-/// The pool is of the cluster.
+/// Returns the namespace for an object of this kind. The Pool kind is cluster-scoped.
 fn namespace_of(kind: KindNumber, namespace: &str) -> &str {
     if kind == 1 { "" } else { namespace }
 }
 
-/// The UID of an object: each generation of a name has another.
+/// Returns a UID that differs for each generation of a name.
 fn uid_of(kind: KindNumber, namespace: &str, name: &str, generation: u8) -> String {
     format!("{kind} {}/{name} {generation}", namespace_of(kind, namespace))
 }
@@ -29,7 +29,7 @@ fn controller_of(namespace: &str, reference: Option<&(KindNumber, &str, u8)>) ->
     Some(ControllerRef { kind: kinds()[*kind].clone(), name: (*name).into(), uid })
 }
 
-/// What a watch may bring.
+/// A watch event.
 #[derive(Clone, Debug)]
 enum News<T> {
     Put(T),
@@ -47,7 +47,7 @@ enum Change {
     Views(News<PodView>),
 }
 
-/// Objects by a number of what they are (rule, kind, label), namespace and name.
+/// Objects by index (of the rule, kind or label), namespace and name.
 #[derive(Clone)]
 struct List<T>(BTreeMap<(usize, String, String), T>);
 
@@ -58,7 +58,7 @@ impl<T> Default for List<T> {
 }
 
 impl<T: Clone> List<T> {
-    /// Takes news in; whatever was there or is there now under the names that it speaks of.
+    /// Applies an event, and returns the old and new objects under the names it affects.
     fn take(&mut self, number: usize, news: &News<T>, name: impl Fn(&T) -> (&str, &str)) -> Vec<T> {
         let key = |one: &T| (number, name(one).0.to_owned(), name(one).1.to_owned());
         match news {
@@ -87,7 +87,7 @@ struct Model {
 }
 
 impl Model {
-    /// Takes a change in; the pods that it may concern.
+    /// Applies a change, and returns the pods that it can affect.
     fn take(&mut self, change: &Change) -> BTreeSet<String> {
         let before = self.clone();
         match change {
@@ -119,7 +119,7 @@ impl Model {
         }
     }
 
-    /// Pods whose controller is one of these, or is controlled by one of these.
+    /// Returns the pods that these UIDs own, directly or through an intermediate owner.
     fn asking(&self, uids: &BTreeSet<Box<str>>) -> BTreeSet<String> {
         let controlled = |controller: Option<&ControllerRef>, by: &BTreeSet<Box<str>>| {
             controller.is_some_and(|controller| by.contains(&controller.uid))
@@ -210,7 +210,7 @@ fn pods() -> impl Strategy<Value = BusyPod> {
 fn owners(kind: KindNumber) -> impl Strategy<Value = Owner> {
     (namespaces(), names(), 0..2_u8, references(), any::<bool>()).prop_map(
         move |(namespace, name, generation, above, says)| Owner {
-            // What is of the cluster is controlled by what is of the cluster.
+            // A cluster-scoped object can only have a cluster-scoped controller.
             controller: controller_of(namespace, above.as_ref().filter(|(above, ..)| kind != 1 || *above == 1)),
             object: json!({ "says": says }),
             ..owner(namespace_of(kind, namespace), name, &uid_of(kind, namespace, name, generation))
@@ -244,7 +244,7 @@ fn views() -> impl Strategy<Value = PodView> {
     )
 }
 
-/// An object that goes is told as it was last, or as nobody knew it.
+/// Generates watch events. The object in a delete event can differ from the cached one.
 fn news<T: Clone + std::fmt::Debug + 'static>(
     one: impl Strategy<Value = T> + Clone + 'static,
 ) -> BoxedStrategy<News<T>> {
@@ -287,7 +287,7 @@ impl Cluster {
         }
     }
 
-    /// All that can be asked about all pods.
+    /// Runs every query for every pod.
     fn ask_all(&self) -> BTreeMap<String, (Answer, bool)> {
         all_keys(|namespace, name| {
             (self.ask(namespace, name), self.index.has_busy_hints(&PodKey::new(namespace, name)))
@@ -319,7 +319,7 @@ proptest! {
             prop_assert_eq!(&now, &expected, "after {:?}", change);
             let touched: BTreeSet<_> = cluster.touched().into_iter().collect();
             for (key, answer) in &now {
-                // Whether a pod lives matters to its holds alone.
+                // A change of `active_uid` only matters if the pod has holds.
                 let was = (before[key].0.holds.is_empty() && answer.0.holds.is_empty())
                     .then(|| (Answer { living: answer.0.living.clone(), ..before[key].0.clone() }, before[key].1));
                 let same = was.as_ref().unwrap_or(&before[key]) == answer;
@@ -339,7 +339,7 @@ proptest! {
         }
         cluster.take(Change::Holds(News::All(Vec::new())));
         cluster.take(Change::Views(News::All(Vec::new())));
-        prop_assert!(cluster.index.is_empty(), "something is kept of what is gone");
+        prop_assert!(cluster.index.is_empty(), "the cache still has entries for deleted objects");
     }
 
     #[test]
@@ -364,6 +364,6 @@ proptest! {
         for view in model.views.0.into_values() {
             cluster.take(Change::Views(News::Gone(view)));
         }
-        prop_assert!(cluster.index.is_empty(), "something is kept of what is gone");
+        prop_assert!(cluster.index.is_empty(), "the cache still has entries for deleted objects");
     }
 }

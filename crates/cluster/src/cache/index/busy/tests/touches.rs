@@ -1,8 +1,8 @@
-//! Which pods a change has looked at.
+//! Tests for which pods a change enqueues.
 
 use super::*;
 
-/// Three pods with all that there can be about them, and nothing that is to be looked at.
+/// Returns a cache with three pods, every kind of related object, and an empty dirty set.
 fn settled() -> Cluster {
     let cluster = Cluster::new();
     cluster.pods(RUNNER).apply(controlled(pod("own", "p-1", 0), runner(), "r", "r-1"));
@@ -27,70 +27,70 @@ fn a_change_has_just_those_pods_looked_at_that_it_concerns() {
     let table: &[(&str, Change, &[&str])] = &[
         ("a pod", |c| c.pods(RUNNER).apply(pod("own", "p-1", 0)), &["ci/own"]),
         ("a new pod", |c| c.pods(PLAIN).apply(pod("new", "p-9", 0)), &["ci/new"]),
-        ("a pod that goes", |c| c.pods(RUNNER).delete(pod("own", "p-1", 0)), &["ci/own"]),
-        ("an owner that goes", |c| c.owners(runner()).delete(owner("ci", "r", "r-1")), &["ci/own"]),
-        ("an owner that is another one now", |c| c.owners(runner()).apply(owner("ci", "r", "r-2")), &["ci/own"]),
+        ("a deleted pod", |c| c.pods(RUNNER).delete(pod("own", "p-1", 0)), &["ci/own"]),
+        ("a deleted owner", |c| c.owners(runner()).delete(owner("ci", "r", "r-1")), &["ci/own"]),
+        ("a recreated owner", |c| c.owners(runner()).apply(owner("ci", "r", "r-2")), &["ci/own"]),
         (
-            "an owner that says something else",
+            "a changed owner",
             |c| c.owners(runner()).apply(Owner { object: json!({"status": {}}), ..owner("ci", "r", "r-1") }),
             &["ci/own"],
         ),
-        ("an owner that says the same", |c| c.owners(runner()).apply(owner("ci", "r", "r-1")), &[]),
-        ("an owner of nobody", |c| c.owners(runner()).apply(owner("ci", "q", "r-7")), &[]),
+        ("an unchanged owner", |c| c.owners(runner()).apply(owner("ci", "r", "r-1")), &[]),
+        ("an owner without pods", |c| c.owners(runner()).apply(owner("ci", "q", "r-7")), &[]),
         ("an owner of that name elsewhere", |c| c.owners(runner()).apply(owner("other", "r", "r-8")), &[]),
         (
-            "an owner of the cluster, and two hops away",
+            "a cluster-scoped owner that is also an indirect owner",
             |c| c.owners(pool()).apply(Owner { terminating: true, ..owner("", "p", "pool-1") }),
             &["ci/far", "ci/wide"],
         ),
-        ("what leads to an owner", |c| c.owners(set()).apply(owner("ci", "s", "s-1")), &["ci/far"]),
+        ("an intermediate owner", |c| c.owners(set()).apply(owner("ci", "s", "s-1")), &["ci/far"]),
         ("a linked pod", |c| c.linked("job-of").apply(linked("more", "wide", 10)), &["ci/wide"]),
-        ("a linked pod that says the same", |c| c.linked("job-of").apply(linked("job", "own", 10)), &[]),
+        ("an unchanged linked pod", |c| c.linked("job-of").apply(linked("job", "own", 10)), &[]),
         (
-            "a linked pod that ends",
+            "a finished linked pod",
             |c| c.linked("job-of").apply(Linked { finished: true, ..linked("job", "own", 10) }),
             &["ci/own"],
         ),
-        ("a linked pod that goes", |c| c.linked("job-of").delete(linked("job", "own", 10)), &["ci/own"]),
+        ("a deleted linked pod", |c| c.linked("job-of").delete(linked("job", "own", 10)), &["ci/own"]),
         ("a hold", |c| c.views().apply(hold("far-busy", HoldReason::Busy, "far", "p")), &["ci/far"]),
-        ("a hold to be retired", |c| c.views().apply(hold("x", HoldReason::Retire, "wide", "p")), &["ci/wide"]),
-        ("a hold that goes", |c| c.views().delete(hold("own-busy", HoldReason::Busy, "own", "r")), &["ci/own"]),
+        ("a Retire hold", |c| c.views().apply(hold("x", HoldReason::Retire, "wide", "p")), &["ci/wide"]),
+        ("a deleted hold", |c| c.views().delete(hold("own-busy", HoldReason::Busy, "own", "r")), &["ci/own"]),
         ("a hold for a handover", |c| c.views().apply(hold("more", HoldReason::Handover, "own", "web")), &[]),
-        ("a pod that bears hints of ours", |c| c.views().apply(view("found", true)), &["ci/found"]),
-        ("one that bears them no more", |c| c.views().apply(view("marked", false)), &["ci/marked"]),
-        ("one that goes", |c| c.views().delete(view("marked", true)), &["ci/marked"]),
-        ("a held pod that goes", |c| c.views().delete(view("own", false)), &["ci/own"]),
+        ("a pod with hints", |c| c.views().apply(view("found", true)), &["ci/found"]),
+        ("a pod whose hints were removed", |c| c.views().apply(view("marked", false)), &["ci/marked"]),
+        ("a deleted pod with hints", |c| c.views().delete(view("marked", true)), &["ci/marked"]),
+        ("a deleted held pod", |c| c.views().delete(view("own", false)), &["ci/own"]),
         (
-            "a held pod that is told to go",
+            "a terminating held pod",
             |c| c.views().apply(PodView { terminating: true, ..view("own", false) }),
             &["ci/own"],
         ),
         (
-            "another one of a held pod's name",
+            "a recreated held pod",
             |c| c.views().apply(PodView { uid: "p-9".into(), ..view("own", false) }),
             &["ci/own"],
         ),
-        ("a pod without", |c| c.views().apply(view("own", false)), &[]),
+        ("a pod without hints", |c| c.views().apply(view("own", false)), &[]),
         (
-            "the whole set of a rule's pods",
+            "a re-list of a rule's pods",
             |c| c.pods(RUNNER).replace(vec![pod("new", "p-9", 0)]),
             &["ci/new", "ci/own"],
         ),
-        ("the whole set of owners", |c| c.owners(runner()).replace(Vec::new()), &["ci/own"]),
-        ("the whole set of owners of the cluster", |c| c.owners(pool()).replace(Vec::new()), &["ci/far", "ci/wide"]),
+        ("a re-list of owners", |c| c.owners(runner()).replace(Vec::new()), &["ci/own"]),
+        ("a re-list of cluster-scoped owners", |c| c.owners(pool()).replace(Vec::new()), &["ci/far", "ci/wide"]),
         (
-            "the whole set of linked pods",
+            "a re-list of linked pods",
             |c| c.linked("job-of").replace(vec![linked("job", "far", 1)]),
             &["ci/far", "ci/own"],
         ),
-        ("the whole set of holds", |c| c.views().replace(Vec::<HoldView>::new()), &["ci/own"]),
+        ("a re-list of holds", |c| c.views().replace(Vec::<HoldView>::new()), &["ci/own"]),
         (
-            "the whole set of pods",
+            "a re-list of pods",
             |c| c.views().replace(vec![view("found", true)]),
             &["ci/found", "ci/marked", "ci/own"],
         ),
         (
-            "everything, when it is asked for",
+            "a full resync",
             |c| c.index.enqueue_busy_pods(),
             &["ci/far", "ci/marked", "ci/own", "ci/wide"],
         ),
