@@ -161,7 +161,9 @@ pub struct EvictionHoldStatus {
     /// fully available again. Belay deletes the EvictionHold after evictionHold.historyTTL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed_at: Option<Time>,
-    /// Conditions of the hold. The only type is Released, which is added with status True when the pod can be evicted.
+    /// Conditions of the hold. Each is present only while its status is True. Released: the pod can be evicted.
+    /// WriteRejected: the API server rejects the restart, the scale-up or the replacement pod. NodeRemovalCanceled: the
+    /// pod's node is no longer being removed, so a later removal can start another handover.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }

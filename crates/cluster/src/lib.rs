@@ -8,6 +8,7 @@ pub mod cache;
 pub mod client;
 pub mod clock;
 pub mod fill;
+mod hold_conditions;
 pub mod lease;
 pub mod live;
 pub mod metrics;

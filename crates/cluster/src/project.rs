@@ -36,6 +36,7 @@ use super::watch::subset::{
     ClaimSubset, Condition, DeploymentSubset, NodeSubset, PodSubset, ReplicaSetSubset, StatefulSetSubset,
     WordedCondition,
 };
+use crate::hold_conditions;
 use belay_api as api;
 
 /// A PersistentVolumeClaim.
@@ -325,6 +326,8 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
     let meta = &hold.metadata;
     let spec = &hold.spec;
     let status = hold.status.clone().unwrap_or_default();
+    let write_rejected_at = hold_conditions::write_rejected_at(&status, spec.requested_at.0);
+    let node_removal_canceled_at = hold_conditions::node_removal_canceled_at(&status, spec.requested_at.0);
     HoldView {
         namespace: meta.namespace.clone().unwrap_or_default(),
         name: meta.name.clone().unwrap_or_default(),
@@ -384,6 +387,8 @@ pub fn hold(hold: &api::EvictionHold) -> HoldView {
             deadline: status.deadline.map(|time| time.0),
             released_at: status.released_at.map(|time| time.0),
             completed_at: status.completed_at.map(|time| time.0),
+            write_rejected_at,
+            node_removal_canceled_at,
         },
     }
 }

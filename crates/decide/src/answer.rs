@@ -176,6 +176,8 @@ pub struct Held {
     /// printing anything (client-go `rest/with_retry.go`). It is therefore set only if the release is expected before
     /// the client's own five-second retry.
     pub retry_after_seconds: Option<i32>,
+    /// Whether the hold is waiting for a write that the API server rejects.
+    pub is_write_rejected: bool,
 }
 
 /// If the replacement pod becomes available within this time, the client is told to retry within its call. Three
@@ -199,13 +201,13 @@ impl Held {
         refusal: Option<&str>,
         now: Timestamp,
     ) -> Self {
-        let (reason, awaited) = match (self.reason, unsupported, refusal) {
+        let (reason, awaited, is_write_rejected) = match (self.reason, unsupported, refusal) {
             ("AwaitingRestart" | "AwaitingSurge", Some(why), _)
-            | ("RolloutNotObserved", Some(why @ Unsupported::Paused), _) => ("HandoverBlocked", why.advice()),
-            ("AwaitingRestart" | "AwaitingSurge", None, Some(refusal)) => (self.reason, refusal.to_owned()),
+            | ("RolloutNotObserved", Some(why @ Unsupported::Paused), _) => ("HandoverBlocked", why.advice(), false),
+            ("AwaitingRestart" | "AwaitingSurge", None, Some(refusal)) => (self.reason, refusal.to_owned(), true),
             _ => return self,
         };
-        Self::with_message(victim, reason, awaited, None, self.deadline, now)
+        Self { is_write_rejected, ..Self::with_message(victim, reason, awaited, None, self.deadline, now) }
     }
 
     /// Builds the denial for a pod whose cached state is out of date.
@@ -235,6 +237,7 @@ impl Held {
             message,
             deadline,
             retry_after_seconds: is_near.then_some(1),
+            is_write_rejected: false,
         }
     }
 }

@@ -3,12 +3,13 @@
 use belay_decide::view::ObjectRef;
 use belay_decide::view::hold::{HoldSpec, HoldStatus, Outcome, Phase};
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::api::{Patch, PostParams};
 use kube::{Api, Client};
 use serde_json::json;
 
 use super::{belay_patch_params, delete_params_if_unchanged};
+use crate::hold_conditions;
 use belay_api as api;
 
 fn api_of(client: &Client, namespace: &str) -> Api<api::EvictionHold> {
@@ -55,15 +56,6 @@ pub async fn delete(client: &Client, hold: &ObjectRef) -> kube::Result<()> {
 /// Converts the status to its API form. Unset fields are written as null, so that a merge patch removes them.
 pub(super) fn hold_status(status: &HoldStatus) -> serde_json::Value {
     let time = |at: Option<Timestamp>| at.map(Time);
-    // The condition is omitted before the release. That means the same as False and needs no stored transition time.
-    let released = status.released_at.map(|at| Condition {
-        type_: "Released".to_owned(),
-        status: "True".to_owned(),
-        reason: if status.reason.is_empty() { "Released".to_owned() } else { status.reason.clone() },
-        message: status.message.clone(),
-        last_transition_time: Time(at),
-        observed_generation: None,
-    });
     json!({
         "phase": match status.phase {
             Phase::Pending => api::HoldPhase::Pending,
@@ -90,6 +82,6 @@ pub(super) fn hold_status(status: &HoldStatus) -> serde_json::Value {
         "deadline": time(status.deadline),
         "releasedAt": time(status.released_at),
         "completedAt": time(status.completed_at),
-        "conditions": Vec::from_iter(released),
+        "conditions": hold_conditions::from_status(status),
     })
 }

@@ -309,7 +309,7 @@ impl Context<'_> {
             "belay: holding {name}: {awaited}; released by {} at the latest{impatient}",
             format_time(until, now)
         );
-        Held { victim: name.to_string(), reason, awaited, message, deadline: until, retry_after_seconds: None }
+        Held { victim: name.to_string(), reason, awaited, message, deadline: until, retry_after_seconds: None, is_write_rejected: false }
     }
 }
 

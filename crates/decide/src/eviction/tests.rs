@@ -5,7 +5,7 @@ use crate::busy::eviction::Decision;
 
 fn held(reason: &'static str) -> Held {
     let (victim, awaited, message) = (String::new(), String::new(), String::new());
-    Held { victim, reason, awaited, message, deadline: Timestamp::MAX, retry_after_seconds: None }
+    Held { victim, reason, awaited, message, deadline: Timestamp::MAX, retry_after_seconds: None, is_write_rejected: false }
 }
 
 fn rule(answer: Answer) -> ByRule {

@@ -42,7 +42,8 @@ impl Held {
             Situation::Rolling(Replacement::AvailableAt(_, at)) => Some(*at),
             _ => None,
         };
-        Self::with_message(victim, reason, awaited, comes_at, deadline, now)
+        let is_write_rejected = matches!(situation, Situation::Rolling(Replacement::Refused(_)));
+        Self { is_write_rejected, ..Self::with_message(victim, reason, awaited, comes_at, deadline, now) }
     }
 
     /// Builds the denial for a Scale handover.
@@ -53,6 +54,11 @@ impl Held {
         deadline: Timestamp,
         now: Timestamp,
     ) -> Self {
-        Self::with_message(victim, awaited.reason(), awaited.describe(workload), awaited.comes_at(), deadline, now)
+        let is_write_rejected = matches!(
+            awaited,
+            Awaited::Rolling(Replacement::Refused(_)) | Awaited::StandIn { replacement: Replacement::Refused(_), .. }
+        );
+        let (reason, description) = (awaited.reason(), awaited.describe(workload));
+        Self { is_write_rejected, ..Self::with_message(victim, reason, description, awaited.comes_at(), deadline, now) }
     }
 }

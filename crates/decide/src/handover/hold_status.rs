@@ -14,9 +14,6 @@ use crate::view::{DeploymentView, PodView};
 /// pod is gone by then, and recovery is up to the Deployment.
 const RELEASED_WITHOUT_SUCCESSOR: SignedDuration = SignedDuration::from_mins(10);
 
-/// Appended to a released hold's message once its node is no longer being removed. Allows a new proactive handover.
-pub(super) const NODE_STAYED: &str = "its node has stayed";
-
 /// Updates an open hold's status if it changed. Emits a Warning Event when the handover becomes blocked.
 pub(super) fn note_awaited(deployment: &DeploymentView, hold: &HoldView, status: HoldStatus) -> Vec<Action> {
     if status == hold.status {
@@ -98,7 +95,7 @@ pub(super) fn complete_if_victim_stayed(
         return Vec::new();
     }
     let has_stayed =
-        !leaving::would_begin_on(input, &hold.spec.victim_node) || hold.status.message.contains(NODE_STAYED);
+        !leaving::would_begin_on(input, &hold.spec.victim_node) || hold.status.node_removal_canceled_at.is_some();
     let starts_on_node_removal =
         input.protection.is_some_and(|protection| protection.settings.trigger == Trigger::OnNodeRemoval);
     let mut status = hold.status.clone();
@@ -109,9 +106,14 @@ pub(super) fn complete_if_victim_stayed(
         }
     } else if has_stayed && starts_on_node_removal && status.outcome.is_some_and(Outcome::is_failure) {
         // Record this now, because the node may be marked for removal again before the drain ends.
-        status = with_remark(&status, NODE_STAYED);
+        status = with_node_removal_canceled(&status, input.now);
     }
     if status == hold.status { Vec::new() } else { vec![Action::UpdateHold { hold: hold.object(), status }] }
+}
+
+/// Records that the hold's node is no longer being removed. Keeps the time of an earlier record.
+pub(super) fn with_node_removal_canceled(status: &HoldStatus, now: Timestamp) -> HoldStatus {
+    HoldStatus { node_removal_canceled_at: status.node_removal_canceled_at.or(Some(now)), ..status.clone() }
 }
 
 /// Appends `remark` to the message, at most once. A message that grew on each retry would trigger endless reconciles.

@@ -7,7 +7,6 @@
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
-use super::hold_status::NODE_STAYED;
 use super::plan::{Input, Plan};
 use super::{Situation, Workload, situation};
 use crate::action::{Action, Event, Reference};
@@ -159,7 +158,7 @@ pub(super) fn landed_on_victim_node(input: &Input<'_>, hold: &HoldView) -> bool 
     let is_back =
         |pod: &PodView| pod.node.as_deref() == Some(&hold.spec.victim_node) && *pod.uid != hold.spec.victim_uid;
     hold.status.outcome == Some(Outcome::HandedOver)
-        && !hold.status.message.contains(NODE_STAYED)
+        && hold.status.node_removal_canceled_at.is_none()
         && input
             .protection
             .is_some_and(|one| (one.settings.mode, one.settings.trigger) == (Mode::Restart, Trigger::OnNodeRemoval))

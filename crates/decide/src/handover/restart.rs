@@ -3,8 +3,8 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::hold_status::{
-    NODE_STAYED, abandon, complete, complete_if_victim_stayed, completed, event, held_event, is_abandoned,
-    note_awaited, release, with_remark,
+    abandon, complete, complete_if_victim_stayed, completed, event, held_event, is_abandoned,
+    note_awaited, release, with_node_removal_canceled,
 };
 use super::plan::{Input, Plan};
 use super::scale::object_of;
@@ -14,7 +14,7 @@ use crate::action::Action;
 use crate::answer::Held;
 use crate::policy::{self, OnFailure, Protection, Settings};
 use crate::view::handover::{self, HandoverRecord};
-use crate::view::hold::{HoldStatus, HoldView, Outcome, Phase, REFUSED};
+use crate::view::hold::{HoldStatus, HoldView, Outcome, Phase};
 use crate::view::{DeploymentView, PodView, Strategy};
 
 /// How far ahead of this clock the Deployment controller's clock may be when it evaluates `minReadySeconds`.
@@ -94,11 +94,8 @@ fn open(
     let told =
         Held::new(deployment, victim, &situation, hold.spec.deadline, now).with_blocker(victim, unsupported, None, now);
     let status = HoldStatus {
-        phase: Phase::Active,
-        reason: told.reason.to_owned(),
-        message: told.awaited,
         restarted_at: hold.status.restarted_at.or(record.map(|record| record.restarted_at)),
-        ..hold.status.clone()
+        ..hold.status.waiting(told.reason, told.awaited, told.is_write_rejected, now)
     };
     note_awaited(deployment, hold, status)
 }
@@ -144,17 +141,14 @@ fn restart(
 ) -> Vec<Action> {
     let (name, victim, now) = (&deployment.name, &hold.spec.victim_name, input.now);
     let (reason, message) = match input.refused {
-        Some(why) => ("RestartRefused", format!("cannot restart Deployment {name} to replace the pod{REFUSED}{why}")),
+        Some(why) => ("RestartRefused", format!("cannot restart Deployment {name} to replace the pod (retrying): {why}")),
         None => ("Restarting", format!("restarting Deployment {name} to replace pod {victim}")),
     };
     let status = HoldStatus {
-        phase: Phase::Active,
-        reason: reason.to_owned(),
-        message,
         from_revision: deployment.revision,
         restarted_at: None,
         reverted_at: hold.status.reverted_at.or(reverted.then_some(now)),
-        ..hold.status.clone()
+        ..hold.status.waiting(reason, message, input.refused.is_some(), now)
     };
     let record = HandoverRecord {
         victim: hold.spec.victim_uid.clone(),
@@ -218,7 +212,7 @@ fn ended(input: &Input<'_>, hold: &HoldView, victim: Option<&PodView>, plan: &mu
     let came_back = leaving::landed_on_victim_node(input, hold);
     match (hold.status.phase, victim) {
         _ if came_back && !leaving::would_begin_on(input, &hold.spec.victim_node) => {
-            vec![Action::UpdateHold { hold: hold.object(), status: with_remark(&hold.status, NODE_STAYED) }]
+            vec![Action::UpdateHold { hold: hold.object(), status: with_node_removal_canceled(&hold.status, input.now) }]
         }
         (Phase::Completed, _) if came_back => Vec::new(),
         (Phase::Completed, _) => completed(input, hold, victim, plan),

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use crate::node_removal::NodeRemoval;
-use crate::view::hold::REFUSED;
 use crate::view::{AutoscalerView, DeploymentView, PodPhase, PodView, ReplicaSetView, Strategy, WorkloadKind};
 
 /// A Deployment and its related objects.
@@ -215,7 +214,7 @@ impl<'a> Replacement<'a> {
             Self::NotCreated => "the replacement pod has not been created yet".to_owned(),
             Self::AfterTermination => "the pod must terminate before it is replaced (strategy Recreate)".to_owned(),
             Self::Unschedulable(pod) => format!("replacement pod {} is unschedulable", pod.name),
-            Self::Refused(why) => format!("the replacement pod cannot be created{REFUSED}{why}"),
+            Self::Refused(why) => format!("the replacement pod cannot be created (retrying): {why}"),
             Self::AwaitsVolume(pod, claim) => format!(
                 "replacement pod {} is waiting for ReadWriteOnce PersistentVolumeClaim {claim}, which is in use on \
                  another node; set strategy Recreate",

@@ -64,6 +64,7 @@ fn held() -> EvictionAnswer {
         message: String::new(),
         deadline: after(600),
         retry_after_seconds: None,
+        is_write_rejected: false,
     });
     EvictionAnswer { answer, record: Some(hold(VICTIM, OLD).spec) }
 }

@@ -8,9 +8,6 @@ use jiff::{SignedDuration, Timestamp};
 use super::ObjectRef;
 use crate::view::DeploymentView;
 
-/// In a hold's message, the separator between a pending write and the API server's error for it.
-pub(crate) const REFUSED: &str = ", tried again and again: ";
-
 /// One held eviction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HoldView {
@@ -131,6 +128,10 @@ pub struct HoldStatus {
     pub released_at: Option<Timestamp>,
     /// When the pod was gone and the workload was fully available again.
     pub completed_at: Option<Timestamp>,
+    /// Since when the API server has rejected the restart, the scale-up or the replacement pod.
+    pub write_rejected_at: Option<Timestamp>,
+    /// When the node of a released hold was no longer being removed. Allows another proactive handover.
+    pub node_removal_canceled_at: Option<Timestamp>,
 }
 
 /// The state of a hold.
@@ -239,7 +240,18 @@ impl HoldView {
 impl HoldStatus {
     /// Returns whether the hold is waiting for a write that the API server rejects.
     pub fn is_refused(&self) -> bool {
-        self.phase == Phase::Active && self.message.contains(REFUSED)
+        self.phase == Phase::Active && self.write_rejected_at.is_some()
+    }
+
+    /// Returns the status of an active hold that is waiting for what `message` describes.
+    pub(crate) fn waiting(&self, reason: &str, message: String, is_write_rejected: bool, now: Timestamp) -> Self {
+        Self {
+            phase: Phase::Active,
+            reason: reason.to_owned(),
+            message,
+            write_rejected_at: is_write_rejected.then(|| self.write_rejected_at.unwrap_or(now)),
+            ..self.clone()
+        }
     }
 
     /// Returns whether the hold cannot progress without intervention. An unschedulable replacement is not treated as
@@ -266,6 +278,7 @@ impl HoldStatus {
             message,
             outcome: Some(outcome),
             released_at: Some(now),
+            write_rejected_at: None,
             ..self.clone()
         }
     }

@@ -15,7 +15,7 @@ use crate::simulation::Simulator;
 const MAX_SHOWN: usize = 3;
 
 /// The prefix of the sentence that reports how far a timed-out search got.
-pub const TIME_WAS_UP: &str = "Time was up";
+pub const TIME_WAS_UP: &str = "The search timed out";
 
 pub(super) fn diagnosis(
     context: &PlanContext<'_>,

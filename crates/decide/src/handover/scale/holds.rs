@@ -16,7 +16,7 @@ use crate::handover::plan::{Input, Plan};
 use crate::handover::{LivePod, Workload};
 use crate::policy::{Trigger, Unsupported};
 use crate::view::PodView;
-use crate::view::hold::{HoldStatus, HoldTrigger, HoldView, Outcome, Phase, REFUSED};
+use crate::view::hold::{HoldStatus, HoldTrigger, HoldView, Outcome, Phase};
 use crate::view::surge::SurgeRecord;
 
 /// An open hold whose pod is not terminating.
@@ -245,9 +245,9 @@ pub(super) fn waiting(
     let Open { hold, victim } = open;
     let awaited = awaited(workload, victim, input.now);
     let told = Held::awaiting_stand_in(workload, victim, &awaited, hold.spec.deadline, input.now);
-    let refusal = input.refused.map(|why| format!("cannot add a surge replica{REFUSED}{why}"));
+    let refusal = input.refused.map(|why| format!("cannot add a surge replica (retrying): {why}"));
     let told = told.with_blocker(victim, unsupported, refusal.as_deref(), input.now);
-    HoldStatus { phase: Phase::Active, reason: told.reason.to_owned(), message: told.awaited, ..hold.status.clone() }
+    hold.status.waiting(told.reason, told.awaited, told.is_write_rejected, input.now)
 }
 
 /// Updates the status of a waiting hold if it changed, and schedules a reconcile for its deadline.

@@ -59,7 +59,7 @@ impl Default for Laws {
 
 /// Checks a write to a hold's status.
 pub(super) fn watch_hold(before: &HoldStatus, now: &HoldStatus) {
-    let guards = matches!(&*now.reason, "Restarting" | "RollingBack") || now.message.contains("is withdrawn");
+    let guards = matches!(&*now.reason, "Restarting" | "RollingBack") || now.message.contains("rolling back the restart");
     assert!(before != now || guards, "a write that changes nothing, and guards nothing");
     assert!(before.phase <= now.phase, "a hold went back from {:?} to {:?}", before.phase, now.phase);
     if before.phase.is_released() {

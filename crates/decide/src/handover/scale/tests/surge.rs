@@ -44,7 +44,7 @@ fn a_refused_surge_is_said_in_the_hold() {
         Action::UpdateHold { status, .. } => Some((status.reason, status.message)),
         _ => None,
     });
-    let message = "cannot add a surge replica, tried again and again: missing permission";
+    let message = "cannot add a surge replica (retrying): missing permission";
     assert_eq!(told, Some(("AwaitingSurge".to_owned(), message.to_owned())));
 }
 

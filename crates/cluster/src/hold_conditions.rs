@@ -1,0 +1,60 @@
+//! Stores parts of a hold's status as the conditions of its EvictionHold, and reads them back.
+//!
+//! A false condition is omitted, so that it needs no stored transition time.
+
+use belay_api::{EvictionHoldStatus, HoldPhase};
+use belay_decide::view::hold::HoldStatus;
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+
+const RELEASED: &str = "Released";
+const WRITE_REJECTED: &str = "WriteRejected";
+const NODE_REMOVAL_CANCELED: &str = "NodeRemovalCanceled";
+
+/// Version 0.1.0 stores these phrases in `status.message` instead of the conditions.
+const LEGACY_WRITE_REJECTED: &str = ", tried again and again: ";
+const LEGACY_NODE_REMOVAL_CANCELED: &str = "its node has stayed";
+
+/// Returns the conditions to store for a status.
+pub(crate) fn from_status(status: &HoldStatus) -> Vec<Condition> {
+    let (reason, message) = (status.reason.as_str(), status.message.as_str());
+    let conditions = [
+        (RELEASED, status.released_at, reason, message),
+        (WRITE_REJECTED, status.write_rejected_at, reason, message),
+        (NODE_REMOVAL_CANCELED, status.node_removal_canceled_at, "", "the pod's node is no longer being removed"),
+    ];
+    conditions
+        .into_iter()
+        .filter_map(|(kind, since, reason, message)| {
+            Some(Condition {
+                type_: kind.to_owned(),
+                status: "True".to_owned(),
+                reason: if reason.is_empty() { kind } else { reason }.to_owned(),
+                message: message.to_owned(),
+                last_transition_time: Time(since?),
+                observed_generation: None,
+            })
+        })
+        .collect()
+}
+
+/// Returns since when the API server has rejected the write that an active hold is waiting for.
+pub(crate) fn write_rejected_at(status: &EvictionHoldStatus, requested_at: Timestamp) -> Option<Timestamp> {
+    since(status, WRITE_REJECTED, LEGACY_WRITE_REJECTED, requested_at)
+        .filter(|_| status.phase == Some(HoldPhase::Active))
+}
+
+/// Returns when the hold's node was no longer being removed.
+pub(crate) fn node_removal_canceled_at(status: &EvictionHoldStatus, requested_at: Timestamp) -> Option<Timestamp> {
+    since(status, NODE_REMOVAL_CANCELED, LEGACY_NODE_REMOVAL_CANCELED, requested_at)
+}
+
+/// Returns the transition time of a true condition. A legacy phrase has no time, so `requested_at` is used for it.
+fn since(status: &EvictionHoldStatus, kind: &str, legacy_phrase: &str, requested_at: Timestamp) -> Option<Timestamp> {
+    let condition = status.conditions.iter().find(|condition| condition.type_ == kind && condition.status == "True");
+    let has_phrase = status.message.as_ref().is_some_and(|message| message.contains(legacy_phrase));
+    condition.map(|condition| condition.last_transition_time.0).or(has_phrase.then_some(requested_at))
+}
+
+#[cfg(test)]
+mod tests;
