@@ -1,17 +1,20 @@
-//! Which devices a pod's ResourceClaims are given: dynamic resource allocation as kube-scheduler does it
+//! Dynamic Resource Allocation (DRA): selects the devices for a pod's ResourceClaims, as kube-scheduler does
 //! (`k8s.io/dynamic-resource-allocation/structured`).
 //!
-//! A [`Catalog`] holds what does not hang on a node: classes, claims and selectors. An [`Inventory`] holds the devices of
-//! some nodes, a [`Usage`] which of them are taken. [`Inventory::allocate`] answers for one pod on one node.
+//! A [`Catalog`] stores what is independent of nodes: DeviceClasses, claims and selectors. An [`Inventory`] stores the
+//! devices of a set of nodes, and a [`Usage`] tracks which are allocated. [`Inventory::allocate`] allocates devices for
+//! one pod on one node.
 //!
-//! It picks the very devices that kube-scheduler picks, but for these cases:
+//! The allocator selects the same devices as kube-scheduler, with these exceptions:
 //!
-//! - Admin access takes no shared counters and needs none (kubernetes/kubernetes#140729).
-//! - Pools are always tried by name. With the default gates of 1.35 and before, kube-scheduler's order is left to chance.
-//! - A pool is judged as a whole, as the API describes it: only its newest generation counts, and it is incomplete or invalid
-//!   for all its nodes. kube-scheduler looks no further than a node's own slices if these are as many as they say.
-//! - A selector that does not compile is a fault of its claim, also where no device would be asked by it.
-//! - Derived attributes and compatibility groups are treated as with their gates off.
+//! - Admin access neither consumes nor requires shared counters (kubernetes/kubernetes#140729).
+//! - Pools are always tried in name order. With the default feature gates of Kubernetes 1.35 and earlier,
+//!   kube-scheduler's order is random.
+//! - A pool is validated as a whole, as the API specifies: only its newest generation is used, and an incomplete or
+//!   invalid pool is unusable on all its nodes. kube-scheduler checks only a node's own slices if their number matches
+//!   `resourceSliceCount`.
+//! - A selector that does not compile makes its claim invalid, even if it would not be evaluated for any device.
+//! - Derived attributes and compatibility groups are treated as if their feature gates were disabled.
 
 mod allocate;
 mod allocation;

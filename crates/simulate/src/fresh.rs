@@ -1,4 +1,4 @@
-//! Nodes that do not exist yet: what they could be, what they would carry, and what they would cost.
+//! Predicts new nodes: their instance types, their DaemonSet and static pods, and their price.
 
 pub(crate) mod carried;
 mod input;

@@ -1,4 +1,4 @@
-//! One pod on one node: first what can be told by counting, without any memory of its own, then the search.
+//! Allocates devices for one pod on one node. Counting checks, which need no heap memory, run before the search.
 
 use super::claim::{Alternative, MAX_RESULTS};
 use super::search::Search;
@@ -6,55 +6,55 @@ use super::selectors::Verdict;
 use super::usage::{lack, wide};
 use super::{Allocation, Catalog, DeviceId, Inventory, Spec, Usage};
 
-/// Why a pod gets no devices on a node. [`Inventory::explain`] has words for it.
+/// The reason why devices cannot be allocated for a pod on a node. [`Inventory::explain`] formats it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub(super) claim: u32,
-    /// Its place in the claim.
+    /// The request's index in the claim.
     pub(super) request: u32,
     pub(super) cause: Cause,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// There are too few devices for the request, even if it were alone.
+    /// The request has too few devices, even without the pod's other requests.
     TooFew,
-    /// There is no way to serve it together with the pod's other requests and the constraints.
+    /// The request cannot be satisfied together with the pod's other requests and the constraints.
     NoCombination,
     Fault,
     SelectorFails {
         filter: u32,
         device: DeviceId,
     },
-    /// It is for `All`, and a pool of the node cannot be used.
+    /// The request has `allocationMode: All`, and one of the node's pools is unusable.
     AllOfUnusablePool,
-    /// It is for `All`, and with this device these would break a constraint.
+    /// The request has `allocationMode: All`, and this device violates a constraint.
     AllBreakConstraint(DeviceId),
-    /// With `All` that the node has, the claim has too many.
+    /// `allocationMode: All` matches more devices on the node than a claim can have.
     TooManyResults,
     TooManySteps,
     TooManyDevices,
 }
 
 impl Refusal {
-    /// The place of the claim that is refused, among those that were asked for.
+    /// Returns the index of the failed claim in the list passed to [`Inventory::allocate`].
     pub fn claim(self) -> usize {
         self.claim as usize
     }
 
-    /// The claim has a fault, or a selector fails: kube-scheduler then puts the pod on no node.
+    /// Returns whether the claim is invalid or a selector fails. kube-scheduler then schedules the pod on no node.
     pub fn is_for_all_nodes(self) -> bool {
         matches!(self.cause, Cause::Fault | Cause::SelectorFails { .. })
     }
 
-    /// kube-scheduler breaks off its attempt with an error when it comes to this node. That is so for all that
-    /// [`Self::is_for_all_nodes`], and where `All` meets an unusable pool, a constraint or more devices than a claim can have.
+    /// Returns whether kube-scheduler aborts with an error when it reaches this node. This includes
+    /// [`Self::is_for_all_nodes`], and `All` requests that hit an unusable pool, a constraint or the device limit.
     pub fn is_error(self) -> bool {
         self.is_for_all_nodes()
             || matches!(self.cause, Cause::AllOfUnusablePool | Cause::AllBreakConstraint(_) | Cause::TooManyResults)
     }
 
-    /// The search came to one of its limits: there may be a way that was not found.
+    /// Returns whether the search reached a limit, so a valid allocation may still exist.
     pub fn is_given_up(self) -> bool {
         matches!(self.cause, Cause::TooManySteps | Cause::TooManyDevices)
     }
@@ -64,7 +64,7 @@ impl Refusal {
     }
 }
 
-/// What is asked, and of what.
+/// The inputs of one allocation attempt.
 #[derive(Clone, Copy)]
 pub(super) struct AllocationQuery<'a> {
     pub(super) inventory: &'a Inventory,
@@ -75,7 +75,7 @@ pub(super) struct AllocationQuery<'a> {
 }
 
 impl Inventory {
-    /// Devices for all claims of a pod on a node, an allocation for each. Nothing is taken by it.
+    /// Returns one allocation for each of a pod's claims on a node. Does not mark the devices as used.
     pub fn allocate(
         &self,
         catalog: &Catalog,
@@ -91,7 +91,7 @@ impl Inventory {
 }
 
 impl AllocationQuery<'_> {
-    /// What kube-scheduler checks before it tries any device.
+    /// Runs the checks that kube-scheduler runs before it tries any device.
     #[inline]
     fn check(&self) -> Result<(), Refusal> {
         if let Some(claim) = self.claims.iter().position(|spec| self.catalog.fault(*spec).is_some()) {
@@ -126,7 +126,7 @@ impl AllocationQuery<'_> {
         })
     }
 
-    /// What `All` means: those that are selected and would have the capacity if nobody used them, free or not.
+    /// Returns the devices that `All` selects: those that match and have enough total capacity, whether free or not.
     pub(super) fn all(&self, asked: &Alternative) -> impl Iterator<Item = DeviceId> {
         let seen = self.inventory.seen_from(self.node);
         seen.filter(move |id| self.verdict(asked, *id) == Verdict::Matches && self.is_large_enough(asked, *id))
@@ -147,7 +147,7 @@ impl AllocationQuery<'_> {
         self.usage.obstacle(self.inventory, self.catalog, asked, device).is_none()
     }
 
-    /// Shows each device that a request could have if it were alone, and each on which its selectors fail.
+    /// Visits each device that is available to this request in isolation, and each device on which its selectors fail.
     #[inline]
     pub(super) fn candidates(&self, asked: &Alternative, mut show: impl FnMut(DeviceId, Verdict)) {
         for run in &self.inventory.nodes[self.node as usize].runs {
@@ -168,7 +168,7 @@ impl AllocationQuery<'_> {
         }
     }
 
-    /// Refuses the first request that has too few devices even alone, unless the search may meet an error before it.
+    /// Rejects the first request that has too few devices in isolation, unless the search could hit an error first.
     #[inline]
     fn count(&self) -> Result<(), Refusal> {
         for (claim, spec) in self.claims.iter().enumerate() {

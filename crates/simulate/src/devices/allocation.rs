@@ -1,4 +1,4 @@
-//! What one claim holds.
+//! The devices allocated to one claim.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use super::{DeviceId, Inventory};
 use crate::objects::{AllocationResult, Expression, NodeSelector, NodeTerm};
 use crate::quantity::Quantity;
 
-/// The devices of one claim, in one inventory.
+/// The devices allocated to one claim from one inventory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Allocation {
     pub(super) holds: Vec<Hold>,
-    /// For which it was made; absent for that of a live claim.
+    /// The node that the allocation was computed for. `None` if it was read from an existing claim.
     pub(super) node: Option<u32>,
 }
 
@@ -20,34 +20,30 @@ pub(super) struct Hold {
     pub(super) request: Arc<str>,
     pub(super) device: DeviceId,
     pub(super) admin_access: bool,
-    /// What it takes of each of the device's capacities; absent where it has the whole device.
+    /// The amount consumed of each of the device's capacities. `None` if the device is allocated exclusively.
     pub(super) share: Option<Box<[Quantity]>>,
 }
 
-/// A device that a request was given.
+/// A device allocated to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Allocated<'a> {
-    /// `gpu`, or `main/medium` for an alternative.
+    /// The request name, such as `gpu`, or `main/medium` for a subrequest.
     pub request: &'a str,
-    /// The device.
     pub device: DeviceId,
-    /// It takes nothing from others.
+    /// Whether this is admin access, which leaves the device available to other claims.
     pub admin_access: bool,
 }
 
-/// From which nodes the devices of an allocation can be used.
+/// The nodes that can access the devices of an allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// All.
     Everywhere,
-    /// This one.
     Node(u32),
-    /// Those that this matches.
     Selector(NodeSelector),
 }
 
 impl Allocation {
-    /// In the order of the requests.
+    /// Returns the allocated devices in request order.
     pub fn results(&self) -> impl Iterator<Item = Allocated<'_>> {
         let holds = self.holds.iter();
         holds.map(|hold| Allocated { request: &hold.request, device: hold.device, admin_access: hold.admin_access })
@@ -55,7 +51,7 @@ impl Allocation {
 }
 
 impl Inventory {
-    /// What a live claim holds. Devices that the inventory does not have are passed over.
+    /// Converts the allocation of an existing claim. Skips devices that are not in the inventory.
     pub fn allocation(&self, live: &AllocationResult) -> Allocation {
         let holds = live.devices.results.iter().filter_map(|result| {
             let device = self.find(&result.driver, &result.pool, &result.device)?;
@@ -67,7 +63,7 @@ impl Inventory {
         Allocation { holds: holds.collect(), node: None }
     }
 
-    /// The `nodeSelector` of an allocation that [`Self::allocate`] made.
+    /// Returns the `nodeSelector` of an allocation from [`Self::allocate`].
     pub fn reach(&self, allocation: &Allocation) -> Reach {
         let mut all = NodeTerm::default();
         for device in allocation.holds.iter().map(|hold| self.get(hold.device)) {
@@ -75,7 +71,7 @@ impl Inventory {
                 Place::Selected(number) => &*self.selections[number as usize].selector.node_selector_terms,
                 _ => &[],
             };
-            // The API allows a slice one term. Of several it is not kept which one matched, so the node is all that is sure.
+            // The API allows one term per slice. With several, the matching term is unknown, so bind to the node.
             let is_bound = device.binds_to_node || matches!(device.place, Place::Local(_)) || terms.len() > 1;
             if let Some(node) = allocation.node.filter(|_| is_bound) {
                 return Reach::Node(node);

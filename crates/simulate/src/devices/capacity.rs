@@ -1,10 +1,10 @@
-//! How much of a device's capacity a request takes (`consumable_capacity.go` of upstream's allocator).
+//! Computes how much of a device's capacity a request consumes (`consumable_capacity.go` in the upstream allocator).
 
 use crate::objects::{CapacityRequestPolicyRange, DeviceCapacity};
 use crate::quantity::Quantity;
 
-/// What is asked for, rounded up to what the policy gives out; absent where it gives out no such amount. Who asks for
-/// nothing takes the default, or all.
+/// Returns the requested amount, rounded up according to the `requestPolicy`, or `None` if the policy does not allow
+/// it. A request without an amount consumes the policy's default, or the full capacity if there is none.
 pub(super) fn consumed(capacity: &DeviceCapacity, asked: Option<Quantity>, is_fractional: bool) -> Option<Quantity> {
     let amount = match (&capacity.request_policy, asked) {
         (None, asked) => asked.unwrap_or(capacity.value),
@@ -28,7 +28,7 @@ fn next_step(range: &CapacityRequestPolicyRange, wanted: Quantity, is_fractional
     let Some(step) = range.step.filter(|step| *step > Quantity::ZERO && wanted >= min) else {
         return Some(wanted.max(min));
     };
-    // Without DRAFractionalCapacityRange all three are first rounded up to whole ones.
+    // Without DRAFractionalCapacityRange, all three values are first rounded up to integers.
     let milli = |amount: Quantity| if is_fractional { amount } else { Quantity::from_units(amount.units()) }.milli();
     let (min, step) = (milli(min), milli(step));
     let above = milli(wanted).abs_diff(min).checked_next_multiple_of(step.unsigned_abs())?;

@@ -1,4 +1,4 @@
-//! What does not hang on a node: classes, taint rules, claims and selectors.
+//! DRA data that is independent of nodes: DeviceClasses, DeviceTaintRules, claims and selectors.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -9,32 +9,32 @@ use super::claim::{Claim, Fault};
 use super::selectors::Selectors;
 use crate::objects::{DeviceClass, DeviceSelector, DeviceTaintRule, DeviceTaintRuleSpec, ResourceClaimSpec};
 
-/// With a class's name, the extended resource that each class backs (`ResourceDeviceClassPrefix` of the API).
+/// The prefix of each DeviceClass's implicit extended resource name (`ResourceDeviceClassPrefix` in the API).
 const IMPLICIT_RESOURCE: &str = "deviceclass.resource.kubernetes.io/";
 
-/// The spec of a claim, as a number of its catalog. Equal specs have the same.
+/// The ID of a ResourceClaim spec in a [`Catalog`]. Equal specs have the same ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Spec(u32);
 
-/// What all inventories of a cluster share.
+/// The data shared by all inventories of a cluster.
 #[derive(Debug, Default)]
 pub struct Catalog {
     pub(super) features: Features,
     pub(super) rules: Vec<DeviceTaintRuleSpec>,
     pub(super) selectors: Selectors,
     classes: BTreeMap<String, Vec<DeviceSelector>>,
-    /// The class of each extended resource that one names.
+    /// DeviceClass names by `extendedResourceName`.
     extended_resources: BTreeMap<String, String>,
     claims: Vec<Claim>,
     specs: HashMap<ResourceClaimSpec, Spec>,
 }
 
 impl Catalog {
-    /// One without claims.
+    /// Creates a catalog without claims.
     pub fn new(features: Features, classes: &[DeviceClass], rules: &[DeviceTaintRule]) -> Self {
         let mut backing: Vec<_> =
             classes.iter().filter(|class| !class.spec.extended_resource_name.is_empty()).collect();
-        // The last one stays: the newest, then the first by name (`deviceclass/extendedresourcecache`).
+        // The last entry wins: the newest class, then the first by name (`deviceclass/extendedresourcecache`).
         backing.sort_by_key(|class| (class.metadata.creation_timestamp, Reverse(&class.metadata.name)));
         let backing =
             backing.iter().map(|class| (class.spec.extended_resource_name.clone(), class.metadata.name.clone()));
@@ -47,12 +47,11 @@ impl Catalog {
         }
     }
 
-    /// Which gates are on.
     pub fn features(&self) -> Features {
         self.features
     }
 
-    /// The number of a spec. What is wrong with it is told by [`Self::fault`].
+    /// Interns a claim spec and returns its ID. [`Self::fault`] reports whether the spec is invalid.
     pub fn claim(&mut self, spec: &ResourceClaimSpec) -> Spec {
         if let Some(known) = self.specs.get(spec) {
             return *known;
@@ -63,12 +62,12 @@ impl Catalog {
         number
     }
 
-    /// Why no node can give it devices, whatever it has.
+    /// Returns the reason why the claim cannot be allocated on any node, if there is one.
     pub fn fault(&self, spec: Spec) -> Option<&Fault> {
         self.get(spec).fault.as_ref()
     }
 
-    /// The class that backs an extended resource; none while the gate is off.
+    /// Returns the DeviceClass that backs an extended resource. Returns `None` if `DRAExtendedResource` is disabled.
     pub fn extended_resource(&self, name: &str) -> Option<&str> {
         let class = match name.strip_prefix(IMPLICIT_RESOURCE) {
             Some(class) => self.classes.get_key_value(class).map(|(name, _)| name),
@@ -77,19 +76,19 @@ impl Catalog {
         class.filter(|_| self.features.extended_resources).map(String::as_str)
     }
 
-    /// The selectors of its requests and of their classes, each once.
+    /// Returns the distinct selector expressions of a claim's requests and their DeviceClasses.
     pub fn expressions(&self, spec: Spec) -> impl Iterator<Item = &str> {
         let all = self.get(spec).alternatives().flat_map(|alternative| self.selectors.expressions(alternative.filter));
         all.collect::<BTreeSet<_>>().into_iter()
     }
 
-    /// The selectors of one request and of its class; `main/medium` names an alternative, as in an allocation.
+    /// Returns the selector expressions of one request and its DeviceClass. Name a subrequest as `main/medium`.
     pub fn expressions_of(&self, spec: Spec, request: &str) -> impl Iterator<Item = &str> {
         let named = self.get(spec).alternatives().find(|alternative| *alternative.name == *request);
         named.into_iter().flat_map(|alternative| self.selectors.expressions(alternative.filter))
     }
 
-    /// How often a selector has been evaluated so far.
+    /// Returns the total number of selector evaluations.
     pub fn evaluations(&self) -> u64 {
         self.selectors.evaluations.load(Ordering::Relaxed)
     }

@@ -1,8 +1,8 @@
-//! The CEL of device selectors (`k8s.io/dynamic-resource-allocation/cel`).
+//! CEL for device selectors (`k8s.io/dynamic-resource-allocation/cel`).
 //!
-//! The `cel` crate parses. Its interpreter knows no budget and does not tell what it has read, and selectors come from any
-//! user of a cluster: so the tree is evaluated here, step by counted step. Types are not checked beforehand, as the API
-//! server does it: what that would refuse fails here when it is evaluated.
+//! The `cel` crate only parses. Its interpreter has no cost limit and does not report which fields it read, and any
+//! cluster user can write a selector. This module therefore evaluates the syntax tree itself and counts the steps.
+//! Unlike the API server, it does not check types in advance, so a type error occurs during evaluation.
 
 mod evaluate;
 mod functions;
@@ -22,21 +22,21 @@ use self::tree::{MAX_DEPTH, Node};
 pub(super) use self::value::Value;
 use super::kinds::{Kind, Table};
 
-/// Longest expression, in bytes (`CELSelectorExpressionMaxLength` of the API).
+/// The maximum expression length in bytes (`CELSelectorExpressionMaxLength` in the API).
 const MAX_LENGTH: usize = 10 * 1024;
 
-/// What the parser may take for each byte: up to 100 KiB for a level of nesting, which takes two bytes at least. Only pages
-/// that it touches are real.
+/// The parser's stack size per input byte. A nesting level needs up to 100 KiB of stack and at least two bytes of
+/// input. Only the pages that the parser touches use physical memory.
 const PARSER_STACK_PER_BYTE: usize = 64 << 10;
 
-/// And for the shortest expression.
+/// The parser's base stack size.
 const PARSER_STACK: usize = 8 << 20;
 
 /// A compiled selector.
 #[derive(Debug)]
 pub(super) struct Program(Node);
 
-/// An attribute or a capacity that was asked for.
+/// An attribute or capacity that an evaluation read.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Read {
     pub(super) table: Table,
@@ -44,19 +44,19 @@ pub(super) struct Read {
     pub(super) id: Arc<str>,
 }
 
-/// What of a device's attributes and capacities an answer hangs on.
+/// The attributes and capacities that an evaluation's result depends on.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
     pub(super) fields: Vec<Read>,
-    /// It has asked which there are.
+    /// Whether the expression enumerated the fields, so that its result depends on all of them.
     pub(super) is_everything: bool,
 }
 
-/// Why an evaluation has no answer.
+/// An evaluation error.
 #[derive(Clone, Debug)]
 pub(super) enum Failure {
     NoSuchKey(Value),
-    /// A function or an operator got values that it is not for.
+    /// A function or operator received arguments of the wrong types.
     Types(&'static str),
     TooCostly,
     Other(&'static str),
@@ -66,21 +66,21 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoSuchKey(Value::Text(key)) => {
-                write!(f, "no such key: {key:.64}; where not all devices have it, ask with has() first")
+                write!(f, "no such key: {key:.64}; if only some devices have this key, check it with has() first")
             }
             Self::NoSuchKey(_) => f.write_str("no such key"),
-            Self::Types(function) => write!(f, "{function} does not take values of these types"),
-            Self::TooCostly => write!(f, "it takes more than the limit of {MAX_COST} steps"),
+            Self::Types(function) => write!(f, "invalid argument types for {function}"),
+            Self::TooCostly => write!(f, "evaluation exceeds the limit of {MAX_COST} steps"),
             Self::Other(what) => f.write_str(what),
         }
     }
 }
 
 impl Program {
-    /// Parses on a stack that no text of that length can exhaust, and frees the parser's tree there as well.
+    /// Compiles an expression. The syntax tree is built and dropped on a thread whose stack is sized for the input.
     pub(super) fn compile(text: &str) -> Result<Self, String> {
         if text.len() > MAX_LENGTH {
-            return Err(format!("it is {} bytes long, and the limit is {MAX_LENGTH}", text.len()));
+            return Err(format!("expression length of {} bytes exceeds the limit of {MAX_LENGTH}", text.len()));
         }
         let parse = || {
             let parser = Parser::new().enable_optional_syntax(true).max_recursion_depth(MAX_DEPTH);
@@ -90,7 +90,7 @@ impl Program {
                 }
                 let first = errors.errors.iter().min_by_key(|error| error.pos);
                 first.map_or_else(unreadable, |error| {
-                    // It goes on to list every token that it would have liked.
+                    // Drop the long list of expected tokens.
                     let (problem, _) = error.msg.split_once(" expecting {").unwrap_or((&error.msg, ""));
                     let problem = problem.trim_start_matches("Syntax error: ");
                     format!("line {}, column {}: {problem:.120}", error.pos.0, error.pos.1)
@@ -105,13 +105,13 @@ impl Program {
         })
     }
 
-    /// Whether it holds for a device, and what of the device that hangs on.
+    /// Returns whether the selector matches a device, and which fields the result depends on.
     pub(super) fn evaluate(&self, device: &Kind) -> (Result<bool, Failure>, Reads) {
         let mut evaluation = Evaluation::new(device);
         let answer = match evaluation.of(&self.0) {
             _ if evaluation.budget.is_spent() => Err(Failure::TooCostly),
             Ok(Value::Bool(holds)) => Ok(holds),
-            Ok(_) => Err(Failure::Other("its value is neither true nor false")),
+            Ok(_) => Err(Failure::Other("expression does not evaluate to a bool")),
             Err(failure) => Err(failure),
         };
         (answer, evaluation.reads)
@@ -119,5 +119,5 @@ impl Program {
 }
 
 fn unreadable() -> String {
-    "it cannot be parsed".to_owned()
+    "failed to parse the expression".to_owned()
 }

@@ -1,4 +1,4 @@
-//! The spec of a claim, checked and ready to be asked.
+//! Validated and compiled ResourceClaim specs.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,45 +12,36 @@ use crate::objects::{
 };
 use crate::quantity::Quantity;
 
-/// The most devices of one claim (`AllocationResultsMaxSize` of the API).
+/// The maximum number of devices per claim (`AllocationResultsMaxSize` in the API).
 pub(super) const MAX_RESULTS: usize = 32;
 
-/// The most constraints of one claim (`DeviceConstraintsMaxSize` of the API).
+/// The maximum number of constraints per claim (`DeviceConstraintsMaxSize` in the API).
 const MAX_CONSTRAINTS: usize = 32;
 
-/// Why a claim cannot be allocated on any node.
+/// The reason why a claim cannot be allocated on any node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// A request names a DeviceClass that does not exist.
-    ClassNotFound {
-        /// Its name.
-        class: String,
-    },
+    /// A request references a DeviceClass that does not exist.
+    ClassNotFound { class: String },
     /// A selector does not compile.
     InvalidSelector {
-        /// Whose it is: `request gpu`, `class gpu.example.com`.
+        /// The selector's owner, such as `request gpu` or `DeviceClass gpu.example.com`.
         of: String,
-        /// What is wrong with it.
         problem: String,
     },
-    /// A request needs a feature gate that is off.
-    FeatureOff {
-        /// The request's name.
-        request: String,
-        /// The gate's.
-        gate: &'static str,
-    },
-    /// Something else, in words.
+    /// A request requires a feature gate that is disabled.
+    FeatureOff { request: String, gate: &'static str },
+    /// Any other error, with its message.
     Other(String),
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::ClassNotFound { class } => write!(f, "there is no DeviceClass {class}"),
-            Self::InvalidSelector { of, problem } => write!(f, "a selector of the {of} cannot be used: {problem}"),
+            Self::ClassNotFound { class } => write!(f, "DeviceClass {class} not found"),
+            Self::InvalidSelector { of: source, problem } => write!(f, "cannot compile a selector in {source}: {problem}"),
             Self::FeatureOff { request, gate } => {
-                write!(f, "the request {request} needs the feature gate {gate}, which is off")
+                write!(f, "request {request} requires feature gate {gate}, which is disabled")
             }
             Self::Other(what) => f.write_str(what),
         }
@@ -61,49 +52,49 @@ impl fmt::Display for Fault {
 pub(super) struct Claim {
     pub(super) requests: Vec<Request>,
     pub(super) constraints: Vec<Constraint>,
-    /// The first one.
+    /// The first error found.
     pub(super) fault: Option<Fault>,
-    /// One of its requests is for `All`.
+    /// Whether any request has `allocationMode: All`.
     pub(super) asks_for_all: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Request {
     pub(super) name: String,
-    /// Those of `firstAvailable`, or the one of `exactly`.
+    /// The subrequests of `firstAvailable`, or the single `exactly` request.
     pub(super) alternatives: Vec<Alternative>,
 }
 
 #[derive(Debug)]
 pub(super) struct Alternative {
-    /// As in an allocation: `gpu`, `main/medium`.
+    /// The name used in allocation results, such as `gpu` or `main/medium`.
     pub(super) name: Arc<str>,
     pub(super) class: String,
     pub(super) filter: u32,
-    /// Absent for `All`.
+    /// `None` for `allocationMode: All`.
     pub(super) count: Option<usize>,
     pub(super) admin_access: bool,
     tolerations: Vec<DeviceToleration>,
     pub(super) capacity: BTreeMap<String, Quantity>,
-    /// The places of the claim's constraints that hold for it.
+    /// The indexes of the claim's constraints that apply to this alternative.
     pub(super) constraints: Vec<usize>,
 }
 
 #[derive(Debug)]
 pub(super) struct Constraint {
-    /// `distinctAttribute`, else `matchAttribute`.
+    /// True for `distinctAttribute`, false for `matchAttribute`.
     pub(super) is_distinct: bool,
     pub(super) domain: String,
     pub(super) id: String,
 }
 
 impl Alternative {
-    /// A device that breaks the constraint is then an error, and not passed over.
+    /// Returns whether this is a constrained `All` request, for which a violating device is an error, not skipped.
     pub(super) fn is_for_all_under_constraint(&self) -> bool {
         self.count.is_none() && !self.constraints.is_empty()
     }
 
-    /// As `resourceclaim.ToleratesTaint` has it.
+    /// Returns whether the request tolerates a taint, as `resourceclaim.ToleratesTaint` does.
     pub(super) fn tolerates(&self, taint: &DeviceTaint) -> bool {
         let is_for = |asked: &str, has: &str| asked.is_empty() || asked == has;
         self.tolerations.iter().any(|toleration| {
@@ -130,11 +121,10 @@ impl Claim {
         let least = |request: &Request| request.alternatives.iter().map(|one| one.count.unwrap_or(0)).min();
         let least = requests.iter().filter_map(least).fold(0, usize::saturating_add);
         if least > MAX_RESULTS {
-            reader.other(format!("it asks for {least} devices, and a claim can have at most {MAX_RESULTS}"));
+            reader.other(format!("requests {least} devices, but the limit is {MAX_RESULTS} per claim"));
         }
         if written.len() > MAX_CONSTRAINTS {
-            reader
-                .other(format!("it has {} constraints, and a claim can have at most {MAX_CONSTRAINTS}", written.len()));
+            reader.other(format!("has {} constraints, but the limit is {MAX_CONSTRAINTS} per claim", written.len()));
         }
         let constraints = constraints.iter().map(|constraint| reader.constraint(constraint)).collect();
         let asks_for_all = requests.iter().flat_map(|request| &request.alternatives).any(|one| one.count.is_none());
@@ -146,7 +136,7 @@ impl Claim {
     }
 }
 
-/// Reads on after a fault, so that the other requests can still be asked what they select.
+/// A compiler for claim specs. It continues after an error, so that the other requests can still be matched to devices.
 struct Reader<'a> {
     features: Features,
     classes: &'a BTreeMap<String, Vec<DeviceSelector>>,
@@ -171,7 +161,7 @@ impl Reader<'_> {
         let alternatives = match (&request.exactly, &*request.first_available) {
             (Some(exactly), []) => self.alternative(name, name, exactly).into_iter().collect(),
             (None, []) => {
-                self.other(format!("the request {name} has neither exactly nor firstAvailable"));
+                self.other(format!("request {name} must set either exactly or firstAvailable"));
                 Vec::new()
             }
             (_, several) => {
@@ -184,9 +174,9 @@ impl Reader<'_> {
         Request { name: name.clone(), alternatives }
     }
 
-    /// Absent where it cannot be told what it selects.
+    /// Compiles one alternative. Returns `None` if its DeviceClass is missing or a selector is invalid.
     fn alternative(&mut self, main: &str, name: &str, request: &ExactDeviceRequest) -> Option<Alternative> {
-        // Also `adminAccess: false` is refused without the gate.
+        // Without the feature gate, even `adminAccess: false` is rejected.
         if request.admin_access.is_some() {
             self.needs(name, "DRAAdminAccess", self.features.admin_access);
         }
@@ -194,13 +184,13 @@ impl Reader<'_> {
             self.needs(name, "DRAConsumableCapacity", self.features.consumable_capacity);
         }
         if !request.derived_attributes.is_empty() {
-            self.other(format!("the request {name} has derivedAttributes, which Belay does not simulate"));
+            self.other(format!("request {name} uses derivedAttributes, which Belay does not simulate"));
         }
         let count = match (&*request.allocation_mode, usize::try_from(request.count)) {
             ("All", _) => None,
             ("" | "ExactCount", Ok(count)) => Some(count.max(1)),
             _ => {
-                self.other(format!("the request {name} asks neither for All nor for an ExactCount of 1 or more"));
+                self.other(format!("request {name} must use allocationMode All, or ExactCount with a positive count"));
                 Some(1)
             }
         };
@@ -209,7 +199,7 @@ impl Reader<'_> {
             self.fault.get_or_insert(Fault::ClassNotFound { class: class.clone() });
             return None;
         };
-        let mut selectors = self.compile(of_class, "class", class)?;
+        let mut selectors = self.compile(of_class, "DeviceClass", class)?;
         selectors.append(&mut self.compile(&request.selectors, "request", name)?);
         let holds = |place: &usize| {
             let named = &self.constraints[*place].requests;
@@ -233,7 +223,7 @@ impl Reader<'_> {
             let problem = match compiled {
                 Some((number, None)) => return Some(number),
                 Some((_, Some(problem))) => problem.to_owned(),
-                None => "it has no cel".to_owned(),
+                None => "the cel field is missing".to_owned(),
             };
             self.fault.get_or_insert(Fault::InvalidSelector { of: format!("{whose} {name}"), problem });
             None
@@ -244,14 +234,14 @@ impl Reader<'_> {
     fn constraint(&mut self, constraint: &DeviceConstraint) -> Constraint {
         let name = constraint.match_attribute.as_ref().or(constraint.distinct_attribute.as_ref());
         let (domain, id) = name.and_then(|name| name.split_once('/')).unwrap_or_else(|| {
-            self.other("a constraint names no attribute with its domain, like gpu.example.com/model".to_owned());
+            self.other("a constraint must specify an attribute with a domain, such as gpu.example.com/model".to_owned());
             ("", "")
         });
         Constraint { is_distinct: constraint.match_attribute.is_none(), domain: domain.to_owned(), id: id.to_owned() }
     }
 }
 
-/// An alternative is a request that cannot have admin access.
+/// Converts a subrequest to an exact request. Subrequests cannot have admin access.
 fn exactly(alternative: &DeviceSubRequest) -> ExactDeviceRequest {
     let alternative = alternative.clone();
     ExactDeviceRequest {

@@ -1,4 +1,4 @@
-//! A refusal in words.
+//! Formats allocation errors.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use super::selectors::Verdict;
 use super::usage::Obstacle;
 use super::{Catalog, DeviceId, Inventory, Refusal, Spec, Usage};
 
-/// How much of an expression is quoted: enough to find it, in one line.
+/// The maximum number of characters quoted from an expression: enough to identify it on one line.
 const MAX_QUOTED: usize = 120;
 
 impl Inventory {
-    /// Why [`Self::allocate`] refused, when it was asked the same. It speaks of the claim that the refusal names.
+    /// Explains an error that [`Self::allocate`] returned for the same arguments. The caller adds the claim's name.
     pub fn explain(&self, catalog: &Catalog, usage: &Usage, node: u32, claims: &[Spec], refusal: Refusal) -> String {
         let question = AllocationQuery { inventory: self, catalog, usage, node, claims };
         let Some(claim) = claims.get(refusal.claim()).map(|spec| catalog.get(*spec)) else { return String::new() };
@@ -27,25 +27,25 @@ impl Inventory {
             Cause::NoCombination => question.no_combination(refusal.claim(), claim, request),
             Cause::SelectorFails { filter, device } => {
                 let (expression, how) = catalog.selectors.failure(filter, self.get(device).kind).unwrap_or_default();
-                format!("the selector `{}` fails on the device {}: {how}", quoted(expression), question.name(device))
+                format!("selector `{}` failed on device {}: {how}", quoted(expression), question.name(device))
             }
             Cause::AllOfUnusablePool => {
                 let pool = self.nodes[node as usize].unusable.map(|pool| question.unusable(pool)).unwrap_or_default();
-                format!("the request {name} is for all devices, and {pool}")
+                format!("request {name} has allocationMode All, but {pool}")
             }
             Cause::AllBreakConstraint(device) => format!(
-                "the request {name} is for all devices, and {} does not keep {}",
+                "request {name} has allocationMode All, but device {} does not satisfy {}",
                 question.name(device),
                 listed(&claim.constraints)
             ),
             Cause::TooManyResults => {
-                format!("with all devices that match it would have more than the {MAX_RESULTS} that a claim can have")
+                format!("allocationMode All matches too many devices; the limit is {MAX_RESULTS} per claim")
             }
             Cause::TooManySteps => {
-                format!("the search for devices was given up at its limit of {MAX_STEPS} steps; they may exist")
+                format!("device search stopped at the limit of {MAX_STEPS} steps; a valid allocation may still exist")
             }
             Cause::TooManyDevices => {
-                format!("the search for devices was given up at its limit of {MAX_DEVICES} devices for one pod")
+                format!("device search stopped at the limit of {MAX_DEVICES} devices per pod")
             }
         }
     }
@@ -60,7 +60,7 @@ impl AllocationQuery<'_> {
     fn unusable(&self, pool: u32) -> String {
         let pool = &self.inventory.pools[pool as usize];
         let why = pool.unusable.as_ref().map(ToString::to_string).unwrap_or_default();
-        format!("the pool {} of {} is {why}", pool.name, pool.driver)
+        format!("device pool {} of driver {} is {why}", pool.name, pool.driver)
     }
 
     fn too_few(&self, claim: &Claim, request: &Request) -> String {
@@ -68,14 +68,14 @@ impl AllocationQuery<'_> {
         request.alternatives.iter().map(|asked| self.shortage(asked, is_alone)).collect::<Vec<_>>().join("; ")
     }
 
-    /// How many devices a request has, how many it needs, and what is with the others.
+    /// Describes how many devices are free, how many the request needs, and why the others are unavailable.
     fn shortage(&self, asked: &Alternative, is_alone: bool) -> String {
         let seen = self.inventory.seen_from(self.node);
         let matching: Vec<_> = seen.filter(|device| self.verdict(asked, *device) == Verdict::Matches).collect();
         let withheld = self.withheld(asked);
         if matching.is_empty() {
             return withheld
-                .unwrap_or_else(|| format!("no device matches the request {} (class {})", asked.name, asked.class));
+                .unwrap_or_else(|| format!("no device matches request {} (DeviceClass {})", asked.name, asked.class));
         }
         let mut hindered: BTreeMap<String, usize> = BTreeMap::new();
         let mut free = 0;
@@ -100,34 +100,34 @@ impl AllocationQuery<'_> {
         if notes.is_empty() { counts } else { format!("{counts} ({})", notes.join("; ")) }
     }
 
-    /// Reads on from "it has".
+    /// Describes an obstacle as a phrase that completes "the device has".
     fn describe_obstacle(&self, asked: &Alternative, id: DeviceId, obstacle: Obstacle) -> String {
         let device = self.inventory.get(id);
         match obstacle {
-            Obstacle::Taken => "a claim".to_owned(),
+            Obstacle::Taken => "an existing allocation".to_owned(),
             Obstacle::Taint(place) => {
                 let taint = &device.taints[place];
                 let equals = if taint.value.is_empty() { "" } else { "=" };
-                format!("the taint {}{equals}{}:{}, which is not tolerated", taint.key, taint.value, taint.effect)
+                format!("untolerated taint {}{equals}{}:{}", taint.key, taint.value, taint.effect)
             }
             Obstacle::NoCapacity => {
                 let missing = asked.capacity.keys().find(|name| device.capacity.iter().all(|(has, _)| has != *name));
-                format!("no capacity {}", missing.map_or("", String::as_str))
+                format!("no capacity named {}", missing.map_or("", String::as_str))
             }
             Obstacle::Policy(place) => {
-                format!("a requestPolicy that gives out no such amount of {}", device.capacity[place].0)
+                format!("a requestPolicy that does not allow the requested amount of {}", device.capacity[place].0)
             }
-            Obstacle::Capacity(place) => format!("too little of the capacity {} left", device.capacity[place].0),
+            Obstacle::Capacity(place) => format!("insufficient {} capacity", device.capacity[place].0),
             Obstacle::Counter(counter) => {
                 let counter = &self.inventory.counters[counter as usize];
-                format!("too little of the shared counter {} of {} left", counter.name, counter.set)
+                format!("insufficient {} in shared counter set {}", counter.name, counter.set)
             }
-            Obstacle::Overdrawn => "a pool of whose shared counters more is taken than there is".to_owned(),
-            Obstacle::Barred => "shared counters, and the feature gate DRAPartitionableDevices is off".to_owned(),
+            Obstacle::Overdrawn => "overcommitted shared counters in the device pool".to_owned(),
+            Obstacle::Barred => "shared counters, but feature gate DRAPartitionableDevices is disabled".to_owned(),
         }
     }
 
-    /// Why a device of the node that the request would select is not even tried.
+    /// Explains why a matching device on the node is excluded from the search, if one is.
     fn withheld(&self, asked: &Alternative) -> Option<String> {
         let inventory = self.inventory;
         let features = self.catalog.features;
@@ -150,18 +150,18 @@ impl AllocationQuery<'_> {
                 (_, false) => "DRAPartitionableDevices",
                 _ => return None,
             };
-            Some(format!("the device {} needs the feature gate {gate}, which is off", self.name(id)))
+            Some(format!("device {} requires feature gate {gate}, which is disabled", self.name(id)))
         })
     }
 
-    /// Each request has enough devices alone. What is to blame is found by searching without it.
+    /// Explains why requests that each fit alone do not fit together. Searches without each constraint to find the cause.
     fn no_combination(&self, place: usize, claim: &Claim, request: &Request) -> String {
         let all = claim.constraints.len();
         let each = (0..all).map(|one| one..one + 1).chain((all > 1).then_some(0..all));
         for waived in each {
             if Search::new(*self, Some((place, waived.clone()))).run().is_ok() {
                 return format!(
-                    "enough devices are free, but too few of them keep {}",
+                    "enough devices are free, but too few of them satisfy {}",
                     listed(&claim.constraints[waived])
                 );
             }
@@ -186,16 +186,16 @@ impl AllocationQuery<'_> {
         let most = claim.requests.iter().filter_map(|request| request.alternatives.iter().map(count).max());
         let most = most.fold(0, usize::saturating_add);
         let limits = [
-            (requests > 1, "what the pod's other requests need"),
-            (has_counters, "their shared counters"),
-            (requests > 1 && devices().any(|device| device.is_shared), "their capacity"),
-            (all > 0, "the constraints"),
-            (most > MAX_RESULTS, "the most that a claim can have"),
+            (requests > 1, "the pod's other requests"),
+            (has_counters, "shared counters"),
+            (requests > 1 && devices().any(|device| device.is_shared), "device capacity"),
+            (all > 0, "the claim's constraints"),
+            (most > MAX_RESULTS, "the device limit per claim"),
         ];
         let limits: Vec<_> = limits.into_iter().filter_map(|(applies, what)| applies.then_some(what)).collect();
         let are = if free.len() == 1 { "device is" } else { "devices are" };
         format!(
-            "{} {are} free for the request {}, but too few remain given {}",
+            "{} {are} free for request {}, but too few remain after accounting for {}",
             free.len(),
             request.name,
             limits.join(" and ")
@@ -208,7 +208,7 @@ fn listed(constraints: &[Constraint]) -> String {
         format!("{} {domain}/{id}", if *is_distinct { "distinctAttribute" } else { "matchAttribute" })
     });
     let plural = if constraints.len() == 1 { "" } else { "s" };
-    format!("the constraint{plural} {}", each.collect::<Vec<_>>().join(" and "))
+    format!("constraint{plural} {}", each.collect::<Vec<_>>().join(" and "))
 }
 
 fn quoted(expression: &str) -> String {

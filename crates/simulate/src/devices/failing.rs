@@ -1,10 +1,11 @@
-//! The devices on which a claim's selectors cannot be evaluated.
+//! Finds the devices on which a claim's selectors fail to evaluate.
 
 use super::selectors::Verdict;
 use super::{Catalog, DeviceId, Inventory, Spec};
 
 impl Inventory {
-    /// Those of all nodes, free or not. kube-scheduler gives a pod up when it comes to one, whichever nodes would take it.
+    /// Returns the devices on which a selector of the claim fails, on any node and whether free or not. If kube-scheduler
+    /// reaches such a device, it stops scheduling the pod, even if the pod fits on another node.
     pub fn failing(&self, catalog: &Catalog, spec: Spec) -> impl Iterator<Item = DeviceId> {
         let asked = move || catalog.get(spec).requests.iter().flat_map(|request| &request.alternatives);
         self.devices().filter(move |id| {

@@ -1,10 +1,10 @@
-//! The feature gates that bear on devices.
+//! The Kubernetes feature gates that affect device allocation.
 
 use crate::version::KubernetesVersion;
 
-/// Which gates are on.
+/// The enabled DRA feature gates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a gate of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "each field is an independent feature gate")]
 pub struct Features {
     /// `DRAAdminAccess`.
     pub admin_access: bool,
@@ -20,7 +20,7 @@ pub struct Features {
     pub binding_conditions: bool,
     /// `DRAConsumableCapacity`.
     pub consumable_capacity: bool,
-    /// `DRAFractionalCapacityRange`: steps of capacity may be less than one.
+    /// `DRAFractionalCapacityRange`: capacity steps can be fractional.
     pub fractional_capacity_range: bool,
     /// `DRAListTypeAttributes`.
     pub list_type_attributes: bool,
@@ -28,10 +28,10 @@ pub struct Features {
     pub extended_resources: bool,
 }
 
-/// A gate's name, the release from which it is on by default, and its field.
+/// A gate's name, the first Kubernetes version that enables it by default, and its field.
 type Gate = (&'static str, Option<&'static str>, fn(&mut Features) -> &mut bool);
 
-/// As `k8s.io/kubernetes/pkg/features/kube_features.go` has them.
+/// The defaults from `k8s.io/kubernetes/pkg/features/kube_features.go`.
 const GATES: [Gate; 10] = [
     ("DRAAdminAccess", Some("1.34"), |all| &mut all.admin_access),
     ("DRAConsumableCapacity", Some("1.36"), |all| &mut all.consumable_capacity),
@@ -46,7 +46,7 @@ const GATES: [Gate; 10] = [
 ];
 
 impl Features {
-    /// The names that [`Self::set`] knows.
+    /// The names that [`Self::set`] accepts.
     pub const GATES: [&str; GATES.len()] = {
         let mut names = [""; GATES.len()];
         let mut place = 0;
@@ -57,7 +57,7 @@ impl Features {
         names
     };
 
-    /// The defaults of a release.
+    /// Returns the default feature gates of a Kubernetes version.
     pub fn of(version: KubernetesVersion) -> Self {
         let mut features = Self::default();
         for (_, since, field) in GATES {
@@ -66,7 +66,7 @@ impl Features {
         features
     }
 
-    /// Turns a gate on or off; false where there is none of that name.
+    /// Enables or disables a feature gate. Returns false if the name is unknown.
     pub fn set(&mut self, gate: &str, on: bool) -> bool {
         let Some((_, _, field)) = GATES.iter().find(|(name, ..)| *name == gate) else { return false };
         *field(self) = on;

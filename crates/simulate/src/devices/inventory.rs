@@ -1,4 +1,4 @@
-//! The devices of some nodes, in the order in which kube-scheduler tries them.
+//! The devices of a set of nodes, in the order in which kube-scheduler tries them.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,59 +11,54 @@ use super::{Catalog, Spec};
 use crate::objects::{DeviceCapacity, DeviceTaint};
 use crate::quantity::Quantity;
 
-/// A device, as a number of its inventory. They are in the order of drivers, pools, slices and places in those.
+/// A device's index in its inventory. Devices are ordered by driver, pool, slice and position in the slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct DeviceId(pub(super) u32);
 
-/// What a device is called, and where it is.
+/// The name and location of a device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeviceInfo<'a> {
-    /// Its driver.
     pub driver: &'a str,
-    /// Its pool.
     pub pool: &'a str,
-    /// Its name in the pool.
     pub name: &'a str,
-    /// It or its slice has a `nodeName`.
+    /// Whether the device or its slice has a `nodeName`.
     pub is_local: bool,
-    /// That node, if the inventory has it.
+    /// The node that `nodeName` specifies, if it is in the inventory.
     pub node: Option<u32>,
 }
 
 /// The devices that a request selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selected<'a> {
-    /// The name of the request, without that of an alternative.
+    /// The request name, without a subrequest name.
     pub request: &'a str,
     /// In ascending order.
     pub devices: Vec<DeviceId>,
 }
 
-/// A pool of which no device is given out.
+/// A pool from which no device can be allocated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnusablePool<'a> {
-    /// Its driver.
     pub driver: &'a str,
-    /// Its name.
     pub pool: &'a str,
-    /// Reads on from "the pool is".
+    /// The reason, which completes "the pool is".
     pub why: &'a Unusable,
 }
 
-/// The devices of some nodes. It is asked with the catalog that it was made with.
+/// The devices of a set of nodes. It must be used with the catalog that it was created with.
 #[derive(Debug, Default)]
 pub struct Inventory {
     pub(super) devices: Vec<Device>,
-    /// By driver and name.
+    /// Sorted by driver and name.
     pub(super) pools: Vec<Pool>,
-    /// The devices of each pool, at the pool's places, by name.
+    /// Each pool's devices sorted by name, stored in the pool's index range.
     pub(super) by_name: Vec<DeviceId>,
     pub(super) nodes: Vec<View>,
     pub(super) selections: Vec<Selection>,
     pub(super) counters: Vec<Counter>,
-    /// How many capacities all devices have together.
+    /// The total number of capacities across all devices.
     pub(super) capacities: usize,
-    /// The gate for consumable capacity is on. Without it a share counts as the whole device.
+    /// Whether `DRAConsumableCapacity` is enabled. If not, a share is treated as the whole device.
     pub(super) has_shares: bool,
 }
 
@@ -76,26 +71,26 @@ pub(super) struct Pool {
 }
 
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "they have nothing to do with each other")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Device {
     pub(super) name: Box<str>,
     pub(super) pool: u32,
     pub(super) kind: u32,
     pub(super) place: Place,
     pub(super) binds_to_node: bool,
-    /// It allows multiple allocations, and the gate for that is on.
+    /// Whether the device allows multiple allocations and `DRAConsumableCapacity` is enabled.
     pub(super) is_shared: bool,
-    /// It has binding conditions, and the gate for them is off: no selector sees it.
+    /// Whether the device has binding conditions while their feature gate is disabled. No selector matches it.
     pub(super) is_hidden: bool,
-    /// It consumes counters, and the gate for them is off: it is seen, but not given out.
+    /// Whether the device consumes counters while their feature gate is disabled. It matches but is never allocated.
     pub(super) is_barred: bool,
-    /// Those that keep requests off, its own and those of rules.
+    /// The taints that block allocation, from the device and from DeviceTaintRules.
     pub(super) taints: Box<[DeviceTaint]>,
-    /// What it takes of which counter.
+    /// The amount that the device consumes of each counter.
     pub(super) counters: Box<[(u32, Quantity)]>,
-    /// By name; empty while the gate for consumable capacity is off.
+    /// Sorted by name. Empty if `DRAConsumableCapacity` is disabled.
     pub(super) capacity: Arc<[(String, DeviceCapacity)]>,
-    /// The place of its first capacity among those of all devices.
+    /// The index of the device's first capacity among the capacities of all devices.
     pub(super) first_capacity: usize,
 }
 
@@ -106,23 +101,23 @@ pub(super) struct Counter {
     pub(super) value: Quantity,
 }
 
-/// What one node sees.
+/// The devices visible to one node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct View {
-    /// The devices of its usable slices in the order in which they are tried. With `perDeviceNodeSelection` some may be
-    /// those of other nodes.
+    /// The devices of the node's usable slices, in search order. With `perDeviceNodeSelection`, some can belong to other
+    /// nodes.
     pub(super) runs: Vec<Range<u32>>,
-    /// The first pool that has a slice for it and cannot be used.
+    /// The first unusable pool that has a slice for this node.
     pub(super) unusable: Option<u32>,
 }
 
 impl Inventory {
-    /// All devices, those of unusable pools too.
+    /// Returns all devices, including those in unusable pools.
     pub fn devices(&self) -> impl Iterator<Item = DeviceId> + use<> {
         (0..self.devices.len() as u32).map(DeviceId)
     }
 
-    /// What one of them is called, and where it is.
+    /// Returns the name and location of a device.
     pub fn device(&self, id: DeviceId) -> DeviceInfo<'_> {
         let device = self.get(id);
         let pool = &self.pools[device.pool as usize];
@@ -130,7 +125,7 @@ impl Inventory {
         DeviceInfo { driver: &pool.driver, pool: &pool.name, name: &device.name, is_local, node }
     }
 
-    /// The device of these names.
+    /// Looks up a device by driver, pool and name.
     pub fn find(&self, driver: &str, pool: &str, name: &str) -> Option<DeviceId> {
         let pool = self.pools.binary_search_by(|one| (&*one.driver, &*one.name).cmp(&(driver, pool))).ok()?;
         let Range { start, end } = self.pools[pool].devices;
@@ -138,7 +133,7 @@ impl Inventory {
         Some(devices[devices.binary_search_by(|id| (*self.get(*id).name).cmp(name)).ok()?])
     }
 
-    /// It can be used from that node.
+    /// Returns whether the node can access the device.
     pub fn is_on(&self, device: DeviceId, node: u32) -> bool {
         match self.get(device).place {
             Place::Local(own) => own == Some(node),
@@ -148,8 +143,8 @@ impl Inventory {
         }
     }
 
-    /// For each request the devices that its class and selectors match, or those of one of its alternatives: free or not,
-    /// on any node, in any pool.
+    /// Returns, for each request, the devices that match the DeviceClass and selectors of any of its alternatives. This
+    /// includes allocated devices and covers all nodes and pools.
     pub fn selected<'a>(&self, catalog: &'a Catalog, spec: Spec) -> Vec<Selected<'a>> {
         let requests = catalog.get(spec).requests.iter().map(|request| {
             let is_selected = |id: &DeviceId| {
@@ -162,7 +157,7 @@ impl Inventory {
         requests.collect()
     }
 
-    /// The pools that are incomplete or invalid.
+    /// Returns the pools that are incomplete or invalid.
     pub fn unusable_pools(&self) -> impl Iterator<Item = UnusablePool<'_>> {
         let pools = self.pools.iter();
         pools.filter_map(|pool| {
@@ -174,13 +169,13 @@ impl Inventory {
         &self.devices[id.0 as usize]
     }
 
-    /// The devices that are tried for a node.
+    /// Returns the devices that the search considers for a node.
     pub(super) fn seen_from(&self, node: u32) -> impl Iterator<Item = DeviceId> {
         self.nodes[node as usize].runs.iter().cloned().flatten().map(DeviceId)
     }
 
-    /// Whether a request selects a device for a node. Selectors come first, so that they fail on another node's device too,
-    /// as in kube-scheduler.
+    /// Returns whether a request selects a device for a node. As in kube-scheduler, selectors are evaluated first, so
+    /// they can also fail on another node's device.
     #[inline]
     pub(super) fn verdict(&self, catalog: &Catalog, alternative: &Alternative, id: DeviceId, node: u32) -> Verdict {
         let device = self.get(id);

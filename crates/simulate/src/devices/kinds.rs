@@ -1,4 +1,4 @@
-//! Devices as selectors and constraints see them. What many devices have in common is kept once.
+//! Devices as selectors and constraints see them. Data that devices have in common is stored once.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use super::cel::Value;
 use crate::objects::{Device, DeviceAttribute};
 use crate::quantity::Quantity;
 
-/// One of the two maps of a device.
+/// A device's `attributes` or `capacity` map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Table {
     Attributes,
@@ -17,15 +17,15 @@ pub(super) enum Table {
 /// An attribute or a capacity, with its value.
 #[derive(Debug)]
 pub(super) struct Field {
-    /// The same for equal ones.
+    /// An ID that equal fields share.
     pub(super) number: u32,
     pub(super) table: Table,
-    /// Absent where it is written without one, which stands for the driver's.
+    /// `None` for an unqualified name, which belongs to the driver's domain.
     domain: Option<Arc<str>>,
     pub(super) id: Arc<str>,
-    /// Absent for a version that is none, and for a type that is not known yet.
+    /// `None` for an invalid version or an unknown attribute type.
     pub(super) value: Option<Value>,
-    /// What constraints compare: each of its values.
+    /// The individual values, which constraints compare.
     pub(super) members: Arc<[Member]>,
     pub(super) is_list: bool,
 }
@@ -36,7 +36,7 @@ impl PartialEq for Field {
     }
 }
 
-/// All that can be asked of a device.
+/// The device properties that selectors can read.
 #[derive(Debug, PartialEq)]
 pub(super) struct Kind {
     pub(super) driver: Arc<str>,
@@ -46,20 +46,20 @@ pub(super) struct Kind {
 }
 
 impl Kind {
-    /// A name with its domain comes before the same without.
+    /// Looks up a field. A qualified name takes precedence over an unqualified one.
     pub(super) fn field(&self, table: Table, domain: &str, id: &str) -> Option<&Field> {
         let named = self.fields(table).filter(|(of, field)| *field.id == *id && ***of == *domain);
         named.map(|(_, field)| field).max_by_key(|field| field.domain.is_some())
     }
 
-    /// Each with its domain.
+    /// Returns the fields of a table, each with its domain.
     pub(super) fn fields(&self, table: Table) -> impl Iterator<Item = (&Arc<str>, &Field)> {
         let fields = self.fields.iter().filter(move |field| field.table == table);
         fields.map(|field| (field.domain.as_ref().unwrap_or(&self.driver), &**field))
     }
 }
 
-/// One value of an attribute. Versions are the same for a constraint only where their texts are.
+/// One value of an attribute. Constraints compare versions as strings.
 #[derive(Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Member {
     Int(i64),
@@ -69,7 +69,7 @@ pub(super) enum Member {
 }
 
 impl Member {
-    /// The values, and whether they are a list.
+    /// Returns an attribute's values, and whether the attribute is a list.
     fn all_of(attribute: &DeviceAttribute) -> (Arc<[Self]>, bool) {
         let list: Vec<_> = (attribute.ints.iter().copied().map(Self::Int))
             .chain(attribute.bools.iter().copied().map(Self::Bool))
@@ -95,7 +95,7 @@ impl Member {
     }
 }
 
-/// The fields of one name, by their values.
+/// The interned fields that share one name, keyed by value.
 #[derive(Debug)]
 struct Named {
     domain: Option<Arc<str>>,
@@ -104,7 +104,7 @@ struct Named {
     capacities: HashMap<Quantity, Arc<Field>>,
 }
 
-/// The kinds of all inventories.
+/// The device kinds of all inventories.
 #[derive(Debug, Default)]
 pub(super) struct Kinds {
     pub(super) all: Vec<Kind>,
@@ -114,8 +114,8 @@ pub(super) struct Kinds {
 }
 
 impl Kinds {
-    /// The number of a device's kind. `like` is a device that probably has much in common with it, and that one's kind:
-    /// comparing is cheaper than looking up.
+    /// Adds a device's kind and returns its index. `like` is a device that is probably similar, with its kind, because
+    /// comparing fields is cheaper than looking them up.
     pub(super) fn add(&mut self, driver: &Arc<str>, device: &Device, like: Option<(&Device, u32)>) -> u32 {
         let mut fields = Vec::with_capacity(device.attributes.len() + device.capacity.len());
         let mut others = like

@@ -1,4 +1,4 @@
-//! From which nodes a device can be used.
+//! Resolves which nodes can access a device.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,31 +7,31 @@ use crate::objects::{Expression, NodeSelector, NodeTerm};
 /// A node's name and labels.
 pub(super) type Node<'a> = (&'a str, &'a BTreeMap<String, String>);
 
-/// What a slice or a device says of nodes.
+/// The node selection of a slice or device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Place {
-    /// `nodeName`; absent where the inventory has no such node.
+    /// `nodeName`. `None` if the node is not in the inventory.
     Local(Option<u32>),
-    /// `nodeSelector`, by its number.
+    /// `nodeSelector`, as an index into the selections.
     Selected(u32),
     /// `allNodes`.
     Everywhere,
-    /// Nothing that is known.
+    /// No known selection field is set.
     Nowhere,
 }
 
-/// A selector and its nodes, in ascending order.
+/// A node selector and its matching nodes, in ascending order.
 #[derive(Debug)]
 pub(super) struct Selection {
     pub(super) selector: NodeSelector,
     pub(super) nodes: Vec<u32>,
 }
 
-/// Finds places while an inventory is made.
+/// A resolver for node selections, used while an inventory is built.
 pub(super) struct Places<'a> {
     nodes: &'a [Node<'a>],
     by_name: HashMap<&'a str, u32>,
-    /// For the keys that selectors have asked for: so that a selector for each node is not held against each node.
+    /// A label index for the keys that selectors use. It avoids quadratic work if each node has its own selector.
     by_label: HashMap<&'a str, HashMap<&'a str, Vec<u32>>>,
     numbers: HashMap<&'a NodeSelector, u32>,
     pub(super) selections: Vec<Selection>,
@@ -52,7 +52,7 @@ impl<'a> Places<'a> {
         }
     }
 
-    /// Adds the nodes of a place.
+    /// Appends the nodes that `place` selects.
     pub(super) fn list(&self, place: Place, nodes: &mut Vec<u32>) {
         match place {
             Place::Local(node) => nodes.extend(node),
@@ -79,7 +79,7 @@ impl<'a> Places<'a> {
         number
     }
 
-    /// Nodes among which are all that a term matches.
+    /// Returns a superset of the nodes that match a term.
     fn candidates(&mut self, term: &'a NodeTerm) -> Vec<u32> {
         let is_in = |expression: &&Expression| expression.operator == "In";
         if let Some(named) = term.match_fields.iter().find(is_in) {
@@ -101,7 +101,7 @@ impl<'a> Places<'a> {
     }
 }
 
-/// An empty term matches no node (`component-helpers/scheduling/corev1/nodeaffinity`).
+/// Returns whether a term matches a node. An empty term matches none (`component-helpers/scheduling/corev1/nodeaffinity`).
 fn matches(term: &NodeTerm, (name, labels): Node<'_>) -> bool {
     *term != NodeTerm::default()
         && term.match_fields.iter().all(|field| holds(field, (field.key == "metadata.name").then_some(name)))

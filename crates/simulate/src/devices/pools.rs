@@ -1,4 +1,4 @@
-//! Slices become an inventory: which generation counts, which pools can be used, and which node sees what.
+//! Builds an inventory from ResourceSlices: selects the newest generation, validates pools and maps devices to nodes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,17 +11,16 @@ use super::{Catalog, DeviceId, Inventory};
 use crate::objects::{self, DeviceTaint, DeviceTaintSelector, ResourceSliceSpec};
 use crate::quantity::Quantity;
 
-/// Why no device of a pool is given out.
+/// The reason why no device can be allocated from a pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unusable {
-    /// Its newest generation has not as many slices as they say.
+    /// The number of slices in the newest generation does not match `resourceSliceCount`.
     Incomplete {
-        /// How many it has.
         slices: usize,
-        /// Their `resourceSliceCount`.
+        /// The `resourceSliceCount` of the slices.
         expected: Option<i64>,
     },
-    /// Its slices cannot be made sense of; the text says why.
+    /// The slices are inconsistent or unsupported. Contains the reason.
     Invalid(String),
 }
 
@@ -29,10 +28,10 @@ impl fmt::Display for Unusable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Incomplete { slices, expected } => {
-                write!(f, "incomplete: it has {slices} ResourceSlice{}, and ", if *slices == 1 { "" } else { "s" })?;
+                write!(f, "incomplete: it has {slices} ResourceSlice{}, but ", if *slices == 1 { "" } else { "s" })?;
                 match expected {
-                    Some(expected) => write!(f, "its resourceSliceCount is {expected}"),
-                    None => f.write_str("no resourceSliceCount"),
+                    Some(expected) => write!(f, "resourceSliceCount is {expected}"),
+                    None => f.write_str("resourceSliceCount is not set"),
                 }
             }
             Self::Invalid(why) => write!(f, "invalid: {why}"),
@@ -41,9 +40,9 @@ impl fmt::Display for Unusable {
 }
 
 impl Inventory {
-    /// The devices of these slices for these nodes, which are numbered by their places.
+    /// Builds an inventory from ResourceSlices. A node is identified by its index in `nodes`.
     ///
-    /// The slices of a pool are tried in the order given. kube-scheduler's is that of their names.
+    /// The slices of a pool are tried in the given order. kube-scheduler sorts them by name.
     pub fn new(
         catalog: &mut Catalog,
         slices: &[&ResourceSliceSpec],
@@ -79,28 +78,28 @@ struct Builder<'a> {
     catalog: &'a mut Catalog,
     inventory: Inventory,
     places: Places<'a>,
-    /// For each node the devices of pools with binding conditions, which are tried after all others.
+    /// For each node, the devices of pools with binding conditions, which are tried last.
     last_runs: Vec<Vec<Range<u32>>>,
-    /// For each node the latest pool that was found to be one of those.
+    /// For each node, the most recently added pool with binding conditions.
     is_last: Vec<Option<u32>>,
-    /// The devices of the last slice that had some, and the number of its first. Nodes of one type list theirs alike.
+    /// The devices of the previous non-empty slice and the index of the first. Nodes of one type list similar devices.
     before: (&'a [objects::Device], usize),
 }
 
-/// What is known of the pool that is being read.
+/// The state of the pool that is being built.
 struct Reading<'a> {
     number: u32,
     driver: Arc<str>,
-    /// The numbers of its counters, by set and name.
+    /// Counter indexes by set and name.
     counters: BTreeMap<&'a str, BTreeMap<&'a str, u32>>,
-    /// The rules that may taint its devices.
+    /// The DeviceTaintRules that can apply to the pool's devices.
     rules: Vec<(Option<String>, DeviceTaint)>,
-    /// The first thing that is wrong with it.
+    /// The first validation error.
     invalid: Option<String>,
 }
 
 impl<'a> Builder<'a> {
-    /// Takes the slices of a pool's newest generation.
+    /// Adds a pool from the slices of its newest generation.
     fn pool(&mut self, slices: &[&'a ResourceSliceSpec]) {
         let Some(first) = slices.first() else { return };
         let known = self.inventory.pools.last().map(|pool| &pool.driver).filter(|driver| ***driver == *first.driver);
@@ -145,12 +144,12 @@ impl<'a> Builder<'a> {
                 all.push(Counter { set: Arc::clone(&set_name), name: name.clone(), value: counter.value });
             }
             if pool.counters.insert(&set.name, numbers).is_some() {
-                pool.invalid.get_or_insert_with(|| format!("it has two counter sets called {}", set.name));
+                pool.invalid.get_or_insert_with(|| format!("duplicate counter set name {}", set.name));
             }
         }
     }
 
-    /// Adds a slice's devices; they and the places from which the slice is seen.
+    /// Adds a slice's devices. Returns their index range and the node selections that make the slice visible.
     fn slice(&mut self, pool: &mut Reading<'a>, slice: &'a ResourceSliceSpec) -> (Range<u32>, Vec<Place>) {
         let start = self.inventory.devices.len() as u32;
         let of_slice = self.places.find(&slice.node_name, slice.all_nodes, slice.node_selector.as_ref());
@@ -214,18 +213,18 @@ impl<'a> Builder<'a> {
         });
     }
 
-    /// Makes a pool's devices known by name.
+    /// Indexes a pool's devices by name.
     fn index(&mut self, pool: &mut Reading<'a>, devices: Range<u32>) {
         let name = |id: &DeviceId| &self.inventory.get(*id).name;
         let mut by_name: Vec<_> = devices.map(DeviceId).collect();
         by_name.sort_by_key(name);
         if let Some([twice, _]) = by_name.windows(2).find(|pair| name(&pair[0]) == name(&pair[1])) {
-            pool.invalid.get_or_insert_with(|| format!("it has two devices called {}", name(twice)));
+            pool.invalid.get_or_insert_with(|| format!("duplicate device name {}", name(twice)));
         }
         self.inventory.by_name.append(&mut by_name);
     }
 
-    /// Tells the nodes of a pool what they see of it.
+    /// Makes a pool's devices visible to its nodes, or records on those nodes that the pool is unusable.
     fn show(&mut self, pool: u32, slices: &[&ResourceSliceSpec], runs: &[(Range<u32>, Vec<Place>)], is_usable: bool) {
         let nodes_of = |places: &[Place]| {
             let mut nodes = Vec::new();
@@ -260,11 +259,11 @@ impl<'a> Builder<'a> {
 }
 
 impl Reading<'_> {
-    /// What a device takes of which counter.
+    /// Returns the amount that a device consumes of each counter.
     fn consumption(&mut self, device: &objects::Device) -> Box<[(u32, Quantity)]> {
         let mut taken: BTreeMap<u32, Quantity> = BTreeMap::new();
         let mut wrong = |what: String| {
-            self.invalid.get_or_insert_with(|| format!("the device {} {what}", device.name));
+            self.invalid.get_or_insert_with(|| format!("device {} {what}", device.name));
         };
         for consumption in &device.consumes_counters {
             let set = &consumption.counter_set;
@@ -272,13 +271,13 @@ impl Reading<'_> {
                 wrong("has compatibilityGroups, which Belay does not simulate".to_owned());
             }
             let Some(numbers) = self.counters.get(&**set) else {
-                wrong(format!("consumes of the counter set {set}, which the pool does not have"));
+                wrong(format!("references counter set {set}, which is not in the pool"));
                 continue;
             };
             for (name, counter) in &consumption.counters {
                 match numbers.get(&**name) {
                     Some(number) => *taken.entry(*number).or_default() += counter.value.max(Quantity::ZERO),
-                    None => wrong(format!("consumes the counter {name}, which the set {set} does not have")),
+                    None => wrong(format!("references counter {name}, which is not in counter set {set}")),
                 }
             }
         }

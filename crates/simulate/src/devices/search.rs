@@ -1,7 +1,8 @@
-//! The first way to serve all requests of a pod, in kube-scheduler's order: claims, requests, alternatives, devices.
+//! Finds the first allocation that satisfies all requests of a pod, in kube-scheduler's order: claims, requests,
+//! alternatives, devices.
 //!
-//! Mostly the first device that fits is right each time. Where it is not, the search begins again and leaves out what cannot
-//! succeed (`prune.rs`), which changes how soon the answer comes but not the answer.
+//! The first attempt is greedy and usually succeeds. If it fails, the search restarts with backtracking and skips
+//! branches that cannot succeed (`prune.rs`). Pruning affects only the run time, not the result.
 
 mod picks;
 mod prune;
@@ -16,28 +17,28 @@ use super::selectors::Verdict;
 use super::usage::Obstacle;
 use super::{Allocation, DeviceId, Refusal};
 
-/// How often a search may look at a device: a fraction of a second, where kube-scheduler stops after ten seconds.
+/// The maximum number of device checks per search. They take under a second; kube-scheduler stops after ten seconds.
 pub(super) const MAX_STEPS: usize = 2_000_000;
 
-/// The most devices for one pod, since the search goes one call deeper for each: 16 claims of the largest size.
+/// The maximum number of devices per pod, because the search recurses once per device. It equals 16 full-size claims.
 pub(super) const MAX_DEVICES: usize = 512;
 
 /// A request of one of the pod's claims.
 struct Demand {
     claim: usize,
     request: usize,
-    /// Its places among [`Search::choices`].
+    /// A range in [`Search::choices`].
     choices: Range<usize>,
 }
 
-/// One way to serve a request.
+/// One alternative for satisfying a request.
 struct Choice<'a> {
     asked: &'a Alternative,
     claim: usize,
-    /// Those of its claim.
+    /// All constraints of the claim.
     constraints: &'a [Constraint],
     count: usize,
-    /// Its places among [`Search::candidates`].
+    /// A range in [`Search::candidates`].
     candidates: Range<usize>,
 }
 
@@ -50,25 +51,25 @@ struct Candidate {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Availability {
     Available,
-    /// One of `All` that cannot be had.
+    /// A device that an `All` request selects but cannot have.
     Unavailable,
-    /// Likewise, for its capacity alone, which kube-scheduler looks at after the constraints.
+    /// Unavailable only because of its capacity, which kube-scheduler checks after the constraints.
     Full,
-    /// A selector fails on it, which ends the search if it gets there.
+    /// A selector fails on the device. Reaching it aborts the search.
     Fails,
 }
 
-/// Why a branch gave no allocation.
+/// The reason why a branch produced no allocation.
 enum Stop {
     DeadEnd,
-    /// The claim has too many devices, whichever its requests pick: only another alternative helps.
+    /// The claim exceeds the device limit with any choice of devices. Only another alternative can help.
     TooManyResults,
-    /// A pick would have to be taken back, which the first attempt does not do.
+    /// The search needs to backtrack, which the first attempt does not do.
     FirstAttempt,
     Refused(Refusal),
 }
 
-/// Where the search stands: so many devices are picked for this choice, and the next is looked for from this candidate on.
+/// The search position: `picked` devices are selected for `choice`, and `from` is the next candidate to try.
 #[derive(Clone, Copy)]
 struct Position {
     demand: usize,
@@ -85,18 +86,18 @@ pub(super) struct Search<'a> {
     picks: Picks<'a>,
     is_first_attempt: bool,
     pruning: Option<Pruning>,
-    /// The last request that was come to: the one that is blamed.
+    /// The furthest request reached, which is reported as the cause of a failure.
     furthest: usize,
     steps: usize,
 }
 
 impl<'a> Search<'a> {
-    /// `waived` are the constraints of a claim that do not count, to tell whether they are what stands in the way.
+    /// Creates a search. `waived` lists constraints of one claim to ignore, to test whether they block the allocation.
     pub(super) fn new(question: AllocationQuery<'a>, waived: Option<(usize, Range<usize>)>) -> Self {
         let (mut demands, mut choices, mut candidates) = (Vec::new(), Vec::new(), Vec::with_capacity(16));
         for (claim, spec) in question.claims.iter().enumerate() {
             let of_claim = question.catalog.get(*spec);
-            // One more than can be served is enough to come to the limit.
+            // One request more than the device limit is enough to reach that limit.
             for (request, asked) in of_claim.requests.iter().enumerate().take(MAX_DEVICES + 1 - demands.len()) {
                 let first_choice = choices.len();
                 for asked in &asked.alternatives {
@@ -134,7 +135,7 @@ impl<'a> Search<'a> {
         if matches!(outcome, Err(Stop::FirstAttempt)) {
             self.is_first_attempt = false;
             self.picks.clear();
-            // An error counts only if kube-scheduler gets to it, so that where one may lie no branch is left out.
+            // An error applies only if kube-scheduler would reach it, so do not prune if an error is possible.
             self.pruning = (!self.may_meet_error()).then(|| Pruning::new(&self));
             outcome = self.serve(0);
         }
@@ -159,7 +160,7 @@ impl<'a> Search<'a> {
         Err(Stop::Refused(self.refusal(demand, cause)))
     }
 
-    /// Serves a request and all after it.
+    /// Satisfies a request and all following requests.
     fn serve(&mut self, demand: usize) -> Result<(), Stop> {
         if self.steps > MAX_STEPS {
             return self.refuse(self.furthest, Cause::TooManySteps);
@@ -175,7 +176,7 @@ impl<'a> Search<'a> {
         for choice in choices {
             let Choice { count, ref candidates, .. } = self.choices[choice];
             let outcome = match count {
-                // `All` of none is not served.
+                // An `All` request that matches no device fails.
                 0 => Err(Stop::DeadEnd),
                 _ if count > MAX_RESULTS - self.picks.of_claim(claim).count() => continue,
                 _ => self.pick(Position { demand, choice, picked: 0, from: candidates.start }),
@@ -191,7 +192,7 @@ impl<'a> Search<'a> {
         Err(if begins_claim { Stop::DeadEnd } else { stop })
     }
 
-    /// Picks the further devices of a choice, then serves the requests after it.
+    /// Picks the remaining devices of a choice, then satisfies the following requests.
     fn pick(&mut self, at: Position) -> Result<(), Stop> {
         let Choice { asked, count, ref candidates, .. } = self.choices[at.choice];
         if at.picked == count {
@@ -244,7 +245,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Adds the candidates of a choice.
+/// Appends the candidates of a choice.
 fn list(question: &AllocationQuery<'_>, asked: &Alternative, candidates: &mut Vec<Candidate>) {
     if asked.count.is_some() {
         question.candidates(asked, |device, verdict| {

@@ -1,7 +1,7 @@
-//! Selectors, compiled once, and what they have said so far.
+//! Compiled selectors and their cached results.
 //!
-//! A selector is evaluated when a device is first asked by it, and not again for any device that is the same in all that the
-//! selector has read. What is remembered changes no answer, only its cost.
+//! A selector is evaluated on first use. The result is reused for every device that has the same values in all fields
+//! that the selector read. The cache affects only the run time, not the result.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
@@ -10,19 +10,19 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use super::cel::{Program, Read, Reads};
 use super::kinds::{Kind, Kinds};
 
-/// How many verdicts one selector keeps. A cluster has some dozen models of devices; a selector that tells more apart reads
-/// a serial number, and would never meet the same again.
+/// The maximum number of cached verdicts per selector. A cluster has a few dozen device models. A selector that
+/// distinguishes more devices reads a serial number, so its cache entries would never be reused.
 const MAX_REMEMBERED: usize = 256;
 
-/// How many fields these verdicts are told apart by: a device has at most 32.
+/// The maximum number of fields in a cache key. A device has at most 32 fields.
 const MAX_READS: usize = 32;
 
-/// What selectors say of a device.
+/// The result of evaluating selectors for a device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Matches = 1,
     Differs,
-    /// One cannot be evaluated on it.
+    /// A selector fails to evaluate.
     Fails,
 }
 
@@ -35,14 +35,14 @@ struct Selector {
 
 #[derive(Debug, Default)]
 struct Memo {
-    /// All that any of the remembered evaluations has read.
+    /// The fields that any cached evaluation read.
     reads: Vec<Read>,
     verdicts: HashMap<Sight, Verdict>,
-    /// The kind that was asked last, whose neighbour mostly is like it.
+    /// The most recently queried kind. The next kind is usually equivalent.
     last: Option<(u32, Verdict)>,
 }
 
-/// A device as far as it is read: driver, `allowMultipleAllocations`, and the numbers of fields.
+/// The device properties that a selector read: the driver, `allowMultipleAllocations` and the field IDs.
 type Sight = (Arc<str>, bool, Vec<u32>);
 
 impl Memo {
@@ -83,15 +83,15 @@ impl Memo {
     }
 }
 
-/// The selectors of a class and of a request, which all have to match.
+/// The selectors of a DeviceClass and a request, all of which must match.
 #[derive(Debug)]
 struct Filter {
     selectors: Vec<u32>,
-    /// A [`Verdict`] for each kind, 0 until it is asked for.
+    /// A [`Verdict`] for each kind, or 0 if it is not evaluated yet.
     verdicts: OnceLock<Vec<AtomicU8>>,
 }
 
-/// All selectors of a catalog, and the kinds of devices that they are asked about.
+/// All selectors of a catalog, and the device kinds that they are evaluated for.
 #[derive(Debug, Default)]
 pub(super) struct Selectors {
     pub(super) kinds: Kinds,
@@ -103,7 +103,7 @@ pub(super) struct Selectors {
 }
 
 impl Selectors {
-    /// The number of an expression, and why it does not compile.
+    /// Compiles an expression once. Returns its ID and the compile error, if any.
     pub(super) fn intern(&mut self, expression: &str) -> (u32, Option<&str>) {
         let number = *self.numbers.entry(expression.to_owned()).or_insert_with(|| {
             let program = Program::compile(expression);
@@ -113,7 +113,7 @@ impl Selectors {
         (number, self.compiled[number as usize].program.as_ref().err().map(String::as_str))
     }
 
-    /// The number of these selectors together.
+    /// Returns the ID of the filter that combines these selectors.
     pub(super) fn filter(&mut self, selectors: Vec<u32>) -> u32 {
         *self.filter_numbers.entry(selectors).or_insert_with_key(|selectors| {
             self.filters.push(Filter { selectors: selectors.clone(), verdicts: OnceLock::new() });
@@ -121,7 +121,7 @@ impl Selectors {
         })
     }
 
-    /// To be called when kinds have been added.
+    /// Resizes the verdict caches. Must be called after kinds are added.
     pub(super) fn grow(&mut self) {
         for verdicts in self.filters.iter_mut().filter_map(|filter| filter.verdicts.get_mut()) {
             verdicts.resize_with(self.kinds.all.len(), AtomicU8::default);
@@ -136,7 +136,7 @@ impl Selectors {
         self.filters[filter as usize].selectors.iter().map(|number| &self.compiled[*number as usize])
     }
 
-    /// What the first selector says that does not match.
+    /// Returns the verdict of the first selector that does not match, or `Matches` if all match.
     #[inline]
     pub(super) fn verdict(&self, filter: u32, kind: u32) -> Verdict {
         let verdicts = self.filters[filter as usize].verdicts.get();
@@ -180,7 +180,7 @@ impl Selectors {
         verdict
     }
 
-    /// The expression that fails on a kind of device, and how.
+    /// Returns the expression that fails for a device kind, and its error message.
     pub(super) fn failure(&self, filter: u32, kind: u32) -> Option<(&str, String)> {
         let selector = self.of(filter).find(|selector| self.ask(selector, kind) != Verdict::Matches)?;
         let failure = selector.program.as_ref().ok()?.evaluate(&self.kinds.all[kind as usize]).0.err()?;

@@ -1,4 +1,4 @@
-//! What the oracle in `tests/oracles/devices` does not see: words, limits, and what Kubernetes has no counterpart of.
+//! Tests for what the oracle in `tests/oracles/devices` does not cover: messages, limits and Belay-specific behavior.
 
 mod catalog;
 mod limits;
@@ -17,13 +17,13 @@ fn read<T: DeserializeOwned>(json: Value) -> T {
     serde_json::from_value(json).unwrap()
 }
 
-/// An object with more fields.
+/// Adds fields to a JSON object.
 fn with(mut object: Value, more: Value) -> Value {
     object.as_object_mut().unwrap().extend(read::<serde_json::Map<_, _>>(more));
     object
 }
 
-/// `gpu-0` and so on, each with its `index` and on one of two `numa` nodes.
+/// Returns devices `gpu-0`, `gpu-1` and so on, each with an `index` and one of two `numa` values.
 fn gpus(count: usize, more: impl Fn(usize) -> Value) -> Value {
     let gpu = |index| json!({"name": format!("gpu-{index}"), "attributes": {"index": {"int": index}, "numa": {"int": index % 2}}});
     (0..count).map(|index| with(gpu(index), more(index))).collect()
@@ -33,7 +33,7 @@ fn plain(count: usize) -> Value {
     gpus(count, |_| json!({}))
 }
 
-/// The whole pool of a node.
+/// Returns a slice that contains a node's entire pool.
 fn slice(node: usize, devices: Value) -> Value {
     let name = format!("node-{node}");
     let mut slice = json!({"driver": "gpu.io", "nodeName": name, "pool": {"name": name, "resourceSliceCount": 1}});
@@ -41,7 +41,7 @@ fn slice(node: usize, devices: Value) -> Value {
     slice
 }
 
-/// A claim of one request.
+/// Returns a claim with one request.
 fn claim(more: Value) -> Value {
     json!({"requests": [{"name": "gpu", "exactly": with(json!({"deviceClassName": "any"}), more)}]})
 }
@@ -65,7 +65,7 @@ struct World {
 }
 
 impl World {
-    /// With the class `any`, and one node.
+    /// Creates a world with one node and the DeviceClass `any`.
     fn of(slice: Value) -> Self {
         Self::new(1, &[read(slice)])
     }
@@ -91,7 +91,7 @@ impl World {
         outcome.map_err(|refusal| (refusal, inventory.explain(catalog, usage, 0, &specs, refusal)))
     }
 
-    /// The devices that a pod gets on the first node, or why none.
+    /// Returns the names of the devices that a pod gets on the first node, or the error message.
     fn ask(&mut self, claims: &[Value]) -> String {
         match self.allocate(claims) {
             Ok(allocations) => {
@@ -102,7 +102,7 @@ impl World {
         }
     }
 
-    /// A live claim holds these devices of the first node.
+    /// Marks devices on the first node as allocated to an existing claim.
     fn hold(&mut self, devices: &[&str], more: &Value) -> Allocation {
         let result = |device| with(json!({"driver": "gpu.io", "pool": "node-0", "device": device}), more.clone());
         let results: Vec<_> = devices.iter().map(result).collect();
@@ -112,7 +112,7 @@ impl World {
     }
 }
 
-/// Partitions that each take one of a counter, so many to a set.
+/// Returns a slice with `each` partitions per counter set. Every partition consumes one unit of the counter.
 fn partitioned(sets: usize, each: usize, value: usize) -> Value {
     let consumes = |index| json!({"consumesCounters": [{"counterSet": format!("set-{}", index / each), "counters": {"cores": {"value": 1}}}]});
     let all = (0..sets).map(|set| json!({"name": format!("set-{set}"), "counters": {"cores": {"value": value}}}));

@@ -1,4 +1,4 @@
-//! Which devices are taken, and what that leaves to a request.
+//! Tracks which devices are allocated and what remains available to a request.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,49 +8,49 @@ use super::inventory::Device;
 use super::{Allocation, Catalog, DeviceId, Inventory, capacity};
 use crate::quantity::Quantity;
 
-/// What is taken of one inventory.
+/// The allocation state of one inventory.
 ///
-/// Amounts are thousandths in 128 bits, in which no sum is cut off: giving back is exact whatever was taken.
+/// Amounts are 128-bit milli-units, so sums never saturate and a deallocation restores the exact previous value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     holders: Vec<Holders>,
-    /// A bit for each device that somebody has whole: a full node is refused by one look.
+    /// One bit per exclusively allocated device, so that a full node can be rejected with a single check.
     taken: Vec<u64>,
-    /// What shares take of each capacity.
+    /// The amount that shares consume of each capacity.
     consumed: Vec<i128>,
-    /// What is left of each counter.
+    /// The remaining amount of each counter.
     counters: Vec<i128>,
-    /// For each pool, how many of its counters are below zero. While one is, kube-scheduler gives out none of its partitions.
+    /// The number of negative counters per pool. kube-scheduler allocates no partition from a pool that has one.
     overdrawn: Vec<i32>,
 }
 
-/// How many results of allocations name a device.
+/// The number of allocation results that reference a device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Holders {
     whole: i32,
     shares: i32,
 }
 
-/// Why a device that a request selects cannot be given to it.
+/// The reason why a matching device cannot be allocated to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Obstacle {
     Taken,
-    /// By its place among the device's taints.
+    /// The taint at this index is not tolerated.
     Taint(usize),
-    /// It has no capacity of a name that is asked for.
+    /// The device does not have a requested capacity name.
     NoCapacity,
-    /// By its place among the device's capacities: its policy gives out no such amount.
+    /// The `requestPolicy` of the capacity at this index does not allow the amount.
     Policy(usize),
-    /// Likewise: too little is left.
+    /// The capacity at this index is insufficient.
     Capacity(usize),
-    /// By its number: too little is left.
+    /// The counter at this index is insufficient.
     Counter(u32),
     Overdrawn,
     Barred,
 }
 
 impl Usage {
-    /// Nothing is taken.
+    /// Creates a usage in which all devices are free.
     pub fn new(inventory: &Inventory) -> Self {
         Self {
             holders: vec![Holders::default(); inventory.devices.len()],
@@ -61,22 +61,22 @@ impl Usage {
         }
     }
 
-    /// A claim holds these devices from now on.
+    /// Marks an allocation's devices as used.
     pub fn take(&mut self, inventory: &Inventory, allocation: &Allocation) {
         self.change(inventory, allocation, 1);
     }
 
-    /// It holds them no longer.
+    /// Reverts [`Self::take`].
     pub fn release(&mut self, inventory: &Inventory, allocation: &Allocation) {
         self.change(inventory, allocation, -1);
     }
 
-    /// No claim holds it or a share of it.
+    /// Returns whether no claim uses the device or a share of it.
     pub fn is_free(&self, device: DeviceId) -> bool {
         self.holders[device.0 as usize] == Holders::default()
     }
 
-    /// What is left of each capacity of a device that allows multiple allocations; empty for others.
+    /// Returns the remaining capacities of a device that allows multiple allocations. Empty for other devices.
     pub fn left(&self, inventory: &Inventory, id: DeviceId) -> BTreeMap<String, Quantity> {
         let device = inventory.get(id);
         let left = device.capacity.iter().enumerate().filter(|_| device.is_shared).map(|(place, (name, _))| {
@@ -103,7 +103,7 @@ impl Usage {
                     *word = *word & !(1 << (place % 64)) | u64::from(self.holders[place].whole > 0) << (place % 64);
                 }
             }
-            // A device takes its counters once, however many hold it.
+            // A device consumes its counters once, regardless of how many claims use it.
             let more = i128::from(was_free) - i128::from(self.is_free(hold.device));
             for (counter, amount) in &device.counters {
                 let left = &mut self.counters[*counter as usize];
@@ -118,7 +118,7 @@ impl Usage {
         self.taken[device.0 as usize / 64] >> (device.0 % 64) & 1 == 1
     }
 
-    /// The first of these devices that nobody has whole.
+    /// Returns the first device in the range that is not allocated exclusively.
     #[inline]
     pub(super) fn first_untaken(&self, Range { mut start, end }: Range<u32>) -> Option<u32> {
         while start < end {
@@ -139,12 +139,12 @@ impl Usage {
         self.counters[counter as usize]
     }
 
-    /// A further share of it takes no counters.
+    /// Returns whether an existing share has consumed the device's counters, so that another share does not.
     pub(super) fn has_consumed_counters(&self, device: &Device, id: DeviceId) -> bool {
         device.is_shared && self.holders[id.0 as usize].shares > 0
     }
 
-    /// What keeps a request from a device that it selects, before any other request of its pod is looked at.
+    /// Returns what blocks a request from using a matching device, ignoring the pod's other requests.
     #[inline]
     pub(super) fn obstacle(
         &self,
@@ -183,7 +183,7 @@ pub(super) fn wide(amount: Quantity) -> i128 {
     amount.milli().into()
 }
 
-/// What a request takes of each of a device's capacities.
+/// Returns the amount that a request consumes of each of a device's capacities.
 pub(super) fn amounts(
     catalog: &Catalog,
     asked: &Alternative,
@@ -194,14 +194,14 @@ pub(super) fn amounts(
     capacities.map(move |(name, has)| capacity::consumed(has, asked.capacity.get(name).copied(), is_fractional))
 }
 
-/// Why a device of which so much is left has not the capacity for a request.
+/// Returns why a device lacks the capacity for a request, if it does. `left` returns each remaining capacity.
 pub(super) fn lack(
     catalog: &Catalog,
     asked: &Alternative,
     device: &Device,
     left: impl Fn(usize) -> i128,
 ) -> Option<Obstacle> {
-    // By the name as it is written: here upstream takes no short name for one with the driver's domain.
+    // Compare names literally. Upstream does not qualify a short name with the driver's domain here.
     if !asked.capacity.keys().all(|name| device.capacity.iter().any(|(has, _)| has == name)) {
         return Some(Obstacle::NoCapacity);
     }

@@ -1,4 +1,4 @@
-//! What a fresh node carries before any other pod comes: its DaemonSet and static pods, with their devices.
+//! Predicts the DaemonSet pods and static pods of a new node, and the devices that they use.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::objects::ResourceSliceSpec;
 use crate::quantity::humanize;
 use crate::reason::{Reason, Why};
 
-/// A fresh node of which all labels are known.
+/// A new node whose labels are all known.
 #[derive(Clone, Debug)]
 pub(crate) struct FreshNodeSpec {
     pub(crate) name: Name,
@@ -29,15 +29,15 @@ pub(crate) struct FreshNodeSpec {
     pub(crate) taints: Box<[Taint]>,
 }
 
-/// A fresh node before any pod is on it.
+/// A new node without pods.
 pub(crate) struct Empty<'a> {
     pub(crate) allocatable: &'a [i64],
     pub(crate) machine: Arc<Machine>,
-    /// Its labels can be as this term of a node selector wants them.
+    /// Returns whether the node's labels can match a node selector term.
     pub(crate) matches: &'a dyn Fn(&Names, &[Expression]) -> bool,
 }
 
-/// Tells what fresh nodes carry.
+/// A predictor for the pods and devices of new nodes.
 pub(crate) struct Predictor<'a> {
     pub(crate) names: &'a mut Names,
     pub(crate) devices: &'a mut Devices,
@@ -51,7 +51,7 @@ pub(crate) struct Predictor<'a> {
     pub(crate) allocatables: &'a IdVec<NodeId, Box<[i64]>>,
     pub(crate) daemons: &'a [Arc<Daemon>],
     pub(crate) types: &'a [InstanceType],
-    /// Those that no node stands for, by their types' names; without a name, the one that has no devices.
+    /// Cached machines without a reference node, by instance type. `Name::NONE` maps to the machine without devices.
     pub(crate) machines: HashMap<Name, Arc<Machine>>,
 }
 
@@ -75,7 +75,7 @@ impl<'a> Predictor<'a> {
         }
     }
 
-    /// The DaemonSets that want a pod on such a node.
+    /// Returns, for each DaemonSet, whether it would run a pod on the node.
     pub(crate) fn daemon_sets(&self, likeness: &FreshNodeSpec, model: Option<&Model>) -> Vec<bool> {
         let selection = Selection::new([(likeness.name, &*likeness.labels, &*likeness.taints)].into_iter());
         let wants = |daemon: &Arc<Daemon>| match model.filter(|_| daemon.is_inferred) {
@@ -85,7 +85,7 @@ impl<'a> Predictor<'a> {
         self.daemons.iter().map(wants).collect()
     }
 
-    /// What pods can have of a node like this one, whose device plugins find all their devices healthy.
+    /// Returns the reference node's allocatable resources, assuming that all device plugin devices are healthy.
     pub(crate) fn allocatable(&self, model: &Model) -> Box<[i64]> {
         let (has, capacity) = (&self.allocatables[model.node], &self.capacities[model.node]);
         let amounts = self.resources.iter().zip(has.iter().zip(capacity));
@@ -94,13 +94,13 @@ impl<'a> Predictor<'a> {
             .collect()
     }
 
-    /// The static pods of a pool, which need no scheduler and come first.
+    /// Returns a pool's static pods. They bypass the scheduler and are placed first.
     pub(crate) fn static_pods(&mut self, model: &Model) -> Vec<Arc<Daemon>> {
         model.static_pods(self.names, self.nodes, self.pods).into_iter().map(Arc::new).collect()
     }
 
-    /// The devices of a machine of this type: those of its model, else those that are said of the type, else those of any node
-    /// of the type.
+    /// Returns the devices of a new node. The sources, in order of precedence, are the reference node, the instance
+    /// type's `resourceSlices`, and any existing node of that type.
     pub(crate) fn machine(&mut self, model: Option<&Model>, instance_type: Option<Name>) -> Arc<Machine> {
         let types = self.types;
         let given = instance_type.and_then(|name| types.iter().find(|one| one.name == self.names.text(name)));
@@ -125,7 +125,7 @@ impl<'a> Predictor<'a> {
         machine
     }
 
-    /// A list that tells the devices of some types tells that the others have none.
+    /// Returns a machine without devices. If any instance type lists devices, the others are known to have none.
     fn without_devices(&mut self) -> Arc<Machine> {
         let is_told = self.types.iter().any(|one| !one.resource_slices.is_empty());
         let origin = if is_told { Origin::InstanceType } else { Origin::Unknown };
@@ -139,7 +139,7 @@ impl<'a> Predictor<'a> {
         let peers: Vec<NodeId> = model.peers.iter().copied().filter(is_alike).collect();
         let name = |number: &NodeId| self.names.text(node(number).name);
         let mut slices: Vec<_> = peers.iter().map(|peer| self.published.of(name(peer))).collect();
-        // A driver that all others have has not started on the model yet.
+        // If all peers have a driver that the reference node lacks, assume that it has not started there yet.
         if let [own, others @ ..] = &mut *slices
             && let Some((next, first)) = peers.get(1).zip(others.first())
         {
@@ -157,7 +157,7 @@ impl<'a> Predictor<'a> {
         Machine::like(&mut self.devices.catalog, origin, &slices)
     }
 
-    /// Puts the static pods on a node, and those of the DaemonSets that are wanted.
+    /// Places the static pods and the pods of the `wanted` DaemonSets on an empty node.
     pub(crate) fn carry(&self, empty: &Empty<'_>, static_pods: &[Arc<Daemon>], wanted: &[bool]) -> DaemonOverhead {
         let mut carried = DaemonOverhead {
             requests: vec![0; self.resources.len()].into(),
@@ -187,23 +187,25 @@ impl<'a> Predictor<'a> {
     fn lacks(&self, empty: &Empty<'_>, carried: &DaemonOverhead, shape: &Shape) -> Option<Why> {
         if let Some(port) = shape.ports.iter().find(|port| carried.ports.iter().any(|other| port.conflicts_with(other)))
         {
-            return Some(Why { reason: Reason::HostPorts, message: format!("its host port {} is taken", port.port) });
+            let message = format!("host port {} is already in use", port.port);
+            return Some(Why { reason: Reason::HostPorts, message });
         }
         shape.requests.iter().find_map(|(resource, amount)| {
             let place = resource.0 as usize;
             let left = empty.allocatable[place].saturating_sub(carried.requests[place]);
             let name = self.names.text(self.resources[place]);
-            let words =
-                || format!("it asks for {} {name}, and {} is left", humanize(name, *amount), humanize(name, left));
+            let words = || {
+                format!("insufficient {name}: {} requested, {} available", humanize(name, *amount), humanize(name, left))
+            };
             (*amount > left).then(|| Why { reason: Reason::Resources, message: words() })
         })
     }
 
-    /// The kubelet and the API server both refuse it (kubernetes/kubernetes#131844).
+    /// Reports a claim on a static pod, which the kubelet and the API server both reject (kubernetes/kubernetes#131844).
     fn static_claim(&self, daemon: &Daemon) -> Option<Uncertainty> {
         let claim = daemon.claim_names.first().filter(|_| daemon.source == PodSource::Static)?.name;
         let message =
-            format!("claim {}: a static pod cannot have claims, and its are left out", self.names.text(claim));
+            format!("claim {}: ignored, because static pods cannot use ResourceClaims", self.names.text(claim));
         Some(Uncertainty { claim, why: Why { reason: Reason::StaticPodClaim, message } })
     }
 
@@ -217,7 +219,7 @@ impl<'a> Predictor<'a> {
             return Outcome::NoRoom(Why { reason: Reason::Devices, message });
         }
         if let Some((claim, _)) = claims.shared().find(|(_, number)| devices.claims[*number].held.is_none()) {
-            let what = "all pods of the DaemonSet share it, and the first one that is placed decides where it is";
+            let what = "shared by all pods of the DaemonSet, so its allocation depends on which pod is scheduled first";
             let why = Why { reason: Reason::SharedClaim, message: claim.describe(names, what) };
             return Outcome::Unpredictable(Uncertainty { claim: claim.name, why });
         }

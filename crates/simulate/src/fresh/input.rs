@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use super::InstanceType;
 use crate::objects::{DeviceClass, DeviceTaintRule, ResourceClaim, ResourceClaimTemplate, ResourceSlice};
 
-/// What only those need who make more fresh nodes than the pools' next ones.
+/// The input needed only to predict new nodes other than each pool's next node.
 pub(crate) struct PredictorInput {
     pub(crate) devices: DeviceObjects,
     pub(crate) types: Vec<InstanceType>,
 }
 
-/// The objects of `resource.k8s.io`, by their names.
+/// The `resource.k8s.io` objects, by name.
 #[derive(Debug, Default)]
 pub(crate) struct DeviceObjects {
     pub(crate) slices: BTreeMap<String, ResourceSlice>,

@@ -1,34 +1,32 @@
-//! What can be launched, as whoever knows the provider says it.
+//! Instance types that can be launched, as reported by a source of cloud provider data.
 
 use belay_core::labels::{CAPACITY_TYPE, ZONE};
 
 use crate::karpenter_metrics::ReportedOffering;
 use crate::objects::{Requirement, ResourceSliceSpec, Resources};
 
-/// A type of machines.
+/// A cloud provider instance type.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct InstanceType {
-    /// What the label `node.kubernetes.io/instance-type` says.
+    /// The value of the `node.kubernetes.io/instance-type` label.
     pub name: String,
     /// The labels that its nodes can have.
     pub requirements: Vec<Requirement>,
-    /// What a machine has.
     pub capacity: Resources,
-    /// What of it pods can have, where that is known. A node of the type that exists knows it better.
+    /// The allocatable resources, if known. Values from an existing node of this type take precedence.
     pub allocatable: Option<Resources>,
-    /// Where and how it can be had.
     pub offerings: Vec<Offering>,
-    /// The devices that such a machine brings, where somebody says so.
+    /// The devices of an instance of this type, if specified.
     pub resource_slices: Vec<ResourceSliceSpec>,
 }
 
 impl InstanceType {
-    /// What is known of a label of its nodes.
+    /// Returns the requirement for a label key.
     pub(crate) fn label(&self, key: &str) -> Option<&Requirement> {
         self.requirements.iter().find(|one| one.key == key)
     }
 
-    /// It can be had in these zones as these capacity types, and nowhere else.
+    /// Replaces the offerings, and restricts the type to their zones and capacity types.
     pub(crate) fn offer(&mut self, offerings: &[((&str, &str), ReportedOffering)]) {
         self.requirements.retain(|one| one.key != ZONE && one.key != CAPACITY_TYPE);
         self.requirements.push(Requirement::one_of(ZONE, offerings.iter().map(|((zone, _), _)| *zone)));
@@ -42,13 +40,13 @@ impl InstanceType {
     }
 }
 
-/// An offer of a type: in a zone, on demand or not.
+/// An instance type's availability and price for one zone and capacity type.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Offering {
-    /// The labels that a node would have by it: its zone and its capacity type at least.
+    /// The labels that a node gets from this offering, including at least its zone and capacity type.
     pub requirements: Vec<Requirement>,
-    /// For an hour; absent where it is not known.
+    /// The hourly price, if known.
     pub price: Option<f64>,
-    /// It can be had now.
+    /// Whether the offering can currently be launched.
     pub is_available: bool,
 }

@@ -1,4 +1,4 @@
-//! The live node whose likeness a pool's next node is, and what of it a fresh one has not.
+//! Selects the existing node that a pool's next node is modeled on, and excludes its node-specific state.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,12 +12,12 @@ use crate::cluster::{Node, Pod, Taint, machine};
 use crate::ids::{IdVec, NodeId, PodId, PoolId};
 use crate::names::{Name, Names};
 
-/// Taints that tell of a node's state, or that it has while it starts (Cluster Autoscaler, `utils/taints/taints.go`).
+/// Taints that report a node's state or are set only during startup (Cluster Autoscaler, `utils/taints/taints.go`).
 const EPHEMERAL_TAINTS: [&str; 3] =
     ["DeletionCandidateOfClusterAutoscaler", "cloud.google.com/impending-node-termination", "NodeWithImpairedVolumes"];
 
-/// Others of that kind, by what their keys begin with: those of Kubernetes' own controllers, those by which operators tell
-/// Cluster Autoscaler so, Karpenter's, and those of handlers of interruptions.
+/// Key prefixes of other ephemeral taints: those of Kubernetes controllers, those that operators use to mark taints for
+/// Cluster Autoscaler, Karpenter's, and those of interruption handlers.
 const EPHEMERAL_TAINT_PREFIXES: [&str; 9] = [
     "node.kubernetes.io/",
     "node.cloudprovider.kubernetes.io/",
@@ -30,26 +30,26 @@ const EPHEMERAL_TAINT_PREFIXES: [&str; 9] = [
     "belay.dev/",
 ];
 
-/// What the startup taints of Cilium and of AWS' CSI drivers end with.
+/// The key suffix of the startup taints of Cilium and the AWS CSI drivers.
 const EPHEMERAL_TAINT_SUFFIX: &str = "/agent-not-ready";
 
-/// A live node, and the others that it stands for.
+/// An existing node that new nodes are modeled on, and the peers that it represents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Model {
     pub(crate) node: NodeId,
-    /// All that are healthy, the model first; the model alone where none is.
+    /// The reference node, followed by all other healthy nodes.
     pub(crate) peers: Vec<NodeId>,
 }
 
 impl Node {
-    /// It is as its pool makes them today.
+    /// Returns whether the node is representative of the nodes that its pool currently creates.
     pub(crate) fn is_healthy(&self) -> bool {
         self.is_ready && self.is_initialized && !self.is_drifted && !self.is_deleting
     }
 }
 
 impl Model {
-    /// The newest of these nodes that is healthy, then by name; where none is, the one that comes nearest.
+    /// Selects the newest healthy node, breaking ties by name. If none is healthy, selects the closest to healthy.
     pub(crate) fn among(
         names: &Names,
         nodes: &IdVec<NodeId, Node>,
@@ -66,7 +66,7 @@ impl Model {
         Some(Self { node, peers })
     }
 
-    /// That of a pool.
+    /// Selects the reference node of a pool.
     pub(crate) fn of_pool(names: &Names, nodes: &IdVec<NodeId, Node>, pool: PoolId) -> Option<Self> {
         Self::among(
             names,
@@ -75,7 +75,7 @@ impl Model {
         )
     }
 
-    /// Its labels, on a node of this name.
+    /// Returns the reference node's labels, adjusted for a node called `name`.
     pub(crate) fn labels(&self, names: &Names, nodes: &IdVec<NodeId, Node>, name: Name) -> Labels {
         let model = &nodes[self.node];
         let is_its_name =
@@ -83,14 +83,14 @@ impl Model {
         model.labels.iter().map(|(key, value)| (*key, if is_its_name(*key, *value) { name } else { *value })).collect()
     }
 
-    /// The taints that come with each node: one that some lack was put there by somebody.
+    /// Returns the non-ephemeral taints that all peers have. A taint that some peers lack was added after launch.
     pub(crate) fn taints(&self, names: &Names, nodes: &IdVec<NodeId, Node>) -> Box<[Taint]> {
         let is_of_all = |taint: &Taint| self.peers.iter().all(|peer| nodes[*peer].taints.contains(taint));
         let taints = nodes[self.node].taints.iter().copied();
         taints.filter(|taint| !taint.passes(names) && is_of_all(taint)).collect()
     }
 
-    /// Its static pods, and those that all others have: the kubelet may not have told of them yet.
+    /// Returns the reference node's static pods, plus any that all peers have, which its kubelet may not have reported.
     pub(crate) fn static_pods(
         &self,
         names: &mut Names,
@@ -120,19 +120,19 @@ impl Model {
     }
 }
 
-/// The label tells a node's zone. Providers and CSI drivers each have their own for it.
+/// Returns whether a label key specifies a zone. Cloud providers and CSI drivers each use their own key.
 pub(crate) fn is_zonal(key: &str) -> bool {
     machine::id(key).starts_with("zone")
 }
 
-/// What a static pod is called on all nodes: the kubelet adds its node's name (`pkg/kubelet/config/common.go`).
+/// Returns a static pod's name without the node name suffix that the kubelet adds (`pkg/kubelet/config/common.go`).
 pub(crate) fn static_name<'a>(names: &'a Names, pod: &Pod, node: &Node) -> &'a str {
     let name = names.text(pod.name);
     name.strip_suffix(names.text(node.name)).and_then(|name| name.strip_suffix('-')).unwrap_or(name)
 }
 
 impl Taint {
-    /// It tells of a node's state, or is there only while the node starts.
+    /// Returns whether the taint reports a node's state or is set only during startup.
     pub(crate) fn passes(self, names: &Names) -> bool {
         let key = names.text(self.key);
         EPHEMERAL_TAINTS.contains(&key)

@@ -1,4 +1,4 @@
-//! The devices of a node that would be launched. Which ones a pod gets hangs on the type that it will have.
+//! Allocates devices on a new node. The devices that a pod gets depend on the node's eventual instance type.
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use crate::cluster::overhead::{DaemonOverhead, Uncertainty};
 use crate::devices::{self, Allocation, Usage};
 use crate::ids::PodId;
 
-/// What the pods on a new node have of the devices of one machine that it could be.
+/// The devices allocated to a new node's pods, for one of the machines that the node could be.
 #[derive(Clone, Debug)]
 pub(crate) struct GrantedDevices {
     usage: Usage,
-    /// The pod, the place of its claim, and the devices.
+    /// The pod, the index of its claim, and the allocated devices.
     allocations: Vec<(PodId, usize, Arc<Allocation>)>,
 }
 
@@ -29,7 +29,7 @@ pub(crate) struct ClaimingPod<'a> {
 }
 
 impl NewNode {
-    /// The same node as those types alone that have devices for the pod, which gets them.
+    /// Allocates the pod's devices, and narrows the node to the instance types that can provide them.
     pub(crate) fn with_claims(mut self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> Result<Self, Refusal> {
         let mut given = Vec::new();
         for kind in self.kinds() {
@@ -55,17 +55,18 @@ impl NewNode {
         Ok(self)
     }
 
-    /// One of its types has devices for the pod.
+    /// Returns whether any of the node's instance types can provide the pod's devices.
     pub(crate) fn has_devices(&self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> bool {
         self.kinds().into_iter().any(|kind| self.allocate(cluster, claiming, kind).1.is_ok())
     }
 
-    /// Why none of its types has devices for the pod: what cannot be told, else what the machine with most of them lacks.
+    /// Explains why no instance type can provide the pod's devices. Returns an error if the result is uncertain, and
+    /// otherwise describes what the machine with the most devices lacks.
     pub(crate) fn why_no_devices(&self, cluster: &Cluster, claiming: ClaimingPod<'_>) -> Result<String, Uncertainty> {
         let (names, devices) = (&cluster.names, &cluster.devices);
         let mut kinds = self.kinds();
         kinds.sort_by_key(|kind| std::cmp::Reverse(self.carried(cluster, *kind).machine.inventory.devices().count()));
-        // Where some of a pool's types are known, the others are those that it has never needed.
+        // If the devices of some types are known, ignore the other types, which the pool has never needed.
         let is_known = |kind: &(u32, u32)| self.carried(cluster, *kind).machine.origin != Origin::Unknown;
         if kinds.iter().any(is_known) {
             kinds.retain(is_known);
@@ -82,21 +83,23 @@ impl NewNode {
             let on = (&machine.inventory, self.usage(cluster, kind), Machine::NODE);
             first.get_or_insert_with(|| devices.explain(names, on, (claiming.claims, &unallocated), refusal));
         }
-        Ok(first.unwrap_or_else(|| "too few types have its devices for the NodePool's minValues".to_owned()))
+        Ok(first.unwrap_or_else(|| {
+            "too few instance types have the requested devices to satisfy the NodePool's minValues".to_owned()
+        }))
     }
 
-    /// The devices of a pod's claim, if the node is of this type.
+    /// Returns the devices allocated to a pod's claim if the node has this instance type.
     pub(crate) fn allocation(&self, (_, carried): (u32, u32), pod: PodId, place: usize) -> Option<&Allocation> {
         let mut all = self.given(carried)?.allocations.iter();
         all.find(|(one, other, _)| (*one, *other) == (pod, place)).map(|(_, _, allocation)| &**allocation)
     }
 
-    /// What comes with it, if it is of this type.
+    /// Returns the node's DaemonSet overhead if it has this instance type.
     pub(crate) fn carried<'a>(&self, cluster: &'a Cluster, (_, carried): (u32, u32)) -> &'a DaemonOverhead {
         &cluster.offers.templates[self.template as usize].carried[carried as usize]
     }
 
-    /// One of its types for all that carry the same.
+    /// Returns one instance type for each distinct DaemonSet overhead.
     fn kinds(&self) -> Vec<(u32, u32)> {
         let mut kinds = self.types.clone();
         kinds.sort_by_key(|(_, carried)| *carried);

@@ -1,6 +1,6 @@
-//! A node that would be launched, while pods are put on it one after the other.
+//! A simulated new node, to which pods are added one at a time.
 //!
-//! It is not of one type yet: each pod leaves only those types, and those labels, that would do for all pods so far
+//! The node has no fixed instance type. Each pod narrows the types and labels to those that satisfy all pods so far
 //! (Karpenter, `pkg/controllers/provisioning/scheduling/nodeclaim.go`).
 
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, Resource};
 use crate::ids::NodeId;
 use crate::names::Name;
 
-/// Stands for the name that a new node will have, before which so many others were launched.
+/// Returns a placeholder name for a new node. `launched` is the number of nodes launched before it.
 pub(crate) fn host_name(launched: u32) -> Name {
     Name(Name::NONE.0 - 1 - launched)
 }
@@ -23,30 +23,30 @@ pub(crate) fn host_name(launched: u32) -> Name {
 /// A node that would be launched.
 #[derive(Clone, Debug)]
 pub(crate) struct NewNode {
-    /// The number of its template.
+    /// The index of the node's template.
     pub(crate) template: u32,
     pub(crate) requirements: Requirements,
-    /// The types that it could be, each with the number of what it carries then.
+    /// The possible instance types, as pairs of type index and DaemonSet overhead index.
     pub(crate) types: Vec<(u32, u32)>,
-    /// What its pods ask for together.
+    /// The total resource requests of the node's pods.
     pub(crate) requests: Vec<i64>,
     ports: Vec<HostPort>,
-    /// What they have of its devices, by the number of what it carries; empty until one has any.
+    /// The devices allocated to the pods, by DaemonSet overhead index. Empty until a pod claims a device.
     pub(super) devices: Vec<(u32, Arc<GrantedDevices>)>,
-    /// Stands for its name.
+    /// The placeholder for the node's name.
     pub(crate) name: Name,
 }
 
-/// What the nodes that were launched for a pool take of its limits.
+/// The amount of a pool's limits that its new nodes use.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Launched {
     pub(crate) nodes: i64,
-    /// By the resources' numbers; empty for nothing.
+    /// Indexed by resource. Empty if no node was launched.
     capacity: Vec<i64>,
 }
 
 impl Launched {
-    /// Karpenter counts the largest type that it could still be (`scheduler.go`, `subtractMax`).
+    /// Adds a node. Like Karpenter, assumes its largest possible instance type (`scheduler.go`, `subtractMax`).
     pub(crate) fn add(&mut self, cluster: &Cluster, node: &NewNode) {
         self.nodes += 1;
         self.capacity.resize(cluster.resources.len(), 0);
@@ -57,43 +57,43 @@ impl Launched {
     }
 }
 
-/// Why a pod cannot be put on it.
+/// The reason why a pod cannot be scheduled on a new node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// The pool gives its nodes a taint that the pod does not tolerate.
+    /// The pod does not tolerate one of the pool's taints.
     Taints,
-    /// The pod's node selector or affinity.
+    /// The pod's node selector or node affinity does not match.
     NodeAffinity,
-    /// Its volumes.
+    /// The node affinity of the pod's volumes does not match.
     VolumeAffinity,
-    /// How it has to stand to other pods.
+    /// Pod affinity, anti-affinity or a topology spread constraint is not satisfied.
     Topology,
-    /// No node of the pool goes, and pools are to be kept apart.
+    /// Pools are isolated, and no node of this pool is being removed.
     Isolation,
-    /// The pool's limits.
+    /// The node would exceed the pool's limits.
     PoolLimits,
-    /// No type is large enough, or offered there.
+    /// No instance type is both large enough and offered with the required labels.
     NoInstanceType,
-    /// Another pod on it has a port that this one wants.
+    /// Another pod on the node uses a requested host port.
     HostPorts,
-    /// No type has the devices.
+    /// No instance type has the requested devices.
     Devices,
-    /// A claim of the pod is allocated elsewhere, or reserved for too many.
+    /// One of the pod's ResourceClaims is allocated elsewhere or reserved for too many pods.
     SharedClaim,
 }
 
-/// What a pod asks of a new node.
+/// A pod's requirements for a new node.
 pub(crate) struct PodRequirements<'a> {
     pub(crate) shape: &'a Shape,
-    /// Its node selector and affinity, wishes included while they count.
+    /// The node selector and node affinity, including preferences that have not been relaxed.
     pub(crate) requirements: &'a Requirements,
     pub(crate) tolerates_prefer_no_schedule: bool,
-    /// One of each volume's terms has to match.
+    /// The node affinity terms of each volume. One term per volume must match.
     pub(crate) volumes: &'a [Vec<Box<[Expression]>>],
 }
 
 impl NewNode {
-    /// The next node of a pool, while the nodes of `removed` are gone, whose capacity its limits get back.
+    /// Creates a pool's next node within the pool's limits. The `removed` nodes do not count toward the limits.
     pub(crate) fn open(
         cluster: &Cluster,
         template: u32,
@@ -127,7 +127,7 @@ impl NewNode {
         Ok(Self::of_types(cluster, template, types, name))
     }
 
-    /// The next node of a pool, if that had no limits.
+    /// Creates a pool's next node, ignoring the pool's limits.
     pub(crate) fn unlimited(cluster: &Cluster, template: u32, name: Name) -> Self {
         Self::of_types(cluster, template, cluster.offers.templates[template as usize].types.clone(), name)
     }
@@ -142,7 +142,7 @@ impl NewNode {
         Self { template, requirements, types, requests, ports: Vec::new(), devices: Vec::new(), name }
     }
 
-    /// The same node, with labels that match all of these; absent where it cannot have such.
+    /// Narrows the node's labels to match a term. Returns `None` if they cannot match.
     pub(crate) fn matching(&self, cluster: &Cluster, term: &[Expression]) -> Option<Self> {
         let (names, asked) = (&cluster.names, cluster.offers.requirements(&cluster.names, term));
         if !self.requirements.allow(names, &asked, |key| cluster.offers.well_known.contains(&key)) {
@@ -154,7 +154,7 @@ impl NewNode {
         (!node.types.is_empty()).then_some(node)
     }
 
-    /// The most that it has left of each resource, whichever type it will be.
+    /// Returns the maximum remaining amount of each resource across the node's instance types.
     pub(crate) fn most_left(&self, cluster: &Cluster) -> Vec<i64> {
         let mut most = vec![0; self.requests.len()];
         for kind in &self.types {
@@ -166,7 +166,7 @@ impl NewNode {
         most
     }
 
-    /// The node with one more pod on it. `narrow` says what its labels can be for the pod to stand as it should to others.
+    /// Returns the node with one more pod. `narrow` restricts the labels to satisfy the pod's topology constraints.
     pub(crate) fn with(
         &self,
         cluster: &Cluster,
@@ -236,13 +236,13 @@ impl NewNode {
 }
 
 impl Type {
-    /// It can be had for a node of these labels.
+    /// Returns whether the type is compatible with the requirements and has a matching offer.
     fn can_have(&self, cluster: &Cluster, requirements: &Requirements) -> bool {
         self.requirements.meet(&cluster.names, requirements) && self.offers_for(cluster, requirements).next().is_some()
     }
 }
 
-/// `minValues`: so many values of a label are still possible among the types.
+/// Returns whether the instance types provide as many distinct label values as each `minValues` requires.
 pub(crate) fn satisfies_min_values(
     cluster: &Cluster,
     requirements: &Requirements,
@@ -259,7 +259,7 @@ pub(crate) fn satisfies_min_values(
     })
 }
 
-/// What the volumes ask together: one term of each.
+/// Returns every compatible combination of one node affinity term per volume.
 fn alternatives(cluster: &Cluster, asked: &PodRequirements<'_>) -> Vec<Requirements> {
     let mut all = vec![Requirements::default()];
     for terms in asked.volumes {

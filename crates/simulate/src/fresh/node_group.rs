@@ -1,4 +1,4 @@
-//! The next node of a pool of which only its nodes tell: it is like the newest, in any zone in which there are some.
+//! Predicts the next node of a pool that is known only from its nodes: a copy of the newest, in any zone the pool uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::ids::PoolId;
 use crate::names::{Name, Names};
 
 impl Predictor<'_> {
-    /// Adds a type for each zone to the offers; absent where the pool has no node.
+    /// Builds a node group's template and adds one type per zone to `offers`. Returns `None` if the pool has no nodes.
     pub(super) fn of_node_group(&mut self, offers: &mut Offers, pool: PoolId) -> Option<Template> {
         let (nodes, host) = (self.nodes, self.names.intern(HOSTNAME));
         let its = || nodes.iter_enumerated().filter(|(_, node)| node.pool == Some(pool));
@@ -55,7 +55,7 @@ impl Predictor<'_> {
                 offers: vec![Offer { requirements: Requirements::default(), price: node.price }],
             });
         }
-        // A label that its nodes lack it lacks too, though Karpenter would give it to each of its own.
+        // If the group's nodes lack a well-known label, so does the new node, although Karpenter nodes always have it.
         for (key, values) in values.into_iter().filter(|(key, _)| *key != host) {
             template.requirements.add(names, key, &Requirement::one_of(values));
         }
@@ -64,13 +64,13 @@ impl Predictor<'_> {
 }
 
 impl FreshNodeSpec {
-    /// Its labels are as all of these want them.
+    /// Returns whether the node's labels match all expressions of a term.
     pub(crate) fn matches(&self, names: &Names, term: &[Expression]) -> bool {
         term.iter().all(|expression| expression.matches(names, value_of(&self.labels, expression.key)))
     }
 }
 
-/// The labels of the model, in the zone of another node.
+/// Returns the reference node's labels with the zone labels of another node.
 fn in_zone(names: &Names, model: &[(Name, Name)], other: &[(Name, Name)]) -> Labels {
     model
         .iter()

@@ -1,4 +1,4 @@
-//! The next node of a NodePool of Karpenter's.
+//! Predicts the next node of a Karpenter NodePool.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,11 +18,12 @@ use crate::names::{Name, Names};
 use crate::objects;
 use crate::reason::Reason;
 
-/// Counts nodes among a pool's limits.
+/// The key in a NodePool's `limits` that limits the number of nodes.
 const NODES: &str = "nodes";
 
-/// What tells apart what the types of one pool carry: the DaemonSets, the machine, the resources that it has by their classes,
-/// and the type itself where it is too small for all, or where its labels say whether a shared claim can be had.
+/// The key under which a pool's instance types share a DaemonSet overhead: the DaemonSets, the machine, and the resources
+/// backed by DeviceClasses. It includes the type if that is too small for all DaemonSets, or if the type's labels
+/// determine access to a shared claim.
 type CarriedKey = (Vec<bool>, *const Machine, Vec<bool>, Option<Name>);
 
 impl Predictor<'_> {
@@ -44,7 +45,7 @@ impl Predictor<'_> {
             let of_type = its.iter().copied().filter(|node| nodes[*node].instance_type == Some(one.name));
             let model = Model::among(self.names, nodes, of_type);
             let machine = self.machine(model.as_ref(), Some(one.name));
-            // The labels that an operator gives a node for its devices, a machine of another type with such devices gets too.
+            // Assume that labels which an operator adds for a node's devices also apply to other types with that driver.
             let is_akin =
                 |node: &NodeId| self.published.has_driver_of(self.names.text(nodes[*node].name), &machine.slices);
             let model = model.or_else(|| Model::among(self.names, nodes, its.iter().copied().filter(is_akin)));
@@ -79,7 +80,7 @@ impl Predictor<'_> {
         let fixed = [
             ("karpenter.sh/nodepool", &*pool.metadata.name),
             (&class_key, &class.name),
-            // DaemonSets may ask for these, which a node gets when it has started.
+            // DaemonSets can select these labels, which a node gets after startup.
             ("karpenter.sh/registered", "true"),
             ("karpenter.sh/initialized", "true"),
         ];
@@ -91,7 +92,7 @@ impl Predictor<'_> {
         requirements
     }
 
-    /// Karpenter launches no type that is too small for all DaemonSets, as if those that find no room took it all the same.
+    /// Adds the DaemonSet pods that do not fit, because Karpenter launches no type that is too small for all DaemonSets.
     fn as_karpenter_counts(&self, mut carried: DaemonOverhead) -> DaemonOverhead {
         let lacks_room = |outcome: &Outcome| matches!(outcome, Outcome::NoRoom(why) if why.reason != Reason::Devices);
         let shapes = carried.pods.iter().filter(|(_, outcome)| lacks_room(outcome)).map(|(daemon, _)| daemon.shape);
@@ -101,7 +102,7 @@ impl Predictor<'_> {
         carried
     }
 
-    /// The pool's limits less what its nodes have.
+    /// Sets the template's limits to the NodePool's limits minus the capacity of its existing nodes.
     fn limit(&self, template: &mut Template, pool: &objects::NodePool, its: &[NodeId]) {
         let nodes = || its.iter().filter(|node| !self.nodes[**node].is_deleting);
         let resources = || self.resources.iter().map(|name| self.names.text(*name));
@@ -123,8 +124,8 @@ impl Predictor<'_> {
         template.requirements.meet(names, &one.requirements) && one.offers.iter().any(is_allowed)
     }
 
-    /// The DaemonSets whose pods a node of this type could get (`scheduler.go`, `isDaemonPodCompatible`), and those that want a
-    /// node like its model: by labels that it gets after its start, of which the NodePool says nothing.
+    /// Returns, for each DaemonSet, whether it could run on this instance type (`scheduler.go`, `isDaemonPodCompatible`).
+    /// Includes DaemonSets that select the reference node by labels added after startup, which the NodePool omits.
     fn possible_daemon_sets(
         &self,
         offers: &Offers,

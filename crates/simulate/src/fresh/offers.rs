@@ -12,7 +12,7 @@ use crate::ids::PoolId;
 use crate::names::Name;
 use crate::objects;
 
-/// Labels that Karpenter knows to come with a node, though no NodePool names them (`pkg/apis/v1/labels.go`).
+/// Labels that Karpenter expects on a node even if no NodePool specifies them (`pkg/apis/v1/labels.go`).
 const WELL_KNOWN: [&str; 8] = [
     "karpenter.sh/nodepool",
     ZONE,
@@ -24,8 +24,8 @@ const WELL_KNOWN: [&str; 8] = [
     "node.kubernetes.io/windows-build",
 ];
 
-/// Other names of labels, older ones and those of CSI drivers, and Karpenter's. Its cloud providers add them (for AWS in
-/// `pkg/operator/operator.go`).
+/// Deprecated and CSI driver label keys, with the key that Karpenter normalizes each to. Karpenter's cloud providers
+/// register these aliases (for AWS, in `pkg/operator/operator.go`).
 const NORMALIZED: [(&str, &str); 8] = [
     ("topology.ebs.csi.aws.com/zone", ZONE),
     ("topology.disk.csi.azure.com/zone", ZONE),
@@ -38,7 +38,7 @@ const NORMALIZED: [(&str, &str); 8] = [
 ];
 
 impl Predictor<'_> {
-    /// What could be launched for the NodePools, and for the pools of these numbers by their nodes.
+    /// Computes what can be launched for the NodePools, and for `groups`, which are predicted from their existing nodes.
     pub(crate) fn offers(mut self, groups: &[PoolId]) -> Offers {
         let (pools, types) = (self.pools, self.types);
         let mut offers = Offers {
@@ -58,7 +58,7 @@ impl Predictor<'_> {
             .filter(|(_, pool)| pool.can_grow())
             .filter_map(|(number, pool)| Some((number, pool.object.as_deref()?)))
             .collect();
-        // Of two that weigh the same the later name comes first (`pkg/utils/nodepool`, `OrderByWeight`).
+        // With equal weights, the later name sorts first (`pkg/utils/nodepool`, `OrderByWeight`).
         open.sort_by(|(_, one), (_, other)| {
             (other.spec.weight, &other.metadata.name).cmp(&(one.spec.weight, &one.metadata.name))
         });
@@ -70,7 +70,7 @@ impl Predictor<'_> {
         }
         let mut groups: Vec<Template> =
             groups.iter().filter_map(|pool| self.of_node_group(&mut offers, *pool)).collect();
-        // Of the groups that would do the one wastes least that has no devices, then the cheapest, then the smallest.
+        // To minimize waste, prefer groups without devices, then the cheapest, then the smallest.
         let waste = |template: &Template| {
             let one = template.types.first().map(|(number, _)| &offers.types[*number as usize]);
             let price = one.and_then(|one| one.offers.first()?.price).unwrap_or(f64::MAX);

@@ -1,5 +1,5 @@
-//! Whether one new node is cheaper than those that it replaces (Karpenter, `pkg/controllers/disruption/consolidation.go`,
-//! `multinodeconsolidation.go`, `pkg/cloudprovider/types.go`).
+//! Checks whether a new node is cheaper than the nodes that it replaces (Karpenter,
+//! `pkg/controllers/disruption/consolidation.go`, `multinodeconsolidation.go`, `pkg/cloudprovider/types.go`).
 
 use super::NewNode;
 use super::new_node::satisfies_min_values;
@@ -9,48 +9,47 @@ use crate::cluster::requirement::{Requirement, Requirements};
 use crate::ids::NodeId;
 use crate::names::Name;
 
-/// So many types Karpenter hands to the provider.
+/// The maximum number of instance types that Karpenter passes to the cloud provider.
 const MOST_TYPES: usize = 600;
 
-/// A single spot node is replaced by another only if so many cheaper types would do, so that it is not replaced again and
-/// again.
+/// The number of cheaper instance types required for single-node spot-to-spot consolidation. It prevents repeated
+/// replacement of the same node.
 const SPOT_CHOICE: usize = 15;
 
-/// What is cheaper only by this is as dear: sums of prices are not exact.
+/// Prices that differ by less than this are treated as equal, because floating-point sums are inexact.
 const PRICE_EPSILON: f64 = 1e-9;
 
-/// In this order a new node is launched where several would do.
+/// Capacity types in order of launch preference.
 const CAPACITY_TYPES: [&str; 3] = ["reserved", "spot", "on-demand"];
 
-/// The node that replaces others.
+/// A replacement node.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Replacement {
-    /// The number of its template.
+    /// The index of the node's template.
     pub(crate) template: u32,
     pub(crate) requirements: Requirements,
-    /// All types that would do, the cheapest first.
+    /// All suitable instance types, cheapest first.
     pub(crate) types: Vec<u32>,
-    /// What the cheapest costs.
+    /// The price of the cheapest type.
     pub(crate) price: f64,
 }
 
-/// Why a new node replaces nothing.
+/// The reason why a new node is rejected as a replacement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoReplacement {
-    /// It costs less than all together, but not less than the one that has its type.
+    /// It is cheaper than all removed nodes together, but not cheaper than the removed node of the same instance type.
     OwnType,
-    /// It would not be cheaper.
     NotCheaper,
-    /// Nobody knows what the nodes cost, or what the new one would.
+    /// The price of a removed node or of the new node is unknown.
     UnknownPrice,
-    /// All are spot nodes, and Karpenter is not told to replace those by each other.
+    /// All removed nodes are spot nodes, and spot-to-spot consolidation is disabled.
     SpotToSpot,
-    /// It would be cheaper, but so few cheaper types would do that it would soon be replaced again.
+    /// It is cheaper, but has too few instance types for spot-to-spot consolidation.
     FewSpotTypes,
 }
 
 impl Type {
-    /// Its offers that a node with these requirements could have.
+    /// Returns the offers that are compatible with the requirements.
     pub(crate) fn offers_for<'a>(
         &'a self,
         cluster: &'a Cluster,
@@ -63,12 +62,12 @@ impl Type {
         self.offers.iter().filter(is_allowed)
     }
 
-    /// What the cheapest offer costs; absent where none has a price.
+    /// Returns the lowest price among the compatible offers, or `None` if none has a price.
     pub(crate) fn cheapest(&self, cluster: &Cluster, requirements: &Requirements) -> Option<f64> {
         self.offers_for(cluster, requirements).filter_map(|offer| offer.price).min_by(f64::total_cmp)
     }
 
-    /// What it costs at most, of the capacity type that would be launched.
+    /// Returns the highest price for the capacity type that would be launched.
     fn highest_price(&self, cluster: &Cluster, requirements: &Requirements) -> Option<f64> {
         let key = cluster.offers.capacity_type?;
         CAPACITY_TYPES.iter().find_map(|capacity_type| {
@@ -79,14 +78,14 @@ impl Type {
             };
             let mut alike = self.offers_for(cluster, requirements).filter(is_of).peekable();
             alike.peek()?;
-            // One that has no price could be the dearest.
+            // An offer without a price could be the most expensive.
             Some(alike.try_fold(0.0_f64, |most, offer| Some(most.max(offer.price?))))
         })?
     }
 }
 
-/// The node that would replace these, if it were worth it. Karpenter compares sums of prices as they come out; who wants
-/// its very answer has to do so too (`as_karpenter`).
+/// Returns the replacement for the `removed` nodes if it is cheaper. With `as_karpenter`, prices are compared without a
+/// tolerance, which reproduces Karpenter's exact result.
 pub(crate) fn replace(
     cluster: &Cluster,
     removed: &[NodeId],
@@ -125,11 +124,11 @@ pub(crate) fn replace(
         }
         types.truncate(SPOT_CHOICE);
     } else if !spot_to_spot && may_be(&requirements, spot) && may_be(&requirements, on_demand) {
-        // Cheaper as a spot node is not cheaper on demand.
+        // The price check used spot prices, so the node may not be cheaper on demand.
         only_spot(&mut requirements);
     }
     if removed.len() > 1 {
-        // To replace several by one of their own types is to remove the others: it has to be cheaper than that one.
+        // Reusing a removed node's type equals deleting the other nodes, so require a lower price than that node's.
         let same = types.iter().filter_map(|number| {
             let name = cluster.offers.types[*number as usize].name;
             nodes
@@ -148,7 +147,7 @@ pub(crate) fn replace(
     Ok(Replacement { template: node.template, requirements, types, price })
 }
 
-/// The cheapest first, then by name.
+/// Sorts instance types by price, then by name.
 pub(crate) fn by_price(cluster: &Cluster, requirements: &Requirements, types: &mut Vec<u32>) {
     let key = |number: u32| {
         let one = &cluster.offers.types[number as usize];

@@ -1,25 +1,25 @@
-//! The devices that each live node has of its own, those too that its drivers hide.
+//! The node-local devices of each existing node, including allocated devices that drivers omit from their slices.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use super::DeviceObjects;
 use crate::objects::{Device, DeviceRequestAllocationResult, ResourceClaim, ResourcePool, ResourceSliceSpec};
 
-/// A pool of devices: its driver and its name.
+/// A device pool's driver and name.
 type PoolKey<'a> = (&'a str, &'a str);
 
-/// A device that a claim holds.
+/// A device allocated to a claim.
 type Allocated<'a> = (&'a ResourceClaim, &'a DeviceRequestAllocationResult);
 
-/// Slices and claims by their nodes.
+/// An index of ResourceSlices and ResourceClaims by node.
 #[derive(Debug)]
 pub(crate) struct Published<'a> {
     objects: &'a DeviceObjects,
     /// The slices of each pool's newest generation.
     pools: HashMap<PoolKey<'a>, Vec<&'a ResourceSliceSpec>>,
-    /// The pools in which each node has something of its own.
+    /// The pools in which each node has local devices or slices.
     of_nodes: HashMap<&'a str, BTreeSet<PoolKey<'a>>>,
-    /// What is allocated on each node, and in no slice.
+    /// The devices that are allocated on each node but appear in no slice.
     hidden: HashMap<&'a str, Vec<Allocated<'a>>>,
 }
 
@@ -50,7 +50,7 @@ impl<'a> Published<'a> {
             for result in &allocation.devices.results {
                 let key = (&*result.driver, &*result.pool);
                 let is_its = || of_nodes.get(node).is_some_and(|its| its.contains(&key));
-                // Of an incomplete pool it may stand in a slice that is missing.
+                // If the pool is incomplete, the device could be in a missing slice.
                 let could_be_hidden = pools.get(&key).is_none_or(|slices| is_its() && is_complete(slices));
                 if could_be_hidden && devices.insert((key, &result.device)) {
                     hidden.entry(node).or_default().push((claim, result));
@@ -60,13 +60,13 @@ impl<'a> Published<'a> {
         Self { objects, pools, of_nodes, hidden }
     }
 
-    /// The slices that a node would publish if it were alone and nobody had a device, by driver and pool.
+    /// Returns the slices that a node would publish with no other nodes and no allocations, sorted by driver and pool.
     pub(crate) fn of(&self, node: &str) -> Vec<ResourceSliceSpec> {
         let mut pools: BTreeMap<PoolKey<'_>, Vec<ResourceSliceSpec>> = BTreeMap::new();
         for key in self.of_nodes.get(node).into_iter().flatten() {
             let slices = &self.pools[key];
             let mut its: Vec<ResourceSliceSpec> = slices.iter().filter_map(|slice| share_of(slice, node)).collect();
-            // The slices of other nodes are not missing.
+            // Do not count other nodes' slices as missing.
             let others = (slices.len() - its.len()) as i64;
             for pool in its.iter_mut().map(|slice| &mut slice.pool) {
                 pool.resource_slice_count = pool.resource_slice_count.map(|count| count - others);
@@ -86,14 +86,14 @@ impl<'a> Published<'a> {
         pools.into_values().flatten().collect()
     }
 
-    /// A node has devices of its own from the driver of one of these.
+    /// Returns whether a node has local devices from the driver of any of these slices.
     pub(crate) fn has_driver_of(&self, node: &str, slices: &[ResourceSliceSpec]) -> bool {
         slices
             .iter()
             .any(|slice| self.of_nodes.get(node).into_iter().flatten().any(|(driver, _)| *driver == slice.driver))
     }
 
-    /// What was true of the device that a claim got for this request.
+    /// Returns the selector expressions that the device allocated to this request is known to match.
     fn selectors(&self, claim: &ResourceClaim, request: &str) -> BTreeSet<String> {
         let (main, alternative) = request.split_once('/').unwrap_or((request, ""));
         let requests = claim.spec.devices.requests.iter().filter(|request| request.name == main);
@@ -113,7 +113,7 @@ fn is_complete(slices: &[&ResourceSliceSpec]) -> bool {
     slices.iter().all(|slice| slice.pool.resource_slice_count == Some(slices.len() as i64))
 }
 
-/// What of a slice is a node's own, as a slice of that node.
+/// Extracts a node's part of a slice as a node-local slice.
 fn share_of(slice: &ResourceSliceSpec, node: &str) -> Option<ResourceSliceSpec> {
     if !slice.node_name.is_empty() {
         return (slice.node_name == node).then(|| slice.clone());
@@ -130,7 +130,7 @@ fn share_of(slice: &ResourceSliceSpec, node: &str) -> Option<ResourceSliceSpec> 
     })
 }
 
-/// The one node from which a claim's devices can be had.
+/// Returns the node that a claim's allocation is bound to, if it is bound to exactly one.
 fn node_of(claim: &ResourceClaim) -> Option<&str> {
     let [term] = &*claim.status.allocation.as_ref()?.node_selector.as_ref()?.node_selector_terms else { return None };
     let [field] = &*term.match_fields else { return None };

@@ -1,4 +1,4 @@
-//! Whether a fresh node that has no devices for a pod's claims really has none, or nobody can tell.
+//! Determines whether a failed device allocation on a new node is certain, or whether the outcome is unpredictable.
 
 use crate::cluster::claims::{Devices, PodClaims, Selects, Unallocated};
 use crate::cluster::machine::{Machine, Origin, pool_of_model};
@@ -8,16 +8,16 @@ use crate::names::Names;
 use crate::objects::Kind;
 use crate::reason::{Reason, Why};
 
-/// What one request of a claim finds on a fresh node.
+/// The result of matching one request of a claim against a new node.
 enum Finding {
-    /// Devices of the node's own, which may be too few.
+    /// Node-local devices match, although there may be too few.
     Local,
-    /// None, for sure.
+    /// It is certain that no device matches.
     Nothing,
     Uncertainty(Reason, String),
 }
 
-/// Judges the claims that a fresh node has refused.
+/// A check of the claims that could not be allocated on a new node.
 pub(crate) struct UncertaintyCheck<'a> {
     pub(crate) names: &'a Names,
     pub(crate) devices: &'a Devices,
@@ -25,7 +25,7 @@ pub(crate) struct UncertaintyCheck<'a> {
 }
 
 impl UncertaintyCheck<'_> {
-    /// What keeps the refusal from being sure, if anything does.
+    /// Returns the reason why an allocation failure is uncertain, if there is one.
     pub(crate) fn uncertainty(
         &self,
         claims: &PodClaims,
@@ -40,13 +40,13 @@ impl UncertaintyCheck<'_> {
                     vec![Finding::Uncertainty(Reason::InvalidSelector, fault.to_string())]
                 }
                 Some(Fault::ClassNotFound { .. }) if self.devices.unread.contains(&Kind::DeviceClass) => {
-                    vec![Finding::Uncertainty(Reason::UnknownDevices, "no DeviceClass was read".into())]
+                    vec![Finding::Uncertainty(Reason::UnknownDevices, "the input contains no DeviceClasses".into())]
                 }
                 Some(_) => vec![Finding::Nothing],
                 None if refusal.is_given_up() && refusal.claim() == number => {
                     vec![Finding::Uncertainty(
                         Reason::SearchLimit,
-                        "there are more ways to give out the devices than are tried".into(),
+                        "device search stopped at its limit; a valid allocation may still exist".into(),
                     )]
                 }
                 None if refusal.is_for_all_nodes() => continue,
@@ -55,7 +55,7 @@ impl UncertaintyCheck<'_> {
             for finding in findings {
                 match finding {
                     Finding::Local => {}
-                    // However the rest would turn out.
+                    // The failure is certain, regardless of the other requests.
                     Finding::Nothing => return None,
                     Finding::Uncertainty(reason, what) => {
                         let why = Why { reason, message: claim.describe(self.names, what) };
@@ -73,7 +73,7 @@ impl UncertaintyCheck<'_> {
     }
 
     fn finding(&self, spec: Spec, request: &str, own: &[DeviceId], live: &Selects) -> Finding {
-        // In the slices that are missing there may be what other nodes have of that driver.
+        // The missing slices could contain the devices that this driver publishes on other nodes.
         let is_asked = |driver: &str| {
             live.drivers.contains(driver)
                 || own.iter().any(|device| self.machine.inventory.device(*device).driver == driver)
@@ -84,7 +84,10 @@ impl UncertaintyCheck<'_> {
         }
         if let Some(device) = live.non_local.map(|device| self.devices.inventory.device(device)) {
             let (driver, pool, name) = (device.driver, device.pool, device.name);
-            let what = format!("the request {request} selects {driver}/{pool}/{name}, which no node brings with it");
+            let what = format!(
+                "request {request} matches device {driver}/{pool}/{name}, which is not node-local, so its \
+                 availability on a new node is unknown"
+            );
             return Finding::Uncertainty(Reason::NonLocalDevice, what);
         }
         if !own.is_empty() {
@@ -94,13 +97,13 @@ impl UncertaintyCheck<'_> {
             Origin::Node(..)
                 if self.machine.slices.is_empty() && self.devices.unread.contains(&Kind::ResourceSlice) =>
             {
-                return Finding::Uncertainty(Reason::UnknownDevices, "no ResourceSlice was read".into());
+                return Finding::Uncertainty(Reason::UnknownDevices, "the input contains no ResourceSlices".into());
             }
             Origin::Node(_, peers) => peers.iter().any(|node| live.nodes.contains(*node)),
             Origin::InstanceType => true,
             Origin::Unknown => {
-                let what =
-                    "no node tells which devices such a machine brings; give its resourceSlices in --instance-types";
+                let what = "the devices of this instance type are unknown, because no existing node has the type; \
+                            specify its resourceSlices in --instance-types";
                 return Finding::Uncertainty(Reason::UnknownDevices, what.to_owned());
             }
         };
@@ -108,17 +111,17 @@ impl UncertaintyCheck<'_> {
         match self.machine.identifying.iter().find(is_read).filter(|_| is_of_its_kind) {
             Some(name) => Finding::Uncertainty(
                 Reason::PinnedDevice,
-                format!("the request {request} selects by the attribute {name}, which is different on each machine"),
+                format!("request {request} selects by attribute {name}, which differs on every node"),
             ),
             None => Finding::Nothing,
         }
     }
 }
 
-/// Says what is wrong with a pool of a fresh node.
+/// Describes an unusable device pool of a new node.
 pub(crate) fn incomplete(driver: &str, pool: &str, why: impl std::fmt::Display) -> String {
     match pool_of_model(pool) {
-        "" => format!("the pool of {driver} is {why}"),
-        pool => format!("the pool {pool} of {driver} is {why}"),
+        "" => format!("the device pool of driver {driver} is {why}"),
+        pool => format!("device pool {pool} of driver {driver} is {why}"),
     }
 }

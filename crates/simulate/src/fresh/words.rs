@@ -1,4 +1,4 @@
-//! How `template` and `fit` both name fresh nodes, devices, and what cannot be told.
+//! Output shared by `template` and `fit`: names of new nodes, allocated devices and unpredictable results.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -11,51 +11,51 @@ use crate::fresh::unpredictable::incomplete;
 use crate::names::{Name, Names};
 use crate::reason::Reason;
 
-/// A device that a pod gets.
+/// A device allocated to a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AllocatedDevice {
-    /// The claim, as the pod calls it; for an extended resource that resource's name.
+    /// Name of the claim in the pod's `spec.resourceClaims`, or the name of the extended resource.
     pub claim: String,
-    /// The claim's request, as `main/medium` for the alternative that was taken.
+    /// Name of the request in the claim. A subrequest has the form `main/medium`.
     pub request: String,
-    /// The driver.
+    /// Name of the DRA driver that publishes the device.
     pub driver: String,
-    /// The driver's pool.
+    /// Name of the device pool.
     pub pool: String,
-    /// The device.
+    /// Name of the device in its pool.
     pub device: String,
-    /// The pod only watches it, and takes it from nobody.
+    /// Whether the pod has admin access, which leaves the device available to other pods.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub admin_access: bool,
 }
 
-/// Something that cannot be told of a fresh node.
+/// A result that Belay cannot predict for a new node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Unpredictable {
-    /// `NAMESPACE/NAME` of the pod, or of its DaemonSet; left out where it is about a pool of devices.
+    /// `NAMESPACE/NAME` of the pod or its DaemonSet. Omitted if the entry is about a device pool.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pod: Option<String>,
-    /// The claim, as the pod calls it.
+    /// Name of the claim in the pod's `spec.resourceClaims`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claim: Option<String>,
-    /// The pool of the fresh node.
+    /// Name of the new node's pool.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_pool: Option<String>,
-    /// The word for it.
+    /// Machine-readable reason why the result cannot be predicted.
     #[schemars(with = "String")]
     pub reason: Reason,
-    /// The same for people.
+    /// Human-readable explanation of the reason.
     pub message: String,
 }
 
-/// What the fresh nodes of a pool are called, counted from 1.
+/// Returns the display name of a pool's new node. Numbers start at 1.
 pub(crate) fn fresh_name(pool: &str, number: usize) -> String {
     format!("{pool} (new {number})")
 }
 
-/// The devices of a claim: live ones, or those of the fresh node of this name.
+/// Lists a claim's allocated devices. They belong to the new node in `fresh` if set, and otherwise to existing nodes.
 pub(crate) fn allocated(
     cluster: &Cluster,
     claim: Name,
@@ -77,7 +77,7 @@ pub(crate) fn allocated(
     named.collect()
 }
 
-/// What cannot be told of a pod.
+/// Builds the entry for a pod whose allocation is unpredictable.
 pub(crate) fn unpredictable(
     names: &Names,
     pod: String,
@@ -93,7 +93,7 @@ pub(crate) fn unpredictable(
     }
 }
 
-/// What cannot be told of the pods and the devices that come with a fresh node.
+/// Returns the unpredictable results for a new node's DaemonSet pods, static pods and device pools.
 pub(crate) fn all_unpredictable(names: &Names, pool: Option<&str>, carried: &DaemonOverhead) -> Vec<Unpredictable> {
     let of_pods = carried.pods.iter().filter_map(|(daemon, outcome)| match outcome {
         Outcome::Unpredictable(uncertainty) => Some(unpredictable(names, daemon.full_name(names), pool, uncertainty)),

@@ -1,4 +1,4 @@
-//! One evaluation of a selector on a device.
+//! Evaluates a selector for one device.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,17 +9,17 @@ use super::value::Outcome;
 use super::{Failure, Read, Reads, Value};
 use crate::devices::kinds::{Kind, Table};
 
-/// The most steps of one evaluation, which bounds its memory too. A selector has some dozen; a loop in a loop over the 32
-/// attributes that a device may have takes half of them. Kubernetes allows a million of its own units, but asks only a few
-/// devices for a pod, where a plan may ask all of a cluster.
+/// The maximum number of steps per evaluation, which also bounds memory. A typical selector takes a few dozen steps. A
+/// nested loop over the 32 attributes that a device can have uses half of the limit. Kubernetes allows a million of its
+/// own cost units, but it evaluates only a few devices per pod, while a plan can evaluate every device in the cluster.
 pub(super) const MAX_COST: usize = 20_000;
 
-/// The steps that were taken.
+/// The number of steps used so far.
 #[derive(Default)]
 pub(super) struct Budget(usize);
 
 impl Budget {
-    /// What a text of so many bytes costs: copying 16 takes less time and memory than a step.
+    /// Returns the cost of a string of this length. Copying 16 bytes takes less time and memory than one step.
     pub(super) fn of_text(bytes: usize) -> usize {
         bytes / 16
     }
@@ -37,7 +37,7 @@ impl Budget {
 
 pub(super) struct Evaluation<'a> {
     device: &'a Kind,
-    /// A failure counts only when its variable is read.
+    /// The bound variables. An error propagates only when its variable is read.
     variables: Vec<Outcome>,
     pub(super) budget: Budget,
     pub(super) reads: Reads,
@@ -102,7 +102,7 @@ impl<'a> Evaluation<'a> {
                 self.apply(function, &mut [one])
             }
             [one, other] => match (self.of(one)?, self.of(other)?) {
-                // Asked for the one key, so that the answer does not hang on the others.
+                // Look up only this key, so that the result does not depend on the other fields.
                 (key, of @ Value::Domain(..)) if function.name == "in" => self.index(Access::Test, &of, key),
                 (one, other) => self.apply(function, &mut [one, other]),
             },
@@ -121,7 +121,7 @@ impl<'a> Evaluation<'a> {
         (function.apply)(function.name, values, &mut self.budget)
     }
 
-    /// Makes a plain map of what stands for a part of the device.
+    /// Converts a lazy reference to device fields into a regular map.
     fn unfold(&mut self, value: &mut Value) -> Result<(), Failure> {
         let device = self.device;
         let keys: BTreeSet<_> = match &*value {
@@ -144,7 +144,7 @@ impl<'a> Evaluation<'a> {
     }
 
     fn index(&mut self, access: Access, of: &Value, key: Value) -> Outcome {
-        // What follows an optional step is optional too.
+        // Optional chaining: every access after an optional access is also optional.
         let (access, found) = match of {
             Value::Optional(inner) => {
                 let found = inner.as_ref().map(|inner| self.find(inner, &key)).transpose()?.flatten();
@@ -153,12 +153,12 @@ impl<'a> Evaluation<'a> {
             Value::Device | Value::Domains(_) | Value::Domain(..) | Value::Map(_) | Value::List(_) => {
                 (access, self.find(of, &key)?)
             }
-            _ if access == Access::Required => return Err(Failure::Types("a field or an index")),
+            _ if access == Access::Required => return Err(Failure::Types("field or index access")),
             _ => (access, None),
         };
         match access {
             Access::Required if matches!(of, Value::List(_)) => {
-                found.ok_or(Failure::Other("the list has no such entry"))
+                found.ok_or(Failure::Other("list index out of range"))
             }
             Access::Required => found.ok_or(Failure::NoSuchKey(key)),
             Access::Optional => Ok(Value::optional(found)),
@@ -175,7 +175,7 @@ impl<'a> Evaluation<'a> {
                 "allowMultipleAllocations" => Some(Value::Bool(self.device.allow_multiple_allocations)),
                 _ => None,
             },
-            // Every domain is there, empty where the device has nothing in it.
+            // Every domain exists. It is empty if the device has no fields in it.
             (Value::Domains(table), Value::Text(domain)) => Some(Value::Domain(*table, Arc::clone(domain))),
             (Value::Domain(table, domain), Value::Text(id)) => {
                 if !self.reads.is_everything {
@@ -186,7 +186,7 @@ impl<'a> Evaluation<'a> {
                     }
                 }
                 let value = self.device.field(*table, domain, id).map(|field| field.value.clone());
-                value.map(|value| value.ok_or(Failure::Other("an attribute has no valid value"))).transpose()?
+                value.map(|value| value.ok_or(Failure::Other("attribute has no valid value"))).transpose()?
             }
             (Value::Map(entries), key) => key
                 .position(entries.iter().map(|(key, _)| key), &mut self.budget)?
@@ -195,11 +195,11 @@ impl<'a> Evaluation<'a> {
                 usize::try_from(*place).ok().and_then(|place| items.get(place)).cloned()
             }
             (Value::List(items), Value::Uint(place)) => items.get(*place as usize).cloned(),
-            _ => return Err(Failure::Types("a field or an index")),
+            _ => return Err(Failure::Types("field or index access")),
         })
     }
 
-    /// An entry of a list or a map that is written out; absent for an optional one without a value.
+    /// Evaluates an entry of a list or map literal. Returns `None` for an optional entry without a value.
     fn entry(&mut self, node: &Node, is_optional: bool) -> Result<Option<Value>, Failure> {
         let value = self.of(node)?;
         if is_optional { optional(value) } else { Ok(Some(value)) }
@@ -219,7 +219,7 @@ impl<'a> Evaluation<'a> {
         Ok(Value::Map(map.into()))
     }
 
-    /// What a loop goes through: a list's places and items or a map's keys and values, and whether it is a list.
+    /// Returns the index-item pairs of a list or the entries of a map, and whether the value is a list.
     fn range(&mut self, node: &Node) -> Result<(Vec<(Value, Value)>, bool), Failure> {
         let mut range = self.of(node)?;
         self.unfold(&mut range)?;
@@ -227,7 +227,7 @@ impl<'a> Evaluation<'a> {
         match range {
             Value::List(items) => Ok(((0..).map(Value::Int).zip(items.iter().cloned()).collect(), true)),
             Value::Map(entries) => Ok((entries.to_vec(), false)),
-            _ => Err(Failure::Types("a loop")),
+            _ => Err(Failure::Types("iteration")),
         }
     }
 
@@ -271,7 +271,7 @@ impl<'a> Evaluation<'a> {
     }
 }
 
-/// `&&` or `||` whose first side has not decided. Where the second does, a failure of the first does not count.
+/// Completes a `&&` or `||` that did not short-circuit. If the right side decides it, an error on the left is ignored.
 fn either(decisive: bool, one: Outcome, other: Outcome) -> Outcome {
     match (one, other) {
         (_, Ok(Value::Bool(other))) if other == decisive => Ok(Value::Bool(other)),
@@ -284,6 +284,6 @@ fn either(decisive: bool, one: Outcome, other: Outcome) -> Outcome {
 fn optional(value: Value) -> Result<Option<Value>, Failure> {
     match value {
         Value::Optional(inner) => Ok(inner.map(Arc::unwrap_or_clone)),
-        _ => Err(Failure::Other("a value is taken for an optional one and is none")),
+        _ => Err(Failure::Other("expected an optional value")),
     }
 }

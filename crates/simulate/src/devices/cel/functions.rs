@@ -1,7 +1,7 @@
-//! Which functions there are, and those of conversions, optional values, quantities and versions
+//! The function table, and the functions for conversions, optionals, quantities and versions
 //! (`k8s.io/apiserver/pkg/cel/library`).
 //!
-//! Not known are those of times, bytes, URLs, IP addresses and formats, `format`, `sortBy`, `transformMap` and
+//! Not supported: functions for time, bytes, URLs, IP addresses and formats, and `format`, `sortBy`, `transformMap` and
 //! `transformMapEntry`.
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::value::Outcome;
 use super::{Failure, Value, lists, texts};
 use crate::quantity::Quantity;
 
-/// It gets its name and its arguments, for going through which once the budget is charged already.
+/// A function implementation, called with its name and arguments. One pass over the arguments is already charged.
 pub(super) type Apply = fn(&'static str, &[Value], &mut Budget) -> Outcome;
 
 #[derive(Clone, Copy, Debug)]
@@ -66,7 +66,7 @@ fn conversion(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
         ("string", Value::Double(number)) => Some(Value::text(&number.to_string())),
         _ => return Err(Failure::Types(name)),
     };
-    converted.ok_or(Failure::Other("a value cannot be converted"))
+    converted.ok_or(Failure::Other("type conversion failed"))
 }
 
 fn optional(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
@@ -76,7 +76,7 @@ fn optional(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
         ("optional.of" | "optional.ofNonZeroValue", [value]) => Ok(Value::optional(Some(value.clone()))),
         ("hasValue", [Value::Optional(inner)]) => Ok(Value::Bool(inner.is_some())),
         ("value", [Value::Optional(inner)]) => {
-            inner.as_deref().cloned().ok_or(Failure::Other("an optional has no value"))
+            inner.as_deref().cloned().ok_or(Failure::Other("value() called on an empty optional"))
         }
         _ => Err(Failure::Types(name)),
     }
@@ -110,12 +110,12 @@ fn quantity(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
     Ok(match (name, values) {
         ("isQuantity", [Value::Text(text)]) => Value::Bool(Quantity::parse(text).is_ok()),
         ("quantity", [Value::Text(text)]) => Value::Quantity(
-            Quantity::parse(text).map_err(|_| Failure::Other("a text is no quantity, like 500m or 1Gi"))?,
+            Quantity::parse(text).map_err(|_| Failure::Other("invalid quantity; use a value such as 500m or 1Gi"))?,
         ),
         ("sign", [Value::Quantity(amount)]) => Value::Int(amount.milli().signum()),
         ("isInteger", [Value::Quantity(amount)]) => Value::Bool(is_whole(amount)),
         ("asInteger", [Value::Quantity(amount)]) if is_whole(amount) => Value::Int(amount.units()),
-        ("asInteger", [Value::Quantity(_)]) => return Err(Failure::Other("a quantity is no whole number")),
+        ("asInteger", [Value::Quantity(_)]) => return Err(Failure::Other("quantity is not an integer")),
         ("asApproximateFloat", [Value::Quantity(amount)]) => Value::Double(amount.milli() as f64 / 1000.0),
         ("add", [Value::Quantity(one), Value::Quantity(other)]) => Value::Quantity(*one + *other),
         ("sub", [Value::Quantity(one), Value::Quantity(other)]) => Value::Quantity(*one - *other),
@@ -137,10 +137,10 @@ fn version(name: &'static str, values: &[Value], _: &mut Budget) -> Outcome {
     if name == "isSemver" {
         return Ok(Value::Bool(parsed.is_some()));
     }
-    parsed.map(|version| Value::Version(Arc::new(version))).ok_or(Failure::Other("a text is no version, like 1.2.3"))
+    parsed.map(|version| Value::Version(Arc::new(version))).ok_or(Failure::Other("invalid semver; use the form 1.2.3"))
 }
 
-/// Without a `v` and leading zeros, and with all three numbers.
+/// Strips the `v` prefix and leading zeros, and pads the version to three components.
 fn normalized(text: &str) -> String {
     let parts = text.strip_prefix('v').unwrap_or(text).splitn(3, '.').map(|mut part| {
         while let Some(rest) =

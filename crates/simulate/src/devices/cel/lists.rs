@@ -1,4 +1,4 @@
-//! Functions of lists: those of CEL's `lists` and `sets` extensions and of Kubernetes, and those that texts have too.
+//! List functions from Kubernetes and CEL's `lists` and `sets` extensions, including those that also accept strings.
 
 use std::cmp::Ordering;
 
@@ -36,7 +36,7 @@ pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -
         ("size", [List(items)]) => Value::count(items.len()),
         ("size", [Value::Map(entries)]) => Value::count(entries.len()),
         ("includes", [List(items), one]) => Bool(one.position(items.iter(), budget)?.is_some()),
-        // So that a selector holds whether a driver publishes one value or a list.
+        // Lets a selector match whether a driver publishes a single value or a list.
         ("includes", [only, one]) => Bool(only.equals(one, budget)?),
         ("indexOf" | "lastIndexOf", [Text(text), Text(part), rest @ ..]) => texts::index_of(name, text, part, rest)?,
         ("indexOf", [List(items), one]) => place(one.position(items.iter(), budget)?),
@@ -49,10 +49,10 @@ pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -
         ("slice", [List(items), Int(from), Int(to)]) => {
             let part =
                 usize::try_from(*from).ok().zip(usize::try_from(*to).ok()).and_then(|(from, to)| items.get(from..to));
-            List(part.ok_or(Failure::Other("a slice is outside of its list"))?.into())
+            List(part.ok_or(Failure::Other("slice bounds out of range"))?.into())
         }
         ("lists.range", [Int(end)]) => {
-            budget.spend(usize::try_from(*end).map_err(|_| Failure::Other("a range ends below zero"))?)?;
+            budget.spend(usize::try_from(*end).map_err(|_| Failure::Other("lists.range size is negative"))?)?;
             List((0..*end).map(Int).collect())
         }
         ("flatten", [List(items)]) => List(flatten(items, 1, budget)?.into()),
@@ -83,7 +83,7 @@ pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -
     })
 }
 
-/// How many of `some` are among `all`.
+/// Counts the items of `some` that are in `all`.
 fn common(all: &[Value], some: &[Value], budget: &mut Budget) -> Result<usize, Failure> {
     some.iter().map(|one| Ok(usize::from(one.position(all, budget)?.is_some()))).sum()
 }
@@ -101,7 +101,7 @@ fn flatten(items: &[Value], depth: i64, budget: &mut Budget) -> Result<Vec<Value
 }
 
 fn ordered(name: &'static str, items: &[Value]) -> Outcome {
-    // Of one type and without NaN, they have an order that sorting can rely on.
+    // Sorting needs a total order, so all items must have the same type and none can be NaN.
     if !items.iter().all(|item| item.type_name() == items[0].type_name() && item.order(item).is_some()) {
         return Err(Failure::Types(name));
     }
@@ -116,5 +116,5 @@ fn ordered(name: &'static str, items: &[Value]) -> Outcome {
             Some(List(sorted.into()))
         }
     };
-    value.ok_or(Failure::Other("an empty list has no least or largest entry"))
+    value.ok_or(Failure::Other("min() or max() called on an empty list"))
 }

@@ -9,7 +9,7 @@ use super::functions::{Apply, Function};
 use super::value::Outcome;
 use super::{Failure, Value};
 
-/// By the parser's name for it.
+/// Looks up an operator by the name that the parser uses.
 pub(super) fn find(name: &str) -> Option<Function> {
     let (name, apply): (_, Apply) = match name {
         parsed::EQUALS => ("==", equality),
@@ -32,7 +32,7 @@ pub(super) fn find(name: &str) -> Option<Function> {
 
 fn equality(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
     match (name, values) {
-        // Kubernetes' own two types refuse to be equal to another, where CEL's say no.
+        // Comparing a Kubernetes quantity or semver with another type is an error. CEL's own types return false.
         ("==", [one @ (Value::Quantity(_) | Value::Version(_)), other])
             if one.type_name() != other.type_name() && !matches!(other, Value::Null) =>
         {
@@ -46,7 +46,7 @@ fn equality(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcom
 fn membership(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
     let is_version = |value: &Value| matches!(value, Value::Version(_));
     let place = match values {
-        // In Kubernetes too a version cannot be looked for among texts.
+        // As in Kubernetes, searching for a semver among strings is an error.
         [Value::Version(_), Value::List(items)] if !items.iter().all(is_version) => return Err(Failure::Types(name)),
         [Value::Version(_), Value::Map(_)] => return Err(Failure::Types(name)),
         [one, Value::List(items)] => one.position(items.iter(), budget)?,
@@ -95,5 +95,5 @@ pub(super) fn arithmetic(name: &'static str, values: &[Value], _: &mut Budget) -
         }
         _ => return Err(Failure::Types(name)),
     };
-    value.ok_or(Failure::Other("a number is too large, or divided by zero"))
+    value.ok_or(Failure::Other("integer overflow or division by zero"))
 }

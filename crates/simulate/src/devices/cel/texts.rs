@@ -1,5 +1,5 @@
-//! Functions of texts: CEL's own, those of its `strings` extension, and Kubernetes' regular expressions. Places count
-//! characters, not bytes.
+//! String functions from CEL, its `strings` extension and the Kubernetes regex library. Indexes count characters, not
+//! bytes.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use super::Value::{self, Bool, Int, List, Text};
 use super::evaluate::Budget;
 use super::value::Outcome;
 
-/// The most memory of one regular expression, in bytes: room for the thousand repetitions that Go allows.
+/// The maximum size of a compiled regular expression in bytes. This fits the 1,000 repetitions that Go allows.
 pub(super) const MAX_PATTERN: usize = 256 << 10;
 
-/// What compiling one costs that is not written out, in steps.
+/// The cost, in steps, of compiling a regular expression that is not a literal.
 const PATTERN_COST: usize = 2000;
 
 pub(super) const NAMES: [&str; 11] = [
@@ -30,7 +30,7 @@ pub(super) const NAMES: [&str; 11] = [
     "upperAscii",
 ];
 
-const OUTSIDE: Failure = Failure::Other("a place is outside of its text");
+const OUTSIDE: Failure = Failure::Other("string index out of range");
 
 pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -> Outcome {
     Ok(match (name, values) {
@@ -59,7 +59,7 @@ pub(super) fn apply(name: &'static str, values: &[Value], budget: &mut Budget) -
     })
 }
 
-/// `indexOf` and `lastIndexOf`.
+/// Implements `indexOf` and `lastIndexOf`.
 pub(super) fn index_of(name: &'static str, text: &str, part: &str, rest: &[Value]) -> Outcome {
     let is_last = name == "lastIndexOf";
     let from = match rest {
@@ -85,13 +85,13 @@ pub(super) fn index_of(name: &'static str, text: &str, part: &str, rest: &[Value
     Ok(found.map_or(Int(-1), |found| Value::count(text[..found].chars().count())))
 }
 
-/// Where the character of that place begins; one after the last is the end.
+/// Returns the byte offset of a character index. The index after the last character maps to the string's length.
 fn byte(text: &str, place: i64) -> Result<usize, Failure> {
     let mut beginnings = text.char_indices().map(|(byte, _)| byte).chain([text.len()]);
     usize::try_from(place).ok().and_then(|place| beginnings.nth(place)).ok_or(OUTSIDE)
 }
 
-/// A last argument that says how many; one below zero, or none, says all.
+/// Parses an optional trailing count argument. A missing or negative count means no limit.
 fn most(name: &'static str, rest: &[Value]) -> Result<usize, Failure> {
     match rest {
         [] => Ok(usize::MAX),
@@ -108,7 +108,7 @@ fn split(text: &str, separator: &str, most: usize, budget: &mut Budget) -> Outco
     if !separator.is_empty() {
         return list(text.splitn(most, separator), budget);
     }
-    // Into characters, the last of so many with all the rest.
+    // Split into characters. The last allowed part contains the rest of the string.
     let parts = text.char_indices().take(most).enumerate();
     list(
         parts.map(|(place, (from, one))| {
@@ -135,7 +135,7 @@ pub(super) fn search(name: &'static str, values: &[Value], budget: &mut Budget) 
         }
         _ => return Err(Failure::Types(name)),
     };
-    // At worst each byte is held against each part of the pattern.
+    // In the worst case, every byte is compared with every part of the pattern.
     budget.spend(text.len().saturating_mul(1 + Budget::of_text(pattern.as_str().len()) / 16))?;
     match (name, rest) {
         ("matches", []) => Ok(Bool(pattern.is_match(text))),
@@ -145,7 +145,7 @@ pub(super) fn search(name: &'static str, values: &[Value], budget: &mut Budget) 
     }
 }
 
-/// Compiles a regular expression as Go reads it: there `\d`, `\s` and `\w` are of ASCII alone.
+/// Compiles a regular expression with Go's semantics, in which `\d`, `\s` and `\w` match only ASCII.
 pub(super) fn pattern(written: &str) -> Result<Regex, Failure> {
     let mut pattern = String::with_capacity(written.len());
     let mut symbols = written.chars();
@@ -162,7 +162,7 @@ pub(super) fn pattern(written: &str) -> Result<Regex, Failure> {
     }
     let compiled = RegexBuilder::new(&pattern).size_limit(MAX_PATTERN).dfa_size_limit(MAX_PATTERN).build();
     compiled.map_err(|error| match error {
-        regex::Error::CompiledTooBig(_) => Failure::Other("a regular expression takes more than the limit of 256 KiB"),
-        _ => Failure::Other("a regular expression is not valid"),
+        regex::Error::CompiledTooBig(_) => Failure::Other("compiled regular expression exceeds the limit of 256 KiB"),
+        _ => Failure::Other("invalid regular expression"),
     })
 }

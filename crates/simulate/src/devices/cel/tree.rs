@@ -1,4 +1,4 @@
-//! The parser's tree becomes one that can be evaluated: names are resolved, and the macros of Kubernetes' libraries too.
+//! Converts the parser's syntax tree for evaluation. Resolves names and the macros of the Kubernetes libraries.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use cel::common::ast::{CallExpr, ComprehensionExpr, EntryExpr, Expr, IdedExpr, L
 use super::functions::{self, Function};
 use super::{Value, operators, texts};
 
-/// Deepest nesting, which bounds the stack of an evaluation. (Chains of `&&` and `||` are balanced by the parser and hardly
-/// count.)
+/// The maximum nesting depth, which bounds stack use during evaluation. The parser balances chains of `&&` and `||`, so
+/// they add little depth.
 pub(super) const MAX_DEPTH: u16 = 64;
 
-/// The most regular expressions that one selector may have compiled: each may take [`texts::MAX_PATTERN`].
+/// The maximum number of precompiled regular expressions per selector. Each can use [`texts::MAX_PATTERN`] bytes.
 const MAX_PATTERNS: usize = 64;
 
 const TYPES: [&str; 10] =
@@ -22,29 +22,29 @@ const DEVICE_FIELDS: [&str; 4] = ["driver", "attributes", "capacity", "allowMult
 #[derive(Debug)]
 pub(super) enum Node {
     Constant(Value),
-    /// By its place among those that are bound, the outermost first.
+    /// An index into the bound variables, outermost first.
     Variable(usize),
     /// `a.b` and `a[b]`.
     Index(Access, Box<[Node; 2]>),
-    /// `||` where it is true, `&&` where it is false: the value that decides.
+    /// `||` if the flag is true, otherwise `&&`. The flag is the value that short-circuits.
     Either(bool, Box<[Node; 2]>),
     Conditional(Box<[Node; 3]>),
-    /// A loop goes on unless this is false.
+    /// A loop condition. The loop continues unless it is false.
     NotFalse(Box<Node>),
     /// The target of a method is its first argument.
     Call(Function, Vec<Node>),
-    /// Each with whether it is optional.
+    /// Items, each with a flag that marks it as optional.
     List(Vec<(Node, bool)>),
     Map(Vec<(Node, Node, bool)>),
-    /// `cel.bind`: a value, and what reads it.
+    /// `cel.bind`: the value and the body.
     Bind(Box<[Node; 2]>),
-    /// `optMap`, and `optFlatMap` where it is true.
+    /// `optFlatMap` if the flag is true, otherwise `optMap`.
     MapOptional(bool, Box<[Node; 2]>),
-    /// `or`, and `orValue` where it is true.
+    /// `orValue` if the flag is true, otherwise `or`.
     Otherwise(bool, Box<[Node; 2]>),
-    /// A loop with one variable: what it goes through, the first result, the condition, the step and the end.
+    /// A one-variable comprehension: range, initial value, condition, step and result.
     Fold(Box<[Node; 5]>),
-    /// A loop with two: what it goes through, and its body.
+    /// A two-variable comprehension: range and body.
     Pairs(Pairs, Box<[Node; 2]>),
 }
 
@@ -66,7 +66,7 @@ pub(super) enum Pairs {
 }
 
 pub(super) fn too_deep() -> String {
-    format!("it is nested deeper than the limit of {MAX_DEPTH}")
+    format!("expression nesting exceeds the limit of {MAX_DEPTH} levels")
 }
 
 impl Node {
@@ -94,7 +94,11 @@ impl<'a> Reader<'a> {
             Expr::Select(select) => {
                 let of = self.node(&select.operand)?;
                 if matches!(of, Node::Constant(Value::Device)) && !DEVICE_FIELDS.contains(&&*select.field) {
-                    return Err(format!("a device has no {:.64}, but {}", select.field, DEVICE_FIELDS.join(", ")));
+                    return Err(format!(
+                        "unknown field device.{:.64}; expected one of {}",
+                        select.field,
+                        DEVICE_FIELDS.join(", ")
+                    ));
                 }
                 let access = if select.test { Access::Test } else { Access::Required };
                 Node::Index(access, Box::new([of, Node::Constant(Value::text(&select.field))]))
@@ -111,11 +115,11 @@ impl<'a> Reader<'a> {
                     EntryExpr::MapEntry(entry) => {
                         Ok((self.node(&entry.key)?, self.node(&entry.value)?, entry.optional))
                     }
-                    EntryExpr::StructField(_) => Err(unknown("messages")),
+                    EntryExpr::StructField(_) => Err(unknown("message literals")),
                 });
                 Node::Map(entries.collect::<Result<_, String>>()?)
             }
-            Expr::Struct(_) | Expr::Unspecified => return Err(unknown("messages")),
+            Expr::Struct(_) | Expr::Unspecified => return Err(unknown("message literals")),
         };
         self.depth -= 1;
         Ok(node)
@@ -128,11 +132,11 @@ impl<'a> Reader<'a> {
         match TYPES.iter().find(|known| **known == name) {
             Some(known) => Ok(Node::Constant(Value::Type(known))),
             None if name == "device" => Ok(Node::Constant(Value::Device)),
-            None => Err(format!("there is no variable {name:.64}, only device")),
+            None => Err(format!("unknown variable {name:.64}; expected device")),
         }
     }
 
-    /// A part in which these variables are known too.
+    /// Converts a subexpression with these additional variables in scope.
     fn within(&mut self, variables: &[&'a str], expression: &'a IdedExpr) -> Result<Node, String> {
         self.variables.extend(variables);
         let node = self.node(expression);
@@ -140,7 +144,7 @@ impl<'a> Reader<'a> {
         node
     }
 
-    /// A value, and a body that knows these variables.
+    /// Converts a value, and a body that has `names` in scope.
     fn binding(
         &mut self,
         value: &'a IdedExpr,
@@ -148,7 +152,7 @@ impl<'a> Reader<'a> {
         body: &'a IdedExpr,
     ) -> Result<Box<[Node; 2]>, String> {
         let names: Option<Vec<_>> = names.iter().map(|name| identifier(name)).collect();
-        let names = names.ok_or("a variable has to be a simple name")?;
+        let names = names.ok_or("variable name must be a simple identifier")?;
         Ok(Box::new([self.node(value)?, self.within(&names, body)?]))
     }
 
@@ -215,7 +219,7 @@ impl<'a> Reader<'a> {
         {
             self.patterns += 1;
             if self.patterns > MAX_PATTERNS {
-                return Err(format!("it has more regular expressions than the limit of {MAX_PATTERNS}"));
+                return Err(format!("expression exceeds the limit of {MAX_PATTERNS} regular expressions"));
             }
             *pattern = Value::Pattern(Arc::new(texts::pattern(text).map_err(|failure| failure.to_string())?));
         }
@@ -238,7 +242,7 @@ fn identifier(expression: &IdedExpr) -> Option<&str> {
 }
 
 fn unknown(what: &str) -> String {
-    format!("Belay does not know {what}")
+    format!("Belay does not support {what}")
 }
 
 fn constant(literal: &LiteralValue) -> Result<Value, String> {
@@ -249,6 +253,6 @@ fn constant(literal: &LiteralValue) -> Result<Value, String> {
         LiteralValue::UInt(number) => Value::Uint(*number.inner()),
         LiteralValue::Double(number) => Value::Double(*number.inner()),
         LiteralValue::String(text) => Value::text(text.inner()),
-        LiteralValue::Bytes(_) => return Err(unknown("bytes")),
+        LiteralValue::Bytes(_) => return Err(unknown("bytes literals")),
     })
 }

@@ -1,4 +1,4 @@
-//! The values of selectors, and how they compare.
+//! CEL values and their comparison.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -27,9 +27,9 @@ pub(in crate::devices) enum Value {
     Quantity(Quantity),
     Version(Arc<Version>),
     Type(&'static str),
-    /// A regular expression that is written out, compiled once.
+    /// A regular expression literal, compiled once.
     Pattern(Arc<Regex>),
-    /// `device`. It and the next two are looked into only as far as they are asked.
+    /// `device`. This variant and the next two are lazy: only the accessed fields are read.
     Device,
     /// `device.attributes`, `device.capacity`.
     Domains(Table),
@@ -67,7 +67,7 @@ impl Value {
         }
     }
 
-    /// How long it takes to go through it once, without what it holds.
+    /// Returns the cost of one pass over the value, excluding nested values.
     pub(super) fn weight(&self) -> usize {
         match self {
             Self::Text(text) => Budget::of_text(text.len()),
@@ -78,7 +78,7 @@ impl Value {
         }
     }
 
-    /// The order of what `<` is for. Numbers of different types have one.
+    /// Compares values as `<` does. Numbers of different types are comparable.
     pub(super) fn order(&self, other: &Self) -> Option<Ordering> {
         let whole = |value: &Self| match value {
             Self::Int(number) => Some(i128::from(*number)),
@@ -95,7 +95,7 @@ impl Value {
         }
     }
 
-    /// Values of different types are not equal, but for numbers.
+    /// Returns whether two values are equal. Values of different types are never equal, except for numbers.
     pub(super) fn equals(&self, other: &Self, budget: &mut Budget) -> Result<bool, Failure> {
         budget.spend(1)?;
         Ok(match (self, other) {
@@ -125,7 +125,7 @@ impl Value {
         })
     }
 
-    /// Where it first is among these.
+    /// Returns the index of the first equal value in `among`.
     pub(super) fn position<'a>(
         &self,
         among: impl IntoIterator<Item = &'a Self>,

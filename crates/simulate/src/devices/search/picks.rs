@@ -1,4 +1,4 @@
-//! The devices that a search has picked so far, and whether one more goes with them.
+//! Tracks the devices that a search has picked, and checks whether another device is compatible with them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,9 +16,9 @@ use crate::quantity::Quantity;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fit {
     Fits,
-    /// Another request of the pod has it.
+    /// Another request of the pod uses the device.
     InUse,
-    /// Of its capacity or of a counter.
+    /// The remaining capacity or a shared counter is insufficient.
     TooLittleLeft,
     BreaksConstraint,
 }
@@ -26,12 +26,12 @@ pub(super) enum Fit {
 pub(super) struct Pick<'a> {
     pub(super) device: DeviceId,
     pub(super) claim: usize,
-    /// By its number in the search.
+    /// An index into the search's choices.
     pub(super) choice: usize,
     pub(super) asked: &'a Alternative,
-    /// What it takes of each capacity of a shared device.
+    /// The amount consumed of each capacity of a shared device.
     share: Option<Box<[Quantity]>>,
-    /// It has taken the device's counters.
+    /// Whether this pick consumed the device's counters.
     has_consumed_counters: bool,
     /// The device's attribute for each of the request's constraints.
     attributes: Vec<(usize, &'a Field)>,
@@ -40,14 +40,14 @@ pub(super) struct Pick<'a> {
 pub(super) struct Picks<'a> {
     question: AllocationQuery<'a>,
     pub(super) all: Vec<Pick<'a>>,
-    /// What they take of counters.
+    /// The amount that the picks consume of each counter.
     counters: BTreeMap<u32, i128>,
-    /// How many of them have a device of each remainder: for most devices that tells at once that none has it.
+    /// The number of picks per device index modulo [`REMAINDERS`]. It quickly rules out most devices that are not picked.
     by_remainder: [u16; REMAINDERS],
     waived: Option<(usize, Range<usize>)>,
 }
 
-/// As many as a slice has devices at most, which are numbered one after the other.
+/// The maximum number of devices per slice. A slice's devices have consecutive indexes, so they do not collide.
 const REMAINDERS: usize = 128;
 
 impl<'a> Picks<'a> {
@@ -59,7 +59,7 @@ impl<'a> Picks<'a> {
         self.all.len()
     }
 
-    /// Those of the claim that is being served; none of a later one.
+    /// Returns the picks of the claim that is being allocated. Returns none for a later claim.
     pub(super) fn of_claim(&self, claim: usize) -> impl Iterator<Item = &Pick<'a>> + Clone {
         self.all.iter().rev().take_while(move |pick| pick.claim == claim)
     }
@@ -69,10 +69,10 @@ impl<'a> Picks<'a> {
         among.iter().filter(move |pick| pick.device == device)
     }
 
-    /// For a device that the request could have if it were alone.
+    /// Checks a device against the earlier picks. The device must be available to the request in isolation.
     pub(super) fn fit(&self, choice: &Choice<'a>, id: DeviceId) -> Fit {
         let (asked, device) = (choice.asked, self.question.inventory.get(id));
-        // Admin access may have the device of another claim, but no later request of the pod may have that of admin access.
+        // Admin access can reuse another claim's device, but later requests cannot reuse an admin access device.
         if !device.is_shared && self.of_device(id).any(|pick| !asked.admin_access || pick.claim == choice.claim) {
             return Fit::InUse;
         }
@@ -101,7 +101,7 @@ impl<'a> Picks<'a> {
         self.question.usage.counter_left(counter) - self.counters.get(&counter).unwrap_or(&0)
     }
 
-    /// Picking it takes counters.
+    /// Returns whether picking the device consumes counters.
     fn must_consume_counters(&self, asked: &Alternative, id: DeviceId) -> bool {
         let device = self.question.inventory.get(id);
         !device.counters.is_empty()
@@ -110,7 +110,7 @@ impl<'a> Picks<'a> {
             && !self.of_device(id).any(|pick| pick.has_consumed_counters)
     }
 
-    /// The places of the constraints that hold for a choice.
+    /// Returns the indexes of the constraints that apply to a choice.
     pub(super) fn constraints(&self, choice: &Choice<'a>) -> impl Iterator<Item = usize> {
         let waived = self.waived.as_ref().filter(|(claim, _)| *claim == choice.claim);
         choice.asked.constraints.iter().copied().filter(move |place| waived.is_none_or(|(_, all)| !all.contains(place)))
@@ -121,12 +121,12 @@ impl<'a> Picks<'a> {
         kind.field(Table::Attributes, &constraint.domain, &constraint.id)
     }
 
-    /// The values that a constraint compares. Without their gate, lists have none.
+    /// Returns the values that a constraint compares. Lists have none if `DRAListTypeAttributes` is disabled.
     pub(super) fn members(&self, field: &'a Field) -> &'a [Member] {
         if field.is_list && !self.question.catalog.features.list_type_attributes { &[] } else { &field.members }
     }
 
-    /// With this device a constraint still holds: one value is common to all, or none to any two.
+    /// Returns whether a constraint still holds with this device: all devices share a value, or no two devices do.
     fn keeps(&self, choice: &Choice<'a>, place: usize, id: DeviceId) -> bool {
         let constraint = &choice.constraints[place];
         let Some(own) = self.attribute(constraint, id).map(|field| self.members(field)) else { return false };
@@ -182,7 +182,7 @@ impl<'a> Picks<'a> {
         }
     }
 
-    /// One for each claim.
+    /// Returns one allocation per claim.
     pub(super) fn allocations(self) -> Vec<Allocation> {
         let empty = Allocation { holds: Vec::new(), node: Some(self.question.node) };
         let mut allocations = vec![empty; self.question.claims.len()];

@@ -1,8 +1,8 @@
-//! Branches that cannot succeed. Three things tell them:
+//! Prunes branches that cannot succeed, in three ways:
 //!
-//! - a device is not tried where one just like it has failed;
-//! - a request is not tried again after like devices were picked in another order;
-//! - the devices that still fit are counted, generously, against those that are still needed.
+//! - A device is skipped if an equivalent device already failed in the same position.
+//! - A request is not retried after equivalent devices were picked in a different order.
+//! - An upper bound on the devices that still fit is compared with the number still needed.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -12,28 +12,28 @@ use crate::devices::DeviceId;
 use crate::devices::usage::{amounts, wide};
 
 pub(super) struct Pruning {
-    /// The same number for devices that no request of the pod can tell apart.
+    /// An ID shared by devices that no request of the pod can distinguish.
     likeness: BTreeMap<DeviceId, u32>,
     failed: HashSet<Situation>,
 }
 
-/// A request, and all that matters of the picks before it: for each device its likeness, and who has it.
+/// A request and the relevant state of the earlier picks: each device's equivalence class and the choices that use it.
 #[derive(PartialEq, Eq, Hash)]
 pub(super) struct Situation(usize, Vec<(u32, Vec<usize>)>);
 
-/// A pick in a [`Situation`] takes some 64 bytes: at this price a search that is given up has kept 32 MB at most.
+/// The steps charged per pick in a [`SearchState`]. A pick uses about 64 bytes, so a search stores at most 32 MB.
 const STEPS_OF_REMEMBERED_PICK: usize = 4;
 
-/// Stands for whichever request of an earlier claim has a device whole.
+/// A placeholder for any request of an earlier claim that uses a device exclusively.
 const EARLIER: usize = usize::MAX;
 
-/// Likewise, with admin access.
+/// The same placeholder for admin access.
 const EARLIER_ADMIN: usize = usize::MAX - 1;
 
 impl Pruning {
     pub(super) fn new(search: &Search<'_>) -> Self {
         let question = search.question;
-        // Each list of numbers says its own length, so that two devices have the same only if they are alike.
+        // Each list encodes its own length, so two devices have equal traits only if they are equivalent.
         let mut traits: BTreeMap<DeviceId, Vec<i128>> = BTreeMap::new();
         for (number, choice) in search.choices.iter().enumerate() {
             for candidate in &search.candidates[choice.candidates.clone()] {
@@ -71,7 +71,7 @@ impl Pruning {
 }
 
 impl<'a> Search<'a> {
-    /// Absent for a device of which something is picked already: no other is like it.
+    /// Returns a device's equivalence class, or `None` if the device is already picked and therefore unique.
     pub(super) fn likeness(&self, device: DeviceId) -> Option<u32> {
         let likeness = self.pruning.as_ref()?.likeness.get(&device).copied();
         likeness.filter(|_| self.picks.of_device(device).next().is_none())
@@ -105,12 +105,12 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// False only where the requests from here on cannot all be served: one has too few devices, or all together have.
+    /// Returns false only if the remaining requests cannot be satisfied, because one or all together lack devices.
     pub(super) fn is_promising(&mut self, at: Position) -> bool {
         if self.pruning.is_none() {
             return true;
         }
-        // Of those that take a device from others: how many they need, and which choice could have which.
+        // For requests without admin access: the number of devices needed, and which choice can use which device.
         let (mut needed, mut wanted) = (0, Vec::new());
         for demand in at.demand..self.demands.len() {
             let is_begun = demand == at.demand;
@@ -142,7 +142,7 @@ impl<'a> Search<'a> {
         self.room(&wanted) >= needed
     }
 
-    /// Whether so many of these devices may go together.
+    /// Returns whether `count` of these devices might be usable together.
     fn may_serve(&self, choice: &Choice<'a>, count: usize, fitting: &[(DeviceId, usize)]) -> bool {
         if count == 1 || fitting.len() < count {
             return fitting.len() >= count;
@@ -150,7 +150,7 @@ impl<'a> Search<'a> {
         let keeps = |place: usize| {
             let constraint = &choice.constraints[place];
             let fields = fitting.iter().filter_map(|(device, _)| self.picks.attribute(constraint, *device));
-            // Without their gate a list passes as the first device and is compared with none, like a value of its own.
+            // Without its feature gate, a list is accepted on the first device and matches no other, like a unique value.
             let values = fields.map(|field| self.picks.members(field));
             let mut values: Vec<_> =
                 values.flat_map(|all| all.iter().map(Some).chain(all.is_empty().then_some(None))).collect();
@@ -161,10 +161,10 @@ impl<'a> Search<'a> {
         self.picks.constraints(choice).all(keeps) && (choice.asked.admin_access || self.room(fitting) >= count)
     }
 
-    /// At most how many picks these devices can serve. Each comes with the choices that could have it, one after the other.
+    /// Returns an upper bound on the picks that these devices allow. `wanted` has device-choice pairs, grouped by device.
     fn room(&self, wanted: &[(DeviceId, usize)]) -> usize {
         let mut room = 0;
-        // Each partition is counted against its scarcest counter alone: how many they are, and the least that one takes.
+        // Count each partition only against its scarcest counter. Values: partition count and smallest consumption.
         let mut by_counter: BTreeMap<u32, (usize, i128)> = BTreeMap::new();
         for wanted in wanted.chunk_by(|one, other| one.0 == other.0) {
             let device = self.question.inventory.get(wanted[0].0);
@@ -187,7 +187,7 @@ impl<'a> Search<'a> {
         room + partitions.sum::<usize>()
     }
 
-    /// At most how many of these choices can have a share of their one device.
+    /// Returns an upper bound on how many of these choices can share their common device.
     fn shares(&self, wanted: &[(DeviceId, usize)]) -> usize {
         let (id, question) = (wanted[0].0, self.question);
         let device = question.inventory.get(id);
@@ -204,7 +204,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// How often an amount goes into what is left.
+/// Returns how many times `amount` fits into `left`.
 fn times(left: i128, amount: i128) -> usize {
     left.max(0).checked_div(amount).and_then(|times| usize::try_from(times).ok()).unwrap_or(usize::MAX)
 }

@@ -62,7 +62,7 @@ fn an_inferred_device_matches_what_it_was_allocated_by_and_fails_no_selector() {
     let mut world = World::new(1, &[slice]);
     assert_eq!(world.ask(&[selecting(known)]), "gpu-0");
     assert_eq!(world.ask(&[selecting("device.driver == 'gpu.io'")]), "gpu-0");
-    assert_eq!(world.ask(&[selecting(other)]), "no device matches the request gpu (class any)");
+    assert_eq!(world.ask(&[selecting(other)]), "no device matches request gpu (DeviceClass any)");
 }
 
 #[test]

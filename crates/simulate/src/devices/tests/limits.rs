@@ -5,12 +5,12 @@ fn a_selector_beyond_a_limit_is_told_which() {
     let doubled = |first: &str, twice: &str, end: &str| {
         format!("cel.bind(a, {first}, {}{end}{}", format!("cel.bind(a, {twice}, ").repeat(40), ")".repeat(41))
     };
-    let steps = "more than the limit of 20000 steps";
+    let steps = "exceeds the limit of 20000 steps";
     let table = [
-        (format!("{}true", " ".repeat(10_240)), "the limit is 10240"),
-        (format!("{}true{}", "(".repeat(5000), ")".repeat(5000)), "deeper than the limit of 64"),
-        (format!("{}1 > 0", "1+".repeat(5000)), "deeper than the limit of 64"),
-        (format!("device{}", ".a".repeat(5000)), "deeper than the limit of 64"),
+        (format!("{}true", " ".repeat(10_240)), "bytes exceeds the limit of 10240"),
+        (format!("{}true{}", "(".repeat(5000), ")".repeat(5000)), "nesting exceeds the limit of 64"),
+        (format!("{}1 > 0", "1+".repeat(5000)), "nesting exceeds the limit of 64"),
+        (format!("device{}", ".a".repeat(5000)), "nesting exceeds the limit of 64"),
         (format!("{}true{}", "[1, 2, 3, 4].all(a, ".repeat(12), ")".repeat(12)), steps),
         (format!("{}true{} || true", "device.attributes['gpu.io'].all(a, ".repeat(20), ")".repeat(20)), steps),
         ("lists.range(9223372036854775807).size() > 0".to_owned(), steps),
@@ -19,7 +19,7 @@ fn a_selector_beyond_a_limit_is_told_which() {
         (doubled("[1]", "[a, a]", "a == a"), steps),
         (doubled("[1]", "[a, a]", "a.flatten(99) == []"), steps),
         ("'a'.matches('((a{999}){999}){999}')".to_owned(), "the limit of 256 KiB"),
-        (vec!["'a'.matches('a')"; 65].join(" && "), "more regular expressions than the limit of 64"),
+        (vec!["'a'.matches('a')"; 65].join(" && "), "exceeds the limit of 64 regular expressions"),
     ];
     for (expression, expected) in table {
         let said = World::of(slice(0, plain(1))).ask(&[selecting(&expression)]);
@@ -42,12 +42,12 @@ fn ordinary_pods_that_do_not_fit_are_refused_without_trying_every_combination() 
         ("7 of 8 on one NUMA node", slice(0, plain(8)), vec![aligned(7)]),
         ("32 of 62 on one NUMA node", slice(0, plain(62)), vec![aligned(32)]),
         ("32 claims on 31 devices", slice(0, plain(31)), vec![count(1); 32]),
-        ("21 aligned threes on twice 32", slice(0, plain(64)), vec![aligned(3); 21]),
+        ("21 aligned triples on 2 NUMA nodes of 32", slice(0, plain(64)), vec![aligned(3); 21]),
         ("31 of 30 different values", pairs, vec![constrained(count(31), "distinctAttribute", "pair")]),
         ("25 partitions of 8 times 3", partitioned(8, 8, 3), vec![count(25)]),
         ("25 claims of a partition", partitioned(8, 8, 3), vec![count(1); 25]),
         ("25 shares of 8 times 3", shared(8), vec![share(3); 25]),
-        ("30 of any, and one twice", slice(0, plain(64)), vec![count(30), first.clone(), first]),
+        ("any 30 devices, then the same device twice", slice(0, plain(64)), vec![count(30), first.clone(), first]),
     ];
     for (what, slice, claims) in table {
         let (refusal, why) = World::of(slice).allocate(&claims).unwrap_err();
@@ -65,7 +65,7 @@ fn the_device_that_the_last_claim_needs_is_left_to_it() {
 
 #[test]
 fn a_search_that_nothing_shortens_is_given_up() {
-    // On each NUMA node one of 21 stays over, which no count tells, and by its index no device is like another.
+    // Each NUMA node has one of 21 devices left over, which counting misses. The index makes every device unique.
     let mut world = World::of(slice(0, plain(42)));
     let constraints =
         json!({"constraints": [{"matchAttribute": "gpu.io/numa"}, {"distinctAttribute": "gpu.io/index"}]});

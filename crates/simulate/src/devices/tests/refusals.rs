@@ -10,38 +10,38 @@ fn a_refusal_names_its_cause() {
     let alternatives = json!({"requests": [{"name": "main", "firstAvailable": [
         {"name": "large", "deviceClassName": "any", "count": 4}, {"name": "small", "deviceClassName": "any", "count": 3}]}]});
     let table = [
-        (slice(0, plain(0)), vec![count(1)], "no device matches the request gpu (class any)"),
+        (slice(0, plain(0)), vec![count(1)], "no device matches request gpu (DeviceClass any)"),
         (two(), vec![count(3)], "2 of 2 devices are free, 3 are needed"),
         (
             two(),
             vec![alternatives],
             "request main/large: 2 of 2 devices are free, 4 are needed; request main/small: 2 of",
         ),
-        (tainted, vec![count(1)], "1 is needed (2 have the taint hot=very:NoSchedule, which is not tolerated)"),
-        (uncounted(json!(0)), vec![count(1)], "is incomplete: it has 1 ResourceSlice, and its resourceSliceCount is 0"),
-        (uncounted(json!(null)), vec![all()], "is for all devices, and the pool node-0 of gpu.io is incomplete"),
-        (twins, vec![count(1)], "the pool node-0 of gpu.io is invalid: it has two devices called gpu"),
+        (tainted, vec![count(1)], "1 is needed (2 have untolerated taint hot=very:NoSchedule)"),
+        (uncounted(json!(0)), vec![count(1)], "is incomplete: it has 1 ResourceSlice, but resourceSliceCount is 0"),
+        (uncounted(json!(null)), vec![all()], "Mode All, but device pool node-0 of driver gpu.io is incomplete"),
+        (twins, vec![count(1)], "device pool node-0 of driver gpu.io is invalid: duplicate device name gpu"),
         (
             two(),
             vec![constrained(count(2), "matchAttribute", "numa")],
-            "keep the constraint matchAttribute gpu.io/numa",
+            "satisfy constraint matchAttribute gpu.io/numa",
         ),
-        (two(), vec![constrained(all(), "matchAttribute", "numa")], "gpu.io/node-0/gpu-1 does not keep the constraint"),
-        (two(), vec![count(1), count(2)], "too few remain given what the pod's other requests need"),
-        (partitioned(1, 2, 0), vec![count(1)], "2 have too little of the shared counter cores of set-0 left"),
-        (partitioned(1, 2, 1), vec![count(2)], "too few remain given their shared counters"),
-        (shared(1), vec![share(11)], "1 has too little of the capacity memory left"),
-        (two(), vec![share(1)], "2 have no capacity memory"),
-        (slice(0, plain(33)), vec![all()], "more than the 32 that a claim can have"),
+        (two(), vec![constrained(all(), "matchAttribute", "numa")], "gpu.io/node-0/gpu-1 does not satisfy constraint"),
+        (two(), vec![count(1), count(2)], "too few remain after accounting for the pod's other requests"),
+        (partitioned(1, 2, 0), vec![count(1)], "2 have insufficient cores in shared counter set set-0"),
+        (partitioned(1, 2, 1), vec![count(2)], "too few remain after accounting for shared counters"),
+        (shared(1), vec![share(11)], "1 has insufficient memory capacity"),
+        (two(), vec![share(1)], "2 have no capacity named memory"),
+        (slice(0, plain(33)), vec![all()], "matches too many devices; the limit is 32 per claim"),
         (two(), vec![selecting("device.attributes['gpu.io'].model == 'a'")], "gpu.io/node-0/gpu-0: no such key: model"),
-        (two(), vec![claim(json!({"deviceClassName": "tpu"}))], "there is no DeviceClass tpu"),
-        (two(), vec![selecting("device.driver ==")], "a selector of the request gpu cannot be used: line 1, column 17"),
-        (two(), vec![selecting("url('a').getHost() == ''")], "Belay does not know the function getHost"),
-        (two(), vec![count(33)], "it asks for 33 devices, and a claim can have at most 32"),
+        (two(), vec![claim(json!({"deviceClassName": "tpu"}))], "DeviceClass tpu not found"),
+        (two(), vec![selecting("device.driver ==")], "cannot compile a selector in request gpu: line 1, column 17"),
+        (two(), vec![selecting("url('a').getHost() == ''")], "Belay does not support the function getHost"),
+        (two(), vec![count(33)], "requests 33 devices, but the limit is 32 per claim"),
     ];
     for (slice, claims, expected) in table {
         let said = World::of(slice).ask(&claims);
-        assert!(said.contains(expected), "{said:?} does not say {expected:?}");
+        assert!(said.contains(expected), "{said:?} does not contain {expected:?}");
     }
 }
 
@@ -80,5 +80,5 @@ fn a_share_leaves_the_rest() {
 fn a_newer_generation_on_another_node_makes_a_slice_obsolete() {
     let newer = with(slice(1, plain(1)), json!({"pool": {"name": "node-0", "generation": 1, "resourceSliceCount": 1}}));
     let mut world = World::new(2, &[read(slice(0, plain(1))), read(newer)]);
-    assert_eq!(world.ask(&[count(1)]), "no device matches the request gpu (class any)");
+    assert_eq!(world.ask(&[count(1)]), "no device matches request gpu (DeviceClass any)");
 }
