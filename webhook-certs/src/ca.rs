@@ -1,8 +1,7 @@
-//! One certificate authority: a self-signed certificate and its key.
+//! A CA: a self-signed certificate and its key.
 //!
-//! Each authority has a key and a name of its own. A rotation that kept either would make two
-//! authorities indistinguishable to a verifier that looks its issuers up by name and key id, which
-//! Go's does.
+//! Every CA has a unique key and name. Go's verifier looks up issuers by name and key ID, so it could not
+//! distinguish two CAs if a rotation reused either.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,24 +14,23 @@ use rcgen::{
 
 use crate::cert::{Certificate, Validity};
 
-/// How long an authority lives. A year, renewed after two thirds, leaves four months for a cluster
-/// whose controller does not run or may not write.
+/// Lifetime of a CA. Renewal after two thirds of a year leaves four months to fix a controller that is
+/// down or lacks write permission.
 pub const CA_LIFETIME: SignedDuration = SignedDuration::from_hours(365 * 24);
 
 /// Bytes of the key's digest that become the subject key id: RFC 7093 section 2 method 1 takes 160
 /// bits of SHA-256.
 const KEY_ID_BYTES: usize = 20;
 
-/// Key id bytes that go into the common name, enough to tell a cluster's few authorities apart.
+/// Number of key ID bytes in the common name, enough to distinguish the few CAs of a cluster.
 const NAME_BYTES: usize = 4;
 
-/// Why a certificate or key could not be made.
+/// A failure to generate a certificate or key.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot make {what}: {source}; nothing was changed, the next attempt starts afresh")]
+#[error("failed to generate {what}: {source}; nothing was changed and the operation will be retried")]
 pub struct MakeError {
-    /// What was to be made.
+    /// The kind of certificate that was being generated.
     pub(crate) what: &'static str,
-    /// The cryptographic library's reason.
     #[source]
     pub(crate) source: rcgen::Error,
 }
@@ -43,7 +41,7 @@ impl MakeError {
     }
 }
 
-/// An authority that can sign. Cheap to clone.
+/// A CA with its signing key. Cheap to clone.
 #[derive(Clone)]
 pub struct Ca {
     certificate: Certificate,
@@ -51,7 +49,7 @@ pub struct Ca {
 }
 
 impl fmt::Debug for Ca {
-    /// Without the key.
+    /// Omits the private key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Ca")
             .field("subject", &self.certificate.subject)
@@ -69,10 +67,10 @@ impl PartialEq for Ca {
 impl Eq for Ca {}
 
 impl Ca {
-    /// Makes a new authority: P-256, valid from one hour before `now` for [`CA_LIFETIME`], path
-    /// length 0. Its common name is `name` and eight hex digits of its key id, so no two are alike.
+    /// Generates a CA: P-256, valid from one hour before `now` for [`CA_LIFETIME`], path length 0.
+    /// The common name is `name` plus eight hex digits of the key ID, which makes it unique.
     pub fn generate(name: &str, now: Timestamp) -> Result<Self, MakeError> {
-        let fail = || MakeError::new("a certificate authority");
+        let fail = || MakeError::new("a CA certificate");
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(fail())?;
         let mut params = CertificateParams::default();
         let mut key_id = params.key_identifier(&key);
@@ -90,18 +88,17 @@ impl Ca {
         Ok(Self { certificate, issuer: Arc::new(Issuer::new(params, key)) })
     }
 
-    /// Joins a certificate and the key that belongs to it. The caller has checked that it does.
+    /// Builds a CA from a certificate and its key. The caller must check that they match.
     pub(crate) fn join(certificate: Certificate, key: KeyPair) -> Result<Self, rcgen::Error> {
         let issuer = Issuer::from_ca_cert_der(certificate.der(), key)?;
         Ok(Self { certificate, issuer: Arc::new(issuer) })
     }
 
-    /// The authority's certificate.
     pub fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
-    /// The key as a PKCS#8 PEM block.
+    /// Returns the key as a PKCS#8 PEM block.
     pub(crate) fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
     }
@@ -111,20 +108,18 @@ impl Ca {
     }
 }
 
-/// Puts a validity into the parameters, through the only constructor of the date type that rcgen
-/// exports.
+/// Sets the validity period in `params`, using the only date constructor that rcgen exports.
 pub(crate) fn set_validity(params: &mut CertificateParams, validity: Validity) {
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
     let at = |time: Timestamp| {
-        // Certificates are made around the present; what lies before the epoch is a clock that was
-        // never set, and is served as the epoch.
+        // A time before the epoch can only come from a clock that was never set. Clamp it to the epoch.
         epoch + std::time::Duration::from_secs(u64::try_from(time.as_second()).unwrap_or(0))
     };
     params.not_before = at(validity.not_before);
     params.not_after = at(validity.not_after);
 }
 
-/// The first `count` bytes as lower-case hex.
+/// Formats the first `count` bytes as lowercase hex.
 fn hex(bytes: &[u8], count: usize) -> String {
     use fmt::Write as _;
     bytes.iter().take(count).fold(String::new(), |mut text, byte| {

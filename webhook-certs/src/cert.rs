@@ -9,8 +9,8 @@ use jiff::{SignedDuration, Timestamp};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
-/// How far into the past a new certificate's `notBefore` lies: clocks of API servers that run
-/// behind ours by up to this much accept it at once. One hour is what cert-manager uses.
+/// How far a new certificate's `notBefore` is backdated, so that API servers with slow clocks accept it
+/// immediately. One hour is what cert-manager uses.
 pub(crate) const BACKDATE: SignedDuration = SignedDuration::from_hours(1);
 
 /// The share of a lifetime after which a certificate is replaced: early enough for a third of the
@@ -20,31 +20,28 @@ const RENEW_SHARE: (i64, i64) = (2, 3);
 /// The span in which a certificate is valid, both ends included (RFC 5280 section 4.1.2.5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
-    /// First moment at which it is valid.
     pub not_before: Timestamp,
-    /// Last moment at which it is valid.
     pub not_after: Timestamp,
 }
 
 impl Validity {
-    /// A span around `now`: from [one hour](BACKDATE) before it to `lifetime` after it, in whole
-    /// seconds as X.509 has no finer ones.
+    /// Returns the span from [one hour](BACKDATE) before `now` to `lifetime` after it, truncated to whole
+    /// seconds, which is the precision of X.509.
     pub(crate) fn starting(now: Timestamp, lifetime: SignedDuration) -> Self {
         let now = Timestamp::from_second(now.as_second()).unwrap_or(now);
         Self { not_before: now.checked_sub(BACKDATE).unwrap_or(Timestamp::MIN), not_after: later(now, lifetime) }
     }
 
-    /// Whether `now` lies in the span.
     pub fn contains(&self, now: Timestamp) -> bool {
         self.not_before <= now && now <= self.not_after
     }
 
-    /// The moment from which on a replacement is due: two thirds of the span.
+    /// Returns the time when renewal is due: two thirds through the span.
     pub fn renew_at(&self) -> Timestamp {
         self.at_share(RENEW_SHARE.0, RENEW_SHARE.1)
     }
 
-    /// `numerator / denominator` of the way from the start to the end.
+    /// Returns the time `numerator / denominator` of the way through the span.
     pub(crate) fn at_share(&self, numerator: i64, denominator: i64) -> Timestamp {
         let whole = self.not_after.duration_since(self.not_before).as_secs();
         later(self.not_before, SignedDuration::from_secs(whole.saturating_mul(numerator) / denominator))
@@ -57,7 +54,7 @@ impl fmt::Display for Validity {
     }
 }
 
-/// `time + by`, stopping at the end of representable time rather than failing.
+/// Returns `time + by`, saturating at the maximum timestamp.
 pub(crate) fn later(time: Timestamp, by: SignedDuration) -> Timestamp {
     time.checked_add(by).unwrap_or(Timestamp::MAX)
 }
@@ -66,16 +63,15 @@ pub(crate) fn later(time: Timestamp, by: SignedDuration) -> Timestamp {
 #[derive(Debug, Clone)]
 pub struct Certificate {
     der: CertificateDer<'static>,
-    /// When it is valid.
     pub validity: Validity,
     /// The subject as text, for messages.
     pub subject: String,
-    /// Whether its basic constraints say that it is an authority.
+    /// Whether its basic constraints mark it as a CA.
     pub is_ca: bool,
-    /// Whether Go takes it for the end of a chain (`crypto/x509`, `CheckSignatureFrom`): it is an authority or of version 1,
-    /// and its key usages are absent or include signing certificates.
+    /// Whether Go accepts it as a trust anchor (`crypto/x509`, `CheckSignatureFrom`): it is a CA or a version 1
+    /// certificate, and its key usage is absent or includes `keyCertSign`.
     pub(crate) is_anchor: bool,
-    /// Whether a server may use it: its extended key usages are absent, any, or those of a server among others.
+    /// Whether its extended key usage is absent or includes `anyExtendedKeyUsage` or `serverAuth`.
     pub(crate) allows_server_auth: bool,
     /// The bits of the subject's public key, to match a private key against.
     pub(crate) public_key: Vec<u8>,
@@ -93,11 +89,11 @@ impl Certificate {
     /// Parses DER bytes.
     ///
     /// # Errors
-    /// What is wrong with the bytes, as text.
+    /// Returns a description of the parse error.
     pub fn from_der(der: CertificateDer<'static>) -> Result<Self, String> {
         let (rest, parsed) = x509_parser::parse_x509_certificate(&der).map_err(|error| error.to_string())?;
         if !rest.is_empty() {
-            return Err(format!("{} bytes follow the certificate", rest.len()));
+            return Err(format!("{} trailing bytes after the certificate", rest.len()));
         }
         // "No well-defined expiration" is written as the year 9999's last second, which lies past
         // the last moment that a Timestamp can hold.
@@ -117,47 +113,43 @@ impl Certificate {
         Ok(Self { der, validity, subject, is_ca, is_anchor, allows_server_auth, public_key })
     }
 
-    /// Every certificate in a PEM text, in order. Text between the blocks and blocks of other
-    /// kinds are skipped.
+    /// Parses every certificate in PEM text, in order. Skips other block types and text between blocks.
     ///
     /// # Errors
-    /// What is wrong with the first block that cannot be read, as text.
+    /// Returns a description of the first invalid block.
     pub fn all_from_pem(pem: &[u8]) -> Result<Vec<Self>, String> {
         CertificateDer::pem_slice_iter(pem)
             .map(|block| Self::from_der(block.map_err(|error| error.to_string())?))
             .collect()
     }
 
-    /// Every certificate in a PEM text that can be read, as Go's `x509.CertPool.AppendCertsFromPEM`
-    /// does it: what cannot be read is skipped.
+    /// Parses the certificates in PEM text and skips invalid ones, like Go's `x509.CertPool.AppendCertsFromPEM`.
     pub fn readable_from_pem(pem: &[u8]) -> Vec<Self> {
         CertificateDer::pem_slice_iter(pem).filter_map(|block| Self::from_der(block.ok()?).ok()).collect()
     }
 
-    /// Whether a caller that trusts this certificate accepts any server by it at some time: those that it signed, where
-    /// it is an authority, or else the one that serves this very certificate.
+    /// Returns whether trusting this certificate can make a client accept a server, ignoring the validity period.
+    /// That is true of a CA, and of a serving certificate that is trusted directly.
     pub fn can_anchor(&self) -> bool {
         self.is_ca || self.allows_server_auth
     }
 
-    /// Whether a caller that trusts this certificate accepts any server by it at `now`.
+    /// Returns whether trusting this certificate makes a client accept any server at `now`.
     pub fn anchors(&self, now: Timestamp) -> bool {
         self.can_anchor() && self.validity.contains(now)
     }
 
-    /// The DER bytes.
     pub fn der(&self) -> &CertificateDer<'static> {
         &self.der
     }
 
-    /// The PEM block, with LF line ends.
+    /// Returns the PEM block, with LF line endings.
     pub fn to_pem(&self) -> String {
         encode_pem(&pem::Pem::new("CERTIFICATE", self.der.to_vec()))
     }
 }
 
-/// One PEM block with LF line ends on every platform, so that the same certificate is the same
-/// bytes everywhere.
+/// Encodes a PEM block with LF line endings, so that the output is identical on every platform.
 fn encode_pem(block: &pem::Pem) -> String {
     pem::encode_config(block, pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF))
 }

@@ -1,49 +1,47 @@
-//! Keeping live bundles equal to authorities that somebody else made: the `ca.crt` of a user's Secret.
+//! Syncs each `caBundle` with externally managed CAs: the `ca.crt` of a user-provided Secret.
 //!
-//! A new `ca.crt` reaches the controller and the replicas at different moments, and a replica serves its old pair until
-//! the new one is trusted everywhere. So an authority that was trusted and that `ca.crt` does not name (any more) stays for a
-//! while. That covers a change of authority as well as a change from certificates of Belay's own, whatever
-//! the order in which pods are replaced.
+//! A new `ca.crt` reaches the controller and the replicas at different times, and a replica serves its old certificate
+//! until the new one is trusted everywhere. A trusted CA that is not in `ca.crt` therefore stays in the bundles for a
+//! grace period. This covers both a CA change and a migration from Belay's own CA, in any order of pod replacement.
 
 use jiff::{SignedDuration, Timestamp};
 
 use crate::cert::{Certificate, Validity, later};
 use crate::plan::{Entry, LiveCaBundle};
 
-/// How long an authority is kept that is not given any more. A kubelet brings a changed Secret into a pod within some two
-/// minutes (its sync period and the lifetime of its cache), the replica reads it within seconds and waits for two minutes
-/// ([`SETTLE`](crate::plan::SETTLE)) before it serves it; the rest is for a rollout of the replicas.
+/// How long a CA stays trusted after it is removed from `ca.crt`. The kubelet updates a mounted Secret within about
+/// two minutes (sync period plus cache TTL). The replica reads it within seconds, then waits two minutes
+/// ([`SETTLE`](crate::plan::SETTLE)) before serving it. The remainder allows for a rollout of the replicas.
 pub const KEEP: SignedDuration = SignedDuration::from_mins(10);
 
-/// Why authorities cannot be used.
+/// The reason why `ca.crt` cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ExternalCaError {
-    /// They cannot be read.
-    #[error("ca.crt does not hold PEM certificates ({detail}); the webhook configurations are left as they are")]
+    /// The file cannot be parsed.
+    #[error("ca.crt does not contain valid PEM certificates ({detail}); the webhook configurations were not updated")]
     NotCertificates {
         /// The parser's reason.
         detail: String,
     },
-    /// No caller would trust them.
+    /// The file contains no usable trust anchor.
     #[error(
-        "ca.crt holds no certificate that is valid now and an authority's or a server's, so nobody would be trusted by \
-         it; the webhook configurations are left as they are"
+        "ca.crt contains no currently valid CA or serving certificate; the webhook configurations were not updated"
     )]
     NoAuthority,
 }
 
-/// What the live configurations are to hold now.
+/// The `caBundle` that every webhook entry should have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DesiredBundle {
-    /// Byte for byte: PEM, LF line ends.
+    /// The exact bytes: PEM with LF line endings.
     pub ca_bundle: Vec<u8>,
-    /// Where it differs, in the order given.
+    /// The entries whose `caBundle` differs, in input order.
     pub targets: Vec<Entry>,
-    /// When an authority that is kept goes, where one is.
+    /// When the next grace period ends, if a removed CA is still trusted.
     pub until: Option<Timestamp>,
 }
 
-/// Reads the authorities of a `ca.crt`, all of them. A server's certificate that is trusted itself counts as one.
+/// Parses all CAs in `ca.crt`. A serving certificate that is trusted directly is treated as a CA.
 pub fn authorities(ca_crt: &[u8], now: Timestamp) -> Result<Vec<Certificate>, ExternalCaError> {
     let found = Certificate::all_from_pem(ca_crt).map_err(|detail| ExternalCaError::NotCertificates { detail })?;
     if !found.iter().any(|certificate| certificate.anchors(now)) {
@@ -52,39 +50,41 @@ pub fn authorities(ca_crt: &[u8], now: Timestamp) -> Result<Vec<Certificate>, Ex
     Ok(found)
 }
 
-/// When that of these authorities is valid that lasts longest.
+/// Returns the validity period of the CA that expires last.
 pub fn longest(authorities: &[Certificate]) -> Option<Validity> {
     let validities = authorities.iter().filter(|it| it.can_anchor()).map(|it| it.validity);
     validities.max_by_key(|validity| validity.not_after)
 }
 
-/// Remembers what was given and is not any more, for [`KEEP`].
+/// The externally managed CAs, including removed ones that stay trusted for [`CA_GRACE_PERIOD`].
 ///
-/// What stands in live bundles proves nothing: whoever may edit one could put anything there, and would have it copied to
-/// all of them. So they are believed once, at the beginning, when nothing else tells what replicas are served by; from
-/// then on only what was given itself is kept.
+/// The live bundles are not a trusted source: anyone who can edit one could otherwise get a CA copied to all of them.
+/// They are used only at startup, when nothing else shows which CAs signed the certificates being served. After that,
+/// only CAs that appeared in `ca.crt` are retained.
 #[derive(Debug)]
 pub struct ExternalCa {
     given: Vec<Certificate>,
-    /// With the moment since when.
+    /// Removed CAs, each with the start of its grace period.
     kept: Vec<(Certificate, Timestamp)>,
 }
 
 impl ExternalCa {
-    /// Begins with these authorities and what is trusted beside them, as read from the API itself (what a watch saw last
-    /// may lack what a former leader wrote). Only what every entry trusts counts, save entries that trust nobody, since
-    /// they are new: a replica is served by nothing else for long, and an edit of one entry does not get into the others.
+    /// Starts with the CAs in `given` and the other CAs that every entry already trusts.
+    ///
+    /// `live` must come from a live read, because a watch may lack the previous leader's writes. Requiring every entry
+    /// keeps an edit to one entry from spreading, and no replica serves a partly trusted certificate for long. Entries
+    /// that trust nothing are new, and are ignored.
     pub fn begin(given: &[Certificate], live: &[LiveCaBundle], now: Timestamp) -> Self {
         let found = trusted_by_all(live, now).into_iter().filter(|certificate| !given.contains(certificate));
         Self { given: given.to_vec(), kept: found.map(|certificate| (certificate, now)).collect() }
     }
 
-    /// What every entry is to hold at `now`, given these authorities.
+    /// Records the current CAs and returns the bundle that every entry should have at `now`.
     pub fn wanted(&mut self, given: &[Certificate], live: &[LiveCaBundle], now: Timestamp) -> DesiredBundle {
         let left = std::mem::replace(&mut self.given, given.to_vec()).into_iter().map(|certificate| (certificate, now));
         self.kept.extend(left);
         for (_, since) in &mut self.kept {
-            // A time ahead of now comes from a clock that was set back since.
+            // A future time means that the clock was set back.
             *since = (*since).min(now);
         }
         self.kept.retain(|(certificate, since)| {
@@ -98,7 +98,7 @@ impl ExternalCa {
     }
 }
 
-/// Authorities that stand in every bundle that holds any.
+/// Returns the CAs that appear in every bundle that has a usable CA.
 fn trusted_by_all(live: &[LiveCaBundle], now: Timestamp) -> Vec<Certificate> {
     let mut bundles = live.iter().map(|live| live.anchors(now).collect::<Vec<_>>()).filter(|bundle| !bundle.is_empty());
     let mut common: Vec<Certificate> = Vec::new();

@@ -1,9 +1,8 @@
 //! A leaf: the short-lived serving certificate that one replica signs for itself and keeps in
 //! memory.
 //!
-//! Nothing is distributed, so nothing can arrive late: a replica that reads the CA Secret has all
-//! it needs. A leaf lives a week and is replaced in its fifth day, so a replica that cannot read
-//! the Secret for two days goes on serving.
+//! Leaves are never distributed, so a replica only needs to read the CA Secret. A leaf is valid for a
+//! week and is renewed on its fifth day, so a replica can keep serving for two days without the Secret.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -21,78 +20,74 @@ use crate::ca::{Ca, MakeError, set_validity};
 use crate::cert::{Certificate, Validity};
 use crate::crypto::provider;
 
-/// How long a leaf lives, and therefore how long an authority that stopped signing stays trusted.
+/// Lifetime of a leaf, and therefore how long a CA stays trusted after it stops signing.
 pub const LEAF_LIFETIME: SignedDuration = SignedDuration::from_hours(7 * 24);
 
-/// Longest common name that X.520 allows (ub-common-name). Verifiers only read the SANs; a longer
-/// name is left out.
+/// Maximum length of a common name in X.520 (ub-common-name). A longer name is omitted, because
+/// verifiers only read the SANs.
 const MAX_COMMON_NAME: usize = 64;
 
-/// A replica's place in the window in which leaves are renewed, so that replicas of one Deployment
-/// do not all do it in the same second. Deterministic: the same replica has the same place.
+/// A replica's deterministic offset in the renewal window, so that the replicas of a Deployment do not
+/// all renew at the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Jitter(u16);
 
 impl Jitter {
-    /// Renew at exactly two thirds of the life.
+    /// No offset: renewal at exactly two thirds of the lifetime.
     pub const NONE: Self = Self(0);
 
-    /// The most that a renewal comes early, in thousandths of the life: a tenth.
+    /// Upper bound of the offset, in thousandths of the lifetime.
     const WINDOW: u64 = 100;
 
-    /// A place derived from a name, such as the pod's (FNV-1a, 64 bits).
+    /// Derives the offset from a name, such as the pod name (64-bit FNV-1a).
     pub fn of(name: &str) -> Self {
         let hash = name
             .bytes()
             .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
-        // Names of one Deployment's pods differ in their last bytes only, which FNV-1a hardly
-        // spreads; MurmurHash3's finaliser does.
+        // Pod names in a Deployment differ only in their last bytes, which FNV-1a mixes poorly. Apply
+        // MurmurHash3's finalizer to spread them.
         let mixed = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
         Self(((mixed ^ (mixed >> 33)) % Self::WINDOW) as u16)
     }
 }
 
-/// What a leaf is to be valid for.
+/// The parameters of a leaf.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeafRequest {
-    /// DNS names by which API servers call, such as `belay-webhook.belay-system.svc`.
+    /// DNS names that API servers call, such as `belay-webhook.belay-system.svc`.
     pub dns_names: Vec<String>,
-    /// Addresses by which API servers call, where a configuration names a URL.
+    /// IP addresses that API servers call, if a webhook configuration specifies a URL.
     pub ips: Vec<IpAddr>,
-    /// This replica's place in the renewal window.
+    /// This replica's offset in the renewal window.
     pub jitter: Jitter,
 }
 
-/// Why no leaf was signed.
+/// A failure to sign a leaf.
 #[derive(Debug, thiserror::Error)]
 pub enum LeafError {
-    /// There is nothing to be valid for.
-    #[error("a serving certificate needs at least one DNS name or address; set certs.dnsNames")]
+    /// The request has no DNS name or IP address.
+    #[error("the serving certificate needs at least one DNS name or IP address; set certs.dnsNames")]
     NoNames,
-    /// A name that no caller could use.
-    #[error("{name:?} is not a DNS name; set certs.dnsNames to the names by which the API server calls")]
+    /// A DNS name is invalid.
+    #[error("{name:?} is not a DNS name; set certs.dnsNames to the names that the API server uses to call the webhook")]
     BadName {
-        /// The refused name.
         name: String,
     },
-    /// The authority is outside its own validity.
+    /// The CA has expired or is not valid yet.
     #[error(
-        "the certificate authority {subject:?} is not valid now but from {not_before} to {not_after}; check this \
-         machine's clock and that a controller runs, which makes a new authority"
+        "CA {subject:?} has expired or is not yet valid (valid from {not_before} to {not_after}); check the node's \
+         clock, and check that the Belay controller is running so that it can generate a new CA"
     )]
     SignerNotValid {
-        /// The authority's subject.
         subject: String,
-        /// Start of its validity.
         not_before: Timestamp,
-        /// End of its validity.
         not_after: Timestamp,
     },
-    /// Making the key or the signature failed.
+    /// Key generation or signing failed.
     #[error(transparent)]
     Make(#[from] MakeError),
-    /// The TLS library refuses what was made.
-    #[error("the TLS library refuses the new serving certificate: {0}; this is a defect, report it")]
+    /// rustls rejected the generated certificate.
+    #[error("the TLS library rejected the new serving certificate: {0}; this is a bug in Belay, please report it")]
     Refused(#[from] rustls::Error),
 }
 
@@ -106,8 +101,8 @@ pub struct Leaf {
 }
 
 impl Leaf {
-    /// Signs a new leaf with a new key: P-256, valid from one hour before `now` for
-    /// [`LEAF_LIFETIME`] but never longer than its authority, for TLS servers only.
+    /// Signs a server-only leaf with a new P-256 key. It is valid from one hour before `now` for
+    /// [`LEAF_LIFETIME`], but never longer than its CA.
     pub fn sign(ca: &Ca, request: &LeafRequest, now: Timestamp) -> Result<Self, LeafError> {
         let authority = ca.certificate().validity;
         if !authority.contains(now) {
@@ -135,28 +130,27 @@ impl Leaf {
         })
     }
 
-    /// The certificates that are sent to a client, the leaf first. The authority is not among
-    /// them: clients hold it already, or do not trust it.
+    /// Returns the chain that is sent to clients. It omits the CA, because a client that trusts the CA
+    /// already has it.
     pub fn chain(&self) -> &[CertificateDer<'static>] {
         &self.certified.cert
     }
 
-    /// When it is valid.
     pub fn validity(&self) -> Validity {
         self.validity
     }
 
-    /// From when on a new leaf should be signed.
+    /// Returns the time when renewal is due.
     pub fn renew_at(&self) -> Timestamp {
         self.renew_at
     }
 
-    /// The authority that signed it.
+    /// Returns the certificate of the CA that signed this leaf.
     pub fn signer(&self) -> &Certificate {
         &self.signer
     }
 
-    /// What the TLS server uses.
+    /// Returns the chain and key for the TLS server.
     pub fn certified(&self) -> Arc<CertifiedKey> {
         Arc::clone(&self.certified)
     }
@@ -186,7 +180,7 @@ fn params(request: &LeafRequest) -> Result<CertificateParams, LeafError> {
     Ok(params)
 }
 
-/// Two thirds of the life, less the jitter.
+/// Returns the time at two thirds of the lifetime, minus the jitter.
 fn renew_at(validity: Validity, jitter: Jitter) -> Timestamp {
     validity.at_share(2000 - 3 * i64::from(jitter.0), 3000)
 }

@@ -1,23 +1,22 @@
-//! Certificates for admission webhooks: an own CA, in-memory leaf certificates, planned rotation.
+//! Certificates for admission webhooks: a self-managed CA, in-memory leaf certificates and CA rotation.
 //!
-//! An API server calls a webhook over HTTPS and trusts exactly the PEM bundle that stands in the
-//! webhook configuration (`clientConfig.caBundle`). So three things have to agree at every moment:
-//! what signs, what is served, what is trusted. They live in different places, are written by
-//! different processes and are seen late by every reader. This package holds what each of those
-//! processes has to decide, as plain functions of what it sees and of `now`:
+//! An API server calls a webhook over HTTPS and trusts only the PEM bundle in the webhook configuration
+//! (`clientConfig.caBundle`). The signing CA, the served certificate and the trusted bundle must always
+//! agree, although different processes write them and every reader sees them with a delay. This crate
+//! implements each process's decisions as pure functions of the observed state and `now`:
 //!
-//! * one **controller** keeps the CA [`Secret`](secret::CaSecret) and the live bundles:
-//!   [`plan::plan`] says the next step, [`plan::Step::apply`] makes the Secret to be written;
-//! * each **replica** signs its own short-lived leaf in memory and serves it:
-//!   [`replica::Replica`] says when to switch, [`resolver::CertResolver`] switches without a
-//!   dropped connection, [`replica::Replica::ready`] says whether callers accept what is served.
+//! * One **controller** maintains the CA [`Secret`](secret::CaSecret) and the live bundles.
+//!   [`plan::plan`] returns the next step, and [`plan::Step::apply`] builds the Secret to write.
+//! * Each **replica** signs its own short-lived leaf in memory and serves it. [`replica::Replica`]
+//!   decides when to switch, [`resolver::CertResolver`] switches without dropping connections, and
+//!   [`replica::Replica::ready`] checks that API servers accept the served leaf.
 //!
-//! Where certificates come from elsewhere, as files, [`given::ExternalCa`] takes the planner's place and
-//! [`mounted::Mounted`] the replica's; the rule of when to switch (`switchover`) is the same.
+//! If certificates are mounted as files, [`ExternalCa`] replaces the planner and [`MountedReplica`]
+//! replaces the replica. Both kinds of replica use the rule in `switchover`.
 //!
-//! There is no clock, no I/O and no async here: `now` is a parameter, and randomness is used only
-//! to generate keys. That is why a year of rotations with crashes and late readers runs as a
-//! property test in seconds (`tests/rotation`).
+//! The crate has no clock, I/O or async code, and uses randomness only to generate keys. A property
+//! test can therefore simulate a year of rotations, crashes and lagging readers in seconds
+//! (`tests/rotation`).
 
 pub mod ca;
 pub mod cert;

@@ -1,7 +1,7 @@
-//! One replica's side where the certificate comes from files: which pair to serve, and whether callers accept it.
+//! Replica logic for mounted certificates: which pair to serve, and whether API servers accept it.
 //!
-//! The rule is the one of leaves that a replica signs itself (`switchover`): the old pair stays until the new
-//! one loses no caller, whoever writes the bundles and whenever. A file that is bad changes nothing.
+//! The rule is the same as for leaves that a replica signs (`switchover`): the old pair is served until switching
+//! cannot fail a call, regardless of who writes the bundles and when. Invalid files never replace the served pair.
 
 use jiff::Timestamp;
 
@@ -10,7 +10,7 @@ use crate::plan::LiveCaBundle;
 use crate::replica::{NotReady, Tick};
 use crate::switchover::{Callers, SwitchDelay};
 
-/// A replica that serves what it finds in files.
+/// A replica that serves a certificate from mounted files.
 #[derive(Debug)]
 pub struct Mounted {
     names: Vec<String>,
@@ -19,21 +19,21 @@ pub struct Mounted {
 }
 
 impl Mounted {
-    /// A replica that will serve pairs for these DNS names. The first is the one that acceptance is checked for.
+    /// Creates a replica that requires these DNS names. The first is used to verify against the bundles.
     pub fn new(names: Vec<String>) -> Self {
         Self { names, served: None, candidate: None }
     }
 
-    /// The pair being served.
+    /// Returns the pair being served.
     pub fn served(&self) -> Option<&Pair> {
         self.served.as_ref()
     }
 
-    /// Looks at the files, the live bundles and the time, and switches pairs where that is due. Call it whenever either
-    /// may have changed, and at least each minute by the wall clock.
+    /// Switches to the pair in `files` if the switch is due. Call it whenever the files or bundles may have changed,
+    /// and at least once per minute of wall-clock time.
     ///
     /// # Errors
-    /// The files hold no good pair. What was served goes on being served.
+    /// Fails if the files contain no valid pair. The current pair is still served.
     pub fn tick(&mut self, files: &Files, live: &[LiveCaBundle], now: Timestamp) -> Result<Tick<Pair>, PairError> {
         let waiting = self.candidate.take();
         let found = Pair::parse(files, &self.names, now)?;
@@ -53,7 +53,7 @@ impl Mounted {
         Ok(Tick::Switched(candidate))
     }
 
-    /// Whether every live configuration accepts the served pair at `now`.
+    /// Checks that every webhook entry accepts the served pair at `now`.
     pub fn ready(&self, live: &[LiveCaBundle], now: Timestamp) -> Result<(), NotReady> {
         let pair = self.served().ok_or(NotReady::NoPair)?;
         self.callers(live).all_accept(pair.chain(), now)

@@ -1,8 +1,8 @@
-//! A certificate and its key from files, as cert-manager or a person makes them.
+//! A certificate and key loaded from files, issued by cert-manager or manually.
 //!
-//! Files come from elsewhere and are half written, mixed up and out of date at times. A pair is taken whole or not at
-//! all, after every check that a caller would make: the key is the certificate's, each name is one of the certificate's,
-//! the chain leads to the authority beside it, and today lies within its validity.
+//! The files can be partially written, mismatched or outdated. A pair is used only if it passes every check that a
+//! client would make: the key matches the certificate, the certificate covers every DNS name, the chain verifies
+//! against `ca.crt`, and the certificate is currently valid.
 
 use std::sync::Arc;
 
@@ -17,97 +17,102 @@ use crate::cert::{Certificate, Validity};
 use crate::crypto::provider;
 use crate::verify::{VerifyError, verify};
 
-/// The files of a `kubernetes.io/tls` Secret, as they were read at one moment.
+/// The contents of the files of a `kubernetes.io/tls` Secret at one point in time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Files {
     /// `tls.crt`: the leaf, then the intermediates.
     pub certificate: Vec<u8>,
     /// `tls.key`.
     pub key: Vec<u8>,
-    /// `ca.crt`: what callers are to trust; empty where there is no such file.
+    /// `ca.crt`: the CAs that clients should trust. Empty if the file is missing.
     pub authorities: Vec<u8>,
 }
 
-/// Why a pair is not taken. Each text names the file, the fault and the remedy; it does not change with time, so that it
-/// need not be told again.
+/// The reason why a pair is rejected. Each message gives the file, the problem and the fix. Messages do not include
+/// the current time, so that repeats can be suppressed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PairError {
-    /// The certificate cannot be read.
-    #[error("tls.crt does not hold PEM certificates ({detail}); put the leaf there, then its intermediates")]
+    /// The certificate cannot be parsed.
+    #[error(
+        "tls.crt does not contain valid PEM certificates ({detail}); it must contain the serving certificate, \
+         followed by any intermediates"
+    )]
     NotCertificates {
         /// The parser's reason.
         detail: String,
     },
-    /// The private key cannot be read.
-    #[error("tls.key does not hold a PEM private key ({detail}); put the key of the leaf there, unencrypted")]
+    /// The private key cannot be parsed.
+    #[error(
+        "tls.key does not contain a valid PEM private key ({detail}); it must contain the unencrypted key of the \
+         serving certificate"
+    )]
     NotAPrivateKey {
         /// The parser's reason.
         detail: String,
     },
-    /// The private key is of another certificate.
-    #[error("tls.key does not belong to the certificate {subject:?} in tls.crt; write both of one pair")]
+    /// The private key belongs to another certificate.
+    #[error("tls.key does not match certificate {subject:?} in tls.crt; update both from the same key pair")]
     KeyMismatch {
         /// The certificate's subject.
         subject: String,
     },
-    /// The TLS library takes no such certificate or key.
-    #[error("the TLS library refuses tls.crt and tls.key: {reason}; use a key of RSA (2048 bits or more) or ECDSA")]
+    /// rustls does not support the certificate or key.
+    #[error("the TLS library rejected tls.crt and tls.key: {reason}; use an RSA key (2048 bits or more) or ECDSA key")]
     Refused {
-        /// Its reason.
         reason: String,
     },
-    /// The API server could not call by this name.
-    #[error("the certificate {subject:?} in tls.crt is not for {name}; issue one with that DNS name (certs.dnsNames)")]
+    /// The certificate lacks a DNS name that the API server calls.
+    #[error(
+        "certificate {subject:?} in tls.crt is not valid for {name}; reissue it with that DNS name \
+         (see certs.dnsNames)"
+    )]
     NotForName {
         /// The certificate's subject.
         subject: String,
-        /// The name that it lacks.
         name: String,
     },
-    /// Today is not within its validity.
+    /// The certificate has expired or is not valid yet.
     #[error(
-        "the certificate {subject:?} in tls.crt is not valid now but from {not_before} to {not_after}; renew it, or \
-         check this machine's clock"
+        "certificate {subject:?} in tls.crt has expired or is not yet valid (valid from {not_before} to {not_after}); \
+         renew it, or check the node's clock"
     )]
     NotValid {
         /// The certificate's subject.
         subject: String,
-        /// Start of its validity.
         not_before: Timestamp,
-        /// End of its validity.
         not_after: Timestamp,
     },
-    /// Nobody could be told whom to trust. An API server asks the authorities of its own machine only where a `caBundle`
-    /// is empty, which is what all of them are at the beginning, too: it says nothing of whose certificate is meant.
+    /// `ca.crt` is missing or empty. It is required even for a public CA: an API server uses its system roots only if
+    /// `caBundle` is empty, and that cannot be distinguished from a bundle that has not been injected yet.
     #[error(
-        "ca.crt is missing or empty, so nothing says whom API servers are to trust; put the authority of tls.crt there, \
-         also where it is a public one"
+        "ca.crt is missing or empty; it must contain the CA that issued tls.crt, even a public CA, so that API \
+         servers can trust the webhook"
     )]
     NoAuthorities,
-    /// API servers refuse what such an authority has signed.
+    /// The CA's key usage does not allow it to sign certificates.
     #[error(
-        "the authority {subject:?} in ca.crt has key usages without keyCertSign, so API servers refuse what it signs; \
-         make it anew (openssl: -addext keyUsage=critical,keyCertSign)"
+        "CA {subject:?} in ca.crt lacks the keyCertSign key usage, so API servers reject certificates that it signs; \
+         regenerate the CA (openssl: -addext keyUsage=critical,keyCertSign)"
     )]
     MayNotSign {
-        /// The authority's subject.
+        /// The CA's subject.
         subject: String,
     },
-    /// Go would take it, the library that checks it here does not.
+    /// The leaf is marked as a CA. Go accepts this, but webpki does not.
     #[error(
-        "the certificate {subject:?} in tls.crt says that it is an authority itself (CA:TRUE); issue it as a leaf \
+        "certificate {subject:?} in tls.crt is marked as a CA (CA:TRUE); reissue it as a leaf certificate \
          (openssl: -addext basicConstraints=critical,CA:FALSE)"
     )]
     LeafIsAuthority {
         /// The certificate's subject.
         subject: String,
     },
-    /// It does not lead to the authority beside it.
-    #[error("tls.crt does not lead to an authority in ca.crt ({0}); put the authority that signed it there")]
+    /// The chain does not verify against `ca.crt`.
+    #[error("tls.crt does not chain to a CA in ca.crt ({0}); add the issuing CA to ca.crt")]
     Untrusted(VerifyError),
 }
 
-/// A pair that was found good. Cheap to clone.
+/// A validated certificate chain and key. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Pair {
     certified: Arc<CertifiedKey>,
@@ -116,13 +121,13 @@ pub struct Pair {
 }
 
 impl Pair {
-    /// Reads a pair that is to be valid for all of these names at `now`.
+    /// Parses the files and checks that the pair is valid for all `names` at `now`.
     pub fn parse(files: &Files, names: &[String], now: Timestamp) -> Result<Self, PairError> {
         let not_certificates = |detail: String| PairError::NotCertificates { detail };
         let chain = CertificateDer::pem_slice_iter(&files.certificate)
             .collect::<Result<Vec<_>, _>>()
             .map_err(|error| not_certificates(error.to_string()))?;
-        let leaf = chain.first().ok_or_else(|| not_certificates("no CERTIFICATE block in it".to_owned()))?;
+        let leaf = chain.first().ok_or_else(|| not_certificates("no CERTIFICATE block found".to_owned()))?;
         let Certificate { validity, subject, .. } = Certificate::from_der(leaf.clone()).map_err(not_certificates)?;
         let key = PrivateKeyDer::from_pem_slice(&files.key)
             .map_err(|error| PairError::NotAPrivateKey { detail: error.to_string() })?;
@@ -151,28 +156,28 @@ impl Pair {
         Ok(Self { certified: Arc::new(certified), validity, subject })
     }
 
-    /// The certificates that are sent to a client, the leaf first.
+    /// Returns the chain that is sent to clients, leaf first.
     pub fn chain(&self) -> &[CertificateDer<'static>] {
         &self.certified.cert
     }
 
-    /// When the leaf is valid.
+    /// Returns the leaf's validity period.
     pub fn validity(&self) -> Validity {
         self.validity
     }
 
-    /// The leaf's subject as text, for messages.
+    /// Returns the leaf's subject, for messages.
     pub fn subject(&self) -> &str {
         &self.subject
     }
 
-    /// What the TLS server uses.
+    /// Returns the chain and key for the TLS server.
     pub fn certified(&self) -> Arc<CertifiedKey> {
         Arc::clone(&self.certified)
     }
 }
 
-/// Why a chain is not trusted, by the mistakes that OpenSSL's defaults make where it is one of them.
+/// Converts a verification error, and recognizes the common mistakes that OpenSSL's defaults cause.
 fn untrusted(error: VerifyError, chain: &[CertificateDer<'static>], files: &Files) -> PairError {
     let authorities = Certificate::readable_from_pem(&files.authorities);
     let may_not_sign = authorities.iter().find(|authority| authority.is_ca && !authority.is_anchor);

@@ -1,26 +1,25 @@
-//! The planner: from what is seen, the one next step that keeps trust and signing right.
+//! Plans the next step of CA rotation from the observed state.
 //!
-//! A rotation has three acts, and what makes it safe is their order:
+//! A rotation has three phases, and their order makes it safe:
 //!
-//! 1. **Publish** the next authority (the active one is past two thirds of its life): it joins the
-//!    bundle of the Secret and then of every live configuration, and signs nothing.
-//! 2. **Activate** it once every live configuration was seen to hold the whole bundle for
-//!    [`SETTLE`]: by then every API server trusts it. Replicas sign new leaves with it.
-//! 3. **Retire** the old one when every live configuration has held both for a [leaf's lifetime](LEAF_LIFETIME) since:
-//!    nothing it signed is valid any more. (Not just that long after the activation: where a configuration lacks the
-//!    new authority, replicas go on with the old one, which may sign until that is repaired.)
+//! 1. **Publish** the next CA when the active CA is past two thirds of its lifetime. It is added to the bundle in the
+//!    Secret and then to every webhook configuration, but does not sign yet.
+//! 2. **Activate** it after every configuration has had the complete bundle for [`SETTLE`]. By then every API server
+//!    trusts it, and replicas sign new leaves with it.
+//! 3. **Retire** the old CA after every configuration has had both CAs for a further [leaf lifetime](LEAF_LIFETIME),
+//!    so that every leaf it signed has expired. Counting from activation is not enough: while a configuration lacks
+//!    the new CA, replicas keep signing with the old one.
 //!
-//! The planner compares and never remembers. Each call looks at the Secret and the live bundles as
-//! they are, so it does not matter which process took the last step, whether it crashed after it,
-//! or who edited what by hand: a bundle that differs is patched, a Secret that is gone is made
-//! anew. The little that cannot be seen (since when something holds) is written into the Secret.
+//! The planner is stateless. Each call compares the Secret with the live bundles, so leader changes, crashes and manual
+//! edits need no special handling: a bundle that differs is patched, and a missing Secret is recreated. The only
+//! history it needs, the time since which all bundles have been in sync, is stored in the Secret.
 //!
-//! What a caller owes (each is what keeps a stale leader harmless):
-//! * plan on caches as often as anything changes and at least each minute; before any other step
-//!   than [`Step::Wait`] is carried out, read the Secret and the configurations live and plan again;
-//! * write the Secret with the `resourceVersion` that was read (`create` for [`Step::Create`]; on a
-//!   409 read again), and patch a configuration with the one that was read;
-//! * never plan before the configurations were listed: none at all means that there are none.
+//! To keep a stale leader harmless, the caller must:
+//! * Plan from caches on every change and at least once per minute. Before executing any step except [`Step::Wait`],
+//!   read the Secret and the configurations from the API server and plan again.
+//! * Write the Secret and patch each configuration with the `resourceVersion` that was read. Use `create` for
+//!   [`Step::Create`], and read again after a 409.
+//! * Not plan until the configurations have been listed, because an empty list means that none exist.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -29,21 +28,19 @@ use crate::cert::{Certificate, later};
 use crate::leaf::LEAF_LIFETIME;
 use crate::secret::CaSecret;
 
-/// How long every live configuration must have been seen to hold a new authority before it signs.
-/// API servers apply a changed configuration in 2 to 95 ms (measured); two minutes cover one whose
-/// watch broke and that is about to list again.
+/// How long every webhook configuration must have a new CA before that CA signs. API servers apply a
+/// configuration change in 2 to 95 ms (measured). Two minutes also cover an API server that has to
+/// re-list after a broken watch.
 pub const SETTLE: SignedDuration = SignedDuration::from_mins(2);
 
-/// How many trusted authorities a new Secret takes over from live bundles. Ours hold three at the
-/// very most; a foreign bundle with a whole web PKI in it must not fill the Secret.
+/// Maximum number of CAs that a Secret adopts from live bundles. Belay's bundles have at most three, and
+/// a foreign bundle that contains the whole web PKI must not fill the Secret.
 const MAX_KEPT: usize = 16;
 
-/// The kinds of objects that hold a `caBundle`.
+/// The kinds of objects that have a `caBundle`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConfigKind {
-    /// `ValidatingWebhookConfiguration`.
     Validating,
-    /// `MutatingWebhookConfiguration`.
     Mutating,
 }
 
@@ -56,7 +53,7 @@ impl std::fmt::Display for ConfigKind {
     }
 }
 
-/// One webhook of one live configuration. Prints as `ValidatingWebhookConfiguration belay, webhook
+/// A webhook entry in a webhook configuration. Displays as `ValidatingWebhookConfiguration belay, webhook
 /// eviction.belay.dev`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Entry {
@@ -74,51 +71,50 @@ impl std::fmt::Display for Entry {
     }
 }
 
-/// What one webhook entry trusts at the moment.
+/// The current `caBundle` of a webhook entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveCaBundle {
-    /// Which entry.
     pub entry: Entry,
-    /// Its `clientConfig.caBundle`, decoded; empty where it is absent.
+    /// The decoded `clientConfig.caBundle`. Empty if unset.
     pub ca_bundle: Vec<u8>,
 }
 
 impl LiveCaBundle {
-    /// Authorities that a caller accepts at `now`, in the order of the bundle.
+    /// Returns the certificates that are usable trust anchors at `now`, in bundle order.
     pub(crate) fn anchors(&self, now: Timestamp) -> impl Iterator<Item = Certificate> {
         let readable = Certificate::readable_from_pem(&self.ca_bundle).into_iter();
         readable.filter(move |certificate| certificate.anchors(now))
     }
 }
 
-/// The next step. Carry it out, then plan again.
+/// The next step of a rotation. Execute it, then plan again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// There is no Secret: make one with a new authority, which goes on trusting `keep`.
+    /// Create the missing Secret with a new CA, and keep trusting `keep`.
     Create {
-        /// Valid authorities that live configurations trust already, so that replicas which serve
-        /// a leaf of a Secret that was deleted are trusted until they have moved over.
+        /// Valid CAs that the live bundles already trust. Replicas that serve a leaf from a deleted Secret
+        /// stay trusted until they switch.
         keep: Vec<Certificate>,
     },
-    /// Nobody trusts what this Secret signs, and everybody trusts something else, by which replicas are served at this
-    /// moment: the Secret was restored from a backup, or certificates came from elsewhere until now. Go on trusting that.
+    /// Add the CAs that replicas currently use to the Secret's bundle. This is needed if the live bundles trust only
+    /// other CAs, after a restore from backup or a migration from externally managed certificates.
     Adopt {
-        /// Valid authorities that live configurations trust and the Secret does not know.
+        /// Valid CAs that are in the live bundles but not in the Secret.
         keep: Vec<Certificate>,
     },
-    /// Make the next authority and put it into the Secret's bundle.
+    /// Generate the next CA and add it to the Secret's bundle.
     Publish,
-    /// Write a fact with its time into the Secret.
+    /// Set or clear `observed-at` in the Secret.
     Record(BundleStatus),
-    /// Let the next authority sign, and keep the old one trusted.
+    /// Start signing with the next CA, and keep trusting the old one.
     Activate,
-    /// Drop the authorities that nothing valid was signed by from the Secret's bundle.
+    /// Remove the CAs whose leaves have all expired from the Secret's bundle.
     Retire,
-    /// Write the Secret's bundle into the configurations where it differs.
+    /// Write the Secret's bundle to the webhook entries that differ.
     PatchBundles {
-        /// What each of them is to hold.
+        /// The desired `caBundle`.
         ca_bundle: Vec<u8>,
-        /// Where it differs, in the order given.
+        /// The entries whose `caBundle` differs, in input order.
         targets: Vec<Entry>,
     },
     /// Nothing to do before `until`, unless something changes.
@@ -133,41 +129,41 @@ pub enum Step {
 /// What [`Step::Record`] writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BundleStatus {
-    /// From now on every live configuration holds the whole bundle.
+    /// Every webhook entry now has the complete bundle.
     AllHold,
-    /// Not every live configuration does any more; what waits for it starts over.
+    /// At least one entry no longer has the complete bundle, so pending waits restart.
     NotAllHold,
 }
 
 /// What a [`Step::Wait`] waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WaitReason {
-    /// The active authority reaches two thirds of its life.
+    /// The active CA reaches two thirds of its lifetime.
     Renewal,
-    /// Every API server has had time to see the next authority.
+    /// Every API server has had time to see the next CA.
     Settled,
-    /// The last leaf that a retiring authority can have signed has expired.
+    /// The last leaf that a retiring CA could have signed has expired.
     Retirement,
 }
 
-/// Why a step could not be applied to a Secret.
+/// A failure to apply a step to a Secret.
 #[derive(Debug, thiserror::Error)]
 pub enum ApplyError {
-    /// The Secret is not the one that was planned for.
-    #[error("the step {step} does not fit the Secret as it is now; plan again from a fresh read")]
+    /// The step was planned for a different state of the Secret.
+    #[error("rotation step {step} no longer applies because the CA Secret changed; the Secret will be read again")]
     Outdated {
         /// The step's name.
         step: &'static str,
     },
-    /// A new authority could not be made.
+    /// Generating a CA failed.
     #[error(transparent)]
     Make(#[from] MakeError),
 }
 
-/// The next step, from the Secret and from what every entry of our live configurations trusts, as
-/// they are at `now`. Pure: the same input gives the same step.
+/// Returns the next step, given the Secret and the bundles of all of Belay's webhook entries at `now`.
+/// The same input always gives the same step.
 ///
-/// Repairs come before progress, and trust before signing.
+/// Repairs take priority over rotation, and a CA is trusted before it signs.
 pub fn plan(secret: Option<&CaSecret>, live: &[LiveCaBundle], now: Timestamp) -> Step {
     let Some(secret) = secret else {
         let mut keep = trusted_now(live, now);
@@ -182,8 +178,8 @@ pub fn plan(secret: Option<&CaSecret>, live: &[LiveCaBundle], now: Timestamp) ->
     let targets: Vec<Entry> =
         live.iter().filter(|live| live.ca_bundle != ca_bundle).map(|live| live.entry.clone()).collect();
     if !targets.is_empty() {
-        // First the record: once the bundle is repaired, nothing shows any more that an API server
-        // may have seen the gap, and the wait for it to settle would be cut short.
+        // Clear the timestamp first. After the patch, nothing would show that an API server may have seen the
+        // wrong bundle, and the settle time would be cut short.
         return if secret.observed_at.is_some() {
             Step::Record(BundleStatus::NotAllHold)
         } else {
@@ -200,13 +196,13 @@ pub fn plan(secret: Option<&CaSecret>, live: &[LiveCaBundle], now: Timestamp) ->
     }
 }
 
-/// Old authorities leave the bundle when the last leaf they can have signed is expired.
+/// Plans the removal of old CAs, which is due when the last leaf they could have signed has expired.
 fn retirement(secret: &CaSecret, now: Timestamp) -> Option<Step> {
     secret.retiring().next()?;
     Some(once_held_for(LEAF_LIFETIME, Step::Retire, WaitReason::Retirement, secret, now))
 }
 
-/// The way of the next authority, given that every live configuration holds the whole bundle.
+/// Plans the publication or activation of the next CA. Assumes that all bundles are in sync.
 fn rotation(secret: &CaSecret, now: Timestamp) -> Step {
     let active = secret.active().certificate().validity;
     let Some(next) = secret.next() else {
@@ -219,19 +215,19 @@ fn rotation(secret: &CaSecret, now: Timestamp) -> Step {
     };
     let next = next.certificate().validity;
     if !next.contains(now) || next.renew_at() <= now {
-        // It waited for a configuration for longer than it is good for, or its clock was wrong.
+        // The next CA waited too long for the bundles to sync, or was generated with a wrong clock.
         return Step::Publish;
     }
     if !active.contains(now) {
-        // Nobody accepts what the active one signed: there is no call that a wait could save.
+        // Leaves from the active CA are already rejected, so waiting cannot prevent any failed call.
         return Step::Activate;
     }
     once_held_for(SETTLE, Step::Activate, WaitReason::Settled, secret, now)
 }
 
-/// `step`, once every live configuration has held the whole bundle for `time`.
+/// Returns `step` once all bundles have been in sync for `time`, and a record or wait step until then.
 fn once_held_for(time: SignedDuration, step: Step, reason: WaitReason, secret: &CaSecret, now: Timestamp) -> Step {
-    // A time that lies ahead was written by a clock that was wrong, and says nothing.
+    // Ignore a future timestamp, which can only come from a wrong clock.
     let Some(since) = secret.observed_at.filter(|&at| at <= now) else {
         return Step::Record(BundleStatus::AllHold);
     };
@@ -239,7 +235,7 @@ fn once_held_for(time: SignedDuration, step: Step, reason: WaitReason, secret: &
     if until <= now { step } else { Step::Wait { until, reason } }
 }
 
-/// What live configurations trust instead of the active authority, where none of them trusts that one.
+/// Returns the CAs that the live bundles trust instead of the active CA, if none of them trusts the active CA.
 fn to_adopt(secret: &CaSecret, live: &[LiveCaBundle], now: Timestamp) -> Vec<Certificate> {
     let mut trusted = trusted_now(live, now);
     if trusted.contains(secret.active().certificate()) {
@@ -250,7 +246,7 @@ fn to_adopt(secret: &CaSecret, live: &[LiveCaBundle], now: Timestamp) -> Vec<Cer
     trusted
 }
 
-/// Authorities in live bundles that a caller accepts at `now`, each once.
+/// Returns the distinct trust anchors in the live bundles that are usable at `now`.
 fn trusted_now(live: &[LiveCaBundle], now: Timestamp) -> Vec<Certificate> {
     let mut found: Vec<Certificate> = Vec::new();
     for certificate in live.iter().flat_map(|live| live.anchors(now)) {
@@ -262,7 +258,7 @@ fn trusted_now(live: &[LiveCaBundle], now: Timestamp) -> Vec<Certificate> {
 }
 
 impl Step {
-    /// A short name for logs, metrics and Events.
+    /// Returns a short name for logs, metrics and Events.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Create { .. } => "Create",
@@ -276,11 +272,11 @@ impl Step {
         }
     }
 
-    /// The Secret to write for this step; `None` where the step writes none. `ca_name` becomes the
-    /// start of a new authority's common name.
+    /// Returns the Secret to write, or `None` if this step does not write it. `ca_name` is the prefix of a
+    /// new CA's common name.
     ///
     /// # Errors
-    /// The step does not fit `secret`, or a key could not be made.
+    /// Fails if the step does not apply to `secret`, or if key generation fails.
     pub fn apply(
         &self,
         secret: Option<&CaSecret>,
@@ -332,7 +328,7 @@ fn recorded(mut secret: CaSecret, fact: BundleStatus, now: Timestamp) -> CaSecre
 
 fn activated(mut secret: CaSecret, now: Timestamp) -> Option<CaSecret> {
     secret.active = secret.next.take()?;
-    // The bundle is the same, and was seen everywhere; what the old authority signed is from before now.
+    // The bundle is unchanged and in sync. The old CA stops signing now, so its retirement counts from now.
     secret.observed_at = Some(now);
     Some(secret)
 }

@@ -1,8 +1,8 @@
-//! One replica's side: which leaf to serve, and whether callers accept it.
+//! Replica logic: which leaf to serve, and whether API servers accept it.
 //!
-//! A replica reads the CA Secret and the live configurations through watches, each of which may
-//! lag. Its own rule therefore does not rely on the controller's order of steps: a leaf signed by
-//! another authority than the one being served takes over as `switchover` says.
+//! A replica reads the CA Secret and the webhook configurations through watches that can each lag, so it
+//! cannot rely on the order of the controller's steps. It switches to a leaf from another CA according to
+//! the rule in `switchover`.
 
 use jiff::Timestamp;
 
@@ -13,34 +13,33 @@ use crate::secret::CaSecret;
 pub use crate::switchover::NotReady;
 use crate::switchover::{Callers, SwitchDelay};
 
-/// What a tick of a [`Replica`] or of a [`Mounted`](crate::Mounted) did.
+/// The result of a tick of a [`Replica`] or a [`MountedReplica`](crate::MountedReplica).
 #[derive(Debug)]
 pub enum Tick<C = Leaf> {
-    /// What is served stays.
+    /// Keep serving the current certificate.
     Unchanged,
-    /// Serve this from now on: give it to [`CertResolver`](crate::CertResolver).
+    /// Serve this certificate from now on, by passing it to [`CertResolver`](crate::CertResolver).
     Switched(C),
-    /// A new one is there and waits until this moment at the least, because not every live
-    /// configuration is known to accept it.
+    /// A new certificate is waiting, because not every API server is known to accept it yet.
     Held {
-        /// When to look again, unless something changes before.
+        /// When to tick again, unless something changes earlier.
         until: Timestamp,
     },
 }
 
-/// A replica's leaf, and the one that waits to replace it.
+/// A replica's served leaf, and the candidate that is waiting to replace it.
 #[derive(Debug)]
 pub struct Replica {
     request: LeafRequest,
-    /// The name, or else the address, that acceptance is checked for.
+    /// The DNS name or IP address that is used to verify against the bundles.
     checked_name: String,
-    /// The authority that signed last in a Secret that could be used.
+    /// The active CA of the last valid Secret.
     signer: Option<Ca>,
     served: Option<Signed>,
     candidate: Option<Candidate>,
 }
 
-/// A leaf and the authority that can renew it.
+/// A leaf and the CA that can renew it.
 #[derive(Debug)]
 struct Signed {
     leaf: Leaf,
@@ -64,28 +63,27 @@ impl Signed {
 }
 
 impl Replica {
-    /// A replica that will serve leaves for `request`. Its first name (or else address) is the one
-    /// that acceptance is checked for.
+    /// Creates a replica that serves leaves for `request`. The first DNS name, or the first IP address if
+    /// there is none, is used to verify against the bundles.
     pub fn new(request: LeafRequest) -> Self {
         let address = || request.ips.first().map(ToString::to_string);
         let checked_name = request.dns_names.first().cloned().or_else(address).unwrap_or_default();
         Self { request, checked_name, signer: None, served: None, candidate: None }
     }
 
-    /// The leaf being served.
+    /// Returns the leaf being served.
     pub fn served(&self) -> Option<&Leaf> {
         self.served.as_ref().map(|served| &served.leaf)
     }
 
-    /// Looks at the Secret, the live bundles and the time, and switches leaves where that is due.
-    /// Call it whenever either changes and at least each minute by the wall clock (timers stop
-    /// while a machine sleeps, validity does not).
+    /// Renews or switches the leaf if that is due. Call it whenever the Secret or the bundles change, and at
+    /// least once per minute of wall-clock time (timers stop during suspend, but certificates still expire).
     ///
-    /// Where there is no Secret, or one that cannot be used (pass `None`), the authority seen last
-    /// goes on signing: the live bundles trust it until a new Secret says otherwise.
+    /// Pass `None` if the Secret is missing or invalid. The last known CA then keeps signing, because the
+    /// bundles trust it until a new Secret replaces it.
     ///
     /// # Errors
-    /// No leaf could be signed. What was served goes on being served.
+    /// Fails if a leaf cannot be signed. The current leaf is still served.
     pub fn tick(
         &mut self,
         secret: Option<&CaSecret>,
@@ -112,13 +110,13 @@ impl Replica {
         };
         self.candidate = Some(candidate);
         match self.renew(now)? {
-            // The wait may be long, where nobody patches the configurations.
+            // The served leaf can need renewal during the wait, which is long if nothing patches the bundles.
             Tick::Switched(renewed) => Ok(Tick::Switched(renewed)),
             _ => Ok(Tick::Held { until }),
         }
     }
 
-    /// Replaces the served leaf by one of the same authority if its time has come.
+    /// Renews the served leaf with the same CA if renewal is due.
     fn renew(&mut self, now: Timestamp) -> Result<Tick, LeafError> {
         match &self.served {
             Some(served) if !served.is_fresh(now) => {
@@ -135,8 +133,8 @@ impl Replica {
         Tick::Switched(leaf)
     }
 
-    /// Whether every live configuration accepts the served leaf at `now`. Vacuously so where there
-    /// is no configuration: then nobody calls.
+    /// Checks that every webhook entry accepts the served leaf at `now`. If there are no entries, nothing
+    /// calls the webhook and any leaf passes.
     pub fn ready(&self, live: &[LiveCaBundle], now: Timestamp) -> Result<(), NotReady> {
         let leaf = self.served().ok_or(NotReady::NoLeaf)?;
         self.callers(live).all_accept(leaf.chain(), now)

@@ -1,8 +1,8 @@
-//! Serving a certificate that changes while connections are open.
+//! Swaps the serving certificate while connections are open.
 //!
-//! The server has one `ServerConfig` for its whole life. Only the certificate behind it is swapped,
-//! atomically, so a handshake sees the old one or the new one and nothing between, connections that
-//! are open go on, and session resumption survives.
+//! The server keeps one `ServerConfig` for its lifetime, and only the certificate is swapped, atomically.
+//! A handshake sees either the old or the new certificate. Open connections and session resumption are
+//! not affected.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use rustls::sign::CertifiedKey;
 use crate::crypto::provider;
 use crate::leaf::Leaf;
 
-/// The protocols offered, best first. API servers call webhooks over HTTP/1.1 and may use HTTP/2
+/// ALPN protocols in order of preference. API servers call webhooks over HTTP/1.1 and may use HTTP/2
 /// on loopback (kubernetes/kubernetes#75791).
 const ALPN: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// Hands the current certificate to each handshake. While none is set, handshakes are refused.
+/// The source of the current certificate for each handshake. Handshakes fail until a certificate is set.
 #[derive(Default)]
 pub struct CertResolver {
     current: ArcSwapOption<CertifiedKey>,
@@ -33,30 +33,30 @@ impl fmt::Debug for CertResolver {
 }
 
 impl CertResolver {
-    /// A resolver without a certificate.
+    /// Creates a resolver without a certificate.
     pub fn new() -> Arc<Self> {
         Arc::default()
     }
 
-    /// Serves `leaf` from the next handshake on.
+    /// Serves `leaf` in all later handshakes.
     pub fn set(&self, leaf: &Leaf) {
         self.set_certified(leaf.certified());
     }
 
-    /// Serves a certificate from elsewhere, such as mounted files, from the next handshake on.
+    /// Serves an externally issued certificate, such as a mounted one, in all later handshakes.
     pub fn set_certified(&self, certified: Arc<CertifiedKey>) {
         self.current.store(Some(certified));
     }
 
-    /// Whether a certificate was ever set.
+    /// Returns whether a certificate has been set.
     pub fn is_set(&self) -> bool {
         self.current.load().is_some()
     }
 
-    /// The one server configuration: TLS 1.2 and 1.3, `h2` and `http/1.1`, no client certificates.
+    /// Builds the server configuration: TLS 1.2 and 1.3, `h2` and `http/1.1`, no client certificates.
     ///
     /// # Errors
-    /// The provider lacks what those protocol versions need, which a fixed provider never does.
+    /// Fails if the provider does not support those TLS versions, which cannot happen with the fixed provider.
     pub fn server_config(self: Arc<Self>) -> Result<Arc<ServerConfig>, rustls::Error> {
         let mut config = ServerConfig::builder_with_provider(Arc::clone(provider()))
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
@@ -68,7 +68,7 @@ impl CertResolver {
 }
 
 impl ResolvesServerCert for CertResolver {
-    /// The same certificate whatever name is asked for: callers by address send no name at all.
+    /// Ignores SNI, because clients that connect by IP address send none.
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.current.load_full()
     }

@@ -1,19 +1,19 @@
-//! The CA Secret: what it holds, how it is read and written.
+//! Parses and serializes the CA Secret.
 //!
-//! One Secret is the only durable state of a rotation. Its data map holds
+//! This Secret is the only persistent state of a rotation. It has these keys:
 //!
-//! | key | what |
+//! | Key | Content |
 //! |---|---|
-//! | `ca.crt` | the trusted bundle, PEM: the active authority, the next one, retiring ones |
-//! | `tls.crt`, `tls.key` | the active signer |
-//! | `next.crt`, `next.key` | the authority that is published and does not sign yet |
-//! | `observed-at` | since when every live configuration was seen to hold the whole bundle, with this signer |
+//! | `ca.crt` | The trusted bundle in PEM: the active, next and retiring CAs |
+//! | `tls.crt`, `tls.key` | The active CA |
+//! | `next.crt`, `next.key` | The CA that is published but does not sign yet |
+//! | `observed-at` | The RFC 3339 time since which all bundles have been in sync, with this active CA |
 //!
-//! Times are RFC 3339. Keys of other names are kept as they are. The three first rows have the
-//! names of a `kubernetes.io/tls` Secret, so that ordinary tools can show them.
+//! Other keys are preserved. The first three keys match a `kubernetes.io/tls` Secret, so that standard
+//! tools can display them.
 //!
-//! People edit Secrets by hand. A damaged one is refused whole, with the key, the fault and the
-//! remedy, and never half used: a bundle that lacks the signer would break every call at once.
+//! Users can edit the Secret manually. An invalid Secret is rejected and never partly used, because a
+//! bundle without the signing CA would immediately break every webhook call.
 
 use std::collections::BTreeMap;
 
@@ -31,12 +31,12 @@ const ACTIVE: (&str, &str) = ("tls.crt", "tls.key");
 const NEXT: (&str, &str) = ("next.crt", "next.key");
 const OBSERVED_AT: &str = "observed-at";
 
-/// What to do about a damaged Secret. Deleting it is safe, because a Secret that is made anew goes
-/// on trusting the authorities that the live configurations trust.
-const REMEDY: &str = "restore the Secret from a backup, or delete it: the controller makes a new \
-                      one and replicas move over without failing calls";
+/// The fix for an invalid Secret. Deleting it is safe, because the new Secret keeps trusting the CAs in
+/// the live bundles.
+const REMEDY: &str = "restore the Secret from a backup, or delete it (the controller creates a new \
+                      Secret, and webhook replicas switch to it without downtime)";
 
-/// Why a Secret cannot be used. Each text names the key, the fault and the remedy.
+/// The reason why a Secret is invalid. Each message gives the key, the problem and the fix.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {
     /// A required key is absent or empty.
@@ -45,79 +45,76 @@ pub enum SecretError {
         /// The absent key.
         key: &'static str,
     },
-    /// One half of a pair stands alone.
-    #[error("the key {present} is there but {missing} is missing; {}", REMEDY)]
+    /// A certificate has no private key, or a private key has no certificate.
+    #[error("the key {present} is set but {missing} is missing; {}", REMEDY)]
     HalfPair {
-        /// The key that is there.
         present: &'static str,
-        /// The key that is not.
         missing: &'static str,
     },
-    /// The value is not a PEM text of X.509 certificates.
-    #[error("the key {key} does not hold PEM certificates ({detail}); {}", REMEDY)]
+    /// The value is not PEM-encoded X.509 certificates.
+    #[error("the key {key} does not contain valid PEM certificates ({detail}); {}", REMEDY)]
     NotCertificates {
         /// The key with the bad value.
         key: &'static str,
         /// The parser's reason.
         detail: String,
     },
-    /// A signer's certificate must be exactly one.
-    #[error("the key {key} holds {found} certificates where exactly one belongs; {}", REMEDY)]
+    /// A signing CA's key contains more than one certificate.
+    #[error("the key {key} contains {found} certificates, but must contain exactly one; {}", REMEDY)]
     NotOne {
         /// The key with the bad value.
         key: &'static str,
-        /// How many certificates it holds.
+        /// The number of certificates in the value.
         found: usize,
     },
-    /// A certificate that may not sign others.
-    #[error("the certificate {subject:?} in {key} is not a certificate authority; {}", REMEDY)]
+    /// A certificate cannot sign other certificates.
+    #[error("the certificate {subject:?} in {key} is not a CA certificate; {}", REMEDY)]
     NotAnAuthority {
         /// The key with the bad value.
         key: &'static str,
         /// The certificate's subject.
         subject: String,
     },
-    /// The private key cannot be read.
-    #[error("the key {key} does not hold a PEM private key ({detail}); {}", REMEDY)]
+    /// The private key cannot be parsed.
+    #[error("the key {key} does not contain a valid PEM private key ({detail}); {}", REMEDY)]
     NotAPrivateKey {
         /// The key with the bad value.
         key: &'static str,
         /// The parser's reason.
         detail: String,
     },
-    /// The private key is not the certificate's.
-    #[error("the private key in {key} does not belong to the certificate in {certificate}; {}", REMEDY)]
+    /// The private key belongs to another certificate.
+    #[error("the private key in {key} does not match the certificate in {certificate}; {}", REMEDY)]
     KeyMismatch {
-        /// Where the private key stands.
+        /// The Secret key that contains the private key.
         key: &'static str,
-        /// Where the certificate stands.
+        /// The Secret key that contains the certificate.
         certificate: &'static str,
     },
-    /// The next authority is the active one.
-    #[error("next.crt holds the same certificate as tls.crt; {}", REMEDY)]
+    /// The next CA is the same as the active CA.
+    #[error("next.crt contains the same certificate as tls.crt; {}", REMEDY)]
     NextIsActive,
-    /// The bundle lacks a signer.
-    #[error("ca.crt does not hold the certificate in {key}, so nobody would trust what it signs; {}", REMEDY)]
+    /// The bundle lacks the active or the next CA.
+    #[error("ca.crt does not include the CA in {key}, so API servers would not trust that CA; {}", REMEDY)]
     SignerNotTrusted {
-        /// Whose certificate is not in the bundle.
+        /// The Secret key whose certificate is not in the bundle.
         key: &'static str,
     },
-    /// A time cannot be read.
+    /// A timestamp cannot be parsed.
     #[error(
-        "the key {key} holds {value:?}, which is not an RFC 3339 time; remove the key: the \
-         controller then counts from the moment it next looks"
+        "the key {key} contains {value:?}, which is not an RFC 3339 timestamp; remove the key, and the \
+         controller will set it again when needed"
     )]
     NotATime {
         /// The key with the bad value.
         key: &'static str,
-        /// What it holds.
         value: String,
     },
 }
 
-/// A Secret that was read and found sound, or one that is to be written.
+/// A validated CA Secret.
 ///
-/// Always true of a value of this type: the bundle holds the active and the next authority.
+/// Invariant: the bundle contains the active CA and the next CA.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CaSecret {
     pub(crate) active: Ca,
@@ -128,14 +125,14 @@ pub struct CaSecret {
 }
 
 impl CaSecret {
-    /// A first Secret: `active` signs, `kept` (authorities that are trusted already) retires.
+    /// Creates a Secret in which `active` signs and the already trusted CAs in `kept` are retiring.
     pub(crate) fn first(active: Ca, kept: Vec<Certificate>) -> Self {
         let mut bundle = vec![active.certificate().clone()];
         bundle.extend(kept);
         Self { active, next: None, bundle, observed_at: None, other: SecretData::new() }
     }
 
-    /// Reads a Secret's data map.
+    /// Parses and validates a Secret's data map.
     pub fn parse(data: &SecretData) -> Result<Self, SecretError> {
         let bundle = certificates(data, BUNDLE)?.ok_or(SecretError::Missing { key: BUNDLE })?;
         no_other_than(&bundle, BUNDLE, Certificate::can_anchor)?;
@@ -159,8 +156,8 @@ impl CaSecret {
         Ok(Self { observed_at: time(data, OBSERVED_AT)?, active, next, bundle, other })
     }
 
-    /// The whole data map, to be written as it is: with `create` where there was no Secret, else
-    /// with an update that carries the `resourceVersion` that was read.
+    /// Returns the complete data map. Write it with `create` if there was no Secret, and otherwise with an
+    /// update that has the `resourceVersion` that was read.
     pub fn to_data(&self) -> SecretData {
         let mut data = self.other.clone();
         data.insert(BUNDLE.into(), self.bundle_pem());
@@ -176,22 +173,22 @@ impl CaSecret {
         data
     }
 
-    /// The authority that signs leaves now.
+    /// Returns the CA that currently signs leaves.
     pub fn active(&self) -> &Ca {
         &self.active
     }
 
-    /// The authority that is published and will sign next, if a rotation is under way.
+    /// Returns the published CA that will sign next, if a rotation is in progress.
     pub fn next(&self) -> Option<&Ca> {
         self.next.as_ref()
     }
 
-    /// Trusted authorities that sign nothing any more.
+    /// Returns the CAs that are still trusted but no longer sign.
     pub fn retiring(&self) -> impl Iterator<Item = &Certificate> {
         self.bundle.iter().filter(|&certificate| !self.is_signer(certificate))
     }
 
-    /// What every live `caBundle` should hold, byte for byte: PEM, LF line ends.
+    /// Returns the exact bytes that every `caBundle` should have: PEM with LF line endings.
     pub fn bundle_pem(&self) -> Vec<u8> {
         self.bundle.iter().map(Certificate::to_pem).collect::<String>().into_bytes()
     }
@@ -202,7 +199,7 @@ impl CaSecret {
     }
 }
 
-/// A present value; an empty one counts as absent, as `kubectl create secret` makes it so easily.
+/// Returns the value of `key`. An empty value, which `kubectl create secret` easily produces, is treated as absent.
 fn value<'a>(data: &'a SecretData, key: &str) -> Option<&'a [u8]> {
     data.get(key).map(Vec::as_slice).filter(|value| !value.is_empty())
 }
@@ -211,14 +208,14 @@ fn certificates(data: &SecretData, key: &'static str) -> Result<Option<Vec<Certi
     let Some(pem) = value(data, key) else { return Ok(None) };
     let found = Certificate::all_from_pem(pem).map_err(|detail| SecretError::NotCertificates { key, detail })?;
     if found.is_empty() {
-        let detail = "no CERTIFICATE block in it".to_owned();
+        let detail = "no CERTIFICATE block found".to_owned();
         return Err(SecretError::NotCertificates { key, detail });
     }
     Ok(Some(found))
 }
 
-/// What is trusted may also be a server's certificate itself, taken over from where it was (`Step::Adopt`); what signs
-/// may not.
+/// Checks that every certificate satisfies `fits`. The bundle can contain an adopted serving certificate
+/// (`Step::Adopt`), but a signer must be a CA.
 fn no_other_than(
     certificates: &[Certificate],
     key: &'static str,

@@ -1,9 +1,8 @@
-//! When a certificate may take over from the one that is served.
+//! Decides when a new certificate can replace the served one.
 //!
-//! A replica never gives up an acceptance that it has: another authority's certificate takes over only when every live
-//! bundle accepts it that accepts the served one, and has done so for [`SETTLE`], since an API server may see a
-//! configuration later than the replica does. Where a bundle accepts only the new one, calls fail until the switch, so
-//! it comes at once.
+//! A switch must never make a working webhook entry fail. Every bundle that accepts the served certificate must also
+//! have accepted the new one for [`SETTLE`], because an API server can see a configuration later than the replica does.
+//! If a bundle accepts only the new certificate, calls are already failing, so the replica does not wait.
 
 use jiff::Timestamp;
 use rustls_pki_types::CertificateDer;
@@ -12,26 +11,25 @@ use crate::cert::{Validity, later};
 use crate::plan::{Entry, LiveCaBundle, SETTLE};
 use crate::verify::{VerifyError, verify};
 
-/// Why a replica is not ready to serve. Prints as one line.
+/// The reason why a replica is not ready. Displays as one line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NotReady {
-    /// There is no leaf: the CA Secret was not seen yet, or cannot be used.
-    #[error("no serving certificate yet; it needs the CA Secret, which the controller creates")]
+    /// The CA Secret has not been read yet, or is invalid.
+    #[error("no serving certificate yet: waiting for the Belay controller to create the CA Secret")]
     NoLeaf,
-    /// There is no pair: the files were not read yet, or were never good.
-    #[error("no serving certificate yet; it needs a good tls.crt and tls.key in the mounted Secret")]
+    /// The mounted files have not been read yet, or have never been valid.
+    #[error("no serving certificate yet: waiting for a valid tls.crt and tls.key in the mounted Secret")]
     NoPair,
-    /// A live configuration does not accept the leaf.
+    /// A webhook entry does not accept the served certificate.
     #[error("{entry}: {reason}")]
     NotAccepted {
-        /// The first entry that does not.
+        /// The first entry that rejects it.
         entry: Entry,
-        /// Why.
         reason: VerifyError,
     },
 }
 
-/// Who asks for a certificate by which name, and what they trust.
+/// The API servers' view of the webhook: the name that they call and the bundles that they trust.
 #[derive(Clone, Copy)]
 pub(crate) struct Callers<'a> {
     pub(crate) live: &'a [LiveCaBundle],
@@ -39,8 +37,7 @@ pub(crate) struct Callers<'a> {
 }
 
 impl Callers<'_> {
-    /// Whether every live configuration accepts the chain at `now`. Vacuously so where there is no configuration: then
-    /// nobody calls.
+    /// Checks that every webhook entry accepts the chain at `now`. Succeeds if there are no entries.
     pub(crate) fn all_accept(&self, chain: &[CertificateDer<'_>], now: Timestamp) -> Result<(), NotReady> {
         self.live.iter().try_for_each(|live| {
             verify(chain, &live.ca_bundle, self.name, now)
@@ -49,12 +46,12 @@ impl Callers<'_> {
     }
 }
 
-/// Since when a certificate that waits has lost no live bundle to the served one, in one stretch.
+/// The time since which a candidate has been accepted continuously by every bundle that accepts the served certificate.
 #[derive(Debug, Default)]
 pub(crate) struct SwitchDelay(Option<Timestamp>);
 
 impl SwitchDelay {
-    /// Until when `candidate` has to wait to take over from `served`; `None` when it may.
+    /// Returns the earliest time at which `candidate` can replace `served`, or `None` if it can do so now.
     pub(crate) fn until(
         &mut self,
         served: Option<(&[CertificateDer<'_>], Validity)>,
@@ -78,10 +75,10 @@ impl SwitchDelay {
             }
         }
         if gains {
-            // Calls through that configuration fail for certain until the switch.
+            // Calls through that entry fail until the switch.
             return None;
         }
-        // A time ahead of now comes from a clock that was set back since.
+        // A future time means that the clock was set back.
         let since = self.0.filter(|&since| since <= now).unwrap_or(now);
         self.0 = Some(since);
         Some(later(since, SETTLE)).filter(|&until| until > now)

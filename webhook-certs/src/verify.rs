@@ -1,12 +1,13 @@
-//! Whether an API server would accept what is served: readiness asks this, and a replica asks it
-//! before it switches to a new leaf.
+//! Checks whether an API server would accept a certificate. A replica uses this for readiness and before
+//! it switches to a new leaf.
 //!
-//! The caller of a webhook is Go's `crypto/tls`. Where it and rustls differ, this follows Go: the
-//! bundle is read as `x509.CertPool.AppendCertsFromPEM` reads it (what cannot be read is skipped),
-//! an authority outside its own validity, or one that may not sign certificates, anchors nothing (Go's
-//! `Certificate.isValid` checks roots too; webpki does not), and a leaf that stands in the bundle
-//! itself needs no authority and may be one (Go's `Certificate.Verify`: `opts.Roots.contains(c)`;
-//! webpki knows no such leaf). That is how self-signed certificates are trusted.
+//! API servers use Go's `crypto/tls`, so this module follows Go when Go and rustls differ:
+//!
+//! * Invalid blocks in the bundle are skipped, as in `x509.CertPool.AppendCertsFromPEM`.
+//! * A CA that is outside its validity period, or cannot sign certificates, is not a trust anchor. Go's
+//!   `Certificate.isValid` also checks roots, but webpki does not.
+//! * A leaf that appears in the bundle needs no CA and can be one (`opts.Roots.contains(c)` in Go's
+//!   `Certificate.Verify`; webpki has no equivalent). This is how self-signed certificates are trusted.
 
 use std::sync::Arc;
 
@@ -20,36 +21,36 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use crate::cert::Certificate;
 use crate::crypto::provider;
 
-/// Why a caller would not accept the certificate.
+/// The reason why an API server would reject the certificate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum VerifyError {
-    /// The bundle holds no certificate at all.
-    #[error("its caBundle holds no certificate yet; the controller, or cert-manager's cainjector, fills it in")]
+    /// The bundle contains no certificate.
+    #[error("caBundle contains no certificate; waiting for the Belay controller or cert-manager's cainjector to inject it")]
     NoCertificate,
-    /// The bundle holds text, but no usable authority.
+    /// The bundle contains certificates, but no usable CA.
     #[error(
-        "its caBundle holds no certificate authority that is valid now; the controller, or cert-manager's cainjector, repairs it"
+        "caBundle contains no currently valid CA; waiting for the Belay controller or cert-manager's cainjector to \
+         update it"
     )]
     NoAuthority,
-    /// The name cannot be asked for.
-    #[error("{name:?} is not a DNS name or address; set certs.dnsNames")]
+    /// The server name is invalid.
+    #[error("{name:?} is not a DNS name or IP address; check certs.dnsNames")]
     BadName {
-        /// The refused name.
         name: String,
     },
     /// There is no leaf to check.
-    #[error("no serving certificate was signed yet")]
+    #[error("no serving certificate has been signed yet")]
     NoLeaf,
-    /// The chain does not verify. The text does not change with time.
-    #[error("the serving certificate does not verify against its caBundle: {reason}")]
+    /// The chain does not verify. The message does not include the current time.
+    #[error("the serving certificate failed verification against the CA bundle: {reason}")]
     Refused {
-        /// The reason, mostly in rustls' words.
+        /// The reason, usually from rustls.
         reason: String,
     },
 }
 
-/// Whether `chain` (the leaf first) verifies for `name` (a DNS name or an address) at `now` for a
-/// client that trusts exactly `ca_bundle` (PEM).
+/// Verifies `chain` (leaf first) for `name` (a DNS name or IP address) at `now`, as a client that trusts
+/// only `ca_bundle` (PEM).
 pub fn verify(chain: &[CertificateDer<'_>], ca_bundle: &[u8], name: &str, now: Timestamp) -> Result<(), VerifyError> {
     let (leaf, intermediates) = chain.split_first().ok_or(VerifyError::NoLeaf)?;
     let server_name = ServerName::try_from(name).map_err(|_| VerifyError::BadName { name: name.to_owned() })?;
@@ -78,28 +79,28 @@ pub fn verify(chain: &[CertificateDer<'_>], ca_bundle: &[u8], name: &str, now: T
         .map_err(|error| VerifyError::Refused { reason: without_the_time(&error) })
 }
 
-/// rustls' reason, but for the moment at which it was asked: what does not change is told in the same words.
+/// Formats a rustls error without the current time, so that the same problem always gives the same message.
 fn without_the_time(error: &rustls::Error) -> String {
     let at = |time: &UnixTime| Timestamp::from_second(time.as_secs().cast_signed()).unwrap_or(Timestamp::MAX);
     match error {
         rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
-            format!("a certificate of its chain expired at {}", at(not_after))
+            format!("a certificate in the chain expired at {}", at(not_after))
         }
         rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext { not_before, .. }) => {
-            format!("a certificate of its chain is not valid before {}", at(not_before))
+            format!("a certificate in the chain is not valid before {}", at(not_before))
         }
         other => other.to_string(),
     }
 }
 
-/// Whether a leaf that is trusted itself is accepted: it is valid now, for the name and for servers.
+/// Verifies a leaf that appears in the bundle: it must be valid at `now`, for `name` and for server authentication.
 fn verify_itself(leaf: &Certificate, name: &ServerName<'_>, now: Timestamp) -> Result<(), VerifyError> {
     let refused = |reason: String| Err(VerifyError::Refused { reason });
     if !leaf.validity.contains(now) {
-        return refused(format!("it is not valid now but {}", leaf.validity));
+        return refused(format!("the certificate has expired or is not yet valid (valid {})", leaf.validity));
     }
     if !leaf.allows_server_auth {
-        return refused("its extended key usages do not name servers".to_owned());
+        return refused("the certificate's extended key usage does not include serverAuth".to_owned());
     }
     ParsedCertificate::try_from(leaf.der())
         .and_then(|parsed| verify_server_name(&parsed, name))

@@ -1,5 +1,5 @@
-//! Real TLS over loopback: a client that trusts only the bundle, through a whole rotation.
-#![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
+//! Tests real TLS handshakes over loopback throughout a rotation, with a client that trusts only the bundle.
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -18,7 +18,7 @@ use webhook_certs::{CaSecret, CertResolver, Jitter, Leaf, LeafRequest, Step};
 
 const NAME: &str = "belay-webhook.belay-system.svc";
 
-/// The clients here check validity by the machine's clock.
+/// Returns the real time, which the TLS clients use to check validity.
 fn today() -> Timestamp {
     #[expect(clippy::disallowed_methods, reason = "a real TLS client uses the real clock")]
     Timestamp::now()
@@ -34,7 +34,7 @@ fn leaf(secret: &CaSecret) -> Leaf {
     Leaf::sign(secret.active(), &request, today()).unwrap()
 }
 
-/// Serves connections: each line is sent back. One `ServerConfig` for all of them.
+/// Starts an echo server that uses one `ServerConfig` for all connections.
 fn serve(resolver: &Arc<CertResolver>) -> SocketAddr {
     let config = Arc::clone(resolver).server_config().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -54,7 +54,7 @@ fn serve(resolver: &Arc<CertResolver>) -> SocketAddr {
     address
 }
 
-/// A client that trusts exactly `bundle` (PEM).
+/// Builds a client that trusts only `bundle` (PEM).
 fn client(bundle: &[u8], versions: &[&'static rustls::SupportedProtocolVersion]) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(bundle) {
@@ -65,7 +65,7 @@ fn client(bundle: &[u8], versions: &[&'static rustls::SupportedProtocolVersion])
         .unwrap()
         .with_root_certificates(roots)
         .with_no_client_auth();
-    // Every connection is to see the certificate.
+    // Force a full handshake, so that every connection verifies the certificate.
     config.resumption = Resumption::disabled();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Arc::new(config)
@@ -94,7 +94,7 @@ fn a_client_that_trusts_only_the_live_bundle_is_served_through_a_whole_rotation_
     let observed = apply(&Step::Record(BundleStatus::AllHold), Some(&published));
     let activated = apply(&Step::Activate, Some(&observed));
     let retired = apply(&Step::Retire, Some(&activated));
-    // What is served and what a client trusts at each stage, the worst pairing of late readers.
+    // The served and the trusted state at each stage, paired for the worst case of lagging readers.
     let stages = [
         (&first, &first),
         (&first, &published),
@@ -126,17 +126,17 @@ fn a_client_that_trusts_only_the_live_bundle_is_served_through_a_whole_rotation_
                     });
                 }
             }
-            // Swaps go on under the handshakes.
+            // Swap the certificate while handshakes are in progress.
             for _ in 0..10 {
                 resolver.set(&leaf(served));
             }
         });
-        // A connection that was opened under the first leaf outlives all swaps.
+        // A connection that was opened with the first leaf survives all swaps.
         echo(&mut open).unwrap();
     }
     assert_eq!(handshakes.into_inner(), stages.len() * 4 * 10);
 
-    // And the authority that was retired is trusted no more.
+    // The retired CA is no longer trusted.
     resolver.set(&leaf(&first));
     let error = connect(address, &client(&retired.bundle_pem(), versions[0]), NAME).unwrap_err();
     assert!(error.to_string().contains("UnknownIssuer"), "{error}");

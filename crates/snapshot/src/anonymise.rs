@@ -1,8 +1,8 @@
-//! The same cluster under other names.
+//! Anonymizes a cluster by replacing its names.
 //!
-//! All names, wherever they stand, are sorted together and numbered in that order. So what was equal is equal, and what came
-//! before something else still does: a plan is the same but for the names in it. Whether a text is a name is decided by
-//! where it stands ([`fields`]), and what is not known to be none is one.
+//! All names are sorted together and numbered in that order. This preserves equality and ordering, so a plan is the
+//! same except for its names. The field determines whether a string is a name ([`fields`]), and strings in unknown
+//! fields are treated as names.
 
 mod claims;
 mod configuration;
@@ -17,12 +17,12 @@ use super::error::LineError;
 use super::store::{Entry, Store};
 use super::{Cause, Cluster, Header, ReadError};
 
-/// Gives names others.
+/// A mapping from names to their replacements.
 trait Rename {
     fn name(&mut self, name: &str) -> String;
 }
 
-/// Collects names, and leaves them as they are.
+/// The first pass, which collects names without changing them.
 #[derive(Default)]
 struct Collected(BTreeSet<String>);
 
@@ -35,7 +35,7 @@ impl Rename for Collected {
     }
 }
 
-/// Names and their numbers.
+/// The second pass, which replaces each name with its number.
 struct Numbered {
     numbers: HashMap<String, usize>,
     width: usize,
@@ -56,12 +56,12 @@ impl Rename for Numbered {
 }
 
 impl Cluster {
-    /// The same cluster with other names.
+    /// Returns the cluster with all names replaced.
     ///
     /// # Errors
-    /// Where Belay's configuration in it cannot be read.
+    /// Fails if the cluster contains a Belay configuration that cannot be parsed.
     pub fn anonymised(mut self) -> Result<Self, ReadError> {
-        self.rename().map_err(|trouble| trouble.of("what was read"))?;
+        self.rename().map_err(|trouble| trouble.of("the input"))?;
         Ok(self)
     }
 
@@ -95,8 +95,8 @@ impl Cluster {
         self.objects = renamed;
         let header = self.about.header.get_or_insert_with(|| Header::new(None));
         header.anonymised = true;
-        // The API server's own words name who asked.
-        header.unread.iter_mut().for_each(|unread| "it could not be read".clone_into(&mut unread.message));
+        // The API server's error messages include the user name.
+        header.unread.iter_mut().for_each(|unread| "could not be read".clone_into(&mut unread.message));
         Ok(())
     }
 }

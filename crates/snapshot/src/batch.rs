@@ -1,4 +1,4 @@
-//! Objects read by all cores: their texts are collected while a list comes in, and read when there are enough of them.
+//! Decodes list items in parallel. Their text is buffered while the list is read, and decoded when the batch is full.
 
 use std::num::NonZero;
 use std::panic::resume_unwind;
@@ -12,10 +12,10 @@ use super::syntax::Syntax;
 use super::workload::Manifest;
 use super::{Configuration, Header};
 
-/// Bytes of text after which they are read. Below the thousandth part of it, starting threads would take longer.
+/// Batch size in bytes. A batch below one eighth of this uses one thread, because starting more would take longer.
 const FULL: usize = 8 << 20;
 
-/// An object as it is kept.
+/// A decoded object in its stored form.
 #[derive(Debug)]
 pub(super) enum Decoded {
     Object(Entry),
@@ -24,7 +24,7 @@ pub(super) enum Decoded {
     Header(Header),
 }
 
-/// Texts that wait.
+/// The text of objects that are waiting to be decoded.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     text: String,
@@ -51,7 +51,7 @@ impl Batch {
         self.text.len() >= FULL
     }
 
-    /// Reads all, and gives them in the order in which they came, or what is wrong with the first that is.
+    /// Decodes and clears the batch. Returns the objects in input order, or the first error.
     pub(super) fn read(&mut self) -> Result<Vec<Decoded>, LineError> {
         let cores =
             if self.text.len() < FULL / 8 { 1 } else { thread::available_parallelism().map_or(1, NonZero::get) };
@@ -66,7 +66,7 @@ impl Batch {
             for (part, other) in others {
                 all.extend(match other {
                     Ok(other) => other.join().unwrap_or_else(|panic| resume_unwind(panic))?,
-                    // The system has no thread left.
+                    // The thread could not be spawned.
                     Err(_) => read_part(text, part)?,
                 });
             }
@@ -86,7 +86,7 @@ fn read_part(text: &str, items: &[Item]) -> Result<Vec<Decoded>, LineError> {
     items.iter().filter_map(read).collect()
 }
 
-/// Reads an object; nothing where it is none that is read.
+/// Decodes an object into its stored form. Returns `None` if the object is ignored.
 pub(super) fn keep(text: &str, syntax: Syntax, read_as: ReadAs, line: u64) -> Result<Option<Decoded>, LineError> {
     use super::decode::Found::{Configuration, Header, Manifest, Object};
     let found = decode(text, syntax, read_as).map_err(|(inner, cause)| LineError::at(line + inner - 1, cause))?;

@@ -1,4 +1,4 @@
-//! One object out of its text.
+//! Decodes one object from its text.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,30 +15,30 @@ use super::plain;
 use super::syntax::{Syntax, read};
 use super::workload::{Manifest, Workload};
 
-/// Of Events those count by which Karpenter says where a pod will go (`pkg/controllers/provisioning/scheduling/events.go` of
-/// Karpenter 1.15).
+/// Reason of the only Events that are read. Karpenter uses them to report the node that a pod will be scheduled on
+/// (`pkg/controllers/provisioning/scheduling/events.go` in Karpenter 1.15).
 pub const NOMINATED: &str = "Nominated";
 
-/// By which the chart's objects are found, whatever the release is called.
+/// The label that identifies the chart's objects, regardless of the Helm release name.
 pub const PART_OF_LABEL: (&str, &str) = ("app.kubernetes.io/part-of", "belay");
 
 /// The configuration's key in its ConfigMap.
 pub(super) const CONFIG_KEY: &str = "config.yaml";
 
-/// What an object is.
+/// A parsed object.
 #[derive(Debug)]
 pub(super) enum Found {
-    /// One for the planner.
+    /// A cluster object that the planner reads.
     Object(Object),
-    /// One of a manifest.
+    /// An object from a manifest.
     Manifest(Manifest),
     /// Belay's own configuration.
     Configuration(Configuration),
-    /// What a snapshot says of itself.
+    /// A snapshot header.
     Header(Header),
 }
 
-/// A configuration of Belay's that was found.
+/// A Belay configuration from a ConfigMap in the input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Configuration {
     /// The namespace of its ConfigMap.
@@ -49,10 +49,10 @@ pub struct Configuration {
     pub text: String,
 }
 
-/// The type that an object says it has.
+/// Returns the object's `apiVersion` and `kind`.
 pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Malformed> {
     let mut found = TypeMeta::default();
-    // Reading ends with an error as soon as both are known.
+    // The visitor aborts with an error as soon as both are known.
     let is_whole = match syntax {
         Syntax::Flow => Head(&mut found).deserialize(&mut serde_json::Deserializer::from_str(text)).is_ok(),
         Syntax::Block => plain::read(text, Head(&mut found)).is_ok(),
@@ -68,7 +68,7 @@ pub(super) fn type_of(text: &str, syntax: Syntax) -> Result<TypeMeta, Malformed>
     }
 }
 
-/// Reads an object as what it says it is; nothing where it is not read.
+/// Decodes an object according to `read_as`. Returns `None` if the object is ignored.
 pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Option<Found>, (u64, Cause)> {
     let wrong = |wrong: Malformed| (wrong.line, Cause::Malformed(wrong.message));
     match read_as {
@@ -78,7 +78,7 @@ pub(super) fn decode(text: &str, syntax: Syntax, read_as: ReadAs) -> Result<Opti
                 upgrade(&mut object);
             }
             if matches!(read_as, ReadAs::Manifest(..)) {
-                // Nothing can refer to one whose name is yet to be generated.
+                // An object with only a `generateName` is skipped, because nothing can refer to it.
                 return Ok((!object.metadata().name.is_empty()).then_some(Found::Manifest(Manifest::Object(object))));
             }
             let counts = !matches!(&object, Object::Event(event) if event.reason != NOMINATED);
@@ -115,7 +115,7 @@ struct Status {
     message: String,
 }
 
-/// Of a ConfigMap first the labels: those of others are not looked into.
+/// Decodes Belay's configuration from a ConfigMap. Checks the labels first, so other ConfigMaps' data is never parsed.
 fn configuration(text: &str, syntax: Syntax) -> Result<Option<Configuration>, Malformed> {
     #[derive(Deserialize)]
     struct Labelled {
@@ -135,12 +135,12 @@ fn configuration(text: &str, syntax: Syntax) -> Result<Option<Configuration>, Ma
     Ok(data.remove(CONFIG_KEY).map(|text| Configuration { namespace: metadata.namespace, name: metadata.name, text }))
 }
 
-/// Reads any type.
+/// Returns a seed that deserializes `T`.
 fn of_type<T>() -> std::marker::PhantomData<T> {
     std::marker::PhantomData
 }
 
-/// Reads `apiVersion` and `kind`, and nothing behind them.
+/// A visitor that reads `apiVersion` and `kind`, then stops.
 struct Head<'a>(&'a mut TypeMeta);
 
 impl<'de> DeserializeSeed<'de> for Head<'_> {

@@ -1,4 +1,4 @@
-//! What stands in a text one after the other: YAML documents, JSON values, and the logs of pods between them.
+//! Splits input into YAML documents and JSON values, and skips container logs between them.
 
 mod block;
 mod collector;
@@ -16,11 +16,11 @@ use super::stray_lines;
 use super::syntax::Syntax;
 use super::text::Text;
 
-/// What `kubectl cluster-info dump` writes before a container's log where all goes into one file
-/// (`pkg/cmd/clusterinfo/clusterinfo_dump.go` of kubectl). Behind the log stands the same with `END`.
+/// The line that `kubectl cluster-info dump` writes before a container log in single-file output
+/// (`pkg/cmd/clusterinfo/clusterinfo_dump.go` in kubectl). The same line with `END` follows the log.
 const LOG: &[u8] = b"==== START logs for container ";
 
-/// Reads all of a text.
+/// Reads all documents in `text`.
 pub(super) fn read(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
     while let Some(begin) = begin(text)? {
         match begin {
@@ -31,13 +31,13 @@ pub(super) fn read(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(),
     Ok(())
 }
 
-/// With what a document begins.
+/// The next section of the input.
 enum Begin {
     Document(Syntax),
     Log,
 }
 
-/// Goes on to the next document: to its first brace, or to its first line.
+/// Advances to the first brace or first line of the next document or log.
 fn begin(text: &mut Text<'_>) -> Result<Option<Begin>, LineError> {
     loop {
         let mut at = 0;
@@ -63,7 +63,7 @@ fn begin(text: &mut Text<'_>) -> Result<Option<Begin>, LineError> {
         let is_mark = block::is_mark(&text.rest()[..end]);
         let behind = line.get(3..).unwrap_or_default().trim_ascii_start();
         if is_mark && !behind.is_empty() && !behind.starts_with(b"#") {
-            // A document may begin on the line of its mark.
+            // A document can start on the same line as its `---` marker.
             let behind = end - at - behind.len();
             text.advance(at + behind.min(end - at));
         } else if is_mark || line.starts_with(b"#") || line.starts_with(b"%") {
@@ -76,7 +76,7 @@ fn begin(text: &mut Text<'_>) -> Result<Option<Begin>, LineError> {
     }
 }
 
-/// Reads a document part by part. Where its parts do not stand for themselves, as aliases do not, it is read as a whole.
+/// Reads a document item by item. Falls back to the full parser if items cannot be parsed separately, as with aliases.
 fn document(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
     text.keep();
     let (length, manifests, objects) = (gathering.store.len(), gathering.manifests.len(), gathering.objects);
@@ -87,7 +87,7 @@ fn document(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> R
     let Err(trouble) = read else { return Ok(()) };
     let may_be_whole = match trouble.cause {
         Cause::Malformed(_) => true,
-        // A brace or a quote in a text without quotes is none.
+        // The scanner misreads a brace or quote inside an unquoted scalar.
         Cause::BreaksOff(_) => syntax == Syntax::Flow,
         _ => false,
     };
@@ -104,7 +104,7 @@ fn document(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> R
     }
 }
 
-/// Reads a document as a whole.
+/// Reads an entire document with the full YAML parser.
 fn whole(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> Result<(), LineError> {
     let (line, end) = (text.line(), block::document_end(text)?);
     let document = std::str::from_utf8(&text.rest()[..end]).map_err(|_| LineError::at(line, Cause::Encoding))?;
@@ -137,7 +137,7 @@ fn whole(text: &mut Text<'_>, gathering: &mut Collector, syntax: Syntax) -> Resu
     Ok(())
 }
 
-/// Passes over a container's log, up to the line that ends it. The log's own last line may lack its end.
+/// Skips a container log and its end marker. The log's last line may lack a line feed.
 fn log(text: &mut Text<'_>) -> Result<(), LineError> {
     let line = text.line();
     let end = text.line_end(0)?;
@@ -151,7 +151,7 @@ fn log(text: &mut Text<'_>) -> Result<(), LineError> {
         }
         text.advance(text.rest().len().saturating_sub(mark.len()));
         if !text.more()? {
-            return Err(LineError::at(line, Cause::BreaksOff("a container's log")));
+            return Err(LineError::at(line, Cause::BreaksOff("a container log")));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Why input is refused: which file, which line, what is wrong there, and what to do about it.
+//! Input errors. Each gives the file, the line, the problem and the fix.
 
 use std::fmt;
 use std::io;
@@ -11,11 +11,10 @@ use super::{FORMAT, limits};
 #[derive(Debug, Error)]
 #[error("cannot read {file}{}: {cause}", LineOf(*line))]
 pub struct ReadError {
-    /// Its name, as it was given or found.
+    /// The name of the file or source.
     pub file: String,
-    /// The line, from 1; absent where the cause is not in the text.
+    /// The 1-based line number, or `None` if the error does not belong to a line.
     pub line: Option<u64>,
-    /// What is wrong.
     pub cause: Cause,
 }
 
@@ -27,90 +26,97 @@ impl fmt::Display for LineOf {
     }
 }
 
-/// What is wrong with input.
+/// The cause of a [`ReadError`].
 #[derive(Debug, Error)]
 pub enum Cause {
-    /// The system gives nothing.
-    #[error("{0}; name a file, a folder, or - for standard input")]
+    /// The input cannot be opened or read.
+    #[error("{0}; specify a file, a directory, or - for standard input")]
     Io(#[from] io::Error),
-    /// Not one file of a folder counts.
-    #[error("the folder has no .yaml, .yml or .json file (also .gz); name another, or the files themselves")]
+    /// A directory has no file with a supported extension.
+    #[error("directory contains no .yaml, .yml or .json files (optionally .gz); specify another directory or a file")]
     NoFile,
-    /// There is no text.
-    #[error("it is empty; the command that wrote it may have failed: look at what it says")]
+    /// The input is empty or only whitespace.
+    #[error("input is empty; check whether the command that produced it failed")]
     Empty,
-    /// It is asked for again.
-    #[error("it can be read only once; give `-` once")]
+    /// Standard input was specified more than once.
+    #[error("the stream can be read only once; specify `-` only once")]
     Twice,
-    /// It has NUL bytes.
-    #[error("it has NUL bytes: it is no text, or a full disk or a broken copy left it so; write or copy it again")]
+    /// The input contains NUL bytes.
+    #[error("input contains NUL bytes, so it is binary or corrupt; export or copy it again")]
     Nul,
-    /// It is packed in a way that is not read.
-    #[error("it is an archive, or compressed by something else than gzip; unpack it and name the file or the folder")]
+    /// The input is an archive or uses unsupported compression.
+    #[error("unsupported archive or compression format (only gzip is supported); extract the files first")]
     Packed,
-    /// The compressed text cannot be had.
-    #[error("its compressed text is damaged or breaks off ({0}); write or copy it again")]
+    /// Decompression failed.
+    #[error("gzip data is corrupt or truncated ({0}); export or copy it again")]
     Gzip(io::Error),
-    /// Far more text than compressed objects can have.
-    #[error("it unpacks to more than {} times its size, as no objects do; is it the right file?", limits::UNPACKED)]
-    Bomb,
-    /// It is no text of which anything is known.
-    #[error("it is no UTF-8 text; save it as UTF-8")]
-    Encoding,
-    /// It ends too early.
-    #[error("it breaks off in the middle of {0}; write or copy it again")]
-    BreaksOff(&'static str),
-    /// One document has the items of two lists.
-    #[error("the items of a second list begin here; put a line `---` before that list")]
-    SecondList,
-    /// What kubectl prints for people.
-    #[error("it is a table for people; write it again with `-o yaml`")]
-    Table,
-    /// A page of the web.
-    #[error("it is a web page, perhaps one that asks to log in; fetch the file itself")]
-    Page,
-    /// A line that a program or a shell wrote beside the objects.
-    #[error("{0:?} is no part of an object; delete this line, or write the file again without `2>&1`")]
-    StrayLine(String),
-    /// A line that a program wrote instead of the objects.
-    #[error("it holds an error instead of objects: {0:?}; write it again when that is solved")]
-    Failure(String),
-    /// Well-formed, and nothing of Kubernetes.
-    #[error("there is no Kubernetes object: what is there has no `kind`; write it with `kubectl get … -o yaml`")]
-    NoKind,
-    /// Neither YAML nor JSON, or with values that make no sense.
-    #[error("{0}; correct it, or write the file again")]
-    Malformed(String),
-    /// More text than is read.
+    /// The input is probably a decompression bomb.
     #[error(
-        "it holds more than {} GiB of text; give each kind a file of its own, or let `belay snapshot` write it",
+        "compression ratio exceeds the limit of {}:1; check that the file is a dump of Kubernetes objects",
+        limits::UNPACKED
+    )]
+    Bomb,
+    /// The input has an unsupported encoding.
+    #[error("input is not valid UTF-8; save it as UTF-8")]
+    Encoding,
+    /// The input ends in the middle of the given construct.
+    #[error("unexpected end of input in {0}; export or copy it again")]
+    BreaksOff(&'static str),
+    /// One document has two `items` keys.
+    #[error("found a second `items` key in one document; add a `---` line between the lists")]
+    SecondList,
+    /// The input is kubectl's table output.
+    #[error("input is a kubectl table, not YAML or JSON; export it again with `-o yaml`")]
+    Table,
+    /// The input is HTML.
+    #[error("input is an HTML page, possibly a login page; download the raw file")]
+    Page,
+    /// A line of shell or log output is mixed with the objects.
+    #[error("{0:?} is not part of an object; delete this line, or export the file again without `2>&1`")]
+    StrayLine(String),
+    /// The input contains an error from kubectl or the API server.
+    #[error("input contains an error message instead of objects: {0:?}; fix that error and export it again")]
+    Failure(String),
+    /// The input is well-formed but has no Kubernetes objects.
+    #[error("no Kubernetes objects found (no document has a `kind`); export them with `kubectl get … -o yaml`")]
+    NoKind,
+    /// The input has a syntax error or an invalid value.
+    #[error("{0}; fix the input, or export it again")]
+    Malformed(String),
+    /// A file exceeds the size limit.
+    #[error(
+        "input exceeds the limit of {} GiB per file; export each kind to a separate file, or use `belay snapshot`",
         limits::TEXT >> 30
     )]
     TooLong,
-    /// An object, or what should be one, of more text than is read at once.
-    #[error("an object of more than {} MiB begins here, which is none of Kubernetes'; is it the right file?", limits::PIECE >> 20)]
-    TooLarge,
-    /// More objects than are kept.
-    #[error("there is more than {} MiB of objects; leave out kinds that the planner does not read", limits::KEPT >> 20)]
-    TooMany,
-    /// More objects than manifests may have.
-    #[error("the manifests have more than {} objects; if this is a cluster, give it to --from", limits::MANIFESTS)]
-    TooManyManifests,
-    /// A long list of which the items do not say what they are, nor does it before them.
+    /// A single object exceeds the size limit.
     #[error(
-        "only behind its items this list says what they are, and they are many; write it with `kubectl get … -o yaml`"
+        "object exceeds the limit of {} MiB; check that the file is a dump of Kubernetes objects",
+        limits::PIECE >> 20
+    )]
+    TooLarge,
+    /// The stored objects exceed the total size limit.
+    #[error("objects exceed the total limit of {} MiB; omit kinds that the planner does not need", limits::KEPT >> 20)]
+    TooMany,
+    /// The manifests have too many objects.
+    #[error("manifests exceed the limit of {} objects; if this is a cluster dump, pass it to --from", limits::MANIFESTS)]
+    TooManyManifests,
+    /// A large list has untyped items, and its `kind` follows them.
+    #[error(
+        "list is too large to buffer: its items have no `kind`, and the list's `kind` does not precede them; export \
+         it with `kubectl get … -o yaml`"
     )]
     KindLast,
-    /// Lists in lists, and so on.
-    #[error("lists stand in lists, more than {} deep; give each a file of its own", limits::LISTS)]
+    /// Lists are nested too deeply.
+    #[error("lists are nested more than {} levels deep; put each list in a separate file", limits::LISTS)]
     Nested,
-    /// A snapshot of times to come.
-    #[error("it is a snapshot of format {0}, and this belay reads up to {FORMAT}; use a newer belay")]
+    /// The snapshot has a newer format than this version supports.
+    #[error("snapshot format {0} is not supported (this version of belay reads up to format {FORMAT}); upgrade belay")]
     Newer(u32),
 }
 
 impl Cause {
-    /// Why text cannot be had from what may be compressed: decompression says so by these kinds.
+    /// Classifies an error from a reader that may be decompressing, by the error kinds that decompression returns.
     pub(super) fn of_reading(error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
@@ -122,7 +128,7 @@ impl Cause {
     }
 }
 
-/// What is wrong, and in which line.
+/// An error with an optional line number, but no file name yet.
 #[derive(Debug)]
 pub(super) struct LineError {
     pub(super) line: Option<u64>,
@@ -145,10 +151,10 @@ impl From<Cause> for LineError {
     }
 }
 
-/// What is wrong with a text, in which of its lines.
+/// A parse error, with a line number relative to the parsed text.
 #[derive(Debug)]
 pub(super) struct Malformed {
-    /// From 1.
+    /// Starts at 1.
     pub(super) line: u64,
     pub(super) message: String,
 }

@@ -1,4 +1,4 @@
-//! All of YAML, read by a whole parser: for what is not written as programs write it.
+//! The full YAML parser, for input that the fast parser in `plain` does not support.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -13,10 +13,10 @@ use super::error::Malformed;
 use super::limits;
 use super::stray_lines::TAB;
 
-/// How deep values may stand in each other: more than in any object, and less than a thread's stack has room for.
+/// Maximum nesting depth: more than any object needs, and small enough for a thread's stack.
 const DEPTH: usize = 64;
 
-/// How long the values of a document may be together, aliases written out.
+/// Maximum size of a document in bytes, after aliases are expanded.
 const WRITTEN_OUT: usize = 8 * limits::DOCUMENT;
 
 fn how(aliases: usize) -> Options {
@@ -28,16 +28,16 @@ fn how(aliases: usize) -> Options {
             max_total_comment_bytes: usize::MAX,
             max_depth: DEPTH,
             max_aliases: aliases,
-            // What aliases may do is bounded by `WRITTEN_OUT`.
+            // `MAX_EXPANDED_BYTES` limits alias expansion.
             enforce_alias_anchor_ratio: false,
         },
-        // As in JSON: what is read twice counts last, and a field that is there twice is refused.
+        // As in JSON, the last duplicate map key wins, and a duplicate struct field is rejected.
         duplicate_keys: DuplicateKeyPolicy::PassThrough,
-        // What another version of YAML takes for true, or for a number, is text: so are the labels that look like it.
+        // Values that only another YAML version treats as booleans or numbers are strings, as label values must be.
         strict_booleans: true,
         underscored_numbers_as_strings: true,
         leading_zero_numbers_as_strings: true,
-        // A checksum may look like a number beyond all others. That matters only where it is read.
+        // A checksum can look like a float that overflows. That only matters if the field is read.
         non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
         emit_comments: false,
         with_snippet: false,
@@ -56,7 +56,7 @@ fn wrong(error: &Error, text: &str) -> Malformed {
     let message = match cause {
         Error::Budget { breach: BudgetBreach::Aliases { .. }, .. } => ALIAS.to_owned(),
         Error::Budget { breach: BudgetBreach::Depth { .. }, .. } => {
-            format!("values stand in each other, more than {DEPTH} deep")
+            format!("values are nested more than {DEPTH} levels deep")
         }
         Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => TOO_LONG.to_owned(),
         cause => UserMessageFormatter.format_message(cause).into_owned(),
@@ -66,12 +66,12 @@ fn wrong(error: &Error, text: &str) -> Malformed {
     Malformed { line, message: message.to_owned() }
 }
 
-/// A blank that looks like another one, where something is wrong.
+/// Returns a message if the failing line has a no-break space or is indented with a tab.
 fn strange_blank(text: &str, line: u64) -> Option<&'static str> {
     let line = text.lines().nth(usize::try_from(line).ok()?.checked_sub(1)?)?;
     let begin = line.len() - line.trim_start().len();
     if line.contains('\u{a0}') {
-        Some("a no-break space stands here instead of a space, as in text that was copied from a page")
+        Some("found a no-break space (U+00A0) instead of a space, possibly copied from a web page")
     } else if line.get(..begin)?.contains('\t') {
         Some(TAB)
     } else {
@@ -79,7 +79,7 @@ fn strange_blank(text: &str, line: u64) -> Option<&'static str> {
     }
 }
 
-/// Reads a text that holds no alias: what one stands for may be elsewhere, and as long as you like.
+/// Parses text and rejects aliases, because their anchors can be outside the text and arbitrarily large.
 ///
 /// The parser is compiled again for every struct in `S`, which makes the binary large. Use [`read_erased`] for objects.
 pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, Malformed> {
@@ -129,8 +129,8 @@ fn split_location(message: &str) -> Option<(&str, u64)> {
     Some((before, line.parse().ok()?))
 }
 
-/// Reads a document as a whole, and gives the items of its list one by one, as JSON; then what remains of it, which without
-/// a list is all. `false` ends that.
+/// Parses an entire document and calls `give` with each list item as JSON, then with the rest of the document.
+/// Parsing stops if `give` returns `false`.
 pub(super) fn document(text: &str, give: &mut dyn FnMut(Part<'_>) -> bool) -> Result<(), Malformed> {
     let document = Document { give, left: WRITTEN_OUT };
     serde_saphyr::with_deserializer_from_str_with_options(text, how(usize::MAX), |deserializer| {
@@ -143,7 +143,7 @@ pub(super) fn document(text: &str, give: &mut dyn FnMut(Part<'_>) -> bool) -> Re
 pub(super) enum Part<'a> {
     /// An item of its list.
     Item(&'a str),
-    /// All but the list.
+    /// Everything except the list items.
     Rest { json: &'a str, has_items: bool },
 }
 
@@ -157,17 +157,17 @@ impl Document<'_> {
         if (self.give)(part) { Ok(()) } else { Err(E::custom("")) }
     }
 
-    /// Counts what was written.
+    /// Subtracts the size of `json` from the expansion limit.
     fn count<E: serde::de::Error>(&mut self, json: &str) -> Result<(), E> {
         self.left = self.left.checked_sub(json.len()).ok_or_else(|| E::custom(TOO_LONG))?;
         Ok(())
     }
 }
 
-const ALIAS: &str = "an alias stands here, and the document is too long to look for what it stands for";
+const ALIAS: &str = "YAML aliases are not supported in a document this large";
 
-/// What is said of a document that is no more than a bomb.
-pub(super) const TOO_LONG: &str = "its aliases stand for more text than any cluster has";
+/// The error for an alias expansion bomb.
+pub(super) const TOO_LONG: &str = "YAML alias expansion exceeds the size limit";
 
 impl<'de> DeserializeSeed<'de> for Document<'_> {
     type Value = ();
@@ -184,7 +184,7 @@ impl<'de> Visitor<'de> for Document<'_> {
         f.write_str("an object")
     }
 
-    /// A list without a head.
+    /// Reads a top-level sequence as a list without `apiVersion` and `kind`.
     fn visit_seq<A: SeqAccess<'de>>(mut self, items: A) -> Result<(), A::Error> {
         Items(&mut self).visit_seq(items)?;
         self.give(Part::Rest { json: "{}", has_items: true })
@@ -229,7 +229,7 @@ impl<'de> Visitor<'de> for Items<'_, '_> {
         f.write_str("a list of objects")
     }
 
-    /// `null` has none.
+    /// Treats `null` as an empty list.
     fn visit_unit<E>(self) -> Result<(), E> {
         Ok(())
     }
@@ -245,7 +245,7 @@ impl<'de> Visitor<'de> for Items<'_, '_> {
     }
 }
 
-/// Writes any value as JSON.
+/// A visitor that writes any value as JSON.
 struct Json<'a>(&'a mut String);
 
 fn push<E: serde::de::Error>(json: &mut String, value: &(impl Serialize + ?Sized)) -> Result<(), E> {

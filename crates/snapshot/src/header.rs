@@ -1,45 +1,43 @@
-//! What a snapshot says of itself: the first of its objects.
+//! The snapshot header, which is the first object in a snapshot.
 
 use belay_simulate::KarpenterMetrics;
 use belay_simulate::objects::Kind;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// Its API group.
+/// The header's API group.
 pub(super) const GROUP: &str = "belay.dev";
 
-/// Its `apiVersion`.
 pub(super) const API_VERSION: &str = "belay.dev/v1alpha1";
 
-/// Its `kind`.
 pub(super) const KIND: &str = "ClusterSnapshot";
 
-/// The format of what is written, and the newest that is read. It is raised where an older belay would take a snapshot for
-/// something that it is not; a field more does not do that.
+/// The snapshot format that is written, and the newest that can be read. Increment it if an older version of Belay
+/// would misinterpret a snapshot. Adding a field does not require that.
 pub const FORMAT: u32 = 1;
 
-/// What a snapshot says of itself, or what is known of a cluster that was just read.
+/// Metadata about a snapshot or a live read of a cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Header {
     /// See [`FORMAT`].
     pub format: u32,
-    /// When the cluster was as it is shown; absent where it was made from files that do not tell.
+    /// When the cluster state was captured. Unset if the snapshot was built from files that do not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub taken_at: Option<Timestamp>,
-    /// The API server's version, like `v1.36.1`; absent where it is not known.
+    /// The API server's version, such as `v1.36.1`, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_version: Option<String>,
-    /// The kinds that were read, also those of which there was no object.
+    /// The kinds that were read, including those with no objects.
     #[serde(default)]
     pub read: Vec<String>,
-    /// Those that were not, and why.
+    /// The kinds that were not read, with the reasons.
     #[serde(default)]
     pub unread: Vec<Unread>,
-    /// What Karpenter's metrics told, where they were read.
+    /// Karpenter's metrics, if they were read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub karpenter_metrics: Option<KarpenterMetrics>,
-    /// Names were replaced.
+    /// Whether names were replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub anonymised: bool,
 }
@@ -47,14 +45,14 @@ pub struct Header {
 /// A kind that was not read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unread {
-    /// Its name, like `PodDisruptionBudget`.
+    /// The kind's name, such as `PodDisruptionBudget`.
     pub kind: String,
-    /// Why, or what cannot be told without it.
+    /// Why the kind was not read, or what cannot be determined without it.
     pub message: String,
 }
 
 impl Header {
-    /// Of a cluster that was seen then.
+    /// Creates an empty header for a cluster that was captured at `taken_at`.
     pub fn new(taken_at: Option<Timestamp>) -> Self {
         Self {
             format: FORMAT,
@@ -67,7 +65,6 @@ impl Header {
         }
     }
 
-    /// The kind was read.
     pub(super) fn has_read(&self, kind: Kind) -> bool {
         self.read.iter().any(|read| read == kind.name())
     }

@@ -1,4 +1,4 @@
-//! The types of machines that could be launched, and what they cost: a file in the format of Karpenter's kwok provider.
+//! Reads launchable instance types and their prices from a file in the format of Karpenter's kwok provider.
 
 use std::path::Path;
 
@@ -10,47 +10,47 @@ use serde::Deserialize;
 use super::error::{Cause, LineError, ReadError};
 use super::syntax::{Syntax, read};
 
-/// How many pods a machine takes where its type does not say it (`kwok/cloudprovider/helpers.go` of Karpenter 1.15).
+/// Default pod capacity of an instance type (`kwok/cloudprovider/helpers.go` in Karpenter 1.15).
 const PODS: i64 = 110;
 
-const FORMAT: &str = "it has to be a list like instance_types.json of Karpenter's kwok provider";
+const FORMAT: &str = "expected a list in the format of instance_types.json from Karpenter's kwok provider";
 
-/// A type of machines.
+/// An instance type as it appears in the file.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct InstanceType {
-    /// What the label `node.kubernetes.io/instance-type` says of its nodes.
+    /// The value of the `node.kubernetes.io/instance-type` label.
     pub name: String,
-    /// Where it can be had, and at what price.
+    /// The zones and capacity types in which it is offered, with prices.
     #[serde(default)]
     pub offerings: Vec<Offering>,
-    /// What `kubernetes.io/arch` says.
+    /// The value of the `kubernetes.io/arch` label.
     #[serde(default)]
     pub architecture: String,
-    /// What `kubernetes.io/os` may say.
+    /// The possible values of the `kubernetes.io/os` label.
     #[serde(default)]
     pub operating_systems: Vec<String>,
-    /// What a machine has.
+    /// The node's capacity.
     #[serde(default)]
     pub resources: Resources,
-    /// What pods can have of it, where the file says so.
+    /// The node's allocatable resources, if specified.
     #[serde(default)]
     pub allocatable: Option<Resources>,
-    /// The devices that a machine brings. Node, pool, generation and count may be left out.
+    /// The node's devices. The node, pool, generation and count fields are optional.
     #[serde(default)]
     pub resource_slices: Vec<ResourceSliceSpec>,
 }
 
-/// Where and how a type can be had. Its fields are written with capitals, which Go reads in small letters, too.
+/// An offering of an instance type. Field names are capitalized, but Go also accepts them in lowercase.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub struct Offering {
-    /// For an hour. Every offering has one: it is absent only until that is checked.
+    /// The hourly price. Validation rejects an offering without one.
     #[serde(default, rename = "Price", alias = "price")]
     pub price: Option<f64>,
-    /// There are machines left.
+    /// Whether the offering has capacity.
     #[serde(default = "yes", rename = "Available", alias = "available")]
     pub available: bool,
-    /// The labels of its nodes: zone, capacity type and others.
+    /// The node's labels, such as zone and capacity type.
     #[serde(default, rename = "Requirements", alias = "requirements")]
     pub requirements: Vec<Expression>,
 }
@@ -59,23 +59,23 @@ fn yes() -> bool {
     true
 }
 
-/// Reads a file of instance types: JSON, or the same as YAML.
+/// Reads instance types from a JSON or YAML file.
 ///
 /// # Errors
-/// Where it holds none, or one that makes no sense.
+/// Fails if the file has no instance types, or an invalid one.
 pub fn load(path: &Path) -> Result<Vec<InstanceType>, ReadError> {
     of_text(&path.display().to_string(), &super::read_to_string(path)?)
 }
 
-/// Reads the text of such a file, by whatever name people know it.
+/// Reads instance types from text. `name` identifies the input in errors.
 ///
 /// # Errors
-/// As [`load`].
+/// See [`load`].
 pub fn of_text(name: &str, text: &str) -> Result<Vec<InstanceType>, ReadError> {
     parse(text).map_err(|trouble| trouble.of(name))
 }
 
-/// Reads the text of such a file.
+/// Parses and validates instance types.
 pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, LineError> {
     let types = read(text, Syntax::Flow, std::marker::PhantomData::<Vec<InstanceType>>);
     let mut types =
@@ -84,17 +84,17 @@ pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, LineError> {
         let wrong =
             |problem: &str| LineError::from(Cause::Malformed(format!("instance type {:?} {problem}", type_.name)));
         if type_.offerings.iter().filter_map(|offering| offering.price).any(|price| !price.is_finite() || price < 0.0) {
-            return Err(wrong("has a price below 0"));
+            return Err(wrong("has a negative or non-finite price"));
         }
         if type_.offerings.is_empty() {
-            return Err(wrong("has no offerings, so that it can be had nowhere"));
+            return Err(wrong("has no offerings"));
         }
         if type_.offerings.iter().any(|offering| offering.price.is_none()) {
             return Err(wrong("has an offering without a Price"));
         }
         let asked = type_.offerings.iter().flat_map(|offering| &offering.requirements);
         if let Some(other) = asked.into_iter().find(|one| one.operator != "In") {
-            return Err(wrong(&format!("has an offering with the operator {:?}, and not In", other.operator)));
+            return Err(wrong(&format!("has an offering with operator {:?}, but only In is supported", other.operator)));
         }
         if type_.resource_slices.iter().flat_map(|slice| &slice.devices).any(|device| device.name.is_empty()) {
             return Err(wrong("has a device without a name in its resourceSlices"));
@@ -102,12 +102,12 @@ pub(super) fn parse(text: &str) -> Result<Vec<InstanceType>, LineError> {
         type_.resources.entry("pods".to_owned()).or_insert(Quantity::from_units(PODS));
     }
     if types.is_empty() {
-        return Err(Cause::Malformed("there is no instance type in it".to_owned()).into());
+        return Err(Cause::Malformed("no instance types found".to_owned()).into());
     }
     Ok(types)
 }
 
-/// As the simulation takes it. The labels of a type are those of its offers together.
+/// Converts to the simulation's type. Its requirements include the union of its offerings' requirements.
 impl From<InstanceType> for belay_simulate::InstanceType {
     fn from(of: InstanceType) -> Self {
         let mut requirements = vec![Requirement::one_of(INSTANCE_TYPE, vec![of.name.clone()])];

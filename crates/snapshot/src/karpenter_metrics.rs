@@ -1,7 +1,7 @@
-//! Karpenter's own metrics: prices, and where its consolidation came to nothing.
+//! Parses prices and consolidation failures from Karpenter's metrics.
 //!
-//! Their names are those of `pkg/controllers/disruption/metrics.go` of Karpenter 1.15, and of
-//! `pkg/controllers/metrics/metrics.go` and `pkg/providers/instancetype/metrics.go` of aws/karpenter-provider-aws.
+//! The metric names come from `pkg/controllers/disruption/metrics.go` in Karpenter 1.15, and from
+//! `pkg/controllers/metrics/metrics.go` and `pkg/providers/instancetype/metrics.go` in aws/karpenter-provider-aws.
 
 #[cfg(test)]
 mod tests;
@@ -13,16 +13,16 @@ use belay_simulate::{KarpenterMetrics, ReportedOffering, ReportedType};
 use super::error::{Cause, LineError, ReadError};
 use super::source::Source;
 
-/// What `unread` calls them.
+/// The kind under which the metrics appear in `unread`.
 pub const KIND: &str = "KarpenterMetrics";
 
 /// The error for text that contains no Karpenter metric.
-pub const NONE: &str = "no metric of Karpenter's is in it; it has to hold what Karpenter answers at /metrics";
+pub const NONE: &str = "no Karpenter metrics found; expected the output of Karpenter's /metrics endpoint";
 
-/// Reads a file with what Karpenter answered at `/metrics`.
+/// Reads a file that contains the output of Karpenter's `/metrics` endpoint.
 ///
 /// # Errors
-/// Where it holds none of Karpenter's metrics, or one that makes no sense.
+/// Fails if the file has no Karpenter metrics, or an invalid sample.
 pub fn load(path: &Path) -> Result<KarpenterMetrics, ReadError> {
     let all = || {
         let (mut text, mut samples) = (Source::Path(path.to_owned()).open()?, Samples::default());
@@ -37,11 +37,11 @@ pub fn load(path: &Path) -> Result<KarpenterMetrics, ReadError> {
     all().map_err(|trouble: LineError| trouble.of(&path.display().to_string()))
 }
 
-/// What lines in Prometheus' text format have told; absent until one of them is Karpenter's.
+/// A line-by-line parser for the Prometheus text format. Contains `None` until it reads a Karpenter metric.
 #[derive(Default)]
 pub struct Samples(Option<KarpenterMetrics>);
 
-/// Notes a sample; absent where it lacks a label.
+/// A function that records a sample. It returns `None` if the sample lacks a label.
 type Note = fn(&mut KarpenterMetrics, &Sample<'_>) -> Option<()>;
 
 impl Samples {
@@ -72,18 +72,18 @@ impl Samples {
             "cloudprovider_instance_type_offering_available" => {
                 |all, one| one.offering(all).map(|of| of.available = one.value > 0.0)
             }
-            // Where it knows no price, it says 0.
+            // Karpenter reports 0 if the price is unknown.
             "cloudprovider_instance_type_offering_price_estimate" => {
                 |all, one| one.offering(all).map(|of| of.price = (one.value > 0.0).then_some(one.value))
             }
             _ => return Ok(()),
         };
         let noted = Sample::parse(rest).filter(|_| is_whole).and_then(|sample| note(metrics, &sample));
-        noted.ok_or_else(|| format!("a sample of karpenter_{name} lacks a label, its number or the end of its line"))
+        noted.ok_or_else(|| format!("invalid sample of karpenter_{name}: missing label, value or trailing newline"))
     }
 }
 
-/// What stands behind a metric's name. No label of those that are read has a comma or a quotation mark in its value.
+/// The labels and value of a sample. Assumes that no label value in these metrics has a comma or quotation mark.
 struct Sample<'a> {
     labels: &'a str,
     value: f64,
@@ -100,7 +100,7 @@ impl<'a> Sample<'a> {
         self.labels.split(',').find_map(|pair| pair.trim().strip_prefix(key)?.strip_prefix("=\"")?.strip_suffix('"'))
     }
 
-    /// Counts it where it is about nodes with pods, as plans are: not about empty or drifted ones.
+    /// Adds the value to `count` if it is about nodes with pods, as plans are. Ignores empty and drifted nodes.
     fn add_to(&self, count: &mut u64) -> Option<()> {
         if matches!(self.label("consolidation_type")?, "multi" | "single") {
             *count = count.saturating_add(self.value as u64);

@@ -1,8 +1,8 @@
 //! Reads dumps, snapshots, manifests and list responses into the objects that the simulation needs.
 //!
-//! [`read`] takes what `kubectl` writes, dumps of whole clusters, and snapshots, and gives the objects that the planner
-//! reads, each once, by kind, namespace and name, whatever the order of the files. Text is read object
-//! by object, so that what is in memory is what was found, not what was read.
+//! [`read`] accepts `kubectl` output, cluster dumps and snapshots. It returns each object once, sorted by kind,
+//! namespace and name, regardless of file order. Input is streamed one object at a time, so memory use depends on the
+//! retained objects and not on the input size.
 
 mod anonymise;
 mod batch;
@@ -49,35 +49,35 @@ use self::error::LineError;
 use self::store::Store;
 use self::text::Text;
 
-/// Bytes by which is seen what is no text at all: an archive says so within the first 512.
+/// Number of leading bytes used to detect binary input. An archive's signature is within the first 512.
 const BEGIN: usize = 512;
 
-/// What is known of a cluster besides its objects.
+/// Everything that was read about a cluster, except its objects.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Read {
-    /// What the newest snapshot says of itself, if there is one.
+    /// The header of the newest snapshot in the input, if any.
     pub header: Option<Header>,
     /// Belay's own configurations.
     pub configurations: Vec<Configuration>,
-    /// The kinds that were read, also those of which there was no object.
+    /// The kinds that were read, including those with no objects.
     pub kinds: BTreeSet<Kind>,
-    /// Objects that were there in several states, of which the one that was read last counts.
+    /// Objects that appeared in conflicting versions. The version that was read last is used.
     pub contradiction: Option<Contradiction>,
-    /// What is odd about single files, in sentences.
+    /// Warnings about individual files.
     pub oddities: Vec<String>,
 }
 
 impl Read {
-    /// These are Karpenter's metrics, whatever was known of them before.
+    /// Sets Karpenter's metrics, replacing any earlier metrics or read failure.
     pub fn set_karpenter_metrics(&mut self, metrics: KarpenterMetrics) {
         let header = self.header.get_or_insert_with(|| Header::new(None));
         header.unread.retain(|unread| unread.kind != karpenter_metrics::KIND);
         header.karpenter_metrics = Some(metrics);
     }
 
-    /// What somebody ought to know who relies on it.
+    /// Returns the warnings to show to the user.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        let nothing = self.kinds.is_empty().then(|| "the input has no object of a kind that a plan reads".to_owned());
+        let nothing = self.kinds.is_empty().then(|| "the input has no objects of any kind that Belay uses".to_owned());
         self.oddities.iter().cloned().chain(self.contradiction.as_ref().map(ToString::to_string)).chain(nothing)
     }
 }
@@ -85,15 +85,14 @@ impl Read {
 /// A cluster that was read.
 #[derive(Debug, Default)]
 pub struct Cluster {
-    /// What is known of it.
     pub about: Read,
     objects: Store,
 }
 
-/// Reads the objects of all sources, and gives each.
+/// Reads all sources and calls `take` with each object.
 ///
 /// # Errors
-/// Where a source is no text with objects.
+/// Fails if a source cannot be read or does not contain valid objects.
 pub fn read(sources: &[Source], take: &mut dyn FnMut(Object)) -> Result<Read, ReadError> {
     let cluster = Cluster::read(sources)?;
     let about = cluster.about.clone();
@@ -101,10 +100,10 @@ pub fn read(sources: &[Source], take: &mut dyn FnMut(Object)) -> Result<Read, Re
     Ok(about)
 }
 
-/// A small file as a whole, however it was saved.
+/// Reads a small file into a string, in any supported encoding or compression.
 ///
 /// # Errors
-/// Where it is no text, or empty, or longer than any object.
+/// Fails if the file is not text, is empty, or exceeds the size limit for one object.
 pub fn read_to_string(path: &Path) -> Result<String, ReadError> {
     let all = || {
         let mut text = Source::Path(path.to_owned()).open()?;
@@ -121,7 +120,7 @@ impl Cluster {
     /// Reads the objects of all sources.
     ///
     /// # Errors
-    /// Where a source is no text with objects.
+    /// Fails if a source cannot be read or does not contain valid objects.
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
         let mut gathering = Collector::default();
         let mut oddities = Vec::new();
@@ -131,10 +130,10 @@ impl Cluster {
                 let text = file.open().map_err(LineError::from);
                 let read = text.and_then(|text| read_text(text, file.is_of_folder, &mut gathering));
                 if !read.map_err(|trouble| trouble.of(&file.name()))? {
-                    oddities.push(format!("{} is empty; the command that wrote it may have failed", file.name()));
+                    oddities.push(format!("{} is empty; the command that produced it may have failed", file.name()));
                 }
                 if std::mem::take(&mut gathering.may_be_cut) {
-                    oddities.push(format!("{} ends in the middle of a line; it may have been cut off", file.name()));
+                    oddities.push(format!("{} does not end with a newline and may be truncated", file.name()));
                 }
             }
         }
@@ -143,10 +142,10 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Reads what one text holds, by whatever name people know it.
+    /// Reads the objects from a reader. `name` identifies the input in errors.
     ///
     /// # Errors
-    /// Where it holds no objects.
+    /// Fails if the input does not contain valid objects.
     pub fn of_text(name: &str, text: impl io::Read) -> Result<Self, ReadError> {
         let mut gathering = Collector::default();
         let read = source::unpacked(text).map_err(LineError::from);
@@ -160,20 +159,20 @@ impl Cluster {
         Self { about: Read { header, configurations, kinds, contradiction, oddities: Vec::new() }, objects: store }
     }
 
-    /// Gives the objects: by kind, then by namespace and name.
+    /// Calls `take` with each object, sorted by kind, namespace and name.
     ///
     /// # Errors
-    /// Never, unless Belay has a defect.
+    /// Fails only if Belay has a bug.
     pub fn give(self, take: &mut dyn FnMut(Object)) -> Result<(), ReadError> {
         for object in self.objects.into_each() {
-            take(object.map_err(|error| LineError::from(Cause::Malformed(error.to_string())).of("what was read"))?);
+            take(object.map_err(|error| LineError::from(Cause::Malformed(error.to_string())).of("the input"))?);
         }
         Ok(())
     }
 }
 
-/// Reads a text. One of a folder may hold anything that is well-formed, or nothing; one that was named holds objects.
-/// False where there is no text.
+/// Reads one file, and returns `false` if it is empty. A file in a directory can be empty or contain any well-formed
+/// text, but a file that the user specified must contain objects.
 fn read_text(mut text: Text<'_>, is_of_folder: bool, gathering: &mut Collector) -> Result<bool, LineError> {
     let is_empty = text.byte(BEGIN)?.is_none() && text.rest().trim_ascii().is_empty();
     if let Some(cause) = stray_lines::no_text(text.rest()) {

@@ -12,9 +12,9 @@ use crate::kinds::TypeMeta;
 use crate::syntax::Syntax;
 
 /// The name of the input in errors.
-const SOURCE: &str = "the API server's answer";
+const SOURCE: &str = "the API server's response";
 
-/// A page of a list. Its objects are decoded one by one, straight into what the planner reads of them.
+/// A page of a list response. Each item is decoded directly into the fields that the planner reads.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Page<'a> {

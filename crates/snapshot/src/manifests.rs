@@ -1,7 +1,6 @@
-//! Manifests: what somebody is about to apply, and the pods that would come of it.
+//! Reads manifests and computes the pods that applying them would create.
 //!
-//! They are read from files as a cluster is. But their objects may lack a namespace or a name, and what they say of a
-//! status does not count.
+//! Manifests are read like cluster dumps, except that objects can lack a namespace or name, and status is ignored.
 
 mod replicas;
 #[cfg(test)]
@@ -18,10 +17,10 @@ use super::error::LineError;
 use super::workload::{Manifest, Workload, WorkloadKind};
 use super::{ReadError, Source, limits, read_text, source};
 
-/// The label by which the API server tells a namespace's name to selectors.
+/// The label that the API server sets on a namespace so that selectors can match its name.
 const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 
-/// The kinds whose objects are in a namespace, of those that manifests may hold beside workloads.
+/// The namespaced kinds that manifests can contain, other than workloads.
 const NAMESPACED: [Kind; 7] = [
     Kind::DaemonSet,
     Kind::Event,
@@ -36,51 +35,52 @@ const NAMESPACED: [Kind; 7] = [
 #[derive(Debug)]
 pub struct Manifests {
     all: Vec<Manifest>,
-    /// The sources that hold no workload and no DaemonSet.
+    /// The sources that contain no workload or DaemonSet.
     without_pods: Vec<String>,
 }
 
-/// What applying manifests would make.
+/// The objects that applying the manifests would create.
 #[derive(Debug, Default)]
 pub struct Applied {
     /// Pods, before admission.
     pub pods: Vec<Pod>,
-    /// DaemonSets, whose pods hang on the nodes.
+    /// DaemonSets, whose pods depend on the nodes.
     pub daemon_sets: Vec<DaemonSet>,
-    /// All else that the planner reads.
+    /// All other objects that the planner reads.
     pub objects: NewObjects,
-    /// What makes no pod, in sentences.
+    /// Warnings for the user, such as workloads that create no pods.
     pub remarks: Vec<String>,
 }
 
-/// Objects of manifests, and claims that controllers would make, by kind, namespace and name.
+/// Objects from manifests and the PersistentVolumeClaims that controllers would create, by kind, namespace and name.
 #[derive(Debug, Default)]
 pub struct NewObjects(BTreeMap<(Kind, String, String), NewObject>);
 
 #[derive(Debug)]
 struct NewObject {
     object: Object,
-    /// A controller makes it, and only where there is none of its name.
+    /// Whether a controller creates the object, which it does only if none with that name exists.
     is_made: bool,
 }
 
-/// Manifests make more than is simulated.
+/// An error for manifests that exceed the simulation's limits.
 #[derive(Debug, Error)]
 pub enum LimitExceeded {
     /// Too many pods.
     #[error(
-        "with {workload} the manifests make {pods} pods, and at most {} are simulated; ask about fewer replicas",
+        "{workload} brings the manifests to {pods} pods, which exceeds the limit of {}; reduce the number of replicas",
         limits::REPLICAS
     )]
     Pods {
-        /// With which it became so.
+        /// The workload that exceeded the limit.
         workload: String,
-        /// How many there are with it.
+        /// The total number of pods, including that workload's.
         pods: u64,
     },
-    /// Too large ones.
+    /// The pods are too large in total.
     #[error(
-        "with {0} the pods of the manifests are more than {mebibytes} MiB together; ask about fewer replicas",
+        "{0} brings the total size of the manifests' pods above the limit of {mebibytes} MiB; reduce the number of \
+         replicas",
         mebibytes = limits::OF_REPLICAS >> 20
     )]
     Bytes(String),
@@ -90,7 +90,7 @@ impl Manifests {
     /// Reads all sources.
     ///
     /// # Errors
-    /// Where a source is no text with objects.
+    /// Fails if a source cannot be read or does not contain valid objects.
     pub fn read(sources: &[Source]) -> Result<Self, ReadError> {
         Source::ensure_stdin_once(sources)?;
         let mut gathering = Collector::of_manifests();
@@ -109,10 +109,10 @@ impl Manifests {
         Ok(Self { all: gathering.manifests, without_pods })
     }
 
-    /// Reads what one text holds, by whatever name people know it.
+    /// Reads manifests from a reader. `name` identifies the input in errors.
     ///
     /// # Errors
-    /// Where it holds no objects.
+    /// Fails if the input does not contain valid objects.
     pub fn of_text(name: &str, text: impl std::io::Read) -> Result<Self, ReadError> {
         let mut gathering = Collector::of_manifests();
         let read = source::unpacked(text).map_err(LineError::from);
@@ -120,10 +120,10 @@ impl Manifests {
         Ok(Self { all: gathering.manifests, without_pods: Vec::new() })
     }
 
-    /// What they would make, those without a namespace in this one. Of an object that is there twice the last counts.
+    /// Returns the objects that the manifests would create, with `namespace` as the default. The last duplicate wins.
     ///
     /// # Errors
-    /// Where that is too much.
+    /// Fails if the pods exceed the limit on their number or total size.
     pub fn apply(self, namespace: &str) -> Result<Applied, LimitExceeded> {
         let mut applied = Applied::default();
         let mut workloads: Vec<Workload> = Vec::new();
@@ -153,7 +153,7 @@ impl Manifests {
         }
         applied.daemon_sets = daemon_sets.into_values().collect();
         applied.remarks =
-            self.without_pods.iter().map(|name| format!("{name} holds nothing that makes pods")).collect();
+            self.without_pods.iter().map(|name| format!("{name} contains no pods or workloads")).collect();
         applied.remarks.extend(applied.objects.0.values().filter_map(|new| without_requests(&new.object)));
         applied.make(&workloads, &places)?;
         Ok(applied)
@@ -166,7 +166,7 @@ impl Manifest {
     }
 }
 
-/// Kubernetes allows a claim for nothing, but it is seldom meant.
+/// Returns a warning for a ResourceClaim or template without requests, which is valid but rarely intended.
 fn without_requests(object: &Object) -> Option<String> {
     let (spec, path) = match object {
         Object::ResourceClaim(claim) => (&claim.spec, "spec"),
@@ -175,7 +175,7 @@ fn without_requests(object: &Object) -> Option<String> {
     };
     let (kind, meta) = (object.kind().name(), object.metadata());
     let remark =
-        || format!("{kind} {}/{} asks for no device: it has no {path}.devices.requests", meta.namespace, meta.name);
+        || format!("{kind} {}/{} requests no devices: {path}.devices.requests is empty", meta.namespace, meta.name);
     spec.devices.requests.is_empty().then(remark)
 }
 
@@ -183,7 +183,7 @@ fn key(object: &Object) -> (Kind, String, String) {
     (object.kind(), object.metadata().namespace.clone(), object.metadata().name.clone())
 }
 
-/// An object as the API server would store it, also one that was saved from a cluster with all that it had there.
+/// Returns the object as the API server would create it, without state left over from an export.
 fn created(mut object: Object, namespace: &str) -> Object {
     let is_namespaced = NAMESPACED.contains(&object.kind());
     let meta = object.metadata_mut();
@@ -204,7 +204,7 @@ fn created(mut object: Object, namespace: &str) -> Object {
 }
 
 impl Applied {
-    /// Makes the pods of workloads, of which those with names have these places.
+    /// Creates the pods of `workloads`. `places` maps each named workload to its index.
     fn make(
         &mut self,
         workloads: &[Workload],
@@ -213,7 +213,7 @@ impl Applied {
         let has_own_name = |workload: &Workload| workload.kind == WorkloadKind::Pod && !workload.is_generated;
         let of_pods = workloads.iter().filter(|one| has_own_name(one));
         let taken: HashSet<(&str, &str)> = of_pods.map(|pod| (&*pod.namespace, &*pod.name)).collect();
-        // Workloads of one name go on counting, so that no two entries are called the same.
+        // Workloads with the same name share a counter, so that pod names are unique.
         let mut counts: HashMap<(&str, &str), u64> = HashMap::new();
         let (mut pods, mut bytes) = (0, 0);
         for (place, workload) in workloads.iter().enumerate() {
@@ -225,7 +225,7 @@ impl Applied {
             };
             let template = workload.template.as_ref().or_else(|| referred(workload.referred.as_ref()?));
             let Some(template) = template.filter(|_| *replicas > 0) else {
-                self.remarks.push(format!("{called} makes no pod: {}", why_none(workload)));
+                self.remarks.push(format!("{called} creates no pods: {}", why_none(workload)));
                 continue;
             };
             let maker = ReplicaBuilder::new(workload, template, place);
@@ -260,18 +260,18 @@ impl Applied {
 fn why_none(workload: &Workload) -> String {
     match (&workload.referred, workload.kind) {
         (_, WorkloadKind::Job | WorkloadKind::CronJob) if workload.replicas == 0 => {
-            "its parallelism or its completions are 0".to_owned()
+            "parallelism or completions is 0".to_owned()
         }
-        _ if workload.replicas == 0 => "its replicas are 0".to_owned(),
-        (Some(name), _) => format!("its workloadRef, the Deployment {name}, is not among the manifests"),
-        (None, _) => "it names no containers; is its indentation right?".to_owned(),
+        _ if workload.replicas == 0 => "replicas is 0".to_owned(),
+        (Some(name), _) => format!("workloadRef refers to Deployment {name}, which is not in the manifests"),
+        (None, _) => "no containers found; check the indentation of the pod spec".to_owned(),
     }
 }
 
 impl NewObjects {
-    /// Heeds an object of the cluster: what is bound or allocated there stays so, whatever is applied.
+    /// Merges an existing cluster object into its manifest. An object that is bound or allocated is not replaced.
     pub fn meet(&mut self, existing: &Object) {
-        // Most are pods, for which no key is to be made.
+        // Most objects are pods, so avoid allocating a key for them.
         if self.0.is_empty() || existing.kind() == Kind::Pod {
             return;
         }
@@ -287,7 +287,7 @@ impl NewObjects {
             self.0.remove(&key);
             return;
         }
-        // Applying leaves the labels that others set, and the object is the one that others refer to.
+        // Applying preserves labels that others set, and the identity that other objects refer to.
         let (meta, old) = (new.object.metadata_mut(), existing.metadata());
         for (key, value) in &old.labels {
             meta.labels.entry(key.clone()).or_insert_with(|| value.clone());
@@ -296,7 +296,7 @@ impl NewObjects {
         meta.creation_timestamp = old.creation_timestamp;
     }
 
-    /// Those that are left to be given after the cluster's.
+    /// Returns the remaining objects, which the caller adds after the cluster's objects.
     pub fn into_each(self) -> impl Iterator<Item = Object> {
         self.0.into_values().map(|new| new.object)
     }

@@ -1,9 +1,9 @@
-//! YAML as programs write it, read quickly.
+//! A fast parser for the subset of YAML that tools generate.
 //!
-//! What `kubectl get -o yaml` prints has one entry a line, indented by spaces, with plain, quoted and literal values. That
-//! is most of what is read, and a parser of all YAML takes many times as long for it. So this one reads that much, and
-//! refuses all else as [`NeedsFullParser`]: never is a text read here that means something else to a whole parser (see the tests).
-//! What is passed over is looked at only as far as is needed to find its end.
+//! `kubectl get -o yaml` prints one entry per line, indented with spaces, with plain, quoted and literal scalars. Most
+//! input has this form, and a full YAML parser is many times slower. This parser returns [`NeedsFullParser`] for
+//! anything else, and never gives a different result than the full parser (see the tests). Ignored values are scanned
+//! only to find their end.
 
 mod lines;
 mod scalar;
@@ -21,13 +21,13 @@ pub(super) use self::lines::belongs;
 use self::lines::{Line, Lines};
 use self::scalar::{Scalar, entry, is_item};
 
-/// The text is not as programs write it, or not what is asked for: a whole parser says which.
+/// An error for text that is unsupported or does not match the target type. The full parser determines which.
 #[derive(Debug)]
 pub(super) struct NeedsFullParser;
 
 impl fmt::Display for NeedsFullParser {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("this is not written as programs write YAML")
+        f.write_str("input requires the full YAML parser")
     }
 }
 
@@ -39,7 +39,7 @@ impl de::Error for NeedsFullParser {
     }
 }
 
-/// Reads a text that is one map or list.
+/// Parses text that is a single map or list.
 pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Result<S::Value, NeedsFullParser> {
     if has_lone_return(text.as_bytes()) {
         return Err(NeedsFullParser);
@@ -49,31 +49,31 @@ pub(super) fn read<'de, S: DeserializeSeed<'de>>(text: &'de str, seed: S) -> Res
     if lines.line.is_some() { Err(NeedsFullParser) } else { Ok(value) }
 }
 
-/// To YAML a carriage return ends a line by itself, too.
+/// Returns whether the text has a carriage return without a line feed, which YAML also treats as a line break.
 fn has_lone_return(text: &[u8]) -> bool {
     memchr_iter(b'\r', text).any(|at| text.get(at + 1) != Some(&b'\n'))
 }
 
-/// A value that is to be read.
+/// A value that has not been parsed yet.
 struct Node<'a, 'de> {
     lines: &'a mut Lines<'de>,
-    /// How far its own lines are indented at least.
+    /// The minimum indentation of the value's lines.
     floor: usize,
     place: Place<'de>,
 }
 
-/// Where a value stands.
+/// The position at which a value starts.
 #[derive(Clone, Copy)]
 enum Place<'de> {
-    /// Behind a key or a dash, on their line.
+    /// On the same line as its key or dash.
     Behind(&'de str),
-    /// On the lines below. The list that is a key's value may be indented as the key is.
+    /// On the following lines. A list that is a key's value can have the same indentation as the key.
     Below { is_value: bool },
-    /// On the line at hand, and those below.
+    /// On the current line, continuing below.
     Here,
 }
 
-/// What a value is.
+/// The type of a value.
 enum Shape<'de> {
     Scalar(Scalar<'de>),
     Map { indent: usize },
@@ -81,7 +81,7 @@ enum Shape<'de> {
 }
 
 impl<'de> Node<'_, 'de> {
-    /// What it is. Its first line is at hand then, or the one behind a value of one line.
+    /// Determines the value's type. Advances to the first line of a collection, or to the line after a scalar.
     fn shape(&mut self) -> Result<Shape<'de>, NeedsFullParser> {
         if let Place::Behind(text) = self.place {
             let scalar = match text {
@@ -89,7 +89,7 @@ impl<'de> Node<'_, 'de> {
                 _ => Scalar::of(text)?,
             };
             self.lines.next()?;
-            // Else the value goes on there.
+            // An indented next line would continue the scalar, which is not supported.
             return if self.at_hand().is_some() { Err(NeedsFullParser) } else { Ok(Shape::Scalar(scalar)) };
         }
         if let Place::Below { is_value } = self.place {
@@ -106,7 +106,7 @@ impl<'de> Node<'_, 'de> {
         Ok(if is_item(text) { Shape::List { indent } } else { Shape::Map { indent } })
     }
 
-    /// The line at hand, if it belongs to the value.
+    /// Returns the current line if it belongs to the value.
     fn at_hand(&self) -> Option<Line<'de>> {
         self.lines.line.filter(|line| line.indent >= self.floor)
     }
@@ -118,7 +118,6 @@ impl<'de> Node<'_, 'de> {
         }
     }
 
-    /// Passes over it.
     fn skip(self) -> Result<(), NeedsFullParser> {
         let is_list = matches!(self.place, Place::Below { is_value: true });
         if matches!(self.place, Place::Here) && self.at_hand().is_none_or(|line| is_item(line.text)) {
@@ -127,7 +126,7 @@ impl<'de> Node<'_, 'de> {
         if let Place::Behind(text) = self.place {
             match text.as_bytes() {
                 [quote @ (b'"' | b'\''), ..] if Scalar::of(text).is_err() => {
-                    // It goes on below, up to another quote.
+                    // The quoted string continues on the following lines.
                     let last = self.lines.skip(self.floor, false);
                     return if last.as_bytes().last() == Some(quote) {
                         self.lines.next()
@@ -221,7 +220,7 @@ impl<'de> Deserializer<'de> for Node<'_, 'de> {
 struct Entries<'a, 'de> {
     lines: &'a mut Lines<'de>,
     indent: usize,
-    /// What stands behind the last key.
+    /// The text after the most recent key.
     value: &'de str,
 }
 

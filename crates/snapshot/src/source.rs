@@ -1,5 +1,4 @@
-//! Where input comes from: files, folders of them and standard input, plain or compressed, in the encodings in which
-//! editors and shells save text.
+//! Opens files, directories and standard input, and handles gzip and the encodings that editors and shells use.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Cursor, Read};
@@ -13,29 +12,28 @@ use super::error::{Cause, LineError, ReadError};
 use super::limits;
 use super::text::Text;
 
-/// Of a folder, files of these names count.
+/// Extensions of the files that are read from a directory.
 const EXTENSIONS: [&str; 3] = [".yaml", ".yml", ".json"];
 
-/// With which compressed text begins (RFC 1952).
+/// The gzip magic number (RFC 1952).
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
-/// Bytes of a file that are read at once where it is compressed.
+/// Size of the read buffer for compressed input.
 const PACKED: usize = 64 << 10;
 
-/// What people know `-` by.
+/// The name of `-` in messages.
 const STDIN: &str = "standard input";
 
-/// Where objects come from.
+/// A source of objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// A file, or a folder of them.
+    /// A file or directory.
     Path(PathBuf),
-    /// Standard input.
     Stdin,
 }
 
 impl From<PathBuf> for Source {
-    /// `-` is standard input, as for kubectl.
+    /// Treats `-` as standard input, as kubectl does.
     fn from(path: PathBuf) -> Self {
         if path.as_os_str() == "-" { Self::Stdin } else { Self::Path(path) }
     }
@@ -44,25 +42,25 @@ impl From<PathBuf> for Source {
 /// A file of a source.
 #[derive(Debug)]
 pub(super) struct Found {
-    /// Absent for standard input.
+    /// `None` for standard input.
     path: Option<PathBuf>,
-    /// A folder may hold files of others, too.
+    /// Whether the file was found in a directory, which can also contain unrelated files.
     pub(super) is_of_folder: bool,
 }
 
 impl Source {
-    /// Refuses to read standard input twice.
+    /// Fails if standard input is specified more than once.
     pub(super) fn ensure_stdin_once(sources: &[Self]) -> Result<(), ReadError> {
         let is_twice = sources.iter().filter(|source| **source == Self::Stdin).count() > 1;
         if is_twice { Err(LineError::from(Cause::Twice).of(STDIN)) } else { Ok(()) }
     }
 
-    /// There is a file at this path, and in a folder it would count.
+    /// Returns whether `path` is an existing file with a supported extension.
     pub fn is_file_of_objects(path: &Path) -> bool {
         counts(&path.to_string_lossy().to_lowercase()) && path.is_file()
     }
 
-    /// What people know it by.
+    /// Returns the name to use in messages.
     pub(super) fn name(&self) -> String {
         match self {
             Self::Path(path) => path.display().to_string(),
@@ -70,7 +68,7 @@ impl Source {
         }
     }
 
-    /// The text of a source that is no folder.
+    /// Opens a source that is not a directory.
     pub(super) fn open(self) -> Result<Text<'static>, Cause> {
         match self {
             Self::Path(path) => Found { path: Some(path), is_of_folder: false }.open(),
@@ -78,7 +76,7 @@ impl Source {
         }
     }
 
-    /// Its files, those of a folder in the order of their names.
+    /// Lists the source's files. Files in a directory are sorted by name.
     pub(super) fn files(&self) -> Result<Vec<Found>, ReadError> {
         let Self::Path(path) = self else { return Ok(vec![Found { path: None, is_of_folder: false }]) };
         if !path.is_dir() {
@@ -93,8 +91,8 @@ impl Source {
     }
 }
 
-/// Collects what counts in a folder and those in it. What is hidden does not, and no link to a folder is followed: it may
-/// lead back.
+/// Recursively collects the supported files in a directory. Skips hidden entries, and symlinks to directories because
+/// they can form cycles.
 fn walk(folder: &Path, files: &mut Vec<Found>) -> Result<(), ReadError> {
     let refused = |error: io::Error| LineError::from(Cause::Io(error)).of(&folder.display().to_string());
     let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
@@ -121,12 +119,11 @@ fn counts(name: &str) -> bool {
 }
 
 impl Found {
-    /// What people know it by.
+    /// Returns the name to use in messages.
     pub(super) fn name(&self) -> String {
         self.path.as_ref().map_or_else(|| STDIN.to_owned(), |path| path.display().to_string())
     }
 
-    /// Its text.
     pub(super) fn open(&self) -> Result<Text<'static>, Cause> {
         let Some(path) = &self.path else { return unpacked(io::stdin().lock()) };
         let file = File::open(path)?;
@@ -137,7 +134,7 @@ impl Found {
     }
 }
 
-/// The text of what may be compressed.
+/// Opens the input as text, decompressing it if it is gzip.
 pub(super) fn unpacked<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
     let (begin, input) = begin(input)?;
     if begin.starts_with(&GZIP) {
@@ -148,7 +145,7 @@ pub(super) fn unpacked<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
     }
 }
 
-/// Counts what is read.
+/// A reader that counts bytes.
 struct Counted<R> {
     input: R,
     bytes: u64,
@@ -162,7 +159,7 @@ impl<R: Read> Read for Counted<R> {
     }
 }
 
-/// Unpacks a text, unless it is far longer than its packed form allows.
+/// A gzip reader that fails if the compression ratio exceeds the limit.
 struct Unpacked<R> {
     text: MultiGzDecoder<BufReader<Counted<R>>>,
     bytes: u64,
@@ -180,7 +177,7 @@ impl<R: Read> Read for Unpacked<R> {
     }
 }
 
-/// The text as UTF-8, without a byte order mark.
+/// Converts the input to UTF-8 without a byte order mark.
 fn decoded<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
     let (begin, mut input) = begin(input)?;
     match encoding(&begin) {
@@ -194,7 +191,7 @@ fn decoded<'a>(input: impl Read + 'a) -> Result<Text<'a>, Cause> {
     }
 }
 
-/// UTF-16 by its mark, or by the NUL that is half of every letter of ASCII; absent for UTF-8.
+/// Detects UTF-16 from its byte order mark or from the NUL byte in each ASCII character. Returns `None` for UTF-8.
 fn encoding(begin: &[u8]) -> Option<&'static Encoding> {
     match *begin {
         [0xff, 0xfe, ..] => Some(UTF_16LE),
@@ -205,7 +202,7 @@ fn encoding(begin: &[u8]) -> Option<&'static Encoding> {
     }
 }
 
-/// The first four bytes, and all.
+/// Returns the first four bytes, and a reader for the entire input.
 fn begin<'a>(mut input: impl Read + 'a) -> Result<(Vec<u8>, impl Read + 'a), Cause> {
     let mut begin = Vec::with_capacity(4);
     input.by_ref().take(4).read_to_end(&mut begin).map_err(Cause::of_reading)?;

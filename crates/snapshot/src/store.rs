@@ -1,4 +1,4 @@
-//! Objects while input is read, each as short as a snapshot has it: as values, 150,000 pods would take some times as much.
+//! Stores objects as compact JSON while input is read. As structs, 150,000 pods would use several times more memory.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -9,28 +9,28 @@ use serde::de::DeserializeSeed as _;
 use super::error::Cause;
 use super::limits;
 
-/// Objects that were read, in any order and perhaps several times.
+/// The objects that were read, unsorted and possibly with duplicates.
 #[derive(Debug, Default)]
 pub(super) struct Store {
     entries: Vec<Entry>,
     bytes: usize,
 }
 
-/// What stands between a namespace and a name: less than what either has, so that both together sort as one after the other.
+/// Separator between namespace and name. It sorts before any valid character, so keys sort by namespace, then name.
 const BETWEEN: char = '\0';
 
-/// Bytes that are more than most objects need.
+/// Initial buffer size in bytes, which is enough for most objects.
 const ROOM: usize = 4096;
 
-/// An object.
+/// A stored object.
 #[derive(Debug)]
 pub(super) struct Entry {
     kind: Kind,
-    /// When it was created, in seconds.
+    /// `creationTimestamp` in Unix seconds.
     created: Option<i64>,
-    /// `resourceVersion`, which can be compared for one object.
+    /// `resourceVersion`, which is comparable between versions of the same object.
     version: Option<u64>,
-    /// The object as JSON, so long, then its namespace and its name.
+    /// The object as JSON, followed by its namespace and name.
     text: Box<str>,
     json: usize,
 }
@@ -40,7 +40,7 @@ impl Entry {
         let metadata = object.metadata();
         if metadata.name.is_empty() {
             return Err(Cause::Malformed(format!(
-                "this {} has no name, as those of a cluster have",
+                "{} has no metadata.name, which is required in a cluster dump",
                 object.kind().name()
             )));
         }
@@ -52,17 +52,16 @@ impl Entry {
         Ok(Self { created, version: metadata.resource_version.parse().ok(), ..entry })
     }
 
-    /// An object of this name, as JSON.
+    /// Creates an entry from an object's JSON.
     pub(super) fn new(kind: Kind, mut text: String, namespace: &str, name: &str) -> Self {
         let json = text.len();
         text.push_str(namespace);
         text.push(BETWEEN);
         text.push_str(name);
-        // A copy, since what is cut short may keep its room.
+        // Copy the text, because shrinking the allocation may not free its spare capacity.
         Self { kind, created: None, version: None, text: Box::from(text.as_str()), json }
     }
 
-    /// Its kind.
     pub(super) fn kind(&self) -> Kind {
         self.kind
     }
@@ -75,12 +74,12 @@ impl Entry {
         self.text.get(..self.json).unwrap_or_default()
     }
 
-    /// By kind, namespace and name.
+    /// Returns the key that sorts by kind, namespace and name.
     fn place(&self) -> (Kind, &str) {
         (self.kind, self.name())
     }
 
-    /// Whether this or another state of the object is the newer one, as far as they tell.
+    /// Compares two versions of an object. The newer one is greater, and they are equal if their metadata does not show it.
     fn age(&self, other: &Self) -> Ordering {
         let compare =
             |mine: Option<u64>, other: Option<u64>| mine.zip(other).map_or(Ordering::Equal, |(a, b)| a.cmp(&b));
@@ -89,12 +88,12 @@ impl Entry {
     }
 }
 
-/// Objects that were there in two states of which neither says that it is the newer one.
+/// Objects that appeared in different versions without metadata that shows which is newer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contradiction {
-    /// How many.
+    /// The number of conflicts.
     pub objects: usize,
-    /// The first, like `Pod shop/web-1`.
+    /// The first conflicting object, such as `Pod shop/web-1`.
     pub first: String,
 }
 
@@ -102,19 +101,23 @@ impl fmt::Display for Contradiction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { objects, first } = self;
         match objects {
-            1 => write!(f, "{first} is there in two states; what was read last counts"),
-            _ => write!(f, "{objects} objects are there in two states, {first} among them; what was read last counts"),
+            1 => write!(f, "{first} appears more than once with different content; using the last occurrence"),
+            _ => write!(
+                f,
+                "{objects} objects, including {first}, appear more than once with different content; using the last \
+                 occurrence of each"
+            ),
         }
     }
 }
 
 impl Store {
-    /// How many there are, for [`Store::truncate`].
+    /// Returns the number of entries, for [`Store::truncate`].
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Forgets what came later.
+    /// Removes all entries after the first `length`.
     pub(super) fn truncate(&mut self, length: usize) {
         self.bytes -= self.entries.drain(length.min(self.entries.len())..).map(|entry| entry.text.len()).sum::<usize>();
     }
@@ -125,7 +128,7 @@ impl Store {
         if self.bytes > limits::KEPT { Err(Cause::TooMany) } else { Ok(()) }
     }
 
-    /// Puts them in order and keeps the newest state of each; where none says that it is, the one read last.
+    /// Sorts the entries and keeps the newest version of each object. If that is unknown, keeps the one that was read last.
     pub(super) fn settle(&mut self) -> Option<Contradiction> {
         self.entries.sort_by(|one, other| one.place().cmp(&other.place()));
         let mut contradiction: Option<Contradiction> = None;
@@ -147,17 +150,17 @@ impl Store {
         contradiction
     }
 
-    /// Their kinds, and what is kept of them as JSON.
+    /// Returns the kind and JSON of each object.
     pub(super) fn lines(&self) -> impl Iterator<Item = (Kind, &str)> {
         self.entries.iter().map(|entry| (entry.kind, entry.json()))
     }
 
-    /// The same, forgetting each.
+    /// Like [`Store::lines`], but frees each entry as it is returned.
     pub(super) fn into_lines(self) -> impl Iterator<Item = (Kind, String)> {
         self.entries.into_iter().map(|entry| (entry.kind, entry.json().to_owned()))
     }
 
-    /// Gives them one by one, and forgets each.
+    /// Deserializes the objects one at a time, and frees each entry as it is returned.
     pub(super) fn into_each(self) -> impl Iterator<Item = Result<Object, serde_json::Error>> {
         self.entries.into_iter().map(|entry| object(&entry))
     }

@@ -1,18 +1,18 @@
-//! Lines that stand in files instead of objects, or beside them: what shells and programs say, tables, pages.
+//! Recognizes text that is not part of an object: shell prompts, log output, error messages, tables and HTML.
 
 use super::error::Cause;
 
-/// How much of a line is shown.
+/// Maximum number of characters of a line that an error quotes.
 const SHOWN: usize = 80;
 
-/// With which archives and compressed files begin that are not read: zip, xz, zstd, bzip2, and tar by its first file's name
-/// and what stands behind it.
+/// Magic numbers of unsupported formats: zip, xz, zstd and bzip2. The tar signature follows the first file name, and is
+/// checked separately.
 const PACKED: [&[u8]; 4] = [b"PK\x03\x04", b"\xfd7zXZ\0", b"\x28\xb5\x2f\xfd", b"BZh9"];
 
-/// What is said of a line that YAML cannot place.
-pub(super) const TAB: &str = "a tab stands here, and YAML is indented by spaces";
+/// The error for a line that is indented with a tab.
+pub(super) const TAB: &str = "found a tab, but YAML must be indented with spaces";
 
-/// What begins what kubectl and the API server say when they fail.
+/// Prefixes of error messages from kubectl and the API server.
 const FAILURES: [&str; 5] = [
     "Error from server",
     "error: ",
@@ -21,7 +21,7 @@ const FAILURES: [&str; 5] = [
     "No resources found",
 ];
 
-/// What is wrong with what a file begins with, where it is no text.
+/// Returns an error if the first bytes of a file show that it is not text.
 pub(super) fn no_text(begin: &[u8]) -> Option<Cause> {
     if PACKED.iter().any(|packed| begin.starts_with(packed)) || begin.get(257..262) == Some(b"ustar") {
         return Some(Cause::Packed);
@@ -30,9 +30,9 @@ pub(super) fn no_text(begin: &[u8]) -> Option<Cause> {
     (nuls > 0).then_some(Cause::Nul)
 }
 
-/// What is wrong with a line that should be an entry of an object, without its indentation.
+/// Returns an error if an unindented line cannot be an entry of an object.
 pub(super) fn problem(line: &[u8]) -> Option<Cause> {
-    // Most are one, and need no closer look.
+    // Fast path: most lines are ordinary entries.
     let word = line.split(|byte| !byte.is_ascii_alphanumeric()).next().unwrap_or_default();
     let is_entry = line.get(word.len()) == Some(&b':') && !word.is_empty();
     if is_entry && !matches!(word, b"Warning" | b"error") {
@@ -69,14 +69,14 @@ pub(super) fn problem(line: &[u8]) -> Option<Cause> {
     (is_prompt || !is_entry).then(|| Cause::StrayLine(shown(text)))
 }
 
-/// The heads of a table, like `NAME   STATUS   ROLES`.
+/// Returns whether the line is a table header, such as `NAME   STATUS   ROLES`.
 fn is_table(text: &str) -> bool {
     let is_head = |word: &str| word.bytes().all(|byte| byte.is_ascii_uppercase() || b"-()".contains(&byte));
     let mut words = text.split_whitespace();
     matches!(words.next(), Some("NAME" | "NAMESPACE" | "LAST")) && words.all(is_head)
 }
 
-/// A line of a log as Kubernetes' programs write them (`klog`), like `W1224 12:00:00.000000    1234 warnings.go:70] …`.
+/// Returns whether the line is `klog` output, such as `W1224 12:00:00.000000    1234 warnings.go:70] …`.
 fn is_log(text: &str) -> bool {
     let begin: Vec<u8> = text.bytes().take(6).collect();
     matches!(begin.as_slice(), [b'I' | b'W' | b'E' | b'F', digits @ .., b' '] if digits.len() == 4 && digits.iter().all(u8::is_ascii_digit))

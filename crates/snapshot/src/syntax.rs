@@ -6,16 +6,16 @@ use serde_json::error::Category;
 use crate::error::Malformed;
 use crate::{full_yaml, plain};
 
-/// How a text is written.
+/// The syntax of an object's text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Syntax {
-    /// As JSON, or as YAML with its braces.
+    /// JSON or flow-style YAML.
     Flow,
-    /// As YAML by indentation.
+    /// Block-style YAML.
     Block,
 }
 
-/// Reads quickly what is written as programs write it, and slowly all else.
+/// Parses with the fast YAML or JSON parser, and falls back to the full YAML parser.
 pub(super) fn read<'de, S: DeserializeSeed<'de> + Copy>(
     text: &'de str,
     syntax: Syntax,
@@ -30,7 +30,7 @@ pub(super) fn read<'de, S: DeserializeSeed<'de> + Copy>(
             let message = message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message);
             Malformed { line: error.line().max(1) as u64, message: message.to_owned() }
         };
-        // It may be YAML with braces, as `kubectl get -o kyaml` writes it.
+        // After a JSON syntax error, try flow-style YAML, which `kubectl get -o kyaml` writes.
         if error.classify() == Category::Data {
             Err(wrong())
         } else {

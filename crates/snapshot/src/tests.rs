@@ -11,7 +11,6 @@ use belay_simulate::objects::Object;
 use super::*;
 use belay_testing::Folder;
 
-/// Reads what is at these paths.
 fn read_paths(paths: &[&Path]) -> Result<(Vec<Object>, Read), String> {
     let sources: Vec<Source> = paths.iter().map(|path| Source::from(path.to_path_buf())).collect();
     let mut objects = Vec::new();
@@ -19,7 +18,7 @@ fn read_paths(paths: &[&Path]) -> Result<(Vec<Object>, Read), String> {
     Ok((objects, about))
 }
 
-/// Reads a file of these bytes. An error names no folder.
+/// Reads `bytes` from a temporary file, and strips the directory from errors.
 fn read_bytes(name: &str, bytes: &[u8]) -> Result<(Vec<Object>, Read), String> {
     let folder = Folder::new();
     let file = folder.path().join(name);
@@ -27,7 +26,7 @@ fn read_bytes(name: &str, bytes: &[u8]) -> Result<(Vec<Object>, Read), String> {
     read_paths(&[&file]).map_err(|error| error.replace(&format!("{}/", folder.path().display()), ""))
 }
 
-/// What objects are called, like `Pod shop/web-1`.
+/// Returns the objects' names, such as `Pod shop/web-1`.
 fn names(objects: &[Object]) -> Vec<String> {
     let name = |object: &Object| match &*object.metadata().namespace {
         "" => format!("{} {}", object.kind().name(), object.metadata().name),

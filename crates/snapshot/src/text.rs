@@ -1,4 +1,4 @@
-//! Text that is had piece by piece, however long it is.
+//! A buffered reader for streaming input of any length.
 
 use std::io::Read;
 
@@ -7,16 +7,16 @@ use memchr::{memchr, memchr_iter};
 use super::error::Cause;
 use super::limits;
 
-/// Bytes that are asked for at once: many enough for system calls not to count, and few against what an object may have.
+/// Bytes per read: large enough to amortize system calls, and small compared with the object size limit.
 const CHUNK: u64 = 256 << 10;
 
-/// Text of which a part is at hand. Offsets count from where reading stands.
+/// A sliding window over the input. Offsets are relative to the current position.
 pub(super) struct Text<'a> {
     input: Box<dyn Read + 'a>,
     buffer: Vec<u8>,
     at: usize,
     line: u64,
-    /// Where to go back to, and its line.
+    /// The saved position and its line number.
     kept: Option<(usize, u64)>,
     ended: bool,
     left: u64,
@@ -35,27 +35,27 @@ impl<'a> Text<'a> {
         }
     }
 
-    /// The same, with another number for its first line.
+    /// Sets the number of the first line.
     pub(super) fn with_first_line(self, line: u64) -> Self {
         Self { line, ..self }
     }
 
-    /// The line where reading stands, from 1.
+    /// Returns the 1-based number of the current line.
     pub(super) fn line(&self) -> u64 {
         self.line
     }
 
-    /// The line of the byte at this offset.
+    /// Returns the line number of the byte at `offset`.
     pub(super) fn line_at(&self, offset: usize) -> u64 {
         self.line + lines(&self.rest()[..offset.min(self.rest().len())])
     }
 
-    /// What is at hand.
+    /// Returns the buffered bytes from the current position.
     pub(super) fn rest(&self) -> &[u8] {
         &self.buffer[self.at..]
     }
 
-    /// Gets more at hand; false at the end.
+    /// Reads another chunk into the buffer. Returns `false` at the end of the input.
     pub(super) fn more(&mut self) -> Result<bool, Cause> {
         if self.ended {
             return Ok(false);
@@ -82,7 +82,7 @@ impl<'a> Text<'a> {
         Ok(!self.ended)
     }
 
-    /// The byte at this offset; absent behind the end.
+    /// Returns the byte at `offset`, or `None` past the end of the input.
     pub(super) fn byte(&mut self, offset: usize) -> Result<Option<u8>, Cause> {
         while self.rest().len() <= offset {
             if !self.more()? {
@@ -92,7 +92,7 @@ impl<'a> Text<'a> {
         Ok(self.rest().get(offset).copied())
     }
 
-    /// Where the line ends that has this offset: behind its line feed, or at the end.
+    /// Returns the offset after the next line feed from `offset`, or the end of the input.
     pub(super) fn line_end(&mut self, offset: usize) -> Result<usize, Cause> {
         let mut seen = offset;
         loop {
@@ -106,19 +106,19 @@ impl<'a> Text<'a> {
         }
     }
 
-    /// Goes on by so many bytes.
+    /// Advances the current position by `bytes`.
     pub(super) fn advance(&mut self, bytes: usize) {
         let bytes = bytes.min(self.rest().len());
         self.line += lines(&self.rest()[..bytes]);
         self.at += bytes;
     }
 
-    /// Notes where reading stands, to go back to.
+    /// Saves the current position for [`Text::rewind`].
     pub(super) fn keep(&mut self) {
         self.kept = Some((self.at, self.line));
     }
 
-    /// Goes back there, unless that is too far away.
+    /// Returns to the checkpoint. Returns `false` if it was discarded because the document is too large.
     pub(super) fn go_back(&mut self) -> bool {
         let Some((at, line)) = self.kept.take() else { return false };
         (self.at, self.line) = (at, line);

@@ -7,12 +7,12 @@ use belay_simulate::{Builder, Options};
 use super::Read;
 
 impl Read {
-    /// The kind was read, even if there was no object of it: that only a snapshot and the cluster itself tell.
+    /// Returns whether the kind was read. For a kind with no objects, this needs a header or an empty typed list.
     pub fn has_read(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind) || self.header.as_ref().is_some_and(|header| header.has_read(kind))
     }
 
-    /// Tells a builder which kinds were read and what Karpenter says; the rules of the cluster's own release.
+    /// Passes the kinds that were read and Karpenter's metrics to the builder. Returns options for the cluster's version.
     pub fn configure_builder(&self, builder: &mut Builder) -> Options {
         Kind::ALL.iter().filter(|kind| self.has_read(**kind)).for_each(|kind| builder.has_read(*kind));
         let header = self.header.as_ref();
@@ -21,8 +21,8 @@ impl Read {
         Options { kubernetes_version, ..Options::default() }
     }
 
-    /// Says of what is missing in the input also why, where that is known. `besides` are what is no kind of the planner's,
-    /// and what cannot be told without each.
+    /// Appends the reason, if known, to each entry in `unread`. `besides` lists inputs that are not planner kinds, each
+    /// with a message about its effect. They are added to `unread` if the header reports them as not read.
     pub fn add_unread_reasons(&self, besides: &[(&str, &str)], unread: &mut Vec<Unread>) {
         let besides = besides.iter().filter(|(kind, _)| self.why_unread(kind).is_some());
         unread.extend(besides.map(|&(kind, message)| Unread { kind: kind.to_owned(), message: message.to_owned() }));
@@ -33,7 +33,7 @@ impl Read {
         }
     }
 
-    /// Why the kind of this name was not read, where that is known.
+    /// Returns the reason why `kind` was not read, if known.
     pub fn why_unread(&self, kind: &str) -> Option<&str> {
         let unread = self.header.iter().flat_map(|header| &header.unread);
         unread.into_iter().find(|unread| unread.kind == kind).map(|unread| unread.message.as_str())

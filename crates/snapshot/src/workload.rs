@@ -1,4 +1,4 @@
-//! What makes pods, as a manifest has it: of each kind how many, and from which template.
+//! Parses the replica count and pod template from workload manifests.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -13,13 +13,13 @@ use crate::syntax::{Syntax, read};
 /// An object of a manifest.
 #[derive(Debug)]
 pub(super) enum Manifest {
-    /// A pod, or what makes some number of them.
+    /// A pod or a workload that creates pods.
     Workload(Box<Workload>),
-    /// Another one that the planner reads.
+    /// Any other object that the planner reads.
     Object(Object),
 }
 
-/// A kind of objects that are pods, or make some number of them.
+/// A kind that is a pod or creates pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum WorkloadKind {
     Pod,
@@ -33,7 +33,7 @@ pub(super) enum WorkloadKind {
 }
 
 impl WorkloadKind {
-    /// The kind of this name in this API group.
+    /// Returns the workload kind for an API group and kind name.
     pub(super) fn of(group: &str, kind: &str) -> Option<Self> {
         Some(match (group, kind) {
             ("", "Pod") => Self::Pod,
@@ -49,41 +49,41 @@ impl WorkloadKind {
     }
 }
 
-/// A pod, or what makes some.
+/// A pod or a workload that creates pods.
 #[derive(Clone, Debug)]
 pub(super) struct Workload {
     pub(super) kind: WorkloadKind,
-    /// Empty where the manifest names none.
+    /// Empty if the manifest specifies none.
     pub(super) namespace: String,
-    /// Its `name`, else its `generateName` without the hyphen at its end.
+    /// The `name`, or otherwise the `generateName` without its trailing hyphen.
     pub(super) name: String,
-    /// It has only a `generateName`: each time it is there, it is another one.
+    /// Whether it has only a `generateName`, which makes each occurrence a separate object.
     pub(super) is_generated: bool,
-    /// How many pods run at once.
+    /// The number of pods that run concurrently.
     pub(super) replicas: u64,
-    /// Absent where the manifest has none.
+    /// `None` if the manifest has no template with containers.
     pub(super) template: Option<Template>,
-    /// The Deployment from which a Rollout has its template (`workloadRef`).
+    /// The Deployment that provides a Rollout's template (`workloadRef`).
     pub(super) referred: Option<String>,
-    /// A StatefulSet's `volumeClaimTemplates`, by their names.
+    /// A StatefulSet's `volumeClaimTemplates`, each with the template's name.
     pub(super) volume_claim_templates: Vec<PersistentVolumeClaim>,
     /// The ordinal of a StatefulSet's first pod.
     pub(super) first_ordinal: u64,
-    /// The pods of a Job have an index each.
+    /// Whether it is a Job with `completionMode: Indexed`.
     pub(super) is_indexed: bool,
 }
 
-/// What pods are made from.
+/// A pod template.
 #[derive(Clone, Debug)]
 pub(super) struct Template {
     pub(super) labels: BTreeMap<String, String>,
     pub(super) annotations: Annotations,
     pub(super) spec: PodSpec,
-    /// The claims of its `ephemeral` volumes, by the volumes' names.
+    /// The PersistentVolumeClaims of its `ephemeral` volumes, each with the volume's name.
     pub(super) ephemeral: Vec<PersistentVolumeClaim>,
 }
 
-/// An object or a template with a `spec` of this type. Charts leave much of it `null`.
+/// An object or template with a `spec` of type `S`. Fields are optional because Helm charts often render `null`.
 #[derive(Deserialize)]
 struct Written<S> {
     metadata: Option<Meta>,
@@ -100,7 +100,7 @@ struct Meta {
     annotations: Option<Annotations>,
 }
 
-/// The `spec` of all kinds but Pod, whose pods' `spec` is read as `P`.
+/// The `spec` of every kind except Pod. `P` is the type of the pod template's `spec`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Spec<P> {
@@ -125,7 +125,7 @@ struct WorkloadRef {
     name: Option<String>,
 }
 
-/// What the planner does not read of a pod's volumes, as the claims of a cluster's pods are there already.
+/// Volume fields that the planner omits, because the claims of a cluster's pods already exist.
 #[derive(Deserialize)]
 struct Volumes {
     volumes: Option<Vec<Volume>>,
@@ -143,7 +143,7 @@ struct Ephemeral {
     volume_claim_template: Option<Written<PersistentVolumeClaimSpec>>,
 }
 
-/// The `spec` that says how many pods there are, if the kind has one, and the pods' template.
+/// The workload's `spec`, if the kind has one, and the pod template.
 type Parts<P> = (Option<Spec<P>>, Option<Written<P>>);
 
 fn parts<P: DeserializeOwned>(kind: WorkloadKind, text: &str, syntax: Syntax) -> Result<Parts<P>, Malformed> {
@@ -166,7 +166,7 @@ impl Workload {
         let is_generated = name.is_none();
         let name = name.or_else(|| Some(meta.generate_name?.trim_end_matches('-').to_owned()));
         let Some(name) = name.filter(|name| !name.is_empty()) else {
-            return Err(Malformed { line: 1, message: format!("this {kind:?} has neither name nor generateName") });
+            return Err(Malformed { line: 1, message: format!("{kind:?} has no metadata.name or metadata.generateName") });
         };
         let (spec, template) = parts::<PodSpec>(kind, text, syntax)?;
         let volumes = parts::<Volumes>(kind, text, syntax)?.1.and_then(|template| template.spec?.volumes);

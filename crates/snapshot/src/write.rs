@@ -1,4 +1,4 @@
-//! Snapshots: a list of what the planner reads, one object a line, so that two of them can be compared line by line.
+//! Writes snapshots: a list of the objects that the planner reads, one per line so that snapshots can be diffed.
 
 use std::io::{self, Write};
 
@@ -11,7 +11,7 @@ use super::header::{self, Header};
 use super::{Cluster, Read};
 
 impl Read {
-    /// What a snapshot of this says of itself.
+    /// Builds the header for a snapshot of this input.
     fn header(&self) -> Header {
         let mut header = self.header.clone().unwrap_or_else(|| Header::new(None));
         header.format = super::FORMAT;
@@ -29,7 +29,7 @@ impl Cluster {
     /// Writes a snapshot, which [`Cluster::read`] reads.
     ///
     /// # Errors
-    /// Where it cannot be written.
+    /// Fails if writing to `out` fails.
     pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         write!(out, "{{\"apiVersion\":\"v1\",\"kind\":\"List\",\"items\":[")?;
         let mut comma = "";
@@ -54,7 +54,7 @@ fn text(value: &impl Serialize) -> io::Result<String> {
     Ok(serde_json::to_string(value)?)
 }
 
-/// What is kept of an object means the same in all versions that are read.
+/// Returns the kind's v1 API version. The stored fields have the same meaning in every supported version.
 fn api_version(kind: Kind) -> String {
     if kind.group().is_empty() { "v1".to_owned() } else { format!("{}/v1", kind.group()) }
 }

@@ -1,4 +1,4 @@
-//! What configurations are to hold, given authorities of somebody else's.
+//! Tests the desired `caBundle` for externally managed CAs.
 
 use jiff::SignedDuration;
 
@@ -30,7 +30,7 @@ fn live(bundles: &[Vec<u8>]) -> Vec<LiveCaBundle> {
     bundles.map(|(place, bundle)| LiveCaBundle { entry: entry(place), ca_bundle: bundle.clone() }).collect()
 }
 
-/// What a process wants that begins with this.
+/// Returns the desired bundle of a process that has just started.
 fn at_first(given: &[Certificate], bundles: &[Vec<u8>]) -> DesiredBundle {
     let live = live(bundles);
     ExternalCa::begin(given, &live, day_one()).wanted(given, &live, day_one())
@@ -57,7 +57,7 @@ fn an_authority_that_is_not_given_any_more_stays_for_ten_minutes_from_then() {
     assert!(memory.wanted(&given, &during, after(9)).targets.is_empty());
     let wanted = memory.wanted(&given, &during, after(10));
     assert_eq!((wanted.ca_bundle, wanted.targets.len(), wanted.until), (pem(&[&new]), 2, None));
-    // What a process that starts now finds, it counts from now.
+    // A restart starts the grace period again.
     let wanted = ExternalCa::begin(&given, &during, after(10)).wanted(&given, &during, after(10));
     assert_eq!(wanted.until, Some(after(20)));
 }
@@ -73,7 +73,7 @@ fn one_of_many_authorities_that_is_not_given_any_more_stays_as_long_as_a_single_
         let wanted = memory.wanted(&others, &live(std::slice::from_ref(&bundle)), day_one());
         let kept = pem(&others.iter().chain([&many[0]]).collect::<Vec<_>>());
         assert_eq!((wanted.ca_bundle, wanted.until), (kept, Some(after(10))));
-        // All of them replaced at once.
+        // Replace all CAs together.
         let wanted = memory.wanted(std::slice::from_ref(&new), &live(std::slice::from_ref(&bundle)), after(1));
         assert_eq!(Certificate::readable_from_pem(&wanted.ca_bundle).len(), 21);
     }
@@ -85,9 +85,9 @@ fn at_first_what_every_entry_trusts_is_kept_and_what_an_edit_put_into_one_is_not
     let expired = Ca::generate("old", day_one() - SignedDuration::from_hours(400 * 24)).unwrap();
     let new_only = pem(&[&given[0]]);
     for (what, bundles, expected) in [
-        ("what all trust", vec![pem(&[&old]), pem(&[&old])], pem(&[&given[0], &old])),
-        ("beside a new entry", vec![pem(&[&old]), vec![], pem(&[&old])], pem(&[&given[0], &old])),
-        ("beside garbage", vec![b"garbage".to_vec(), pem(&[&old])], pem(&[&given[0], &old])),
+        ("trusted by all", vec![pem(&[&old]), pem(&[&old])], pem(&[&given[0], &old])),
+        ("with a new entry", vec![pem(&[&old]), vec![], pem(&[&old])], pem(&[&given[0], &old])),
+        ("with garbage", vec![b"garbage".to_vec(), pem(&[&old])], pem(&[&given[0], &old])),
         ("half written", vec![pem(&[&given[0], &old]), pem(&[&old])], pem(&[&given[0], &old])),
         ("an edit of one entry", vec![pem(&[&given[0]]), pem(&[&given[0], &foreign])], new_only.clone()),
         ("an edit and what all trust", vec![pem(&[&old, &foreign]), pem(&[&old])], pem(&[&given[0], &old])),
@@ -131,9 +131,9 @@ fn what_comes_back_is_given_and_what_is_not_given_once_more_begins_anew() {
     let wanted = memory.wanted(&both, &found, after(9));
     assert_eq!((wanted.ca_bundle, wanted.until), (pem(&[&new, &old]), None));
     assert_eq!(memory.wanted(&one, &found, after(12)).until, Some(after(22)));
-    // As it does after a clock was set back.
+    // It also restarts if the clock is set back.
     assert_eq!(memory.wanted(&one, &found, after(2)).until, Some(after(12)));
-    // What nobody can use goes at once.
+    // An expired CA is dropped immediately.
     let late = after(366 * 24 * 60);
     assert_eq!(memory.wanted(&one, &found, late).until, None);
 }
@@ -142,10 +142,10 @@ fn what_comes_back_is_given_and_what_is_not_given_once_more_begins_anew() {
 fn authorities_that_nobody_could_trust_are_told() {
     let (client, good) = (pem(&[&certificate_of_a_client()]), pem(&[&ca()]));
     for (name, text, now, expected) in [
-        ("nothing", &b""[..], day_one(), "holds no certificate that is valid now and"),
-        ("a client's", &client[..], day_one(), "holds no certificate that is valid now and"),
-        ("an expired one", &good[..], after(366 * 24 * 60), "holds no certificate that is valid now and"),
-        ("half of one", &good[..good.len() / 2], day_one(), "does not hold PEM certificates"),
+        ("empty", &b""[..], day_one(), "contains no currently valid CA"),
+        ("client certificate", &client[..], day_one(), "contains no currently valid CA"),
+        ("expired", &good[..], after(366 * 24 * 60), "contains no currently valid CA"),
+        ("truncated", &good[..good.len() / 2], day_one(), "does not contain valid PEM certificates"),
     ] {
         let error = authorities(text, now).expect_err(name).to_string();
         assert!(error.contains(expected), "{name}: {error}");

@@ -1,4 +1,4 @@
-//! What a replica makes of files, situation by situation.
+//! Tests how a replica reacts to changes in its mounted files.
 
 use jiff::SignedDuration;
 
@@ -13,7 +13,7 @@ fn replica() -> Mounted {
     Mounted::new(vec![NAME.to_owned()])
 }
 
-/// Entries that trust these authorities each.
+/// Builds one webhook entry for each list of trusted CAs.
 fn live(entries: &[&[&Ca]]) -> Vec<LiveCaBundle> {
     let entry = |place: usize, authorities: &[&Ca]| LiveCaBundle {
         entry: Entry { kind: ConfigKind::Mutating, config: "belay".into(), webhook: format!("w{place}.belay.dev") },
@@ -35,7 +35,7 @@ fn a_first_pair_is_served_at_once_and_is_ready_when_the_bundles_accept_it() {
     let tick = replica.tick(&files(&ca, NAME), &live(&[&[&other]]), day_one()).unwrap();
     assert!(matches!(tick, Tick::Switched(_)));
     let error = replica.ready(&live(&[&[&ca], &[&other]]), day_one()).unwrap_err().to_string();
-    assert!(error.contains("w1.belay.dev: the serving certificate does not verify"), "{error}");
+    assert!(error.contains("w1.belay.dev: the serving certificate failed verification"), "{error}");
     replica.ready(&live(&[&[&ca], &[&other, &ca]]), day_one()).unwrap();
 }
 
@@ -62,9 +62,9 @@ fn a_pair_of_an_authority_that_is_not_trusted_yet_waits_and_what_goes_back_does_
         assert!(matches!(replica.tick(&new, live, now), Ok(Tick::Held { .. })));
     }
     assert!(matches!(replica.tick(&new, &both, after(110)), Ok(Tick::Held { until }) if until == after(110) + SETTLE));
-    // The old files again, as by a rollback: nothing waits any more.
+    // Rolling back to the old files discards the candidate.
     assert!(matches!(replica.tick(&old, &both, after(120)), Ok(Tick::Unchanged)));
-    assert!(matches!(replica.tick(&new, &both, after(240)), Ok(Tick::Held { .. })), "it waits anew");
+    assert!(matches!(replica.tick(&new, &both, after(240)), Ok(Tick::Held { .. })), "the wait restarts");
     assert!(matches!(replica.tick(&new, &both, after(360)), Ok(Tick::Switched(_))));
 }
 
@@ -75,7 +75,7 @@ fn a_pair_takes_over_at_once_where_only_it_is_trusted_or_the_old_one_has_expired
     replica.tick(&files(&ca, NAME), &live(&[&[&ca]]), day_one()).unwrap();
     assert!(matches!(replica.tick(&files(&next, NAME), &live(&[&[&next]]), after(10)), Ok(Tick::Switched(_))));
 
-    // The pair of the first ten days is over; its authority is not.
+    // The served pair has expired after ten days, but its CA is still valid.
     let late = day_one() + SignedDuration::from_hours(11 * 24);
     let later = files_from(&ca, NAME, late);
     assert!(matches!(replica.tick(&later, &live(&[&[&ca, &next]]), late), Ok(Tick::Switched(_))));

@@ -1,4 +1,4 @@
-//! Every fault that files can have, and the text that a person reads about it.
+//! Tests validation of mounted files and its error messages.
 
 use jiff::SignedDuration;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
@@ -17,12 +17,12 @@ pub(crate) fn authority() -> Ca {
     Ca::generate("somebody's", day_one()).unwrap()
 }
 
-/// Files of a new leaf for the name, valid from the first day for ten days.
+/// Returns the files of a new leaf for `name`, valid for ten days from `day_one`.
 pub(crate) fn files(ca: &Ca, name: &str) -> Files {
     files_from(ca, name, day_one())
 }
 
-/// Files of a new leaf for the name, valid from this moment for ten days.
+/// Returns the files of a new leaf for `name`, valid for ten days from `not_before`.
 pub(crate) fn files_from(ca: &Ca, name: &str, not_before: Timestamp) -> Files {
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
     set_validity(&mut params, Validity { not_before, not_after: not_before + 10 * DAY });
@@ -35,12 +35,12 @@ pub(crate) fn files_from(ca: &Ca, name: &str, not_before: Timestamp) -> Files {
     }
 }
 
-/// A certificate that signed itself, without usages, for the name from this moment for ten days.
+/// Returns a self-signed certificate for `name` without key usages, valid for ten days from `not_before`.
 pub(crate) fn self_signed(name: &str, not_before: Timestamp) -> rcgen::Certificate {
     self_signed_by(&KeyPair::generate().unwrap(), name, not_before, |_| {})
 }
 
-/// The same with this key and more.
+/// Like [`self_signed`], with a given key and a hook to change the parameters.
 fn self_signed_by(
     key: &KeyPair,
     name: &str,
@@ -53,7 +53,7 @@ fn self_signed_by(
     params.self_signed(key).unwrap()
 }
 
-/// A certificate that nobody takes for a server's or an authority's.
+/// Returns a certificate that is neither a serving certificate nor a CA.
 pub(crate) fn certificate_of_a_client() -> Certificate {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(rcgen::DnType::CommonName, "a client");
@@ -130,7 +130,7 @@ fn a_leaf_leads_to_its_authority_by_intermediates_that_follow_it() {
 
 type Authority = (String, rcgen::Issuer<'static, KeyPair>);
 
-/// An authority that may sign others for so many days, self-signed or signed by another one with this key.
+/// Returns a CA that is valid for `days`. It is self-signed unless `by` gives an issuer and a key for the new CA.
 fn rcgen_authority(name: &str, days: i32, by: Option<(&Authority, KeyPair)>) -> Authority {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(rcgen::DnType::CommonName, name);
@@ -161,7 +161,7 @@ fn a_fault_of_the_chain_is_told_in_the_same_words_as_time_goes_by() {
     parse(&files, day_one()).unwrap();
     let over = |seconds| parse(&files, day_one() + 6 * DAY + SignedDuration::from_secs(seconds)).unwrap_err();
     assert_eq!(over(0), over(10));
-    assert!(over(0).to_string().contains("of its chain expired at 2026-03-06T10:00:00Z"), "{}", over(0));
+    assert!(over(0).to_string().contains("in the chain expired at 2026-03-06T10:00:00Z"), "{}", over(0));
 }
 
 #[test]
@@ -177,54 +177,54 @@ fn every_fault_names_the_file_and_the_remedy() {
     let foreign = files(&other, NAME);
     let ca_pem = |ca: &Ca| ca.certificate().to_pem().into_bytes();
     let table: Vec<(&str, Files, Timestamp, &str)> = vec![
-        ("no certificate", with(&|it| it.certificate.clear()), day_one(), "no CERTIFICATE block in it"),
+        ("no certificate", with(&|it| it.certificate.clear()), day_one(), "no CERTIFICATE block found"),
         (
             "half a certificate",
             with(&|it| it.certificate = cut(&it.certificate)),
             day_one(),
-            "tls.crt does not hold PEM",
+            "tls.crt does not contain valid PEM",
         ),
-        ("no key", with(&|it| it.key.clear()), day_one(), "tls.key does not hold a PEM private key"),
-        ("half a key", with(&|it| it.key = cut(&it.key)), day_one(), "tls.key does not hold a PEM private key"),
+        ("no key", with(&|it| it.key.clear()), day_one(), "tls.key does not contain a valid PEM private key"),
+        ("half a key", with(&|it| it.key = cut(&it.key)), day_one(), "tls.key does not contain a valid PEM private key"),
         (
             "a key that is a certificate",
             with(&|it| it.key = it.certificate.clone()),
             day_one(),
-            "tls.key does not hold",
+            "tls.key does not contain",
         ),
         (
             "another's key",
             with(&|it| it.key = foreign.key.clone()),
             day_one(),
-            "tls.key does not belong to the certificate",
+            "tls.key does not match certificate",
         ),
-        ("another name", files(&ours, "x.ns.svc"), day_one(), "is not for w.ns.svc; issue one with that DNS name"),
+        ("another name", files(&ours, "x.ns.svc"), day_one(), "not valid for w.ns.svc; reissue it with that DNS name"),
         (
             "an hour early",
             good.clone(),
             day_one() - SignedDuration::from_hours(1),
-            "is not valid now but from 2026-03-01T10:00:00Z",
+            "is not yet valid (valid from 2026-03-01T10:00:00Z",
         ),
-        ("a day late", good.clone(), day_one() + 11 * DAY, "to 2026-03-11T10:00:00Z; renew it"),
+        ("a day late", good.clone(), day_one() + 11 * DAY, "to 2026-03-11T10:00:00Z); renew it"),
         (
             "another authority",
             with(&|it| it.authorities = ca_pem(&other)),
             day_one(),
-            "does not lead to an authority in ca.crt",
+            "does not chain to a CA in ca.crt",
         ),
         ("no authority", with(&|it| it.authorities.clear()), day_one(), "ca.crt is missing or empty"),
         (
             "no authority's certificate",
             with(&|it| it.authorities = b"garbage".to_vec()),
             day_one(),
-            "does not lead to an authority in ca.crt",
+            "does not chain to a CA in ca.crt",
         ),
     ];
     for (name, files, now, expected) in table {
         let error = parse(&files, now).expect_err(name).to_string();
         assert!(error.contains(expected), "{name}: {error}");
     }
-    // Every name is one that the API server may call by.
+    // The API server can call any of the names, so all are required.
     let names = [NAME.to_owned(), "w.other.svc".to_owned()];
     let error = Pair::parse(&good, &names, day_one()).unwrap_err();
     assert!(matches!(&error, PairError::NotForName { name, .. } if name == "w.other.svc"), "{error}");

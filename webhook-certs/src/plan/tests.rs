@@ -1,4 +1,4 @@
-//! The planner's table: one situation a row, and what is done about it.
+//! Tests the step that the planner returns in each situation.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -21,7 +21,7 @@ fn entry(kind: ConfigKind, webhook: &str) -> Entry {
     Entry { kind, config: "belay".into(), webhook: webhook.into() }
 }
 
-/// Two configurations with three entries, each holding what `bundle` gives for its place.
+/// Builds three entries in two configurations. `bundle` returns the `caBundle` for each index.
 fn live_with(bundle: impl Fn(usize) -> Vec<u8>) -> Vec<LiveCaBundle> {
     [
         entry(ConfigKind::Validating, "eviction.belay.dev"),
@@ -43,7 +43,7 @@ fn created(now: Timestamp) -> CaSecret {
     step.apply(None, "belay", now).unwrap().unwrap()
 }
 
-/// Plans against live configurations that hold the bundle, insists on `expected`, and applies it.
+/// Asserts that the planner returns `expected` when all bundles are in sync, and applies that step.
 fn then(secret: &CaSecret, expected: &Step, now: Timestamp) -> CaSecret {
     assert_eq!(&plan(Some(secret), &live(secret), now), expected);
     expected.apply(Some(secret), "belay", now).unwrap().unwrap()
@@ -77,7 +77,7 @@ fn a_rotation_publishes_waits_until_all_have_seen_it_activates_and_retires_a_lea
     assert_eq!(published.bundle.len(), 2);
     let next = published.next().unwrap().clone();
 
-    // One configuration after the other; nothing goes on before the last one holds it.
+    // The rotation does not continue until the last entry has the new bundle.
     let lagging = live_with(|place| if place == 2 { secret.bundle_pem() } else { published.bundle_pem() });
     let targets = vec![lagging[2].entry.clone()];
     let ca_bundle = published.bundle_pem();
@@ -174,7 +174,7 @@ fn an_outside_edit_while_the_next_authority_settles_starts_the_wait_over() {
     let recorded = step.apply(Some(&observed), "belay", soon).unwrap().unwrap();
     assert!(matches!(plan(Some(&recorded), &edited, soon), Step::PatchBundles { .. }));
 
-    // Repaired: had the first record stayed, the next one would activate here.
+    // The bundles are repaired. If the first timestamp had been kept, the next CA would be activated here.
     let later_on = later(due, SETTLE);
     let again = then(&recorded, &Step::Record(BundleStatus::AllHold), later_on);
     let wait = Step::Wait { until: later(later_on, SETTLE), reason: WaitReason::Settled };
@@ -199,7 +199,7 @@ fn a_deleted_secret_is_made_anew_and_goes_on_trusting_what_was_trusted() {
     assert_ne!(secret.active(), lost.active());
     assert!(secret.retiring().eq(&keep));
 
-    // Replicas cannot have moved over before the bundles hold the new authority, so the wait begins only then.
+    // Replicas cannot switch until the bundles contain the new CA, so the wait starts only then.
     let step = plan(Some(&secret), &live, later(now, days(30)));
     assert!(matches!(step, Step::PatchBundles { .. }), "{step:?}");
     let patched = later(now, days(30));
@@ -217,7 +217,7 @@ fn a_bundle_that_lacked_the_new_authority_puts_the_retirement_of_the_old_one_off
     let observed = then(&then(&secret, &Step::Publish, due), &Step::Record(BundleStatus::AllHold), due);
     let settled = later(due, SETTLE);
     let activated = then(&observed, &Step::Activate, settled);
-    // Somebody puts the old bundle back, and it stays: a replica there goes on with the old authority.
+    // One entry is reverted to the old bundle for ten days, so replicas keep using the old CA.
     let edited = live_with(|place| if place == 0 { secret.bundle_pem() } else { activated.bundle_pem() });
     let late = later(settled, days(10));
     let step = plan(Some(&activated), &edited, late);
@@ -255,7 +255,7 @@ fn an_authority_that_nobody_accepts_any_more_is_replaced_without_waiting() {
         ("made by a clock that was ahead", validity.not_before.checked_sub(days(30)).unwrap()),
     ] {
         let published = then(&secret, &Step::Publish, now);
-        // Not before it is trusted, however; then at once.
+        // The new CA is activated as soon as it is trusted, but not before.
         let step = plan(Some(&published), &live(&secret), now);
         assert!(matches!(step, Step::PatchBundles { .. }), "{what}: {step:?}");
         then(&published, &Step::Activate, now);
@@ -308,7 +308,7 @@ fn a_step_planned_for_another_secret_is_refused() {
         (Step::Activate, Some(&secret)),
     ] {
         let error = step.apply(secret, "belay", day_one()).unwrap_err();
-        assert!(error.to_string().starts_with(&format!("the step {} does not", step.name())), "{error}");
+        assert!(error.to_string().starts_with(&format!("rotation step {} no longer applies", step.name())), "{error}");
     }
     let wait = Step::Wait { until: day_one(), reason: WaitReason::Renewal };
     assert!(wait.apply(None, "belay", day_one()).unwrap().is_none());

@@ -1,4 +1,4 @@
-//! What a replica serves, situation by situation. Whole histories are in `tests/rotation`.
+//! Tests which leaf a replica serves in each situation. `tests/rotation` covers complete histories.
 
 use jiff::SignedDuration;
 
@@ -45,7 +45,7 @@ fn switched(tick: &Result<Tick, LeafError>) -> bool {
     matches!(tick, Ok(Tick::Switched(_)))
 }
 
-/// A replica that serves a leaf of the first Secret, and a second Secret that trusts the first.
+/// Returns a replica that serves a leaf from the first Secret, that Secret, and a second one that trusts it.
 fn serving() -> (Replica, CaSecret, CaSecret) {
     let first = first_secret();
     let mut replica = replica();
@@ -64,8 +64,8 @@ fn a_first_leaf_is_served_at_once_and_readiness_waits_for_the_bundles() {
     let text = replica.ready(&blank, day_one()).unwrap_err().to_string();
     assert_eq!(
         text,
-        "ValidatingWebhookConfiguration belay, webhook w1.belay.dev: its caBundle holds no certificate yet; the \
-         controller, or cert-manager's cainjector, fills it in"
+        "ValidatingWebhookConfiguration belay, webhook w1.belay.dev: caBundle contains no certificate; waiting for \
+         the Belay controller or cert-manager's cainjector to inject it"
     );
     replica.ready(&live(&[secret.bundle_pem(), secret.bundle_pem()]), day_one()).unwrap();
     replica.ready(&[], day_one()).unwrap();
@@ -155,7 +155,7 @@ fn an_expired_signer_is_an_error_and_what_was_served_stays() {
 #[test]
 fn a_clock_that_was_ahead_is_forgotten() {
     let (mut replica, _, second) = serving();
-    // A leaf from tomorrow is replaced, and a wait that began tomorrow begins now.
+    // A leaf dated tomorrow is replaced, and a wait that started tomorrow restarts now.
     let both = live(&[second.bundle_pem()]);
     assert!(!switched(&replica.tick(Some(&second), &both, after(DAY))));
     assert!(!switched(&replica.tick(Some(&second), &both, after(10))));

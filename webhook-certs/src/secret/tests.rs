@@ -10,7 +10,7 @@ fn ca() -> Ca {
     Ca::generate("belay", day_one()).unwrap()
 }
 
-/// A Secret in the middle of a rotation, with a retiring authority and a foreign key.
+/// Returns a Secret in the middle of a rotation, with a retiring CA and an unknown key.
 fn full() -> CaSecret {
     let mut secret = CaSecret::first(ca(), vec![ca().certificate().clone()]);
     let next = ca();
@@ -31,7 +31,7 @@ fn what_is_written_is_read_back_the_same_and_foreign_keys_stay() {
     assert_eq!(read.retiring().count(), 1);
 }
 
-/// Parsing what `secret` would write.
+/// Serializes and parses `secret`.
 fn full_like(secret: &CaSecret) -> CaSecret {
     CaSecret::parse(&secret.to_data()).unwrap()
 }
@@ -54,7 +54,7 @@ fn a_servers_certificate_that_was_trusted_itself_retires_as_an_authority_does() 
 
 #[test]
 fn an_authority_of_another_make_is_taken_as_it_is() {
-    // Line ends, comments and order as a person or another tool leaves them.
+    // A user or another tool can change line endings and add comments.
     let secret = full();
     let mut data = secret.to_data();
     let text = String::from_utf8(data["ca.crt"].clone()).unwrap();
@@ -94,42 +94,42 @@ fn a_damaged_secret_names_the_key_the_fault_and_the_remedy() {
     let table: Vec<(&str, Damage, &str)> = vec![
         ("no bundle", remove("ca.crt"), "the key ca.crt is missing"),
         ("empty bundle", set("ca.crt", vec![]), "the key ca.crt is missing"),
-        ("bundle is prose", set("ca.crt", b"hello".to_vec()), "no CERTIFICATE block in it"),
-        ("bundle is cut off", cut("ca.crt"), "the key ca.crt does not hold PEM certificates"),
+        ("bundle is prose", set("ca.crt", b"hello".to_vec()), "no CERTIFICATE block found"),
+        ("bundle is cut off", cut("ca.crt"), "the key ca.crt does not contain valid PEM certificates"),
         (
             "bundle holds a client",
             set("ca.crt", certificate_of_a_client().to_pem().into_bytes()),
-            "the certificate \"CN=a client\" in ca.crt is not a certificate authority",
+            "the certificate \"CN=a client\" in ca.crt is not a CA certificate",
         ),
         (
             "bundle lacks the signer",
             set("ca.crt", ca().certificate().to_pem().into_bytes()),
-            "ca.crt does not hold the certificate in tls.crt",
+            "ca.crt does not include the CA in tls.crt",
         ),
-        ("bundle lacks the next signer", copy("tls.crt", "ca.crt"), "ca.crt does not hold the certificate in next.crt"),
-        ("no key", remove("tls.key"), "the key tls.crt is there but tls.key is missing"),
-        ("no certificate", remove("tls.crt"), "the key tls.key is there but tls.crt is missing"),
-        ("no next key", remove("next.key"), "the key next.crt is there but next.key is missing"),
-        ("signer is a leaf", set("tls.crt", leaf), "in tls.crt is not a certificate authority"),
-        ("signer is a bundle", copy("ca.crt", "tls.crt"), "the key tls.crt holds 3 certificates"),
-        ("keys swapped", copy("next.key", "tls.key"), "the private key in tls.key does not belong"),
-        ("key is a certificate", copy("tls.crt", "tls.key"), "the key tls.key does not hold a PEM"),
-        ("key is cut off", cut("next.key"), "the key next.key does not hold a PEM private key"),
-        ("key is binary", set("tls.key", vec![0xff]), "the key tls.key does not hold a PEM"),
+        ("bundle lacks the next signer", copy("tls.crt", "ca.crt"), "ca.crt does not include the CA in next.crt"),
+        ("no key", remove("tls.key"), "the key tls.crt is set but tls.key is missing"),
+        ("no certificate", remove("tls.crt"), "the key tls.key is set but tls.crt is missing"),
+        ("no next key", remove("next.key"), "the key next.crt is set but next.key is missing"),
+        ("signer is a leaf", set("tls.crt", leaf), "in tls.crt is not a CA certificate"),
+        ("signer is a bundle", copy("ca.crt", "tls.crt"), "the key tls.crt contains 3 certificates"),
+        ("keys swapped", copy("next.key", "tls.key"), "the private key in tls.key does not match"),
+        ("key is a certificate", copy("tls.crt", "tls.key"), "the key tls.key does not contain a valid PEM"),
+        ("key is cut off", cut("next.key"), "the key next.key does not contain a valid PEM private key"),
+        ("key is binary", set("tls.key", vec![0xff]), "the key tls.key does not contain a valid PEM"),
         (
             "next is the active one",
             Box::new(|data| {
                 data.insert("next.crt".into(), data["tls.crt"].clone());
                 data.insert("next.key".into(), data["tls.key"].clone());
             }),
-            "next.crt holds the same certificate as tls.crt",
+            "next.crt contains the same certificate as tls.crt",
         ),
         (
             "a time is prose",
             set("observed-at", b"yesterday".to_vec()),
-            "the key observed-at holds \"yesterday\", which is not an RFC 3339 time; remove",
+            "the key observed-at contains \"yesterday\", which is not an RFC 3339 timestamp; remove",
         ),
-        ("a time is binary", set("observed-at", vec![0xff]), "the key observed-at holds"),
+        ("a time is binary", set("observed-at", vec![0xff]), "the key observed-at contains"),
     ];
     for (name, damage, expected) in table {
         let mut data = full().to_data();

@@ -1,10 +1,9 @@
-//! Rotation as a whole, simulated: one API, leaders that crash or pause at any point, replicas and
-//! API servers that see everything late, clocks that disagree, people who edit and delete.
+//! Simulates complete rotations with leaders that crash or pause at any point, lagging replicas and API
+//! servers, clock skew, and manual edits and deletions.
 //!
-//! What must hold throughout: the leaf that a replica serves verifies against the bundle of every
-//! configuration as every API server, and the replica itself, last saw it. Only a bundle is excused
-//! that somebody else wrote and that did not trust the signer of the day, while it is what is seen.
-#![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "what fails here fails the test")]
+//! Invariant: the leaf that a replica serves verifies against every bundle, as last seen by each API server
+//! and by the replica. The only exception is a manually written bundle that did not trust the active CA.
+#![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic fails the test")]
 
 mod world;
 
@@ -22,7 +21,7 @@ fn tamper() -> impl Strategy<Value = Tamper> {
     ]
 }
 
-/// What happens in any cluster.
+/// Generates operations that occur in any cluster.
 fn ordinary() -> impl Strategy<Value = Op> {
     prop_oneof![
         6 => (1..240_i64).prop_map(Op::Pass),
@@ -46,16 +45,16 @@ fn with_edits() -> impl Strategy<Value = Vec<Op>> {
     prop::collection::vec(op, 20..80)
 }
 
-/// Without the two things that make a deletion lossy, as nothing is left then that remembers the
-/// old authority: a replica that starts right after it has no leaf to hold on to, and a bundle that
-/// somebody emptied before no longer says what it trusted.
+/// Generates operations that include Secret deletions. Bundle edits and replica restarts are excluded,
+/// because combined with a deletion they can lose the old CA: a new replica has no leaf to keep serving,
+/// and an emptied bundle no longer shows what it trusted.
 fn with_deletions() -> impl Strategy<Value = Vec<Op>> {
     let op = prop_oneof![12 => ordinary(), 1 => Just(Op::DeleteSecret)];
     prop::collection::vec(op, 20..80)
 }
 
-/// The same cases every time, each of them years of simulated time, so that a red build is red for everybody. To look
-/// further: `PROPTEST_CASES=5000 PROPTEST_RNG_SEED=7 cargo test -p webhook-certs --test rotation`.
+/// Uses a fixed seed so that failures are reproducible. Each case simulates years. To run other cases:
+/// `PROPTEST_CASES=5000 PROPTEST_RNG_SEED=7 cargo test -p webhook-certs --test rotation`.
 fn runner() -> ProptestConfig {
     ProptestConfig { failure_persistence: None, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(64) }
 }
@@ -71,12 +70,12 @@ proptest! {
     #![proptest_config(runner())]
 
     #[test]
-    fn what_is_served_is_always_trusted_whoever_crashes_starts_lags_or_edits(ops in with_edits()) {
+    fn served_leaf_is_trusted_despite_crashes_lag_and_edits(ops in with_edits()) {
         run(World::started(true), &ops);
     }
 
     #[test]
-    fn deleting_the_secret_at_any_moment_fails_no_call_of_a_replica_that_runs(ops in with_deletions()) {
+    fn deleting_secret_fails_no_call_to_running_replicas(ops in with_deletions()) {
         run(World::started(false), &ops);
     }
 }
@@ -92,7 +91,7 @@ fn five_undisturbed_years_are_seven_rotations_without_a_gap() {
     // Publish, record, activate, retire; each of two bundle changes patches every entry.
     let per_rotation = 4 + 2 * world::ENTRIES;
     assert_eq!(world.writes - writes_before, world.rotations * per_rotation);
-    // A leaf each replica about every four and a half days.
+    // Each replica signs a leaf about every 4.5 days.
     let leaves = world.leaves / world::REPLICAS;
     assert!((5 * 365 / 5..5 * 365 / 4).contains(&leaves), "{leaves}");
 }

@@ -1,4 +1,4 @@
-//! The simulated world of `rotation.rs`: an API with histories, and those who read them late.
+//! The simulated cluster: an API that stores every version of its objects, and readers that lag behind it.
 
 use std::collections::BTreeSet;
 
@@ -8,49 +8,49 @@ use webhook_certs::replica::Tick;
 use webhook_certs::verify::verify;
 use webhook_certs::{Ca, CaSecret, Jitter, LeafRequest, Replica};
 
-/// Webhook entries in live configurations.
+/// Number of webhook entries.
 pub(crate) const ENTRIES: usize = 2;
-/// Webhook replicas, and as many API servers.
+/// Number of webhook replicas, and of API servers.
 pub(crate) const REPLICAS: usize = 2;
-/// Seconds by which an API server may see a configuration late. Together with the clocks' worst
-/// disagreement it stays below the settle time, which is what that time is for.
+/// Maximum delay in seconds before an API server sees a configuration. This plus the worst clock skew
+/// must stay below the settle time.
 pub(crate) const MAX_API_LAG: i64 = 60;
-/// The clocks of the leaders and of the replicas, against the API servers', in seconds.
+/// Clock skews of the leaders and replicas relative to the API servers, in seconds.
 const SKEWS: [i64; 2] = [-20, 25];
 const NAME: &str = "belay-webhook.belay-system.svc";
-/// Steps in a row without a wait, at one moment: more means that the planner goes in circles.
+/// Maximum number of consecutive steps without a wait. More means that the planner is looping.
 const MAX_STEPS: usize = 12;
 
-/// What happens next.
+/// An operation in the simulation.
 #[derive(Debug, Clone)]
 pub(crate) enum Op {
     /// Seconds pass; replicas tick.
     Pass(i64),
-    /// Days pass with a leader that works.
+    /// Days pass with a working leader.
     RunDays(i64),
-    /// Days pass with a leader that works, until just when its next step is due.
+    /// Days pass with a working leader, until its next step is due.
     RunUntilDue,
     /// Days pass with no leader.
     LeaderlessDays(i64),
-    /// The leader does one step, and if that is a patch, dies after this many entries.
+    /// The leader executes one step. If the step is a patch, the leader crashes after this many entries.
     LeaderStep(usize),
-    /// The leader reads and plans, then stops for a while.
+    /// The leader reads and plans, then pauses.
     LeaderPauses,
-    /// The one that stopped carries its old plan out.
+    /// The paused leader executes its stale plan.
     PausedLeaderGoesOn,
-    /// Another process leads, whose clock differs.
+    /// A process with a different clock becomes the leader.
     LeaderChanges,
-    /// This replica sees everything this many seconds late from now on.
+    /// Sets a replica's lag in seconds.
     ReplicaLag(usize, i64),
-    /// So does this API server.
+    /// Sets an API server's lag in seconds.
     ApiServerLag(usize, i64),
-    /// Somebody writes this entry's bundle.
+    /// A user overwrites an entry's bundle.
     Edit(usize, Tamper),
-    /// Somebody deletes the CA Secret.
+    /// A user deletes the CA Secret.
     DeleteSecret,
 }
 
-/// What somebody writes into a bundle.
+/// The content that a user writes to a bundle.
 #[derive(Debug, Clone)]
 pub(crate) enum Tamper {
     Empty,
@@ -73,7 +73,7 @@ impl<T> History<T> {
     fn latest(&self) -> &T {
         &self.0[self.version()].1
     }
-    /// The newest version written at or before `at`.
+    /// Returns the newest version written at or before `at`.
     fn version_at(&self, at: Timestamp) -> usize {
         self.0.iter().rposition(|(written, _)| *written <= at).unwrap_or(0)
     }
@@ -81,11 +81,11 @@ impl<T> History<T> {
 
 struct Bundle {
     pem: Vec<u8>,
-    /// Written by somebody else such that calls fail, or never written.
+    /// Whether the invariant ignores this version, because it is unset or a manual edit broke it.
     excused: bool,
 }
 
-/// A reader that is behind, and never goes back.
+/// A lagging reader that never returns to an older version.
 #[derive(Clone, PartialEq)]
 struct Observer {
     lag: SignedDuration,
@@ -97,13 +97,13 @@ struct ReplicaProcess {
     replica: Replica,
     view: Observer,
     skew: SignedDuration,
-    /// Counted as serving: ready once, and from then on.
+    /// Whether the replica has ever been ready.
     serves: bool,
-    /// Starts afresh at every look, so that a start is tried at every moment there is.
+    /// Whether the replica restarts whenever its view changes, which tests startup in every state.
     newborn: bool,
 }
 
-/// A plan, and the versions it was made from.
+/// A planned step and the object versions that it was planned from.
 struct Planned {
     step: Step,
     secret_version: usize,
@@ -120,8 +120,8 @@ pub(crate) struct World {
     leader_skew: usize,
     paused: Option<Planned>,
     leader_worked: Timestamp,
-    /// Which signer's leaves verified against which version of which entry. Of a leaf that is
-    /// valid, that is all that verification depends on, as no leaf outlives its authority.
+    /// Cache of successful verifications, by signer, entry and version. These determine the result for an
+    /// unexpired leaf, because no leaf outlives its CA.
     verified: BTreeSet<(String, usize, usize)>,
     pub(crate) writes: usize,
     pub(crate) rotations: usize,
@@ -143,8 +143,8 @@ fn replica(place: usize) -> Replica {
 }
 
 impl World {
-    /// A cluster into which everything was just installed and that has come to rest. With
-    /// `newborns`, each replica has a twin that sees the same and starts afresh at every look.
+    /// Creates a newly installed cluster in its steady state. With `newborns`, each replica has a twin with
+    /// the same view that restarts whenever that view changes.
     pub(crate) fn started(newborns: bool) -> Self {
         let now: Timestamp = "2026-03-01T10:00:00Z".parse().unwrap();
         let blank = || History(vec![(now, Bundle { pem: vec![], excused: true })]);
@@ -182,7 +182,7 @@ impl World {
             Op::RunDays(days) => self.run(*days, false),
             Op::RunUntilDue => self.run(365, true),
             Op::LeaderlessDays(days) => {
-                // The third of a life that is left for repairs is what bounds such a time.
+                // Only the last third of a CA's lifetime is available for an outage of the controller.
                 let limit = self.leader_worked + SignedDuration::from_hours(100 * 24);
                 for _ in 0..*days {
                     if self.now < limit {
@@ -216,8 +216,8 @@ impl World {
                     }
                     Tamper::Earlier(versions) => history.0[history.version().saturating_sub(*versions)].1.pem.clone(),
                 };
-                // An older bundle that trusts today's signer fails no call, and must not come to.
-                // That a leader activates between this and its last look nobody can prevent.
+                // An older bundle that trusts the active CA must not cause failures, now or later. The exception is an
+                // edit between the leader's last read and its activation, which cannot be prevented.
                 let signer = self.secret.latest().as_ref().map(|secret| secret.active().certificate().to_pem());
                 let trusted = signer.is_some_and(|signer| String::from_utf8_lossy(&pem).contains(&signer));
                 let unseen = self.paused.as_ref().is_some_and(|paused| paused.step == Step::Activate);
@@ -228,14 +228,14 @@ impl World {
         self.look();
     }
 
-    /// Lets everybody work until nothing is left to do, and insists that everything is right then.
+    /// Runs until no work is left, and asserts that the cluster has converged.
     pub(crate) fn comes_to_rest(&mut self) {
         for _ in 0..10 {
             self.work();
             self.pass(secs(MAX_API_LAG + 1));
         }
         let planned = self.plan();
-        assert!(matches!(planned.step, Step::Wait { .. }), "not at rest: {}", planned.step.name());
+        assert!(matches!(planned.step, Step::Wait { .. }), "not converged: {}", planned.step.name());
         let secret = self.secret.latest().as_ref().unwrap();
         for bundle in &self.bundles {
             assert_eq!(bundle.latest().pem, secret.bundle_pem());
@@ -247,7 +247,7 @@ impl World {
         }
     }
 
-    /// Every process is down for a while, and starts afresh.
+    /// Stops every process for `time`, then restarts it.
     pub(crate) fn is_down_for(&mut self, time: SignedDuration) {
         self.now += time;
         for (place, process) in self.replicas.iter_mut().enumerate() {
@@ -265,7 +265,7 @@ impl World {
         let until = self.now + SignedDuration::from_hours(24 * days);
         self.work();
         while self.now < until {
-            // As long as the planner says, but replicas look at least twice a day.
+            // Wait as long as the planner requests, but tick the replicas at least twice a day.
             let wait = match self.plan().step {
                 Step::Wait { until, .. } => until.duration_since(self.leader_now()),
                 _ => secs(1),
@@ -278,7 +278,7 @@ impl World {
         }
     }
 
-    /// The leader works until it has to wait.
+    /// Runs the leader until it has to wait.
     fn work(&mut self) {
         for _ in 0..MAX_STEPS {
             self.leader_view.lag = secs(0);
@@ -290,7 +290,7 @@ impl World {
             self.carry_out(&planned, ENTRIES);
             self.look();
         }
-        panic!("the planner goes in circles: {}", self.plan().step.name());
+        panic!("the planner is looping: {}", self.plan().step.name());
     }
 
     fn leader_now(&self) -> Timestamp {
@@ -302,12 +302,12 @@ impl World {
         let now = self.leader_now();
         let step = plan(self.secret.latest().as_ref(), &self.live(&self.leader_view), now);
         if let Step::Wait { until, .. } = &step {
-            assert!(*until > now, "a wait that is over already");
+            assert!(*until > now, "the wait ends in the past");
         }
         Planned { step, secret_version: self.secret.version(), bundle_versions: self.leader_view.bundles }
     }
 
-    /// Carries a plan out with the preconditions that the API enforces.
+    /// Executes a step with the preconditions that the API server enforces.
     fn carry_out(&mut self, planned: &Planned, dies_after: usize) {
         if let Step::PatchBundles { ca_bundle, targets } = &planned.step {
             for place in (0..ENTRIES).filter(|place| targets.contains(&entry(*place))).take(dies_after) {
@@ -325,7 +325,7 @@ impl World {
         }
         let secret = self.secret.latest().as_ref();
         let written = planned.step.apply(secret, "belay", self.leader_now()).unwrap();
-        // Through the API and back.
+        // Round-trip through the stored form.
         let read = CaSecret::parse(&written.unwrap().to_data()).unwrap();
         self.secret.write(self.now, Some(read));
         self.writes += 1;
@@ -341,7 +341,7 @@ impl World {
             .collect()
     }
 
-    /// Everybody sees what has reached them, replicas tick, and the invariant is checked.
+    /// Updates every view, ticks the replicas and checks the invariant.
     fn look(&mut self) {
         let (secret, bundles, now) = (&self.secret, &self.bundles, self.now);
         self.api_servers.iter_mut().for_each(|view| view.catch_up(secret, bundles, now));
@@ -351,14 +351,14 @@ impl World {
             let live = self.live(&self.replicas[place].view);
             let process = &mut self.replicas[place];
             let now = self.now + process.skew;
-            // Of what it saw already it would make the same again.
+            // A restart with an unchanged view would give the same result.
             if process.newborn && process.view != before {
                 process.serves = false;
                 process.replica = replica(place);
             }
             let secret = self.secret.0[process.view.secret].1.as_ref();
-            // An authority that expired, or is from a clock ahead, signs nothing: that is
-            // reported, and what was served stays.
+            // A CA that has expired or is not valid yet cannot sign. The tick then fails, and the current leaf is
+            // still served.
             if let Ok(Tick::Switched(_)) = process.replica.tick(secret, &live, now) {
                 self.leaves += usize::from(!process.newborn);
             }

@@ -1,4 +1,4 @@
-//! Claims for volumes that Kubernetes makes for a pod, and finds by the names of both (`ephemeral` volumes).
+//! Renames the PersistentVolumeClaims of `ephemeral` volumes, which Kubernetes finds by the name `<pod>-<volume>`.
 
 use std::collections::HashMap;
 
@@ -7,11 +7,11 @@ use serde_json::Value;
 
 use super::Rename;
 
-/// The claims of all pods, by namespace and name.
+/// The ephemeral PersistentVolumeClaims of all pods, by namespace and name.
 #[derive(Default)]
 pub(super) struct Claims(HashMap<(String, String), Claim>);
 
-/// Of which names a claim's name is made.
+/// The parts of an ephemeral PersistentVolumeClaim's name.
 #[derive(Clone, Debug)]
 pub(super) struct Claim {
     pod: String,
@@ -23,7 +23,7 @@ fn text(value: &Value) -> String {
 }
 
 impl Claims {
-    /// Notes what will be made for a pod.
+    /// Records the claims for a pod's ephemeral volumes.
     pub(super) fn note(&mut self, kind: Kind, object: &Value) {
         if kind != Kind::Pod {
             return;
@@ -37,7 +37,7 @@ impl Claims {
         }
     }
 
-    /// The claim that the object is, or is a volume of.
+    /// Returns the ephemeral claim that the object is or, for a PersistentVolume, is bound to.
     pub(super) fn of(&self, kind: Kind, object: &Value) -> Option<&Claim> {
         let place = place(kind)?;
         let claim = object.pointer(place)?;
@@ -45,7 +45,7 @@ impl Claims {
     }
 }
 
-/// Where an object of this kind names a claim.
+/// Returns the JSON pointer to the claim's namespace and name in an object of this kind.
 fn place(kind: Kind) -> Option<&'static str> {
     match kind {
         Kind::PersistentVolumeClaim => Some("/metadata"),
@@ -55,7 +55,7 @@ fn place(kind: Kind) -> Option<&'static str> {
 }
 
 impl Claim {
-    /// Gives the claim the name by which it is found under its pod's and its volume's new ones.
+    /// Rebuilds the claim's name from the new names of its pod and volume.
     pub(super) fn rename(&self, kind: Kind, object: &mut Value, names: &mut dyn Rename) {
         if let Some(claim) = place(kind).and_then(|place| object.pointer_mut(place)) {
             claim["name"] = format!("{}-{}", names.name(&self.pod), names.name(&self.volume)).into();

@@ -1,17 +1,17 @@
-//! Belay's configuration under other names, as far as the planner reads it.
+//! Anonymizes the parts of Belay's configuration that the planner reads.
 
 use serde_json::{Map, Value};
 
 use super::Rename;
 use crate::Configuration;
 
-/// What the planner reads, and what a configuration cannot be without.
+/// The sections that the planner reads or that a configuration requires.
 const KEPT: [&str; 3] = ["consolidation", "certs", "webhookConfigurations"];
 
-/// Where in `consolidation` names stand. All else there are words, times and zones.
+/// The keys in `consolidation` whose values are names. Other values are keywords, times and zones.
 const NAMES: [&str; 3] = ["nodePool", "executeNodePools", "instanceTypes"];
 
-/// The configuration with other names. Its rules for workloads and users are left out.
+/// Returns the configuration with its names replaced. Rules for workloads and users are omitted.
 pub(super) fn renamed(configuration: &Configuration, names: &mut dyn Rename) -> Result<Configuration, String> {
     let all: Map<String, Value> = serde_saphyr::from_str(&configuration.text).map_err(|error| error.to_string())?;
     let mut kept: Map<String, Value> = all.into_iter().filter(|(key, _)| KEPT.contains(&key.as_str())).collect();

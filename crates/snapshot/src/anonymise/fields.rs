@@ -1,4 +1,4 @@
-//! Where in objects names stand, and where words that mean something to Kubernetes.
+//! Classifies the strings in an object as names to replace or as Kubernetes values to preserve.
 
 use belay_core::labels::HOSTNAME;
 use belay_core::node_pool;
@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::Rename;
 
-/// Fields whose texts are no names: times, amounts, and words of Kubernetes' own. What is in no list here is a name.
+/// Fields whose values are times, quantities or Kubernetes keywords. A field that is in no list here contains a name.
 const WORDS: [&str; 34] = [
     "accessModes",
     "attacher",
@@ -45,14 +45,14 @@ const WORDS: [&str; 34] = [
     "group",
 ];
 
-/// Fields that hold keys of labels, taints or gates.
+/// Fields that contain keys of labels, taints or scheduling gates.
 const KEYS: [&str; 6] =
     ["key", "topologyKey", "matchLabelKeys", "mismatchLabelKeys", "schedulingGates", "extendedResourceName"];
 
-/// Maps of labels.
+/// Fields that are maps of labels or annotations.
 const LABELS: [&str; 4] = ["annotations", "labels", "matchLabels", "nodeSelector"];
 
-/// Maps of amounts, by the names of resources.
+/// Fields that map resource names to quantities.
 const AMOUNTS: [&str; 11] = [
     "allocatable",
     "allocatedResources",
@@ -67,8 +67,8 @@ const AMOUNTS: [&str; 11] = [
     "requests",
 ];
 
-/// Fields of `resource.k8s.io` that stay with all that is in them: selectors in CEL are not rewritten, so that what they can
-/// ask a device for has to stay, too. The others are words of the API.
+/// Fields in `resource.k8s.io` that are preserved with all their content. CEL selectors are not rewritten, so the
+/// device properties that they can read must not change either. The remaining fields are API keywords.
 const OF_DEVICES: [&str; 11] = [
     "allocationMode",
     "apiGroup",
@@ -83,13 +83,13 @@ const OF_DEVICES: [&str; 11] = [
     "resource",
 ];
 
-/// By this and a DeviceClass's name a container asks for a device of that class.
+/// Prefix of the extended resource name with which a container requests a device of a DeviceClass.
 const OF_DEVICE_CLASS: &str = "deviceclass.resource.kubernetes.io/";
 
 /// The PriorityClasses that every cluster has.
 const SYSTEM_PRIORITIES: [&str; 2] = ["system-cluster-critical", "system-node-critical"];
 
-/// Domains of public projects, of which keys are no secret.
+/// Domains of public projects, whose keys are not sensitive.
 const PUBLIC: [&str; 22] = [
     "amazon.com",
     "amazonaws.com",
@@ -115,8 +115,8 @@ const PUBLIC: [&str; 22] = [
     "x-k8s.io",
 ];
 
-/// Labels and annotations whose values say what a node or a volume is, by what their keys begin with: zones, types,
-/// architectures, prices, and what somebody switched on.
+/// Key prefixes of labels and annotations that describe a node or volume: zones, instance types, architectures, prices
+/// and feature flags. Their values are preserved.
 const PROPERTIES: [&str; 27] = [
     "beta.kubernetes.io/",
     "cloud.google.com/gke-provisioning",
@@ -147,15 +147,15 @@ const PROPERTIES: [&str; 27] = [
     "pv.kubernetes.io/",
 ];
 
-/// What the keys of topology end in whose values are places. Others name hosts, as those of drivers of local volumes do.
+/// Suffixes of topology keys whose values are locations. Other topology keys, as of local volume drivers, name hosts.
 const PLACES: [&str; 3] = ["/region", "/zone", "/zone-id"];
 
-/// Keys whose values are the names of objects, also where they look like numbers.
+/// Keys whose values are object names, even if they look like numbers.
 const NAMING: [&str; 4] = [HOSTNAME, node_pool::KARPENTER, "kubernetes.io/metadata.name", "metadata.name"];
 
-/// Renames an object in all its fields.
+/// Replaces the names in all fields of an object.
 pub(super) fn rename(kind: Kind, object: &mut Value, names: &mut dyn Rename) {
-    // Volumes name their driver, which is a program that everybody knows.
+    // Volumes refer to a CSIDriver by its name, which is public.
     let name = match kind {
         Kind::CsiDriver => Some(object["metadata"]["name"].clone()),
         Kind::Pod => static_pod(object, names).map(Value::from),
@@ -168,7 +168,7 @@ pub(super) fn rename(kind: Kind, object: &mut Value, names: &mut dyn Rename) {
     }
 }
 
-/// The name of a static pod ends in that of its node, and by the rest it is known for the same one on other nodes.
+/// Returns the new name of a static pod. It keeps the form `<name>-<node>`, which identifies the pod across nodes.
 fn static_pod(pod: &Value, names: &mut dyn Rename) -> Option<String> {
     pod["metadata"]["annotations"].get("kubernetes.io/config.mirror")?;
     let node = pod["spec"]["nodeName"].as_str()?;
@@ -176,12 +176,12 @@ fn static_pod(pod: &Value, names: &mut dyn Rename) -> Option<String> {
     Some(format!("{}-{}", names.name(own), names.name(node)))
 }
 
-/// Renames the value of this field, unless it is one of those that are `kept`.
+/// Replaces the names in the value of `field`, unless the field is in `kept`.
 fn value(value: &mut Value, field: &str, kept: &[&str], names: &mut dyn Rename) {
     match value {
         _ if kept.contains(&field) => {}
         Value::String(text) if SYSTEM_PRIORITIES.contains(&&**text) => {}
-        // An alternative is called by its request's name and its own.
+        // A subrequest is named `<request>/<subrequest>`.
         Value::String(text) if matches!(field, "request" | "requests") => {
             *text = text.split('/').map(|name| names.name(name)).collect::<Vec<_>>().join("/");
         }
@@ -190,9 +190,9 @@ fn value(value: &mut Value, field: &str, kept: &[&str], names: &mut dyn Rename) 
         Value::String(text) if field == "apiVersion" || KEYS.contains(&field) => *text = key(text, names),
         Value::String(text) if !WORDS.contains(&field) && !text.is_empty() => *text = names.name(text),
         Value::Array(items) => items.iter_mut().for_each(|item| self::value(item, field, kept, names)),
-        // A pod's `nodeSelector` holds labels, that of a device terms.
+        // A pod's `nodeSelector` contains labels, but a device's contains selector terms.
         Value::Object(map) if LABELS.contains(&field) && map.values().all(Value::is_string) => labels(map, names),
-        // A container's `requests` are amounts; those of a claim are objects, which have names.
+        // A container's `requests` are quantities, but a ResourceClaim's are objects with names.
         Value::Object(map) if AMOUNTS.contains(&field) && !map.contains_key("name") => {
             *map = std::mem::take(map).into_iter().map(|(name, amount)| (key(&name, names), amount)).collect();
         }
@@ -228,7 +228,7 @@ fn labels(map: &mut Map<String, Value>, names: &mut dyn Rename) {
     *map = renamed.collect();
 }
 
-/// A key of a label, a taint or a resource, which begins with whose it is.
+/// Replaces a label, taint or resource key if its prefix is a private domain.
 fn key(key: &str, names: &mut dyn Rename) -> String {
     if let Some(class) = key.strip_prefix(OF_DEVICE_CLASS) {
         return format!("{OF_DEVICE_CLASS}{}", names.name(class));
@@ -244,7 +244,7 @@ fn key(key: &str, names: &mut dyn Rename) -> String {
     }
 }
 
-/// The value of a label or a taint.
+/// Replaces the value of a label or taint if it is a name.
 fn label(key: &str, value: &str, names: &mut dyn Rename) -> String {
     let is_property = PROPERTIES.iter().any(|property| key.starts_with(property));
     let is_place = key.starts_with("topology.") && PLACES.iter().any(|place| key.ends_with(place));
@@ -253,7 +253,7 @@ fn label(key: &str, value: &str, names: &mut dyn Rename) -> String {
     if value.is_empty() || is_property || is_place || is_switch { value.to_owned() } else { names.name(value) }
 }
 
-/// What Karpenter says of the nodes for a pod: `… on: nodeclaim/NAME, node/NAME`.
+/// Replaces the names in Karpenter's `Nominated` Event message: `… on: nodeclaim/NAME, node/NAME`.
 fn message(text: &str, names: &mut dyn Rename) -> String {
     let words = text.split_inclusive([' ', ',']).map(|word| match word.split_once('/') {
         Some((kind, name)) => {

@@ -1,4 +1,4 @@
-//! YAML documents by indentation. Only where objects begin and end is found out here, by the indentation alone.
+//! Splits block-style YAML documents into objects, using only indentation.
 
 use super::LOG;
 use super::collector::{Collector, List};
@@ -10,7 +10,7 @@ use crate::stray_lines;
 use crate::syntax::Syntax;
 use crate::text::Text;
 
-/// Reads the document that begins on this line.
+/// Reads the document that starts on the current line.
 pub(super) fn document(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
     let mut base = 0;
     while text.byte(base)? == Some(b' ') {
@@ -40,7 +40,7 @@ pub(super) fn document(text: &mut Text<'_>, gathering: &mut Collector) -> Result
     Ok(())
 }
 
-/// Reads a list whose `items:` stand on the line between these offsets.
+/// Reads a list. `items_line` has the start and end offsets of its `items:` line.
 fn list(
     text: &mut Text<'_>,
     gathering: &mut Collector,
@@ -90,7 +90,7 @@ fn list(
     list.end(&type_)
 }
 
-/// What a part of a document says of the type.
+/// Returns the `apiVersion` and `kind` in a part of a document.
 fn part_type(text: &[u8], line: u64) -> Result<TypeMeta, LineError> {
     if text.trim_ascii().is_empty() {
         return Ok(TypeMeta::default());
@@ -99,7 +99,7 @@ fn part_type(text: &[u8], line: u64) -> Result<TypeMeta, LineError> {
     type_of(text, Syntax::Block).map_err(|wrong| LineError::at(line + wrong.line - 1, Cause::Malformed(wrong.message)))
 }
 
-/// Reads the items of a list, whose dashes stand in this column. The last of them may be one where the list ends there.
+/// Reads the list items whose dashes are in `column`. With `has_more`, the input must continue after the last item.
 fn items(text: &mut Text<'_>, column: usize, list: &mut List<'_>, has_more: bool) -> Result<(), LineError> {
     let mut item = Vec::new();
     while text.byte(column + 1)?.is_some() && is_item(text.rest(), column) {
@@ -107,9 +107,9 @@ fn items(text: &mut Text<'_>, column: usize, list: &mut List<'_>, has_more: bool
         let end = text.line_end(0).and_then(|end| block_end(text, end, column + 1, false));
         let end = end.map_err(|cause| LineError::at(line, cause))?;
         if has_more && text.byte(end)?.is_none() {
-            return Err(LineError::at(line, Cause::BreaksOff("an object, the last of a list")));
+            return Err(LineError::at(line, Cause::BreaksOff("a list item")));
         }
-        // Without its dash it is a document of its own.
+        // Without its dash, the item is a standalone document.
         item.clear();
         item.extend_from_slice(&text.rest()[..end]);
         if let Some(dash) = item.get_mut(column) {
@@ -121,7 +121,7 @@ fn items(text: &mut Text<'_>, column: usize, list: &mut List<'_>, has_more: bool
     Ok(())
 }
 
-/// Goes on to the first line that says something.
+/// Advances past blank lines and comments.
 fn pass_over_comments(text: &mut Text<'_>) -> Result<(), Cause> {
     loop {
         let end = text.line_end(0)?;
@@ -133,15 +133,15 @@ fn pass_over_comments(text: &mut Text<'_>) -> Result<(), Cause> {
     }
 }
 
-/// The line has a dash in this column, and only blanks before it.
+/// Returns whether the line starts with a list dash in `column`.
 fn is_item(line: &[u8], column: usize) -> bool {
     line.get(column) == Some(&b'-')
         && line.get(column + 1).is_none_or(u8::is_ascii_whitespace)
         && line.iter().take(column).all(|byte| *byte == b' ')
 }
 
-/// The first line from this offset on that is indented by less than `floor`, and says something. A list that is an entry's
-/// value may stand one column before.
+/// Returns the offset of the first content line from `offset` that is indented by less than `floor`. If `is_list` is
+/// set, list items one column to the left are still part of the block.
 fn block_end(text: &mut Text<'_>, mut offset: usize, floor: usize, is_list: bool) -> Result<usize, Cause> {
     loop {
         if text.rest().len() <= offset.saturating_add(floor).saturating_add(2) && text.more()? {
@@ -155,25 +155,25 @@ fn block_end(text: &mut Text<'_>, mut offset: usize, floor: usize, is_list: bool
     }
 }
 
-/// The key with which a document begins, where it is one that objects begin with.
+/// Returns the document's first key if it is `apiVersion` or `kind`.
 fn first_key(document: &[u8]) -> Option<&'static [u8]> {
     [&b"apiVersion:"[..], b"kind:"].into_iter().find(|key| document.starts_with(key))
 }
 
-/// The document ends before the line at this offset. Where its first key comes again, the next one begins: `>>` and `cat`
-/// write no `---`.
+/// Returns whether the document ends before the line at `offset`. A repeat of the first key starts a new document,
+/// because `>>` and `cat` do not write `---`.
 fn is_end(text: &mut Text<'_>, offset: usize, first: Option<&[u8]>) -> Result<bool, Cause> {
     let _ = text.byte(offset + LOG.len())?;
     let line = text.rest().get(offset..).unwrap_or_default();
     Ok(line.is_empty() || is_mark(line) || line.starts_with(LOG) || first.is_some_and(|key| line.starts_with(key)))
 }
 
-/// The line begins or ends a document.
+/// Returns whether the line is a document marker (`---` or `...`).
 pub(super) fn is_mark(line: &[u8]) -> bool {
     (line.starts_with(b"---") || line.starts_with(b"...")) && line.get(3).is_none_or(u8::is_ascii_whitespace)
 }
 
-/// Where the document ends that begins here.
+/// Returns the end offset of the current document.
 pub(super) fn document_end(text: &mut Text<'_>) -> Result<usize, Cause> {
     let mut offset = text.line_end(0)?;
     let first = first_key(text.rest());

@@ -1,4 +1,4 @@
-//! What is found in input, file after file: objects, lists of them, and what they say of themselves.
+//! Accumulates objects, lists and snapshot headers across input files.
 
 use std::collections::BTreeSet;
 
@@ -15,29 +15,29 @@ use crate::syntax::Syntax;
 use crate::text::Text;
 use crate::workload::Manifest;
 
-const UNDIVIDED: &str = "the items of this list do not stand one below the other, and they are many";
+const UNDIVIDED: &str = "this list is too large to parse unless each item starts on a separate line";
 
-/// What was found so far.
+/// Everything that has been read so far.
 #[derive(Debug, Default)]
 pub(crate) struct Collector {
     pub(crate) store: Store,
     pub(crate) header: Option<Header>,
     pub(crate) configurations: Vec<Configuration>,
-    /// The kinds of which there was an object, or a list without any.
+    /// The kinds that had an object or a typed list, even an empty one.
     pub(crate) kinds: BTreeSet<Kind>,
-    /// How many objects said what they are, also those that are not read.
+    /// Number of objects with a `kind`, including ignored ones.
     pub(crate) objects: usize,
-    /// An object in YAML ended in the middle of a line. Nothing else tells that such a text breaks off.
+    /// Whether a YAML object ended without a line feed, which is the only sign that such input is truncated.
     pub(crate) may_be_cut: bool,
-    /// What was found instead of all that, where the files are manifests.
+    /// The objects that were read, if the input is manifests.
     pub(crate) manifests: Vec<Manifest>,
     is_of_manifests: bool,
-    /// In how many lists reading stands.
+    /// The current nesting depth of lists.
     lists: u8,
 }
 
 impl Collector {
-    /// For files that are manifests.
+    /// Creates a collector for manifests.
     pub(crate) fn of_manifests() -> Self {
         Self { is_of_manifests: true, ..Self::default() }
     }
@@ -56,11 +56,11 @@ impl Collector {
             ReadAs::Other if self.is_of_manifests => match type_.likely_intended() {
                 Some(meant) => Err(LineError::at(
                     line,
-                    Cause::Malformed(format!("the API server knows no {type_}; write {meant}")),
+                    Cause::Malformed(format!("unknown {type_}; use {meant}")),
                 )),
                 None => self.object(text, syntax, ReadAs::Other, line),
             },
-            // Its items may still be there, in a form in which they are not found one by one.
+            // The list may have items in a form that the splitter did not recognize.
             ReadAs::List => Err(LineError::at(line, Cause::Malformed(UNDIVIDED.to_owned()))),
             read_as => self.object(text, syntax, read_as, line),
         }
@@ -95,7 +95,7 @@ impl Collector {
         Ok(())
     }
 
-    /// Of a list's type is known that it was read, even if it has no object.
+    /// Records that the list's item kind was read, even if the list is empty.
     fn note_list(&mut self, type_: &TypeMeta) {
         if let Some(ReadAs::Object(kind, _)) = type_.items().map(|items| items.read_as()) {
             self.kinds.insert(kind);
@@ -103,15 +103,15 @@ impl Collector {
     }
 }
 
-/// A list whose items come one after the other.
+/// A reader that receives a list's items one at a time.
 pub(super) struct List<'a> {
     gathering: &'a mut Collector,
     syntax: Syntax,
     line: u64,
-    /// As what its items are read, where the list says it.
+    /// How to read the items, if the list's `kind` specifies it.
     items: Option<ReadAs>,
     batch: Batch,
-    /// Items of which the list will say it.
+    /// Items without a `kind`, buffered until the list's `kind` is known.
     held: Vec<(u64, Box<str>)>,
     bytes: usize,
 }
@@ -122,7 +122,7 @@ impl<'a> List<'a> {
         Self { gathering, syntax, line, items, batch: Batch::default(), held: Vec::new(), bytes: 0 }
     }
 
-    /// Reads an item, now or with others.
+    /// Reads an item, either immediately or in a later batch.
     pub(super) fn item(&mut self, text: &[u8], line: u64) -> Result<(), LineError> {
         if let Some(read_as) = self.items {
             return self.add(text, read_as, line);
@@ -152,12 +152,12 @@ impl<'a> List<'a> {
         if self.batch.is_full() { self.read() } else { Ok(()) }
     }
 
-    /// Reads what waits.
+    /// Decodes the pending batch.
     fn read(&mut self) -> Result<(), LineError> {
         self.batch.read()?.into_iter().try_for_each(|kept| self.gathering.take(kept))
     }
 
-    /// Reads a list that is an item.
+    /// Reads a nested list.
     fn list(&mut self, text: &[u8], line: u64) -> Result<(), LineError> {
         if self.gathering.lists == limits::LISTS {
             return Err(LineError::at(line, Cause::Nested));
@@ -168,7 +168,7 @@ impl<'a> List<'a> {
         read
     }
 
-    /// Ends the list, of which the type is now known, if it has one.
+    /// Finishes the list. `type_` is its final type, which can be empty.
     pub(super) fn end(mut self, type_: &TypeMeta) -> Result<(), LineError> {
         self.gathering.note_list(type_);
         if !type_.kind.is_empty() {

@@ -1,4 +1,4 @@
-//! Values with braces, one after the other: JSON, and YAML that looks like it. Only where each ends is found out here.
+//! Splits JSON and flow-style YAML into objects, by finding where each value ends.
 
 use memchr::memmem;
 
@@ -8,12 +8,12 @@ use crate::kinds::TypeMeta;
 use crate::syntax::Syntax;
 use crate::text::Text;
 
-/// How far the end of an object is looked for by its indentation, in bytes.
+/// Maximum number of bytes to search for the end of an object by its indentation.
 const FAR: usize = 4 << 20;
 
 const NULL: &[u8] = b"null";
 
-/// Reads the value that begins here.
+/// Reads the value at the current position.
 pub(super) fn document(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
     match text.byte(0)? {
         Some(b'[') => {
@@ -25,7 +25,7 @@ pub(super) fn document(text: &mut Text<'_>, gathering: &mut Collector) -> Result
     }
 }
 
-/// Reads an object, which is a list where it has `items`. Its own entries are looked at only as far as is needed to tell.
+/// Reads an object, or a list if it has `items`. Scans only the top-level entries that are needed to distinguish them.
 fn object(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineError> {
     let mut type_ = TypeMeta::default();
     let mut at = 1;
@@ -60,7 +60,7 @@ fn object(text: &mut Text<'_>, gathering: &mut Collector) -> Result<(), LineErro
     Ok(())
 }
 
-/// Reads the items of a list, and its brackets.
+/// Reads the items of a list, including the brackets.
 fn items(text: &mut Text<'_>, list: &mut List<'_>) -> Result<(), LineError> {
     text.advance(1);
     let mut is_indented = true;
@@ -94,7 +94,7 @@ fn note(type_: &mut TypeMeta, key: &str, value: &[u8]) {
     }
 }
 
-/// The key of the entry behind this offset, and where its value begins; nothing where the object ends.
+/// Returns the key and value offset of the next entry after `offset`, or `None` at the end of the object.
 fn entry(text: &mut Text<'_>, offset: usize) -> Result<Option<(String, usize)>, LineError> {
     let begin = blank(text, offset, b",")?;
     match text.byte(begin)? {
@@ -109,13 +109,13 @@ fn entry(text: &mut Text<'_>, offset: usize) -> Result<Option<(String, usize)>, 
         None => Err(breaks_off(text, colon)),
         Some(b':') => Ok(Some((key, blank(text, colon + 1, b"")?))),
         Some(_) => {
-            let message = "this is neither JSON nor YAML: a `:` is missing behind a key";
+            let message = "invalid JSON or YAML: expected `:` after a key";
             Err(LineError::at(text.line_at(colon), Cause::Malformed(message.to_owned())))
         }
     }
 }
 
-/// Behind the brace that closes an object.
+/// Returns the offset after an object's closing brace.
 fn closing(text: &mut Text<'_>, offset: usize) -> Result<usize, LineError> {
     Ok(blank(text, offset, b",")? + 1)
 }
@@ -124,7 +124,7 @@ fn breaks_off(text: &Text<'_>, offset: usize) -> LineError {
     LineError::at(text.line_at(offset), Cause::BreaksOff("an object"))
 }
 
-/// The first offset from this one on where neither blanks nor these bytes are.
+/// Returns the first offset from `offset` whose byte is neither whitespace nor in `more`.
 fn blank(text: &mut Text<'_>, mut offset: usize, more: &[u8]) -> Result<usize, Cause> {
     while text.byte(offset)?.is_some_and(|byte| byte.is_ascii_whitespace() || more.contains(&byte)) {
         offset += 1;
@@ -132,9 +132,9 @@ fn blank(text: &mut Text<'_>, mut offset: usize, more: &[u8]) -> Result<usize, C
     Ok(offset)
 }
 
-/// Where the object ends that begins here, if its text is indented as programs do it: with the brace that stands as far to
-/// the right as its line does. That is found many times as fast as by counting braces, and most of what is long is written
-/// so. In a text that only looks like it, what is found is no object, and refused as such.
+/// Finds the end of a pretty-printed object: the first closing brace with the same indentation as the opening line.
+/// This is much faster than counting braces, and most large inputs are pretty-printed. If the indentation is
+/// misleading, the result is not a valid object and the parser rejects it.
 fn indented_end(text: &mut Text<'_>, indent: usize) -> Result<Option<usize>, Cause> {
     let inside = [b"{\n".as_slice(), &vec![b' '; indent + 1]].concat();
     text.byte(inside.len())?;
@@ -156,7 +156,7 @@ fn indented_end(text: &mut Text<'_>, indent: usize) -> Result<Option<usize>, Cau
     Ok(None)
 }
 
-/// Where the value ends that begins at this offset.
+/// Returns the end offset of the value that starts at `offset`.
 fn end(text: &mut Text<'_>, offset: usize) -> Result<usize, LineError> {
     let mut scan = Scan { at: offset, depth: 0, state: State::Begin };
     loop {
@@ -169,7 +169,7 @@ fn end(text: &mut Text<'_>, offset: usize) -> Result<usize, LineError> {
     }
 }
 
-/// How far a value was looked through.
+/// The state of a resumable scan for the end of a value.
 struct Scan {
     at: usize,
     depth: usize,
@@ -185,12 +185,12 @@ enum State {
     Between,
     /// In quotes.
     Text,
-    /// Behind a backslash in quotes.
+    /// After a backslash in quotes.
     Escape,
 }
 
 impl Scan {
-    /// Goes on; true at the end of the value.
+    /// Continues the scan. Returns `true` at the end of the value.
     fn run(&mut self, bytes: &[u8]) -> bool {
         while let Some(byte) = bytes.get(self.at) {
             match (self.state, byte) {

@@ -37,17 +37,17 @@ fn types_have_what_the_kwok_provider_reads() {
 #[test]
 fn a_file_of_no_use_is_refused() {
     let table = [
-        ("", "it is empty"),
-        ("[]", "there is no instance type in it"),
+        ("", "input is empty"),
+        ("[]", "no instance types found"),
         (r#"{"name": "a"}"#, "line 1: invalid type: map, expected a sequence"),
         ("[{\"name\": \"a\"},\n{\"name\": 1}]", "line 2: invalid type: integer `1`, expected a string"),
         (r#"[{"offerings": []}]"#, "line 1: missing field `name`"),
-        (r#"[{"name": "a", "offerings": [{"Price": -1}]}]"#, "instance type \"a\" has a price below 0"),
+        (r#"[{"name": "a", "offerings": [{"Price": -1}]}]"#, "instance type \"a\" has a negative or non-finite price"),
         (r#"[{"name": "a", "offerings": [{"Prise": 1}]}]"#, "instance type \"a\" has an offering without a Price"),
         (r#"[{"name": "a", "offering": [{"Price": 1}]}]"#, "instance type \"a\" has no offerings"),
         (
             r#"[{"name": "a", "offerings": [{"Price": 1, "Requirements": [{"key": "b", "operator": "NotIn"}]}]}]"#,
-            "with the operator \"NotIn\", and not In",
+            "with operator \"NotIn\", but only In is supported",
         ),
         (
             r#"[{"name": "a", "offerings": [{"Price": 1}], "resourceSlices": [{"driver": "b", "devices": [{}]}]}]"#,

@@ -1,4 +1,4 @@
-//! The pods of a workload, and the claims for their volumes, as Kubernetes' controllers would make them.
+//! Builds a workload's pods and PersistentVolumeClaims as the Kubernetes controllers would.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -7,19 +7,19 @@ use belay_simulate::objects::{Claimed, Meta, PersistentVolumeClaim, Pod, Volume}
 
 use crate::workload::{Template, Workload, WorkloadKind};
 
-/// A workload that has a template.
+/// A builder for the pods of a workload that has a pod template.
 pub(super) struct ReplicaBuilder<'a> {
     workload: &'a Workload,
     template: &'a Template,
-    /// Stands for what controllers tell a revision or a Job by. No pod that runs has it: spread constraints with
-    /// `matchLabelKeys` count the new pods among themselves.
+    /// A substitute for the revision hash or Job UID. No running pod has it, so spread constraints with
+    /// `matchLabelKeys` count only the new pods.
     revision: String,
     /// Bytes of one pod with its claims, as JSON.
     pub(super) size: u64,
 }
 
 impl<'a> ReplicaBuilder<'a> {
-    /// Of the workload that has this place among the manifests.
+    /// Creates a builder for the workload at index `place` in the manifests.
     pub(super) fn new(workload: &'a Workload, template: &'a Template, place: usize) -> Self {
         let all = (&template.labels, &template.spec, &template.ephemeral, &workload.volume_claim_templates);
         let json = serde_json::to_vec(&all).unwrap_or_default();
@@ -28,7 +28,7 @@ impl<'a> ReplicaBuilder<'a> {
         Self { workload, template, revision: format!("{:016x}", hasher.finish()), size: json.len() as u64 }
     }
 
-    /// The replica of this number, from 0, under this name, and the claims that are made for it.
+    /// Builds the replica with the 0-based index `number`, and its PersistentVolumeClaims.
     pub(super) fn replica(&self, number: u64, name: &str) -> (Pod, Vec<PersistentVolumeClaim>) {
         let Self { workload, template, .. } = self;
         let ordinal = workload.first_ordinal + number;
@@ -46,8 +46,8 @@ impl<'a> ReplicaBuilder<'a> {
         };
         let mut claims: Vec<_> =
             template.ephemeral.iter().map(|of| named(of, format!("{name}-{}", of.metadata.name))).collect();
-        // These are called by the ordinal, so that a claim which an earlier pod left is found (`pkg/controller/statefulset/
-        // stateful_set_utils.go` of Kubernetes, `updateStorage`).
+        // These claims are named by ordinal, so a claim from an earlier pod is reused (`updateStorage` in
+        // `pkg/controller/statefulset/stateful_set_utils.go` in Kubernetes).
         for of in &workload.volume_claim_templates {
             let claim_name = format!("{}-{}-{ordinal}", of.metadata.name, workload.name);
             claims.push(named(of, claim_name.clone()));
@@ -61,7 +61,7 @@ impl<'a> ReplicaBuilder<'a> {
         (pod, claims)
     }
 
-    /// The template's labels, and those that the controller adds.
+    /// Returns the template's labels plus those that the controller adds.
     fn labels(&self, ordinal: u64) -> BTreeMap<String, String> {
         let (name, revision) = (&self.workload.name, &self.revision);
         let added = match self.workload.kind {

@@ -191,12 +191,12 @@ fn what_makes_no_pod_is_said() {
         (
             "apps/v1 Deployment",
             format!("replicas: 0, {TEMPLATE}"),
-            "Deployment shop/web makes no pod: its replicas are 0",
+            "Deployment shop/web creates no pods: replicas is 0",
         ),
-        ("batch/v1 Job", format!("parallelism: 0, {TEMPLATE}"), "its parallelism or its completions are 0"),
-        ("apps/v1 Deployment", "containers: [{name: main}]".to_owned(), "it names no containers"),
-        ("argoproj.io/v1alpha1 Rollout", "workloadRef: {name: a}".to_owned(), "the Deployment a, is not among"),
-        ("v1 Service", String::new(), "web.yaml holds nothing that makes pods"),
+        ("batch/v1 Job", format!("parallelism: 0, {TEMPLATE}"), "parallelism or completions is 0"),
+        ("apps/v1 Deployment", "containers: [{name: main}]".to_owned(), "no containers found"),
+        ("argoproj.io/v1alpha1 Rollout", "workloadRef: {name: a}".to_owned(), "Deployment a, which is not in"),
+        ("v1 Service", String::new(), "web.yaml contains no pods or workloads"),
     ];
     for (type_, spec, words) in table {
         let folder = Folder::new();
@@ -211,7 +211,7 @@ fn what_makes_no_pod_is_said() {
 fn a_claim_template_with_one_spec_too_few_is_said_to_ask_for_nothing() {
     let template = object("resource.k8s.io/v1 ResourceClaimTemplate", "devices: {requests: [{name: gpu}]}");
     let remarks = applied(&template).unwrap().remarks;
-    assert_eq!(remarks, ["ResourceClaimTemplate shop/web asks for no device: it has no spec.spec.devices.requests"]);
+    assert_eq!(remarks, ["ResourceClaimTemplate shop/web requests no devices: spec.spec.devices.requests is empty"]);
 }
 
 #[test]
@@ -221,15 +221,15 @@ fn a_manifest_that_is_wrong_or_makes_too_much_is_refused() {
     let table = [
         (deployment("replicas: -1"), "cannot read web.yaml, line 5: invalid"),
         (deployment("replicas: many"), "cannot read web.yaml, line 5: invalid"),
-        (object("apps/v1 deployment", TEMPLATE), "write kind \"Deployment\" of apiVersion \"apps/v1\""),
-        (object("extensions/v1beta1 Deployment", TEMPLATE), "knows no kind \"Deployment\" of apiVersion \"extensions"),
-        (deployment("").replace("name: web", ""), "this Deployment has neither name nor generateName"),
+        (object("apps/v1 deployment", TEMPLATE), "use kind \"Deployment\" in apiVersion \"apps/v1\""),
+        (object("extensions/v1beta1 Deployment", TEMPLATE), "unknown kind \"Deployment\" in apiVersion \"extensions"),
+        (deployment("").replace("name: web", ""), "Deployment has no metadata.name or metadata.generateName"),
         (
             deployment(&format!("replicas: 20001, {TEMPLATE}")),
-            "shop/web the manifests make 20001 pods, and at most 20000",
+            "shop/web brings the manifests to 20001 pods, which exceeds the limit of 20000",
         ),
-        (deployment(&format!("replicas: 4294967295, {TEMPLATE}")), "make 4294967295 pods"),
-        (deployment(&format!("replicas: 300, {large}")), "are more than 256 MiB together"),
+        (deployment(&format!("replicas: 4294967295, {TEMPLATE}")), "to 4294967295 pods"),
+        (deployment(&format!("replicas: 300, {large}")), "above the limit of 256 MiB"),
     ];
     for (text, words) in table {
         let error = applied(&text).unwrap_err();

@@ -1,21 +1,21 @@
-//! Lines of block-style YAML, those that say nothing left out.
+//! Iterates over the lines of block-style YAML, skipping blank lines and comments.
 
 use memchr::memchr;
 
 use super::NeedsFullParser;
 
-/// A line without its indentation and what is blank at its end.
+/// A line without its indentation and trailing whitespace.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Line<'de> {
     pub(super) indent: usize,
     pub(super) text: &'de str,
 }
 
-/// Lines of which one is at hand.
+/// A cursor over lines.
 pub(super) struct Lines<'de> {
-    /// The line at hand; absent behind the end.
+    /// The current line, or `None` at the end of the text.
     pub(super) line: Option<Line<'de>>,
-    /// The text behind it.
+    /// The text after the current line.
     rest: &'de str,
 }
 
@@ -24,7 +24,7 @@ impl<'de> Lines<'de> {
         Self { line: None, rest: text }
     }
 
-    /// Takes the next line that says something.
+    /// Advances to the next line that is not blank or a comment.
     pub(super) fn next(&mut self) -> Result<(), NeedsFullParser> {
         self.line = None;
         while !self.rest.is_empty() {
@@ -42,7 +42,7 @@ impl<'de> Lines<'de> {
         Ok(())
     }
 
-    /// The next line as it stands there, and how far it is indented.
+    /// Consumes the next line, and returns it untrimmed with its indentation.
     fn raw(&mut self) -> (&'de str, usize) {
         let end = memchr(b'\n', self.rest.as_bytes()).map_or(self.rest.len(), |end| end + 1);
         let (line, rest) = self.rest.split_at(end);
@@ -50,8 +50,8 @@ impl<'de> Lines<'de> {
         (line, line.bytes().take_while(|byte| *byte == b' ').count())
     }
 
-    /// Passes over the lines that are indented by `floor` or more, and over a list one column before, where one may stand
-    /// there. Gives the last of them that says something.
+    /// Skips lines that are indented by `floor` or more and, if `is_list` is set, list items one column to the left.
+    /// Returns the last skipped line that has content.
     pub(super) fn skip(&mut self, floor: usize, is_list: bool) -> &'de str {
         let mut last = "";
         while let Some(says) = belongs(self.rest.as_bytes(), floor, is_list) {
@@ -63,7 +63,7 @@ impl<'de> Lines<'de> {
         last.trim_ascii_end()
     }
 
-    /// The text of a literal block scalar that is indented by `floor` or more, with all line feeds at its end.
+    /// Consumes a literal block scalar that is indented by `floor` or more, including its trailing line feeds.
     pub(super) fn literal(&mut self, floor: usize) -> String {
         let mut text = String::new();
         let mut column = None;
@@ -85,7 +85,7 @@ impl<'de> Lines<'de> {
     }
 }
 
-/// Whether the first line says something, if it belongs to what is indented by `floor` or more.
+/// Returns whether the first line has content, or `None` if it is outside the block that is indented by `floor`.
 pub(crate) fn belongs(text: &[u8], floor: usize, is_list: bool) -> Option<bool> {
     for (column, byte) in text.iter().enumerate() {
         match byte {

@@ -1,4 +1,4 @@
-//! Values of one line, and the keys before them.
+//! Parses single-line scalars and map keys.
 
 use std::borrow::Cow;
 
@@ -8,14 +8,14 @@ use serde::de::value::{MapDeserializer, SeqDeserializer};
 
 use super::NeedsFullParser;
 
-/// A value without lines of its own.
+/// A scalar or an empty collection.
 #[derive(Debug)]
 pub(super) enum Scalar<'de> {
-    /// Nothing, or `null`.
+    /// An empty value or `null`.
     Null,
-    /// Without quotes: text, a number, true or false.
+    /// An unquoted string, number or boolean.
     Plain(&'de str),
-    /// Text.
+    /// A quoted or literal string.
     Text(Cow<'de, str>),
     /// `{}`.
     NoEntry,
@@ -23,12 +23,12 @@ pub(super) enum Scalar<'de> {
     NoItem,
 }
 
-/// The line is an item of a list.
+/// Returns whether the line is a list item.
 pub(super) fn is_item(text: &str) -> bool {
     text == "-" || text.starts_with("- ")
 }
 
-/// The key and what stands behind it; nothing where the text is no entry of a map.
+/// Splits a map entry into its key and value. Returns `None` if the text is not a map entry.
 pub(super) fn entry(text: &str) -> Result<Option<(&str, &str)>, NeedsFullParser> {
     let (key, behind) = match text.as_bytes() {
         [quote @ (b'"' | b'\''), ..] => {
@@ -67,7 +67,7 @@ pub(super) fn entry(text: &str) -> Result<Option<(&str, &str)>, NeedsFullParser>
     Ok(Some((key, value)))
 }
 
-/// A comment may begin in it.
+/// Returns whether a comment may start in the text.
 fn has_comment(text: &str) -> bool {
     let bytes = text.as_bytes();
     let mut at = 0;
@@ -85,7 +85,7 @@ fn is_null(text: &str) -> bool {
     matches!(text, "" | "~" | "null" | "Null" | "NULL")
 }
 
-/// The text in quotes, and what stands behind them.
+/// Returns the unescaped content of a quoted string, and the text after it.
 fn quoted(text: &str, quote: u8) -> Option<(Cow<'_, str>, &str)> {
     let bytes = text.as_bytes();
     let mut end = 1;
@@ -108,7 +108,7 @@ fn quoted(text: &str, quote: u8) -> Option<(Cow<'_, str>, &str)> {
     let inner = match (has_escapes, quote) {
         (false, _) => Cow::Borrowed(inner),
         (true, b'\'') => Cow::Owned(inner.replace("''", "'")),
-        // What is left are escapes that mean the same in JSON.
+        // JSON and YAML differ on `\u` escapes. The other JSON escapes have the same meaning in both.
         (true, _) if inner.contains("\\u") => return None,
         (true, _) => Cow::Owned(serde_json::from_str(text.get(..=end)?).ok()?),
     };
@@ -116,7 +116,7 @@ fn quoted(text: &str, quote: u8) -> Option<(Cow<'_, str>, &str)> {
 }
 
 impl<'de> Scalar<'de> {
-    /// What stands behind a key or a dash.
+    /// Parses the text after a key or dash.
     pub(super) fn of(text: &'de str) -> Result<Self, NeedsFullParser> {
         match text.as_bytes() {
             b"{}" => Ok(Self::NoEntry),
@@ -136,7 +136,7 @@ impl<'de> Scalar<'de> {
         }
     }
 
-    /// A literal block scalar by its head, `|`, `|-` or `|+`.
+    /// Builds a literal block scalar, chomped according to its header (`|`, `|-` or `|+`).
     pub(super) fn literal(head: &str, mut text: String) -> Self {
         let content = text.trim_end_matches('\n').len();
         match head {
@@ -147,7 +147,7 @@ impl<'de> Scalar<'de> {
         Self::Text(Cow::Owned(text))
     }
 
-    /// A whole number.
+    /// Parses a decimal integer.
     pub(super) fn integer(&self) -> Result<i64, NeedsFullParser> {
         let Self::Plain(text) = self else { return Err(NeedsFullParser) };
         let digits = text.strip_prefix('-').unwrap_or(text);
@@ -155,7 +155,7 @@ impl<'de> Scalar<'de> {
         if is_simple { text.parse().map_err(|_| NeedsFullParser) } else { Err(NeedsFullParser) }
     }
 
-    /// Gives it as text, which a number is where text is asked for.
+    /// Visits the scalar as a string, even if it looks like a number.
     pub(super) fn visit_text<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NeedsFullParser> {
         match self {
             Self::Plain(text) | Self::Text(Cow::Borrowed(text)) => visitor.visit_borrowed_str(text),
@@ -164,7 +164,7 @@ impl<'de> Scalar<'de> {
         }
     }
 
-    /// Gives it as what it looks like.
+    /// Visits the scalar with its inferred type.
     pub(super) fn visit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, NeedsFullParser> {
         match &self {
             Self::Null => visitor.visit_unit(),
@@ -179,8 +179,8 @@ impl<'de> Scalar<'de> {
     }
 }
 
-/// It is neither a number, true or false, nor a time to any version of YAML: an amount like `100m` or `16Gi`, a share, or a
-/// word of some length.
+/// Returns `true` for text that no YAML version reads as a number, boolean or timestamp: a quantity such as `100m` or
+/// `16Gi`, a percentage, or a word of more than five letters.
 fn is_surely_text(text: &str) -> bool {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let rest = text.get(digits..).unwrap_or_default();

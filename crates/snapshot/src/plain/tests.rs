@@ -8,7 +8,7 @@ use serde_saphyr::options::DuplicateKeyPolicy;
 
 use super::*;
 
-/// A value with one field of each sort that is read.
+/// A struct with one field of each supported type.
 #[derive(Debug, Default, PartialEq, Deserialize)]
 struct Thing {
     text: Option<String>,
@@ -27,8 +27,8 @@ fn quickly(text: &str) -> Option<Thing> {
     read(text, std::marker::PhantomData::<Thing>).ok()
 }
 
-/// What a whole parser reads in a text that is indented as YAML demands. Many parsers, ours too, let quoted text go on
-/// further left than where it belongs, and no program writes that.
+/// Parses with the full parser and strict indentation. Many parsers, including ours by default, accept under-indented
+/// continuation lines in quoted strings, but no tool generates them.
 fn wholly(text: &str) -> Option<Thing> {
     let strict = serde_saphyr::options! { strict_indentation: true, duplicate_keys: DuplicateKeyPolicy::PassThrough };
     serde_saphyr::from_str_with_options(text, strict).ok()
@@ -125,7 +125,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(2000) })]
 
     #[test]
-    fn never_is_a_text_read_as_something_else(
+    fn fast_parser_never_disagrees_with_full_parser(
         thing in thing(),
         edits in prop::collection::vec((any::<prop::sample::Index>(), 0..3_u8, "[-a:#'\"|>{}\\[\\] \n\r\t]"), 0..4),
     ) {
@@ -138,7 +138,7 @@ proptest! {
             text = letters.into_iter().collect();
         }
         if let Some(quick) = quickly(&text) {
-            // What is passed over is not checked.
+            // The fast parser does not validate ignored values.
             let whole = wholly(&text);
             prop_assert!(whole.is_none() || whole.as_ref() == Some(&quick), "{text}\n{quick:?}\n{whole:?}");
         }

@@ -1,4 +1,4 @@
-//! Devices and what admission reads, in snapshots and under other names.
+//! Tests devices and admission inputs in snapshots, with and without anonymization.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::*;
 
 const LAB: &str = include_str!("devices.yaml");
 
-/// What `fit`, `template` and `plan` say of a snapshot.
+/// Returns the results of `fit`, `template` and `plan` for a snapshot.
 fn answers(snapshot: &str) -> Value {
     let builder = || {
         let mut builder = Builder::default();
@@ -29,7 +29,7 @@ fn answers(snapshot: &str) -> Value {
     })
 }
 
-/// An answer without its sentences, and with the number of its first place instead of each name.
+/// Clears the messages in a result, and replaces each name with the index of its first occurrence.
 fn nameless(value: &mut Value, field: &str, numbers: &mut BTreeMap<String, usize>) {
     const SENTENCES: [&str; 5] = ["message", "diagnosis", "differences", "labels", "because"];
     const WORDS: [&str; 8] = ["reason", "cpu", "memory", "driver", "source", "decision", "result", "zones"];

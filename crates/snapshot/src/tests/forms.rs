@@ -1,4 +1,4 @@
-//! The same cluster in every form in which people have one.
+//! Tests that every supported input format gives the same cluster.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// A small cluster, with one of most things by which texts differ.
+/// Returns a small cluster with values that the formats encode differently.
 fn cluster() -> Vec<Value> {
     let selector = json!({"matchLabels": {"app": "web"}});
     vec![
@@ -53,7 +53,7 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// YAML with braces, as `kubectl get -o kyaml` writes it.
+/// Formats a value as flow-style YAML, like `kubectl get -o kyaml`.
 fn kyaml(value: &Value) -> String {
     match value {
         Value::Object(map) => {
@@ -159,13 +159,13 @@ fn what_was_appended_to_a_file_without_a_mark_is_read_too() {
     let text = [list("a"), list("b"), empty, node("c"), node("d"), list("e")].concat();
     assert_eq!(names(&read_bytes("x", text.as_bytes()).unwrap().0), ["Node a", "Node b", "Node c", "Node d", "Node e"]);
     let error = read_bytes("x", (list("a") + "items:\n- {}\n").as_bytes()).unwrap_err();
-    assert!(error.contains("line 8: the items of a second list"), "{error}");
+    assert!(error.contains("line 8: found a second `items` key"), "{error}");
 }
 
 #[test]
 fn an_object_that_ends_in_the_middle_of_a_line_is_doubted() {
     let (_, about) = read_bytes("x", b"apiVersion: v1\nkind: Node\nmetadata:\n  name: ip-10").unwrap();
-    assert!(about.warnings().any(|doubt| doubt.contains("may have been cut off")), "{about:?}");
+    assert!(about.warnings().any(|doubt| doubt.contains("may be truncated")), "{about:?}");
 }
 
 #[test]

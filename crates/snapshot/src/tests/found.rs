@@ -1,4 +1,4 @@
-//! What is taken out of what is there.
+//! Tests which objects are extracted from the input.
 
 use belay_simulate::objects::{Object, PodDisruptionBudget};
 use serde_json::json;
@@ -30,7 +30,7 @@ fn of_an_object_that_is_there_twice_the_newest_state_counts() {
         }
     }
     let (_, about) = read_bytes("nodes.json", node("a", old).repeat(2).as_bytes()).unwrap();
-    assert_eq!(about.contradiction, None, "the same state twice is no contradiction");
+    assert_eq!(about.contradiction, None, "identical duplicates are not a conflict");
 }
 
 #[test]
@@ -57,18 +57,19 @@ fn a_folder_counts_as_one_file_whatever_else_is_in_it() {
 
     file("shop/broken.json", "{\"kind\": ");
     let error = read_paths(&[folder.path()]).unwrap_err();
-    assert!(error.contains("shop/broken.json, line 1: it breaks off in the middle of an object"), "{error}");
+    assert!(error.contains("shop/broken.json, line 1: unexpected end of input in an object"), "{error}");
     let empty = read_paths(&[&folder.path().join("shop/web-1")]).map(|(objects, _)| names(&objects));
     assert_eq!(empty.unwrap(), ["Pod shop/web-1"]);
     std::fs::remove_file(folder.path().join("shop/web-1/web-1.YAML")).unwrap();
     let error = read_paths(&[&folder.path().join("shop/web-1")]).unwrap_err();
     assert!(
-        error
-            .ends_with("the folder has no .yaml, .yml or .json file (also .gz); name another, or the files themselves"),
+        error.ends_with(
+            "directory contains no .yaml, .yml or .json files (optionally .gz); specify another directory or a file"
+        ),
         "{error}"
     );
     let error = read_paths(&[&folder.path().join("nowhere")]).unwrap_err();
-    assert!(error.ends_with("name a file, a folder, or - for standard input"), "{error}");
+    assert!(error.ends_with("specify a file, a directory, or - for standard input"), "{error}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What is no cluster, and what is said about it.
+//! Tests the errors for invalid input.
 
 use std::io::Write as _;
 
@@ -7,7 +7,7 @@ use flate2::write::GzEncoder;
 
 use super::*;
 
-/// A list of one node, up to its `kind`.
+/// A list of one node, without the list's trailing `kind`.
 const LIST: &str = "apiVersion: v1\nitems:\n- apiVersion: v1\n  kind: Node\n  metadata:\n    name: a\n";
 
 fn refusal(bytes: &[u8]) -> String {
@@ -17,12 +17,12 @@ fn refusal(bytes: &[u8]) -> String {
 #[test]
 fn what_is_no_list_of_objects_is_refused_with_its_line_and_what_to_do() {
     let beside = |text: &str| {
-        format!("{text} is no part of an object; delete this line, or write the file again without `2>&1`")
+        format!("{text} is not part of an object; delete this line, or export the file again without `2>&1`")
     };
     let log = "W1224 10:00:00.000000    1234 warnings.go:70] v1 Endpoints is deprecated";
     let table: Vec<(String, String)> = vec![
-        (String::new(), ": it is empty; the command that wrote it may have failed: look at what it says".into()),
-        (" \n\n".into(), ": it is empty; the command that wrote it may have failed: look at what it says".into()),
+        (String::new(), ": input is empty; check whether the command that produced it failed".into()),
+        (" \n\n".into(), ": input is empty; check whether the command that produced it failed".into()),
         (format!("Warning: v1 Endpoints is deprecated\n{LIST}kind: List\n"), beside(", line 1: \"Warning: v1 Endpoints is deprecated\"")),
         (format!("{log}\n{LIST}kind: List\n"), beside(&format!(", line 1: {log:?}"))),
         (format!("$ kubectl get nodes -o yaml\n{LIST}kind: List\n"), beside(", line 1: \"$ kubectl get nodes -o yaml\"")),
@@ -30,83 +30,87 @@ fn what_is_no_list_of_objects_is_refused_with_its_line_and_what_to_do() {
         (format!("{LIST}kind: List\n$ \n"), beside(", line 8: \"$\"")),
         (
             format!("{LIST}kind: List\nError from server (NotFound): nodepools not found\n"),
-            ", line 8: it holds an error instead of objects: \"Error from server (NotFound): nodepools not found\"; write it \
-             again when that is solved"
+            ", line 8: input contains an error message instead of objects: \"Error from server (NotFound): nodepools \
+             not found\"; fix that error and export it again"
                 .into(),
         ),
         (
             r#"{"kind": "Status", "apiVersion": "v1", "message": "nodes is forbidden"}"#.into(),
-            ", line 1: it holds an error instead of objects: \"nodes is forbidden\"; write it again when that is solved".into(),
+            ", line 1: input contains an error message instead of objects: \"nodes is forbidden\"; fix that error and \
+             export it again"
+                .into(),
         ),
         (
             "NAME     STATUS   ROLES    AGE   VERSION\nnode-a   Ready    <none>   1d    v1.36.1\n".into(),
-            ", line 1: it is a table for people; write it again with `-o yaml`".into(),
+            ", line 1: input is a kubectl table, not YAML or JSON; export it again with `-o yaml`".into(),
         ),
         (
             "\n<!DOCTYPE html>\n<html></html>\n".into(),
-            ", line 2: it is a web page, perhaps one that asks to log in; fetch the file itself".into(),
+            ", line 2: input is an HTML page, possibly a login page; download the raw file".into(),
         ),
         (
             "\0".repeat(100),
-            ": it has NUL bytes: it is no text, or a full disk or a broken copy left it so; write or copy it again".into(),
+            ": input contains NUL bytes, so it is binary or corrupt; export or copy it again".into(),
         ),
         (
             format!("{LIST}    uid: a\n{}", "\0".repeat(100)),
-            ", line 8: it has NUL bytes: it is no text, or a full disk or a broken copy left it so; write or copy it again".into(),
+            ", line 8: input contains NUL bytes, so it is binary or corrupt; export or copy it again".into(),
         ),
-        (LIST.into(), ", line 3: it breaks off in the middle of an object, the last of a list; write or copy it again".into()),
+        (LIST.into(), ", line 3: unexpected end of input in a list item; export or copy it again".into()),
         (
             "apiVersion: v1\nitems:\n".into(),
-            ", line 3: it breaks off in the middle of a list; write or copy it again".into(),
+            ", line 3: unexpected end of input in a list; export or copy it again".into(),
         ),
         (
             "{\"apiVersion\": \"v1\",\n\"items\": [{\"kind\": \"No".into(),
-            ", line 2: it breaks off in the middle of an object; write or copy it again".into(),
+            ", line 2: unexpected end of input in an object; export or copy it again".into(),
         ),
         (
             "==== START logs for container a of pod b/c ====\nlog\n".into(),
-            ", line 1: it breaks off in the middle of a container's log; write or copy it again".into(),
+            ", line 1: unexpected end of input in a container log; export or copy it again".into(),
         ),
         (
             "replicas: 1\n".into(),
-            ": there is no Kubernetes object: what is there has no `kind`; write it with `kubectl get … -o yaml`".into(),
+            ": no Kubernetes objects found (no document has a `kind`); export them with `kubectl get … -o yaml`".into(),
         ),
         (
             "PK\x03\x04 and so on".into(),
-            ": it is an archive, or compressed by something else than gzip; unpack it and name the file or the folder".into(),
+            ": unsupported archive or compression format (only gzip is supported); extract the files first".into(),
         ),
-        (format!("{LIST}  status: \"\nkind: List\n"), ", line 7: unclosed quote; correct it, or write the file again".into()),
+        (format!("{LIST}  status: \"\nkind: List\n"), ", line 7: unclosed quote; fix the input, or export it again".into()),
         (
             format!("{LIST}  status: {{allocatable: {{cpu: many}}}}\nkind: List\n"),
-            ", line 7: invalid value: string \"many\", expected an amount of a resource, like 500m, 2 or 1Gi; correct it, or \
-             write the file again"
+            ", line 7: invalid value: string \"many\", expected a resource quantity, such as 500m, 2 or 1Gi; fix the \
+             input, or export it again"
                 .into(),
         ),
         (
             format!("{LIST}\tstatus: {{}}\nkind: List\n"),
-            ", line 7: a tab stands here, and YAML is indented by spaces; correct it, or write the file again".into(),
+            ", line 7: found a tab, but YAML must be indented with spaces; fix the input, or export it again".into(),
         ),
         (
             LIST.replace("name: a", "name:\u{a0}a") + "kind: List\n",
-            ", line 6: a no-break space stands here instead of a space, as in text that was copied from a page; correct it, or \
-             write the file again"
+            ", line 6: found a no-break space (U+00A0) instead of a space, possibly copied from a web page; fix the \
+             input, or export it again"
                 .into(),
         ),
         (
             LIST.replace("name: a", "name:") + "kind: List\n",
-            ", line 6: null is not allowed here; correct it, or write the file again".into(),
+            ", line 6: null is not allowed here; fix the input, or export it again".into(),
         ),
         (
             LIST.replace("name: a", "uid: a") + "kind: List\n",
-            ", line 3: this Node has no name, as those of a cluster have; correct it, or write the file again".into(),
+            ", line 3: Node has no metadata.name, which is required in a cluster dump; fix the input, or export it again"
+                .into(),
         ),
         (
             "{\"apiVersion\": \"v1\", \"kind\": \"Node\",\n\"metadata\": {\"name\": 7}}".into(),
-            ", line 2: invalid type: integer `7`, expected a string; correct it, or write the file again".into(),
+            ", line 2: invalid type: integer `7`, expected a string; fix the input, or export it again".into(),
         ),
         (
             r#"{"apiVersion": "belay.dev/v1alpha1", "kind": "ClusterSnapshot", "format": 9}"#.into(),
-            ", line 1: it is a snapshot of format 9, and this belay reads up to 1; use a newer belay".into(),
+            ", line 1: snapshot format 9 is not supported (this version of belay reads up to format 1); upgrade belay"
+                .into(),
         ),
     ];
     for (text, words) in &table {
@@ -121,12 +125,12 @@ fn damaged_compressed_text_is_refused() {
     let packed = packed.finish().unwrap();
     for bytes in [&packed[..packed.len() - 12], &packed[..20], &[0x1f, 0x8b, 8, 0][..]] {
         let error = refusal(bytes);
-        assert!(error.contains("its compressed text is damaged or breaks off"), "{error}");
+        assert!(error.contains("gzip data is corrupt or truncated"), "{error}");
     }
     let mut bent = packed.clone();
     bent[15] ^= 0x55;
     let error = refusal(&bent);
-    assert!(error.contains("its compressed text is damaged or breaks off"), "{error}");
+    assert!(error.contains("gzip data is corrupt or truncated"), "{error}");
 }
 
 #[test]
@@ -136,7 +140,7 @@ fn what_only_wants_to_be_large_is_refused_before_it_is() {
     packed.write_all(b"apiVersion: v1\nkind: List\nitems:\n").unwrap();
     (0..20).for_each(|_| packed.write_all(secret.as_bytes()).unwrap());
     let bomb = refusal(&packed.finish().unwrap());
-    assert!(bomb.contains("it unpacks to more than 200 times its size, as no objects do"), "{bomb}");
+    assert!(bomb.contains("compression ratio exceeds the limit of 200:1"), "{bomb}");
 
     let deep = |open: &str, close: &str| format!("{}{}", open.repeat(100_000), close.repeat(100_000));
     let aliases = (1..12).fold("a0: &a0 [x, x, x, x, x, x, x, x, x]\n".to_owned(), |text, level| {
@@ -145,16 +149,16 @@ fn what_only_wants_to_be_large_is_refused_before_it_is() {
     });
     let table = [
         (deep("[", "]"), "line 1: recursion limit exceeded"),
-        (deep("{\"a\":", "}"), "line 1: values stand in each other, more than 64 deep"),
+        (deep("{\"a\":", "}"), "line 1: values are nested more than 64 levels deep"),
         (format!("kind: Node\nmetadata:\n  name: a\n  x: {}", deep("[", "]")), "line 4: recursion limit exceeded"),
         (
             format!("apiVersion: v1\nkind: Node\n{aliases}metadata: {{name: *a11}}\n"),
-            "line 9: its aliases stand for more text than any cluster has",
+            "line 9: YAML alias expansion exceeds the size limit",
         ),
     ];
     for (text, words) in table {
         let error = refusal(text.as_bytes());
-        assert_eq!(error, format!("cannot read f, {words}; correct it, or write the file again"));
+        assert_eq!(error, format!("cannot read f, {words}; fix the input, or export it again"));
     }
 }
 
@@ -167,5 +171,5 @@ fn an_empty_file_of_a_folder_is_told_and_standard_input_is_read_once() {
     let warnings: Vec<String> = read.about.warnings().collect();
     assert!(warnings.len() == 1 && warnings[0].contains("a.yaml is empty"), "{warnings:?}");
     let twice = Cluster::read(&[Source::Stdin, Source::Stdin]).unwrap_err().to_string();
-    assert!(twice.contains("standard input") && twice.contains("give `-` once"), "{twice}");
+    assert!(twice.contains("standard input") && twice.contains("specify `-` only once"), "{twice}");
 }

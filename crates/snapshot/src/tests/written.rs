@@ -1,4 +1,4 @@
-//! Snapshots, read again.
+//! Tests writing snapshots and reading them back.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub(super) fn objects(cluster: Cluster) -> Vec<Object> {
     objects
 }
 
-/// Two nodes of a pool, two pods with volumes of both sorts, and Belay's configuration.
+/// Returns two nodes in a pool, two pods with ephemeral and persistent volumes, and Belay's configuration.
 fn shop() -> String {
     let pod = |name: &str, node: &str| {
         json!({"apiVersion": "v1", "kind": "Pod",
@@ -71,11 +71,11 @@ fn a_snapshot_says_what_was_read() {
     let expected = objects(cluster);
     let again = Cluster::read(&[Source::from(folder.write("snapshot.json", &text))]).unwrap();
     assert_eq!(again.about.configurations, about.configurations);
-    assert_eq!(written(&again), text, "what was written is written again");
+    assert_eq!(written(&again), text, "rewriting a snapshot gives the same text");
     assert_eq!(objects(again), expected);
 
     let lines: Vec<&str> = text.lines().collect();
-    assert_eq!(lines.len(), 2 + 1 + 1 + expected.len(), "one object a line");
+    assert_eq!(lines.len(), 2 + 1 + 1 + expected.len(), "one object per line");
     let whole: Value = serde_json::from_str(&text).unwrap();
     assert_eq!(whole["items"][0]["kind"], "ClusterSnapshot");
     assert_eq!(whole["items"][0]["format"], 1);
@@ -88,7 +88,7 @@ fn a_list_without_objects_tells_that_its_kind_was_read() {
     assert!(cluster.about.has_read(Kind::Pod) && !cluster.about.has_read(Kind::PodDisruptionBudget));
 }
 
-/// All texts of a value, by where they stand. Of keys, those with a domain of somebody's own are renamed.
+/// Collects all strings in a value by path. Keys that anonymization replaces appear in paths as `renamed`.
 fn texts(value: &Value, place: &str, found: &mut BTreeMap<String, String>) {
     match value {
         Value::String(text) => drop(found.insert(place.to_owned(), text.clone())),
@@ -124,7 +124,7 @@ fn other_names_say_nothing_of_the_old_ones_and_keep_what_they_mean_to_each_other
     let values = |text: &str| {
         let mut found = BTreeMap::new();
         let whole: Value = serde_json::from_str(text).unwrap();
-        // The configuration and the snapshot's own word are not made of the same parts.
+        // Skip the header and the configuration, whose structure changes.
         whole["items"].as_array().unwrap()[2..]
             .iter()
             .enumerate()
@@ -138,7 +138,7 @@ fn other_names_say_nothing_of_the_old_ones_and_keep_what_they_mean_to_each_other
     assert!(renamed.len() > 40, "{}", renamed.len());
     for (old, new) in &renamed {
         for (other, other_new) in &renamed {
-            // Claims that are made for pods are found by two names, and messages hold several.
+            // Ephemeral claim names and messages are built from several names.
             if [new, other_new].iter().all(|name| !name.contains(['-', ' '])) {
                 assert_eq!(old.cmp(other), new.cmp(other_new), "{old} {other}: {new} {other_new}");
             }
