@@ -1,11 +1,11 @@
 apiVersion: v2
 name: belay
-description: Holds a pod in place until it is safe to leave, and tells everything that removes pods which ones may go.
+description: Delays pod evictions until a replacement is available or a job has finished, and tells autoscalers which pods to remove first.
 type: application
 version: 0.1.0
-# The tag of the image that this chart was tested with.
+# The image tag that this chart was tested with.
 appVersion: 0.1.0
-# The oldest server that the API objects and the admission behaviour were tested on.
+# The oldest Kubernetes version that the API objects and admission behavior were tested on.
 kubeVersion: ">=1.33.0-0"
 keywords:
   - drain
@@ -30,17 +30,17 @@ annotations:
       version: v1alpha1
       name: handoverpolicies.belay.dev
       displayName: Handover policy
-      description: Which workloads are handed over before their pod is evicted, and how.
+      description: Selects workloads whose pods are replaced before they are evicted.
     - kind: EvictionHold
       version: v1alpha1
       name: evictionholds.belay.dev
       displayName: Eviction hold
-      description: One eviction that waits, why, and until when.
+      description: A held eviction, with its reason and deadline.
     - kind: ConsolidationPlan
       version: v1alpha1
       name: consolidationplans.belay.dev
       displayName: Consolidation plan
-      description: Which nodes could go now, what that would save, and why not the others.
+      description: The nodes that can be removed, the savings, and what blocks the other nodes.
   artifacthub.io/crdsExamples: |
     - apiVersion: belay.dev/v1alpha1
       kind: HandoverPolicy
@@ -56,10 +56,10 @@ annotations:
     - kind: added
       description: Eviction hold with Restart handover for Deployments.
     - kind: added
-      description: Busy hints, which follow what a pod is doing, and holds of busy pods' evictions.
+      description: Busy hints that follow a pod's state, and eviction holds for busy pods.
     - kind: added
-      description: Deletion costs, by which a scale-down empties the nodes first that ought to empty first.
+      description: Deletion costs that make scale-downs empty the best consolidation candidates first.
     - kind: added
       description: ServiceMonitor, PrometheusRule and a Grafana dashboard.
     - kind: added
-      description: ValidatingAdmissionPolicies, by which only Belay changes what it keeps on objects, and changes nothing else.
+      description: ValidatingAdmissionPolicies that protect Belay's annotations and restrict Belay's writes.

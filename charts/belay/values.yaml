@@ -1,134 +1,155 @@
-# Values of the Belay chart. The comment above a key is its documentation: the table in README.md is made from it.
-# A key without a value has its default; of resources, priority, node selector, spread, security contexts and the dashboard's
-# labels it means none.
+# Default values of the Belay chart. The values tables in README.md and docs/reference/values.md are generated from the
+# comment above each key.
+# A null value selects the default. For resources, priorityClassName, nodeSelector, topologySpreadConstraints, the
+# security contexts and dashboard.labels, null means none.
 
-# Replaces the chart's name in object names.
+# Overrides the chart name in object names.
 nameOverride: ""
-# Replaces the whole prefix of object names (at most 52 characters, so that the longest suffix still fits).
+# Overrides the entire prefix of object names. At most 52 characters, so that the longest suffix fits.
 fullnameOverride: ""
-# Labels added to every object of the chart and to the pods.
+# Labels added to all objects and pods of the chart.
 commonLabels: {}
 
 image:
-  # Host of the image registry. No image is published, so a first installation needs this, another repository, or `pullPolicy: Never`.
+  # Host of the image registry. No image is published, so a first install must set this value, a different `repository`,
+  # or `pullPolicy: Never`.
   registry: ""
-  # Repository of the image within the registry.
+  # Image repository in the registry.
   repository: belay-dev/belay
-  # Tag of the image; empty means the chart's `appVersion`.
+  # Image tag. Defaults to the chart's `appVersion`.
   tag: ""
-  # Digest of the image (`sha256:…`); where set it wins over the tag.
+  # Image digest (`sha256:…`). Takes precedence over the tag.
   digest: ""
-  # When the kubelet pulls the image.
+  # Image pull policy.
   pullPolicy: IfNotPresent
-# Secrets in the release namespace with which the image is pulled, as `[{name: …}]`.
+# Image pull Secrets in the release namespace, as `[{name: …}]`.
 imagePullSecrets: []
 
-# Labels a node must have, for all pods of the chart; a component's own `nodeSelector` is laid over it.
+# Node selector for all pods of the chart. A component's `nodeSelector` is merged into it and takes precedence.
 nodeSelector: {}
-# Taints that all pods of the chart tolerate, besides a component's own.
+# Tolerations for all pods of the chart. A component's `tolerations` are added to them.
 tolerations: []
-# Affinity of all pods of the chart; a kind of it that a component has too, such as `nodeAffinity`, is the component's.
+# Affinity for all pods of the chart. If a component sets the same key, such as `nodeAffinity`, the component's value
+# replaces this one.
 affinity: {}
-# Further objects of the release, as they are written here (no templates), e.g. a ResourceQuota or a FlowSchema.
+# Additional objects to install, such as a ResourceQuota or a FlowSchema. They are not evaluated as templates.
 extraObjects: []
 
-# What the program logs: a level (`error`, `warn`, `info`, `debug`, `trace`) or a filter such as `info,belay::webhook=debug`.
+# Log level (`error`, `warn`, `info`, `debug` or `trace`), or a filter such as `info,belay::webhook=debug`.
 logLevel: info
-# Form of the log lines: `json` for log collectors, `text` for people.
+# Log format: `json` or `text`.
 logFormat: json
-# Address the servers listen on in their pods; `[::]` for a cluster that has IPv6 only.
+# Address that the servers listen on. Use `[::]` in an IPv6-only cluster.
 bindAddress: 0.0.0.0
 # Port of the plain HTTP server for `/livez`, `/readyz` and `/metrics`.
 adminPort: 8080
-# Upper bound of API writes a second, of all capabilities together, for each replica on its own.
+# Maximum API writes per second for each replica, shared by all capabilities.
 writesPerSecond: 20
 
 crds:
-  # Install and upgrade the CustomResourceDefinitions with the release. Switch off where they are managed apart (`belay crds` prints them).
+  # Install and upgrade the CRDs with the Helm release. Disable this if you manage them separately; `belay crds` prints
+  # them.
   enabled: true
-  # Keep the CustomResourceDefinitions, and with them every HandoverPolicy, when the release is uninstalled.
+  # Keep the CRDs, and therefore all HandoverPolicies, when the Helm release is uninstalled.
   keep: true
-  # Annotations of the CustomResourceDefinitions, e.g. `argocd.argoproj.io/sync-options: Delete=false`.
+  # Annotations for the CRDs, such as `argocd.argoproj.io/sync-options: Delete=false`.
   annotations: {}
 
 rbac:
-  # Create roles and bindings, each with just what the enabled capabilities need.
+  # Create RBAC roles and bindings, with only the permissions that the enabled capabilities need.
   create: true
-  # Let the cluster's `view`, `edit` and `admin` roles read Belay's objects, and `edit` and `admin` write HandoverPolicies.
+  # Allow the built-in `view`, `edit` and `admin` roles to read Belay's objects, and `edit` and `admin` to write
+  # HandoverPolicies.
   aggregateToUserRoles: true
-  # Where Karpenter runs, such as `kube-system`: for plans the controller may then read instance types and prices from its metrics. That takes `get` on `pods/proxy` for all pods of that namespace, so it is granted only when asked for, and not with `consolidation.instanceTypes`.
+  # Namespace that Karpenter runs in, such as `kube-system`. If set, the controller reads instance types and prices from
+  # Karpenter's metrics for consolidation plans. This grants `get` on `pods/proxy` for all pods in that namespace. The
+  # permission is not granted if `consolidation.instanceTypes` is set.
   karpenterNamespace: ""
 
 evictionHold:
-  # The eviction hold: an eviction of a protected pod is refused (429, which drainers retry) until its replacement serves or the deadline passes.
+  # Enable the eviction hold. Belay denies the eviction of a protected pod with HTTP 429, which eviction clients retry,
+  # until a replacement pod is available or the deadline passes.
   enabled: true
-  # How long a finished EvictionHold stays readable before it is deleted.
+  # How long to keep a completed EvictionHold before deleting it.
   historyTTL: 1h
-  # Namespaces where nothing is held and neither hint nor deletion cost is written, besides the release namespace and `kube-system`, where nothing ever is. The API server does not even call Belay for them.
+  # Namespaces in which Belay holds no evictions and sets no busy hints or deletion costs. The API server does not call
+  # Belay for them. The release namespace and `kube-system` are always excluded.
   excludedNamespaces: []
-  # Users whose evictions always pass, e.g. `system:serviceaccount:argo-rollouts:argo-rollouts`; a trailing `*` matches a prefix.
+  # Users whose evictions are always allowed, such as `system:serviceaccount:argo-rollouts:argo-rollouts`. A trailing
+  # `*` matches a prefix.
   ignoreEvictors: []
-  # Let evictions of protected pods pass that empty no node: those by the Vertical Pod Autoscaler's updater and by Argo Rollouts (`restartAt`), which have pods made anew where they are. Busy pods are held from them all the same.
+  # Allow evictions of protected pods by the Vertical Pod Autoscaler updater and by Argo Rollouts (`restartAt`), which
+  # restart pods and do not drain nodes. Evictions of busy pods are still held.
   ignoreRestarters: true
   doom:
-    # How long a node has to be about to go, without a break, for a handover to begin by itself (`trigger: OnDoom`), from 1s to 10m. A node whose signal carries a notice is not waited for.
+    # How long a node removal signal must be continuously present before a handover starts automatically
+    # (`trigger: OnDoom`), from `1s` to `10m`. Belay does not wait if the signal has a notice period.
     signalStability: 30s
-    # Let signals that come and go and may mean nothing (`DeletionCandidateOfClusterAutoscaler`) begin handovers of `handover: Scale`. They never restart anything.
+    # Start `Scale` handovers on tentative signals (`DeletionCandidateOfClusterAutoscaler`), which often disappear
+    # without a node removal. These signals never start a `Restart` handover.
     softSignals: false
-    # Taints that say that a node is about to go, beside those that Belay knows, as `[{key: …, notice: 45s}]`; `notice`, where the node then goes by itself, is how long its pods may be held from when the taint is seen. One that Belay knows means what you say here.
+    # Additional taints that signal a node removal, as `[{key: …, notice: 45s}]`. Set `notice` if the node is removed
+    # without waiting for its pods: it limits how long they are held after Belay sees the taint. An entry for a built-in
+    # taint overrides it.
     taints: []
-    # Types of node conditions that say so while they are true, e.g. `KernelDeadlock`.
+    # Node condition types that signal a node removal while they are `True`, such as `KernelDeadlock`.
     conditions: []
   scale:
-    # Whether workloads may be handed over by `handover: Scale`. Off, the controller may patch no autoscalers and Rollouts, and no pods of yours unless busy hints or deletion costs are on.
+    # Allow `handover: Scale`. If disabled, the controller has no permission to patch autoscalers or Rollouts, and can
+    # patch your pods only if busy hints or deletion costs are enabled.
     enabled: true
-    # A pod's drain is over when nobody has asked for its eviction for so long, by Restart as by Scale: added replicas are put back, and the next request is held anew. At least `4m30s`: Cluster Autoscaler asks again after a pause of 3 minutes.
+    # Time since the last eviction request after which a drain is treated as abandoned, for both `Restart` and `Scale`.
+    # Belay then removes surge replicas, and the next request starts a new hold. At least `4m30s`, because Cluster
+    # Autoscaler retries after 3 minutes.
     abandonAfter: 6m
   defaultPolicy:
-    # Cover Deployments that no HandoverPolicy selects.
+    # Apply a default policy to Deployments that no HandoverPolicy selects.
     enabled: false
-    # Namespaces the default policy covers; `"*"` means every namespace that is not excluded.
+    # Namespaces that the default policy applies to. `"*"` matches all namespaces that are not excluded.
     namespaces: []
-    # How a covered workload is handed over: `Restart` for one replica, by a rollout; `Scale` for any number that tolerates one more, by a surge.
+    # Handover method. `Restart` rolls out a single-replica Deployment. `Scale` temporarily adds replicas, and works for
+    # any replica count if the workload tolerates an extra pod.
     handover: Restart
-    # When a handover begins: `OnEviction`, when the eviction of a pod is asked for; `OnDoom`, also when the pod's node is seen to be about to go.
+    # When a handover starts. `OnEviction`: when a pod's eviction is requested. `OnDoom`: also when the pod's node has a
+    # node removal signal.
     trigger: OnEviction
-    # How many replicas are added at most while victims wait for their stand-ins (`handover: Scale`).
+    # Maximum number of replicas that a `Scale` handover adds while held pods wait for their replacements.
     surgeReplicas: 1
-    # Seconds a replacement may take to become available; then the eviction passes.
+    # Seconds to wait for a replacement pod to become available before the eviction is allowed.
     readinessDeadlineSeconds: 600
-    # What happens when the replacement does not become available in time: `Release` lets the eviction pass, `RollBack` also restores the previous pod template.
+    # Action if the replacement pod is not available in time. `Release` allows the eviction. `RollBack` also restores
+    # the previous pod template.
     onFailure: Release
 
-# A busy rule with every key it may have; a value shown is the default, save where the key is required (name, podSelector,
-# states) or must be asked for (namespaces, owner, linkedPods):
-#   - name: worker                       # unique, a DNS label of at most 40 characters
-#     namespaces: [ci]                   # left out or empty: every namespace that is not excluded
-#     podSelector:                       # must say something
+# A busy rule with every key. name, podSelector and states are required. namespaces, owner and linkedPods are unset by
+# default. All other values shown are the defaults.
+#   - name: worker                       # unique DNS label, at most 40 characters
+#     namespaces: [ci]                   # if unset or empty: all namespaces that are not excluded
+#     podSelector:                       # must not be empty
 #       matchLabels: {example.com/role: worker}
 #       matchExpressions: [{key: example.com/tier, operator: In, values: [batch]}]
-#     owner:                             # the pod's controller, read from the cluster and called `owner` below
+#     owner:                             # the pod's controller; `owner` in expressions
 #       group: example.com               # "" is the core group; the version is discovered
 #       kind: WorkerPool
-#       resource: workerpools            # default: the kind in small letters and "s"; the rights are made from it
-#       through:                         # the pod's controller where the owner is that one's controller
+#       resource: workerpools            # used for RBAC; defaults to the lowercase kind plus "s"
+#       through:                         # the pod's direct controller, if the owner controls the pod indirectly
 #         group: example.com
 #         kind: Worker
 #         resource: workers
-#       jobFields: [status.job]          # taken as absent when they were last written before the pod was created
-#     linkedPods:                        # unfinished pods of the namespace that bear this label with the pod's name,
-#       labelKey: example.com/runs-for   # called `linked` below
-#     states:                            # 1 to 16, CEL over pod, owner, linked and now; the first true one wins, else Idle
-#       - state: Done                    # Done, Busy, Starting or Idle
+#       jobFields: [status.job]          # ignored if last written before the pod was created
+#     linkedPods:                        # unfinished pods in the namespace with this label set to the pod's name;
+#       labelKey: example.com/runs-for   # `linked` in expressions
+#     states:                            # 1 to 16; the first true condition applies, otherwise the pod is Idle
+#       - state: Done                    # Done, Busy, Starting or Idle; `when` is CEL over pod, owner, linked and now
 #         when: "has(owner.status) && has(owner.status.finished)"
 #       - state: Busy
 #         when: "linked.size() > 0 || (has(owner.status) && has(owner.status.job))"
-#     onUnknown: Busy                    # or Idle: what the pod counts as while an expression fails or the owner is missing
-#     startupGrace: 0s                   # an Idle pod counts as Starting until it has been Ready this long
-#     idleDebounce: 15s                  # hints go from busy to idle only after this
-#     maxBusy: 6h                        # longest job, and longest hold; at most 120h
+#     onUnknown: Busy                    # or Idle: the state to assume if an expression fails or the owner is missing
+#     startupGrace: 0s                   # an Idle pod is treated as Starting until it has been Ready for this long
+#     idleDebounce: 15s                  # delay before the hints change from busy to idle
+#     maxBusy: 6h                        # maximum duration of a job, and of its hold; at most 120h
 #     hints:
-#       clusterAutoscaler: SafeToEvict   # or OnCompletion (needs Cluster Autoscaler 1.36 or newer) or None
+#       clusterAutoscaler: SafeToEvict   # or OnCompletion (requires Cluster Autoscaler 1.36 or later), or None
 #       karpenter: true                  # karpenter.sh/do-not-disrupt
 #       busyLabel: true                  # label belay.dev/busy, for kured and PodDisruptionBudgets
 #       descheduler: true                # descheduler.alpha.kubernetes.io/prefer-no-eviction
@@ -137,122 +158,172 @@ evictionHold:
 #       deletionCost: false              # controller.kubernetes.io/pod-deletion-cost
 #     eviction:
 #       busy: Hold                       # or Allow
-#       idle: Allow                      # or DeleteOwner: refuse, and delete the owner (not one that is reached `through`)
+#       idle: Allow                      # or DeleteOwner: deny the eviction and delete the owner (not with `through`)
 
 busyHints:
-  # The busy hints: annotations and labels that other systems read (`cluster-autoscaler.kubernetes.io/safe-to-evict`, `karpenter.sh/do-not-disrupt`, …) follow what a pod is doing, and the eviction of a busy pod is refused until it is idle or `maxBusy` has passed.
+  # Enable busy hints. Belay keeps annotations and labels such as `cluster-autoscaler.kubernetes.io/safe-to-evict` and
+  # `karpenter.sh/do-not-disrupt` in sync with each pod's busy state. It also denies the eviction of a busy pod until
+  # the pod is idle or `maxBusy` has passed.
   enabled: false
-  # Ready sets of rules for known systems: `agones`, `arc` (GitHub Actions runner scale sets), `argo-workflows`, `buildkite`, `gitlab-runner`, `tekton`. Each is a file in `files/presets` that says what it sees and what not.
+  # Built-in rule sets to enable: `agones`, `arc` (GitHub Actions runner scale sets), `argo-workflows`, `buildkite`,
+  # `gitlab-runner` or `tekton`. Each preset's file in `files/presets` lists its limitations.
   presets: []
-  # Settings changed in every rule of a preset, by the preset's name: `namespaces`, `startupGrace`, `idleDebounce`, `maxBusy`, `onUnknown`, and single keys of `hints` and `eviction`.
+  # Overrides for all rules of a preset, keyed by preset name. Supports `namespaces`, `startupGrace`, `idleDebounce`,
+  # `maxBusy`, `onUnknown`, and individual keys of `hints` and `eviction`.
   presetOverrides: {}
-  # Rules of your own (the shape stands in values.yaml). The first rule that selects a pod governs it; these come before the presets'.
+  # Custom busy rules; values.yaml has an example with every key. The first rule that selects a pod applies to it.
+  # Custom rules come before presets.
   rules: []
-  # Check the expressions of your own rules by a Job, before an installation or upgrade. A mistake ends a first installation; an upgrade goes on with what the program can run with.
+  # Validate the expressions of custom rules in a Job before each install or upgrade. An error fails a first install. An
+  # upgrade continues if Belay can still run with the configuration.
   checkRules: true
 
 deletionCost:
-  # Deletion costs: when a ReplicaSet scales down, the pods on the nodes that ought to empty first go first. Nodes are ranked as consolidation would remove them, and each pod's `controller.kubernetes.io/pod-deletion-cost` follows its node's rank, keeping the workload's spread over zones. A value that somebody else set is never touched.
+  # Enable deletion costs, so that a ReplicaSet scale-down first removes pods from the nodes that consolidation would
+  # remove first. Belay ranks the nodes and sets `controller.kubernetes.io/pod-deletion-cost` on their pods, preserving
+  # each workload's zone spread. It never changes a value that another client set.
   enabled: false
-  # How many nodes are ranked, from 1 to 500; pods on the others get no cost.
+  # Maximum number of nodes to rank, from 1 to 500. Pods on other nodes get no deletion cost.
   maxNodes: 50
-  # Rank only nodes of these pools, as the first label says that a node has of `karpenter.sh/nodepool`, `cloud.google.com/gke-nodepool`, `eks.amazonaws.com/nodegroup`, `kubernetes.azure.com/agentpool`, `alpha.eksctl.io/nodegroup-name` and `kops.k8s.io/instancegroup`. `*` stands for any text, and `key=value,key=value` selects by labels. Empty means Karpenter's nodes where it runs, else all nodes.
+  # Rank only the nodes in these pools. A node's pool is the value of the first of these labels that it has:
+  # `karpenter.sh/nodepool`, `cloud.google.com/gke-nodepool`, `eks.amazonaws.com/nodegroup`,
+  # `kubernetes.azure.com/agentpool`, `alpha.eksctl.io/nodegroup-name`, `kops.k8s.io/instancegroup`. `*` is a wildcard,
+  # and `key=value,key=value` selects nodes by label. If empty, Belay ranks Karpenter's nodes, or all nodes in a cluster
+  # without Karpenter.
   nodePools: []
-  # Treat workloads without topology spread constraints as if they asked to be spread over zones.
+  # Preserve the zone spread of workloads that have no topology spread constraints.
   spreadZones: false
-  # How long nodes, pods and ReplicaSets count as still changing, from `1s` to `1h`.
+  # How long after a change Belay treats a node, pod or ReplicaSet as still changing, from `1s` to `1h`.
   settlePeriod: 5m
-  # How long Belay leaves a node or ReplicaSet alone after another controller rewrote its values there, from `1s` to `24h`; doubled each time it happens again.
+  # How long Belay pauses writes for a node or ReplicaSet after another controller overwrote its deletion costs, from
+  # `1s` to `24h`. The pause doubles with each repeated conflict.
   standDownPeriod: 10m
-  # Upper bound of deletion costs written a second, from 1 to 100. They count against `writesPerSecond` above too, which must be higher.
+  # Maximum deletion cost writes per second, from 1 to 100. They also count against the top-level `writesPerSecond`,
+  # which must be higher.
   writesPerSecond: 10
 
 consolidation:
-  # What the controller does with plans of which nodes could go: `Off`, it makes none; `Advise`, it keeps the ConsolidationPlan `cluster` current; `Execute`, it also carries it out in `executeNodePools`.
+  # Consolidation mode. `Off`: the controller computes no plans. `Advise`: it keeps the ConsolidationPlan `cluster` up
+  # to date. `Execute`: it also executes the plan in `executeNodePools`.
   mode: "Off"
-  # The NodePools of which `Execute` removes nodes. Leave them named in the upgrade that ends `Execute`: its cleanup Job may then undo a command that is under way.
+  # NodePools from which `Execute` mode removes nodes. Keep this value in the upgrade that disables `Execute`, so that
+  # the cleanup Job has permission to revert an unfinished command.
   executeNodePools: []
-  # A ConfigMap of the release namespace whose one key has what could be launched, in the format of `belay plan --instance-types`. Without it Karpenter's metrics count (`rbac.karpenterNamespace`), else the nodes that exist.
+  # Name of a ConfigMap in the release namespace whose only key lists the available instance types, in the format of
+  # `belay plan --instance-types`. If empty, Belay uses Karpenter's metrics (see `rbac.karpenterNamespace`), or
+  # otherwise the existing nodes.
   instanceTypes: ""
-  # The least time from the end of one of the controller's plans to the next.
+  # Minimum time between the end of one plan and the start of the next.
   interval: 1m
-  # This and what follows holds for the controller, and for `belay plan` where its flags say nothing else. Which nodes are searched together: `Cluster`, all of Karpenter's; `NodePool`, each pool for itself; `NodePoolAZ`, also each zone of a pool; `Hybrid`, all of these.
+  # Which nodes are searched together. `Cluster`: all Karpenter nodes. `NodePool`: each pool separately. `NodePoolAZ`:
+  # also each zone of each pool. `Hybrid`: all of these. This and the following `consolidation` values apply to the
+  # controller, and are the defaults for `belay plan`.
   coverage: Cluster
-  # Where the node that replaces others may come from: `None`, any pool; `NodePoolStrict`, a pool of which a node goes; `NodePoolAZStrict`, and in the zone of such a node.
+  # Where a replacement node can be launched. `None`: in any pool. `NodePoolStrict`: in the pool of a removed node.
+  # `NodePoolAZStrict`: in the pool and zone of a removed node.
   isolation: None
-  # Where the pods may move to: `Cluster`, any node that takes them; `NodePool`, nodes of their own pool.
+  # Where pods can move. `Cluster`: to any node that fits them. `NodePool`: only to nodes in their current pool.
   destinations: Cluster
-  # How long the search may take.
+  # Time limit for the search.
   deadline: 1m
-  # Limits beside those of Karpenter's budgets, as `[{nodePool: general, zone: eu-west-1a, nodes: "1"}]`: so many nodes of the pool and zone may be away at once, as a number or a percentage. Without `zone` it holds for each.
+  # Per-zone limits in addition to the NodePool disruption budgets, as
+  # `[{nodePool: general, zone: eu-west-1a, nodes: "1"}]`. `nodes` is the number or percentage of nodes in that pool and
+  # zone that can be disrupted at the same time. Without `zone`, the limit applies to each zone.
   zoneBudgets: []
-  # As Karpenter's `PREFERENCE_POLICY`: `Respect`, what pods prefer counts as a rule while a new node could fulfil it; `Ignore`.
+  # Equivalent of Karpenter's `PREFERENCE_POLICY`. `Respect`: a pod's scheduling preferences are treated as requirements
+  # if a new node could satisfy them. `Ignore`: preferences are ignored.
   preferences: Respect
-  # As Karpenter's feature gate `SpotToSpotConsolidation`: spot nodes may be replaced by cheaper spot nodes.
+  # Allow replacing spot nodes with cheaper spot nodes, like Karpenter's `SpotToSpotConsolidation` feature gate.
   spotToSpot: false
 
 probe:
-  # Ask again and again, by the leading controller, whether the API server reaches the webhook (a dry-run eviction of a pod that does not exist), and tell by metrics, an Event and the log when it does not. Only where evictions are held.
+  # Enable the self-probe. The leader periodically checks that the API server can reach the webhook, with a dry-run
+  # eviction of a pod that does not exist. It reports failures in metrics, an Event and the log. Requires the eviction
+  # hold or busy hints.
   enabled: true
-  # Pause between two probes, from `5s` to `10m`.
+  # Time between probes, from `5s` to `10m`.
   interval: 1m
-  # Give `helm test` a Pod that runs `belay probe`. The Pod is made like the controller's (image, resources, placement), exists only meanwhile, and stays for its log where the test fails.
+  # Add a `helm test` Pod that runs `belay probe`. The Pod uses the controller's image, resources and scheduling
+  # settings. It is deleted if the test passes, and kept for its log if the test fails.
   helmTest: true
 
 cleanup:
-  # Take what Belay wrote on pods off again, and put replicas back that a handover added, by Jobs in the release namespace: before an uninstallation, and after an upgrade what belongs to a capability that is off. Only what Belay wrote and nobody changed since is removed. The Jobs' pods are made like the controller's (image, resources, placement).
+  # Run cleanup Jobs in the release namespace, which remove Belay's annotations and labels from pods and restore replica
+  # counts that a handover raised. One Job runs before an uninstall, and one runs after an upgrade for disabled
+  # capabilities. Values that another client has changed are not removed. The Jobs use the controller's image, resources
+  # and scheduling settings.
   enabled: true
-  # Run such a Job after each upgrade with busy hints or the eviction hold off, since an earlier revision may have had them (or deletion costs) on. It costs a few lists of the cluster's objects; switch off where no capability was ever on that is off now.
+  # Run a cleanup Job after each upgrade in which busy hints or the eviction hold are disabled, because an earlier
+  # revision may have enabled them or deletion costs. The Job makes a few cluster-wide list requests. You can disable it
+  # if you have never disabled a capability.
   onUpgrade: true
 
 admission:
-  # Annotations of both webhook configurations, e.g. `admissions.enforcer/disabled: "true"` on AKS.
+  # Annotations for both webhook configurations, such as `admissions.enforcer/disabled: "true"` on AKS.
   annotations: {}
-  # Further limits on the namespaces whose evictions and pods reach Belay (a label selector). The exclusions above hold in any case, and so does a namespace's label `belay.dev/ignore: "true"`.
+  # Label selector that further restricts the namespaces for which the API server calls Belay. Excluded namespaces and
+  # those labeled `belay.dev/ignore: "true"` are never selected.
   namespaceSelector: {}
   eviction:
-    # What the API server does with an eviction when Belay cannot answer: `Ignore` lets it pass, `Fail` refuses it with an error that ends most drains.
+    # What the API server does with an eviction if the webhook is unavailable. `Ignore` allows it. `Fail` rejects it
+    # with an error that aborts most drains.
     failurePolicy: Ignore
-    # Seconds the API server waits for an answer.
+    # Seconds that the API server waits for the eviction webhook.
     timeoutSeconds: 3
-    # CEL conditions on the eviction request, all of which must be true for Belay to be called; they see the Eviction, not the pod.
+    # CEL conditions that must all be true for the API server to call Belay about an eviction. `object` is the Eviction,
+    # not the pod.
     matchConditions: []
-    # Two more entries, each with half of the replicas, that hold an eviction which meets a replica that has just died; only with `Ignore` and two replicas or more. `Auto`: with `certs.mode: auto`. `Always`: the certificate needs the names of the Services `…-webhook-a` and `…-webhook-b` too. Or `Never`.
+    # Add two standby webhook entries, each served by half of the replicas, so that an eviction is still held if it is
+    # sent to a replica that has just crashed. Requires `failurePolicy: Ignore` and at least two replicas. `Auto`: add
+    # them if `certs.mode` is `auto`. `Always`: add them in any mode; the certificate must also include the Services
+    # `…-webhook-a` and `…-webhook-b`. `Never`: do not add them.
     standby: Auto
   podCreation:
-    # What the API server does with a new pod when Belay cannot answer. `Fail` makes pods of Deployments (eviction hold) and those that a busy rule selects depend on Belay.
+    # What the API server does with a new pod if the webhook is unavailable. With `Fail`, it cannot create pods of
+    # Deployments (eviction hold) or pods that a busy rule selects until Belay is available.
     failurePolicy: Ignore
-    # Seconds the API server waits for an answer; every new pod that Belay is asked about waits with it.
+    # Seconds that the API server waits for the pod creation webhooks. Each matching pod can be delayed by this long.
     timeoutSeconds: 2
-    # Whether Belay is asked again when a later webhook changed the pod. It only adds what is absent, so asking twice is safe.
+    # Whether the API server calls Belay again after a later webhook modifies the pod. This is safe, because Belay only
+    # adds fields that are missing.
     reinvocationPolicy: IfNeeded
   binding:
-    # What the API server does with the binding of a pod to its node when Belay cannot answer (deletion costs). `Fail` makes the scheduling of pods depend on Belay, and gains little: a cost that is missed here is written soon after.
+    # What the API server does with a pod binding if the webhook is unavailable (deletion costs only). `Fail` makes
+    # scheduling depend on Belay for little benefit, because the controller soon sets any deletion cost that the webhook
+    # missed.
     failurePolicy: Ignore
-    # Seconds the API server waits for an answer; every pod that is scheduled waits with it.
+    # Seconds that the API server waits for the binding webhook. The scheduling of each pod can be delayed by this long.
     timeoutSeconds: 2
 
 admissionPolicy:
-  # Create ValidatingAdmissionPolicies: only Belay may change what it keeps on pods, Deployments and autoscalers for itself (`belay.dev/managed`, `belay.dev/surge`, …), and Belay's own accounts may change nothing there but hints, its annotations and numbers of replicas. See docs/rights.md.
+  # Create ValidatingAdmissionPolicies that allow only Belay to change its state annotations (such as
+  # `belay.dev/managed` and `belay.dev/surge`) on pods, Deployments and autoscalers. They also restrict Belay's
+  # ServiceAccounts to changing hints, Belay's annotations and replica counts on those objects. See
+  # docs/operations/rbac.md.
   enabled: false
-  # Further users who may change what Belay keeps, e.g. people who run `belay cleanup` by hand.
+  # Additional users who can change Belay's state annotations, such as administrators who run `belay cleanup` manually.
   exemptUsers: []
 
 certs:
-  # Where the webhook's certificates come from: `auto`, Belay makes an authority of its own and rotates it; `certManager`, cert-manager issues them; `existingSecret`, a Secret of yours holds them. How to change from one to another stands in docs/certificates.md.
+  # Source of the webhook's certificates. `auto`: Belay creates and rotates a CA. `certManager`: cert-manager issues
+  # them. `existingSecret`: you provide a Secret. To change modes, see docs/operations/certificates.md.
   mode: auto
   certManager:
-    # An issuer of yours, as `{name: …, kind: ClusterIssuer, group: cert-manager.io}`; it must give `ca.crt` with its certificates, as CA and Vault issuers do. Empty: the chart makes an authority with an Issuer for it.
+    # Existing issuer, as `{name: …, kind: ClusterIssuer, group: cert-manager.io}`. It must provide `ca.crt`, as the CA
+    # and Vault issuers do. If empty, the chart creates a CA and an Issuer.
     issuerRef: {}
-    # How long a serving certificate lives, at least `1h`; cert-manager renews it after two thirds.
+    # Lifetime of the serving certificate, at least `1h`. cert-manager renews it after two thirds of that time.
     duration: 2160h
-    # Let cert-manager's cainjector write what the API server trusts. Off, Belay's controller does, from the certificate's `ca.crt`, and keeps what was trusted before for ten minutes more: for clusters without a cainjector, and on the way to this mode from another.
+    # Use cert-manager's cainjector to set the `caBundle`. If disabled, Belay's controller sets it from the
+    # certificate's `ca.crt`, and keeps the previous CA for 10 more minutes. Disable this in clusters without
+    # cainjector, and while you migrate to this mode.
     caInjector: true
   existingSecret:
-    # Name of the Secret in the release namespace, with `tls.crt`, `tls.key` and `ca.crt`, whose DNS name is that of the webhook's Service (`belay-webhook.belay-system.svc`).
+    # Name of a Secret in the release namespace that contains `tls.crt`, `tls.key` and `ca.crt`. The certificate must be
+    # valid for the webhook's Service (`belay-webhook.belay-system.svc`).
     name: ""
 
-# Security context of the pods. The user comes from the image (65532), so that platforms that assign one can.
+# Security context of the pods. `runAsUser` is unset, so that platforms can assign one; the image's user is 65532.
 podSecurityContext:
   runAsNonRoot: true
   seccompProfile:
@@ -266,48 +337,53 @@ securityContext:
       - ALL
 
 webhook:
-  # Replicas that answer the API server; each is enough alone, and the second is there when the first one's node is drained.
+  # Number of webhook replicas. One can serve all requests; a second keeps the webhook available during a node drain.
   replicas: 2
-  # Port the webhook listens on in its pod. A private GKE cluster reaches 443 and 10250 without a firewall rule.
+  # Container port of the webhook. In a private GKE cluster, ports 443 and 10250 need no firewall rule.
   port: 8443
-  # Run in the node's network, for control planes that cannot reach the pod network (EKS with an overlay network).
+  # Use the host network, for control planes that cannot reach the pod network, such as EKS with an overlay network.
   hostNetwork: false
   service:
-    # `ipFamilyPolicy` of the webhook's Services, e.g. `PreferDualStack`, together with `bindAddress: "[::]"`; empty leaves it to the cluster.
+    # `ipFamilyPolicy` of the webhook's Services, such as `PreferDualStack` with `bindAddress: "[::]"`. If empty, the
+    # cluster's default applies.
     ipFamilyPolicy: ""
-    # Their `ipFamilies`, e.g. `[IPv6, IPv4]`; the first one cannot be changed later.
+    # `ipFamilies` of the webhook's Services, such as `[IPv6, IPv4]`. The first family cannot be changed later.
     ipFamilies: []
   podDisruptionBudget:
-    # Create a PodDisruptionBudget, so that drains take one replica at a time.
+    # Create a PodDisruptionBudget, so that drains evict one replica at a time.
     enabled: true
-    # Replicas that may be away at once, as a number or a percentage.
+    # Number or percentage of replicas that can be unavailable.
     maxUnavailable: 1
   serviceAccount:
     # Create the ServiceAccount.
     create: true
-    # Name of the ServiceAccount; empty derives it from the release.
+    # Name of the ServiceAccount. If empty, it is derived from the Helm release name.
     name: ""
-    # Annotations of the ServiceAccount.
+    # Annotations for the ServiceAccount.
     annotations: {}
-  # CPU and memory of each replica. No CPU limit: throttling would be felt by every eviction and pod creation. Memory grows with the cluster: this limit is for up to about 50,000 pods, their first list included, and must be raised with the size of the cluster.
+  # Resources of each replica. There is no CPU limit, because throttling would delay every eviction and pod creation.
+  # The memory limit is enough for about 50,000 pods, including the initial list; raise it for larger clusters.
   resources:
     requests:
       cpu: 20m
       memory: 48Mi
     limits:
       memory: 256Mi
-  # Priority of the pods. GKE admits this class outside `kube-system` only where a ResourceQuota allows it; set `""` to go without.
+  # PriorityClass of the pods, or `""` for none. Outside `kube-system`, GKE requires a ResourceQuota that allows the
+  # default class.
   priorityClassName: system-cluster-critical
-  # Labels a node must have.
+  # Node selector of the pods.
   nodeSelector:
     kubernetes.io/os: linux
-  # Taints the pods tolerate.
+  # Tolerations of the pods.
   tolerations: []
-  # Affinity of the pods, merged with what `podAntiAffinity` makes.
+  # Affinity of the pods, merged with the term that `podAntiAffinity` generates.
   affinity: {}
-  # Keep replicas of one revision off each other's nodes: `None` (the topology spread does it), `Preferred` or `Required`.
+  # Anti-affinity between replicas of the same revision: `None` (rely on the topology spread constraints), `Preferred`
+  # or `Required`.
   podAntiAffinity: None
-  # How replicas spread; the label selector is filled in. Per revision, so that a rollout is never stuck behind the old replicas.
+  # Topology spread constraints. The chart adds the label selector. The defaults apply per revision, so that old
+  # replicas never block a rollout.
   topologySpreadConstraints:
     - topologyKey: topology.kubernetes.io/zone
       maxSkew: 1
@@ -324,58 +400,62 @@ webhook:
   podAnnotations: {}
   # Labels added to the pods.
   podLabels: {}
-  # Further environment variables, as in a container's `env`.
+  # Additional environment variables, in the format of a container's `env`.
   extraEnv: []
-  # Further arguments of the program.
+  # Additional command-line arguments.
   extraArgs: []
-  # Further volumes, as in a pod's `volumes`.
+  # Additional volumes, in the format of a pod's `volumes`.
   extraVolumes: []
-  # Where they are mounted, as in a container's `volumeMounts`.
+  # Additional volume mounts, in the format of a container's `volumeMounts`.
   extraVolumeMounts: []
-  # Annotations of the Deployment.
+  # Annotations for the Deployment.
   deploymentAnnotations: {}
 
 controller:
-  # Replicas, of which one leads and the others stand by.
+  # Number of controller replicas. One is the leader, and the others are on standby.
   replicas: 2
   leaderElection:
-    # How long a silent leader keeps its lead; the longest a handover stalls when a leader dies.
+    # How long a Lease is valid without renewal. This is the longest that a handover stalls when the leader crashes.
     leaseDuration: 15s
-    # How long the leader tries to renew before it steps down; shorter than `leaseDuration`.
+    # How long the leader tries to renew the Lease before it steps down. Must be shorter than `leaseDuration`.
     renewDeadline: 10s
-    # Pause between two tries to take or renew the lead; shorter than `renewDeadline`.
+    # Time between attempts to acquire or renew the Lease. Must be shorter than `renewDeadline`.
     retryPeriod: 2s
   podDisruptionBudget:
-    # Create a PodDisruptionBudget, so that drains take one replica at a time.
+    # Create a PodDisruptionBudget, so that drains evict one replica at a time.
     enabled: true
-    # Replicas that may be away at once, as a number or a percentage.
+    # Number or percentage of replicas that can be unavailable.
     maxUnavailable: 1
   serviceAccount:
     # Create the ServiceAccount.
     create: true
-    # Name of the ServiceAccount; empty derives it from the release.
+    # Name of the ServiceAccount. If empty, it is derived from the Helm release name.
     name: ""
-    # Annotations of the ServiceAccount.
+    # Annotations for the ServiceAccount.
     annotations: {}
-  # CPU and memory of each replica. Memory grows with the cluster: this limit is for up to about 50,000 pods, their first list included, and must be raised with the size of the cluster.
+  # Resources of each replica. The memory limit is enough for about 50,000 pods, including the initial list; raise it
+  # for larger clusters.
   resources:
     requests:
       cpu: 20m
       memory: 48Mi
     limits:
       memory: 256Mi
-  # Priority of the pods. GKE admits this class outside `kube-system` only where a ResourceQuota allows it; set `""` to go without.
+  # PriorityClass of the pods, or `""` for none. Outside `kube-system`, GKE requires a ResourceQuota that allows the
+  # default class.
   priorityClassName: system-cluster-critical
-  # Labels a node must have.
+  # Node selector of the pods.
   nodeSelector:
     kubernetes.io/os: linux
-  # Taints the pods tolerate.
+  # Tolerations of the pods.
   tolerations: []
-  # Affinity of the pods, merged with what `podAntiAffinity` makes.
+  # Affinity of the pods, merged with the term that `podAntiAffinity` generates.
   affinity: {}
-  # Keep replicas of one revision off each other's nodes: `None` (the topology spread does it), `Preferred` or `Required`.
+  # Anti-affinity between replicas of the same revision: `None` (rely on the topology spread constraints), `Preferred`
+  # or `Required`.
   podAntiAffinity: None
-  # How replicas spread; the label selector is filled in. Per revision, so that a rollout is never stuck behind the old replicas.
+  # Topology spread constraints. The chart adds the label selector. The defaults apply per revision, so that old
+  # replicas never block a rollout.
   topologySpreadConstraints:
     - topologyKey: topology.kubernetes.io/zone
       maxSkew: 1
@@ -392,77 +472,83 @@ controller:
   podAnnotations: {}
   # Labels added to the pods.
   podLabels: {}
-  # Further environment variables, as in a container's `env`.
+  # Additional environment variables, in the format of a container's `env`.
   extraEnv: []
-  # Further arguments of the program.
+  # Additional command-line arguments.
   extraArgs: []
-  # Further volumes, as in a pod's `volumes`.
+  # Additional volumes, in the format of a pod's `volumes`.
   extraVolumes: []
-  # Where they are mounted, as in a container's `volumeMounts`.
+  # Additional volume mounts, in the format of a container's `volumeMounts`.
   extraVolumeMounts: []
-  # Annotations of the Deployment.
+  # Annotations for the Deployment.
   deploymentAnnotations: {}
 
 podMonitor:
-  # Create a PodMonitor (Prometheus Operator) for both components.
+  # Create a Prometheus Operator PodMonitor for both components.
   enabled: false
-  # Labels by which the Prometheus that should scrape finds the PodMonitor.
+  # Labels for the PodMonitor, to match your Prometheus's selector.
   labels: {}
-  # Pause between two scrapes.
+  # Scrape interval.
   interval: 30s
-  # Longest time one scrape may take; not longer than `interval`.
+  # Scrape timeout. Must not be longer than `interval`.
   scrapeTimeout: 10s
-  # Relabelings of the targets. The alerts need the labels `namespace`, `pod` and `job` as they are.
+  # Target relabelings. The alerts need the `namespace`, `pod` and `job` labels unchanged.
   relabelings: []
-  # Relabelings of the samples.
+  # Metric relabelings.
   metricRelabelings: []
 
 serviceMonitor:
-  # Create a ServiceMonitor (Prometheus Operator) and a headless Service for both components; instead of the PodMonitor, for Prometheus installations that look for ServiceMonitors alone.
+  # Create a Prometheus Operator ServiceMonitor and a headless Service for both components. Use this instead of the
+  # PodMonitor if your Prometheus selects only ServiceMonitors.
   enabled: false
-  # Labels by which the Prometheus that should scrape finds the ServiceMonitor.
+  # Labels for the ServiceMonitor, to match your Prometheus's selector.
   labels: {}
-  # Pause between two scrapes.
+  # Scrape interval.
   interval: 30s
-  # Longest time one scrape may take; not longer than `interval`.
+  # Scrape timeout. Must not be longer than `interval`.
   scrapeTimeout: 10s
-  # Relabelings of the targets. The alerts need the labels `namespace`, `pod` and `job` as they are.
+  # Target relabelings. The alerts need the `namespace`, `pod` and `job` labels unchanged.
   relabelings: []
-  # Relabelings of the samples.
+  # Metric relabelings.
   metricRelabelings: []
 
 prometheusRule:
-  # Create a PrometheusRule (Prometheus Operator) with the alerts of docs/operations.md. Something must scrape Belay: with neither `podMonitor.enabled` nor `serviceMonitor.enabled` a scrape of your own, with the label `namespace` as they give it; without any, `BelayWebhookAbsent` fires after ten minutes.
+  # Create a Prometheus Operator PrometheusRule with the alerts in docs/operations/runbooks.md. Also enable `podMonitor`
+  # or `serviceMonitor`, or configure a scrape job that sets the same `namespace` label. Otherwise, `BelayWebhookAbsent`
+  # fires after 10 minutes.
   enabled: false
-  # Labels by which the Prometheus that should evaluate it finds the PrometheusRule.
+  # Labels for the PrometheusRule, to match your Prometheus's selector.
   labels: {}
-  # Alerts to leave out, by name.
+  # Names of alerts to disable.
   disabled: []
-  # Other settings of single alerts, by name, as `{BelayStoodDown: {for: 3h, severity: warning}}`.
+  # Overrides for individual alerts, as `{BelayStoodDown: {for: 3h, severity: warning}}`.
   overrides: {}
-  # Labels by which alerts are kept apart besides the namespace, e.g. `[cluster]` where the Prometheus that evaluates them has the metrics of several clusters. `BelayWebhookAbsent` then fires only where no cluster has any.
+  # Labels to group alerts by in addition to `namespace`, such as `[cluster]` if one Prometheus has the metrics of
+  # several clusters. `BelayWebhookAbsent` then fires only if no cluster has webhook metrics.
   groupBy: []
-  # URL of the runbook page. Each alert's `runbook_url` is this value plus the alert's anchor.
-  # The default is the page's path in the repository; set the URL of your copy to get working links.
-  runbookUrl: docs/operations.md
+  # URL of the runbook page. Each alert's `runbook_url` is this value plus the alert's anchor. The default is the page's
+  # path in the repository; set the URL of your copy to get working links.
+  runbookUrl: docs/operations/runbooks.md
 
 dashboard:
-  # Create a ConfigMap with a Grafana dashboard, for Grafana's sidecar. One shows all releases that its Prometheus knows.
+  # Create a ConfigMap with a Grafana dashboard, for Grafana's sidecar. One dashboard shows all Belay installations in
+  # its data source.
   enabled: false
-  # Labels by which the sidecar finds it.
+  # Labels for the dashboard ConfigMap, to match the sidecar's selector.
   labels:
     grafana_dashboard: "1"
-  # Annotations of the ConfigMap, e.g. `grafana_folder: Platform`.
+  # Annotations for the dashboard ConfigMap, such as `grafana_folder: Platform`.
   annotations: {}
 
 networkPolicy:
-  # Create NetworkPolicies: in, the webhook and admin ports; out, DNS and the API server.
+  # Create NetworkPolicies that allow ingress to the webhook and admin ports, and egress to DNS and the API server.
   enabled: false
-  # Who may reach the webhook port, as NetworkPolicy peers (`ipBlock`s of the API servers); empty means everybody.
+  # NetworkPolicy peers that can reach the webhook port, such as `ipBlock`s of the API servers. If empty, all sources
+  # are allowed.
   webhookFrom: []
-  # Who may reach the admin port, as NetworkPolicy peers; empty means everybody.
+  # NetworkPolicy peers that can reach the admin port. If empty, all sources are allowed.
   metricsFrom: []
-  # Ports of the API server's endpoints, behind the `kubernetes` Service.
+  # Ports of the API server endpoints behind the `kubernetes` Service.
   apiServerPorts:
     - 443
     - 6443

@@ -1,10 +1,11 @@
-# The alerts of the PrometheusRule. `$release` stands for a matcher of the release's own metrics; everything else is as
-# Prometheus reads it. `increase` does not see a counter's first step where its series begins with it: Belay's own counters
-# that stand here are served from 0 on, for those of the API server `unless … offset` takes the place of that 0, as for what
-# Belay counts before the first scrape. What Prometheus could not see 10 minutes ago is no such first step: it scraped nothing
-# of the job then (`up`), or not this target. `prometheusRule.groupBy` adds its labels to each ` by (…)` and ` on (…)`.
+# The alerts of the PrometheusRule. The chart replaces `$release` with a matcher for this Helm release's metrics, and adds
+# the `prometheusRule.groupBy` labels to each ` by (…)` and ` on (…)`. Everything else is passed to Prometheus unchanged.
+#
+# `increase` misses a counter's first increment if the series starts with it. Belay exports the counters used here from
+# 0. The `unless … offset` terms catch the first increment of API server counters, and increments before Belay's first
+# scrape. The `up` terms exclude series that only look new because the job or target was not scraped 10 minutes ago.
 
-# What nobody protects.
+# Webhook availability.
 - alert: BelayFailedOpen
   expr: |
     sum by (name) (increase(apiserver_admission_webhook_fail_open_count{name="eviction.hold.belay.dev"}[10m])) > 0
@@ -17,10 +18,11 @@
   labels:
     severity: critical
   annotations:
-    summary: Evictions passed without Belay being asked.
+    summary: The API server allowed evictions because it could not reach Belay's webhook.
     description: >-
-      The API server got no answer from eviction.hold.belay.dev for {{ $value | printf "%.0f" }} evictions within 10
-      minutes and let them pass unprotected. See whether webhook replicas are Ready and whether the API server reaches them.
+      The API server got no response from eviction.hold.belay.dev for {{ $value | printf "%.0f" }} evictions in the last
+      10 minutes, so the pods may have been evicted unprotected. Check that the webhook pods are Ready and that the API
+      server can reach them.
 - alert: BelayFailedClosed
   expr: |
     sum by (name) (
@@ -35,10 +37,10 @@
   labels:
     severity: critical
   annotations:
-    summary: Requests fail because Belay cannot be asked.
+    summary: The API server is rejecting requests because it cannot reach Belay's webhook.
     description: >-
-      The API server got no answer from {{ $labels.name }}, whose failurePolicy is Fail, and refused
-      {{ $value | printf "%.0f" }} requests within 10 minutes. Bring webhook replicas back, or set the failurePolicy to Ignore.
+      The API server rejected {{ $value | printf "%.0f" }} requests in the last 10 minutes because {{ $labels.name }}
+      did not respond and its failurePolicy is Fail. Restore the webhook pods, or set the failurePolicy to Ignore.
 - alert: BelayPodsMissed
   expr: |
     sum by (name) (
@@ -60,10 +62,11 @@
   labels:
     severity: warning
   annotations:
-    summary: Pods are created or bound without Belay being asked.
+    summary: Pods are being created or scheduled without a response from Belay's webhook.
     description: >-
-      The API server got no answer from {{ $labels.name }} for {{ $value | printf "%.0f" }} pods within 10 minutes. The
-      controller writes their hints and costs later; a new pod may have landed on a node that is about to go.
+      The API server got no response from {{ $labels.name }} for {{ $value | printf "%.0f" }} pods in the last 10
+      minutes. The controller sets their busy hints and deletion costs later, but a replacement pod may have been
+      scheduled on a node that is being removed. Check that the webhook pods are Ready and reachable.
 - alert: BelayProbeFailed
   expr: |
     max by (namespace) (belay_probe_reached{$release} and on (namespace, pod) belay_leader{$release} == 1) == 0
@@ -71,20 +74,20 @@
   labels:
     severity: critical
   annotations:
-    summary: The API server does not reach Belay's webhook.
+    summary: The API server cannot reach Belay's webhook.
     description: >-
-      Belay's controller in {{ $labels.namespace }} tried an eviction of its own without effect, and the webhook was not
-      asked about it. Evictions pass unprotected, or fail. Run `belay probe` and see what it says.
+      A dry-run eviction by Belay's controller in {{ $labels.namespace }} did not reach the webhook. Evictions are
+      allowed unprotected, or fail if the failurePolicy is Fail. Run `belay probe` to find the cause.
 - alert: BelayProbeStale
   expr: |
     time() - max by (namespace) (belay_probe_last_reached_timestamp_seconds{$release} > 0) > 900
   labels:
     severity: warning
   annotations:
-    summary: It is long ago that the API server was seen to reach Belay's webhook.
+    summary: Belay's self-probe has not reached the webhook for more than 15 minutes.
     description: >-
-      The last probe of Belay in {{ $labels.namespace }} that reached the webhook was
-      {{ $value | humanizeDuration }} ago. See whether a controller leads, and what its log says of the probe.
+      Belay's self-probe in {{ $labels.namespace }} last reached the webhook {{ $value | humanizeDuration }} ago, so
+      evictions may be unprotected. Check that the controller has a leader, and check the leader's log for probe errors.
 - alert: BelayProbeUnknown
   expr: |
     max by (namespace) (belay_leader{$release}) == 1
@@ -93,20 +96,20 @@
   labels:
     severity: warning
   annotations:
-    summary: Nobody has seen yet that the API server reaches Belay's webhook.
+    summary: Belay's self-probe has not yet reached the webhook.
     description: >-
-      A controller of Belay leads in {{ $labels.namespace }}, and none that runs there has ever found that the webhook is
-      reached. Run `belay probe` and see what it says; the controller's log has what keeps it from asking.
+      Belay's controller has a leader in {{ $labels.namespace }}, but no running replica has confirmed that the API
+      server can reach the webhook. Run `belay probe`, and check the leader's log for probe errors.
 - alert: BelayWebhookAbsent
   expr: absent(belay_webhook_connections{$release})
   for: 10m
   labels:
     severity: critical
   annotations:
-    summary: No metrics come from Belay's webhook.
+    summary: Prometheus has no metrics from Belay's webhook.
     description: >-
-      Prometheus has scraped no webhook replica of Belay in {{ $labels.namespace }} for 10 minutes: none runs, or none is
-      scraped. See whether the Deployment has pods, and whether Prometheus has targets.
+      Prometheus has not scraped any Belay webhook pod in {{ $labels.namespace }} for 10 minutes. Check that the webhook
+      Deployment has running pods and that Prometheus lists them as targets.
 - alert: BelayUnsynced
   expr: |
     sum by (namespace) (increase(belay_eviction_reviews_total{$release,reason="NotSynced"}[10m])) > 0
@@ -119,10 +122,11 @@
   labels:
     severity: warning
   annotations:
-    summary: Evictions were let pass by a webhook replica that does not know the cluster yet.
+    summary: Belay's webhook allowed evictions before its cache was synced.
     description: >-
-      Webhook replicas of Belay in {{ $labels.namespace }} let {{ $value | printf "%.0f" }} evictions pass within 10 minutes
-      before they had listed what they decide from. See `/readyz` of the replicas: it names the kind that is missing.
+      Belay's webhook in {{ $labels.namespace }} allowed {{ $value | printf "%.0f" }} evictions unchecked in the last 10
+      minutes because its cache was not synced. Request `/readyz` on the webhook pods to see which kind has not been
+      listed.
 - alert: BelayOverloaded
   expr: |
     sum by (namespace, reason) (
@@ -131,20 +135,20 @@
   labels:
     severity: critical
   annotations:
-    summary: Belay's webhook lets requests through unlooked at.
+    summary: Belay's webhook is overloaded and is allowing requests unchecked.
     description: >-
-      Webhook replicas of Belay in {{ $labels.namespace }} let {{ $value | printf "%.0f" }} requests through within 10
-      minutes ({{ $labels.reason }}). Add replicas (`webhook.replicas`) or take a CPU limit away.
+      Belay's webhook in {{ $labels.namespace }} allowed {{ $value | printf "%.0f" }} requests unchecked in the last 10
+      minutes ({{ $labels.reason }}). Add replicas (`webhook.replicas`) or remove the CPU limit.
 - alert: BelayPanicked
   expr: |
     sum by (namespace) (increase(belay_webhook_requests_unserved_total{$release,reason="Panicked"}[10m])) > 0
   labels:
     severity: critical
   annotations:
-    summary: A request met a bug of Belay and was let through unlooked at.
+    summary: Belay's webhook panicked and allowed a request unchecked.
     description: >-
-      Webhook replicas of Belay in {{ $labels.namespace }} panicked over {{ $value | printf "%.0f" }} requests within 10
-      minutes. Report the log line with its location.
+      Belay's webhook in {{ $labels.namespace }} panicked on {{ $value | printf "%.0f" }} requests in the last 10
+      minutes and allowed them. This is a bug. Report the log line that shows the location of the panic.
 - alert: BelaySlow
   expr: |
     histogram_quantile(
@@ -154,33 +158,35 @@
   labels:
     severity: warning
   annotations:
-    summary: Belay's webhook answers slowly.
+    summary: Belay's webhook is responding slowly.
     description: >-
-      One in a hundred answers of {{ $labels.path }} in {{ $labels.namespace }} takes more than
-      {{ $value | humanizeDuration }}. The API server gives up after `timeoutSeconds`. See CPU throttling and live reads.
+      The p99 latency of {{ $labels.path }} in {{ $labels.namespace }} is {{ $value | humanizeDuration }}. The API
+      server stops waiting after `timeoutSeconds`. Check the webhook pods for CPU throttling and for slow reads from the
+      API server.
 - alert: BelayCannotAccept
   expr: |
     sum by (namespace, pod) (increase(belay_webhook_accept_failures_total{$release}[10m])) > 0
   labels:
     severity: warning
   annotations:
-    summary: A webhook replica of Belay cannot accept connections.
+    summary: A Belay webhook pod cannot accept connections.
     description: >-
-      {{ $labels.namespace }}/{{ $labels.pod }} could not accept a connection {{ $value | printf "%.0f" }} times within 10
-      minutes, usually for want of file descriptors. Its log has the system's error.
+      Pod {{ $labels.namespace }}/{{ $labels.pod }} failed to accept {{ $value | printf "%.0f" }} connections in the
+      last 10 minutes. The usual cause is the file descriptor limit. Check the pod's log for the system error.
 
 # Certificates.
 - alert: BelayNotTrusted
   expr: |
     sum by (namespace) (increase(belay_webhook_handshake_failures_total{$release,reason="PeerRefused"}[10m])) > 0
   labels:
-    # A scanner does that, too: what it does to evictions, if anything, is the matter of those above.
+    # Only a warning, because scanners also reject the certificate. The alerts above cover any effect on evictions.
     severity: warning
   annotations:
-    summary: Somebody does not trust the certificate of Belay's webhook.
+    summary: A client does not trust the certificate of Belay's webhook.
     description: >-
-      {{ $value | printf "%.0f" }} callers refused the certificate of the webhook in {{ $labels.namespace }} within 10
-      minutes. If one is an API server, evictions pass unprotected, or fail. Compare the `caBundle` with the authority.
+      Clients rejected the certificate of Belay's webhook in {{ $labels.namespace }} {{ $value | printf "%.0f" }} times
+      in the last 10 minutes. If the client is an API server, evictions are allowed unprotected, or fail. Check that the
+      `caBundle` of the webhook configurations contains the current CA.
 - alert: BelayCertificateExpires
   expr: |
     min by (namespace, pod) (
@@ -195,8 +201,9 @@
   annotations:
     summary: A serving certificate of Belay's webhook is about to expire.
     description: >-
-      The serving certificate of {{ $labels.namespace }}/{{ $labels.pod }} is valid for {{ $value | humanizeDuration }} more;
-      it should have been renewed by now. Then API servers trust the replica no more. Its log says why.
+      The serving certificate of {{ $labels.namespace }}/{{ $labels.pod }} expires in {{ $value | humanizeDuration }}
+      and has not been renewed. After it expires, the API server cannot call this pod. Check the pod's log for
+      certificate errors.
 - alert: BelayAuthorityExpires
   expr: |
     min by (namespace) (
@@ -209,10 +216,11 @@
   labels:
     severity: warning
   annotations:
-    summary: The certificate authority of Belay's webhook is about to expire.
+    summary: The CA certificate of Belay's webhook is about to expire.
     description: >-
-      The authority that Belay in {{ $labels.namespace }} signs by is valid for {{ $value | humanizeDuration }} more; it should
-      have been replaced by now. See whether a controller leads, and what its log says of certificates.
+      The CA certificate of Belay in {{ $labels.namespace }} expires in {{ $value | humanizeDuration }} and has not been
+      rotated. After it expires, the API server cannot call the webhook. Check that the controller has a leader, and
+      check the leader's log for certificate errors.
 
 # The controller.
 - alert: BelayNobodyLeads
@@ -221,20 +229,20 @@
   labels:
     severity: critical
   annotations:
-    summary: Not exactly one controller of Belay leads.
+    summary: Belay's controller does not have exactly one leader.
     description: >-
-      {{ $value | printf "%.0f" }} controllers of Belay in {{ $labels.namespace }} lead. With none, nothing is handed over and
-      every hold runs into its deadline. See the Lease and the controllers' logs.
+      Belay's controller has {{ $value | printf "%.0f" }} leaders in {{ $labels.namespace }}. Without a leader, no
+      handover starts and every hold lasts until its deadline. Check the Lease and the controller logs.
 - alert: BelayBlind
   expr: max by (namespace, kind) (belay_watch_failing{$release}) == 1
   for: 5m
   labels:
     severity: warning
   annotations:
-    summary: Belay cannot watch what it decides from.
+    summary: Belay cannot watch a resource and may be using stale data.
     description: >-
-      Belay in {{ $labels.namespace }} cannot watch {{ $labels.kind }} and decides on what it saw last. The log line `watch
-      failed, trying again` names the missing right or the failing API server.
+      Belay in {{ $labels.namespace }} cannot watch {{ $labels.kind }} and is using cached data that may be stale. Check
+      Belay's logs for failed watches, which show the missing RBAC permission or the API server error.
 - alert: BelayWritesRefused
   expr: |
     sum by (namespace, kind, result) (increase(belay_writes_total{$release,result=~"Forbidden|Refused"}[10m])) > 0
@@ -242,11 +250,12 @@
   labels:
     severity: warning
   annotations:
-    summary: The API server refuses what Belay writes.
+    summary: The API server is rejecting Belay's writes.
     description: >-
-      {{ $value | printf "%.0f" }} writes of {{ with $labels.kind }}{{ . }}{{ else }}EvictionHolds by the webhook{{ end }} by
-      Belay in {{ $labels.namespace }} were refused within 10 minutes ({{ $labels.result }}). Forbidden: a right is missing;
-      Refused: another webhook or policy, or a quota, says no. The log names the object.
+      The API server rejected {{ $value | printf "%.0f" }} {{ with $labels.kind }}{{ . }} writes{{ else }}EvictionHold
+      writes by the webhook{{ end }} from Belay in {{ $labels.namespace }} in the last 10 minutes
+      ({{ $labels.result }}). Forbidden means that an RBAC permission is missing. Refused means that another webhook, an
+      admission policy or a quota denied the write. Check Belay's logs for the object.
 - alert: BelayQueueFull
   expr: |
     sum by (namespace) (increase(belay_hold_records_total{$release,result="QueueFull"}[10m])) > 0
@@ -254,11 +263,12 @@
   labels:
     severity: warning
   annotations:
-    summary: Belay has more to write than it may.
+    summary: Belay is dropping writes because its write queue is full.
     description: >-
-      {{ $value | printf "%.0f" }} {{ with $labels.kind }}{{ . }}s{{ else }}EvictionHolds{{ end }} of Belay in
-      {{ $labels.namespace }} were not written within 10 minutes because the queue was full. A hold that stays unrecorded is
-      let go after half a minute. Raise `writesPerSecond`, or drain fewer nodes at once.
+      Belay in {{ $labels.namespace }} dropped {{ $value | printf "%.0f" }}
+      {{ with $labels.kind }}{{ . }}{{ else }}EvictionHold{{ end }} writes in the last 10 minutes because the queue was
+      full. If a hold is not recorded, the eviction is allowed after 30 seconds. Raise `writesPerSecond`, or drain fewer
+      nodes at the same time.
 
 # Evictions and handovers.
 - alert: BelayHoldNearDeadline
@@ -269,60 +279,63 @@
   labels:
     severity: warning
   annotations:
-    summary: A held pod is about to be let go without a replacement.
+    summary: A hold is about to expire before its pod is safe to evict.
     description: >-
-      The next hold of Belay in {{ $labels.namespace }} ends in {{ $value | humanizeDuration }}, and its pod goes then, ready
-      or not. `kubectl get evictionholds -A` shows which one, and what it waits for.
+      A hold of Belay in {{ $labels.namespace }} expires in {{ $value | humanizeDuration }}. The eviction is then
+      allowed, even if the pod is busy or has no replacement. Run `kubectl get evictionholds -A` to see which pod is
+      held and why.
 - alert: BelayHandoverFailed
   expr: |
     sum by (namespace, outcome) (increase(belay_handovers_total{$release,outcome=~"Expired|Failed|Reverted"}[15m])) > 0
   labels:
     severity: warning
   annotations:
-    summary: A workload's pod was let go without an available replacement.
+    summary: Belay released a pod without an available replacement.
     description: >-
-      {{ $value | printf "%.0f" }} handovers of Belay in {{ $labels.namespace }} ended as {{ $labels.outcome }} within 15
-      minutes. `kubectl get evictionholds -A` and the Events of the Deployments say which, and why.
+      {{ $value | printf "%.0f" }} handovers by Belay in {{ $labels.namespace }} ended as {{ $labels.outcome }} in the
+      last 15 minutes, so the workloads may have been unavailable. Check `kubectl get evictionholds -A` and the Events
+      of the Deployments for the cause.
 - alert: BelayDeadlinePassed
   expr: |
     sum by (namespace) (increase(belay_eviction_reviews_total{$release,reason="DeadlinePassed"}[15m])) > 0
   labels:
     severity: warning
   annotations:
-    summary: Evictions were let pass because their deadline was over.
+    summary: Belay allowed evictions because their holds expired.
     description: >-
-      Belay in {{ $labels.namespace }} let {{ $value | printf "%.0f" }} evictions pass within 15 minutes whose pods were still
-      busy, or had no replacement, when their time was over. `kubectl get evictionholds -A` shows which.
+      Belay in {{ $labels.namespace }} allowed {{ $value | printf "%.0f" }} evictions in the last 15 minutes of pods
+      that were still busy or had no replacement at their deadline. Run `kubectl get evictionholds -A` to see which pods
+      were affected.
 - alert: BelayStateUnknown
   expr: |
     sum by (namespace) (increase(belay_eviction_reviews_total{$release,reason="PodStateUnknown"}[15m])) > 0
   labels:
     severity: warning
   annotations:
-    summary: Evictions meet pods whose state nobody can tell.
+    summary: Belay cannot determine whether pods that are being evicted are busy.
     description: >-
-      {{ $value | printf "%.0f" }} evictions that Belay in {{ $labels.namespace }} answered within 15 minutes were of pods
-      whose busy rule does not fit their objects. `belay explain pod` says which expression fails.
+      Belay in {{ $labels.namespace }} received {{ $value | printf "%.0f" }} eviction requests in the last 15 minutes
+      for pods whose busy rule could not be evaluated. Run `belay explain pod` to see which expression fails.
 
-# Others who write the same.
+# Conflicts with other writers.
 - alert: BelayHintConflict
   expr: sum by (namespace) (increase(belay_hint_conflicts_total{$release}[1h])) > 0
   labels:
     severity: info
   annotations:
-    summary: Somebody else changes the hints that Belay writes.
+    summary: Another client is changing the busy hints that Belay sets.
     description: >-
-      Belay in {{ $labels.namespace }} left {{ $value | printf "%.0f" }} hints within an hour to somebody who changed or kept
-      removing them. The Events of the pods name the key.
+      Belay in {{ $labels.namespace }} stopped managing {{ $value | printf "%.0f" }} busy hints in the last hour because
+      another client changed or repeatedly removed them. Check the Events of the pods for the annotation or label.
 - alert: BelayCostConflict
   expr: sum by (namespace) (increase(belay_deletion_cost_conflicts_total{$release}[1h])) > 0
   labels:
     severity: info
   annotations:
-    summary: Somebody else changes the deletion costs that Belay writes.
+    summary: Another client is changing the deletion costs that Belay sets.
     description: >-
-      Belay in {{ $labels.namespace }} left the deletion costs of {{ $value | printf "%.0f" }} pods within an hour to somebody
-      who changed or kept removing them. The Events of the pods say so.
+      Belay in {{ $labels.namespace }} stopped managing the deletion cost of {{ $value | printf "%.0f" }} pods in the
+      last hour because another client changed or repeatedly removed it. Check the Events of the pods.
 - alert: BelayStoodDown
   expr: |
     sum by (namespace, kind) (
@@ -332,7 +345,8 @@
   labels:
     severity: info
   annotations:
-    summary: Another controller writes deletion costs on the same pods.
+    summary: Belay paused deletion costs because another controller also writes them.
     description: >-
-      Belay in {{ $labels.namespace }} leaves the deletion costs of {{ $value | printf "%.0f" }} objects of the kind
-      {{ $labels.kind }} to another controller, for an hour by now. Let one of the two do it.
+      For the last hour, Belay in {{ $labels.namespace }} has paused deletion costs for {{ $value | printf "%.0f" }}
+      objects of kind {{ $labels.kind }} because another controller overwrites them. Disable deletion costs in Belay or
+      in the other controller.

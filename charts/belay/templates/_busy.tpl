@@ -1,9 +1,9 @@
 {{/*
-The busy rules: the user's own first, then those of the presets, with what the values override. One list, made here and
-nowhere else, so that the configuration, the rights and the webhook entries always speak of the same rules.
+Busy rules: custom rules first, then preset rules with their overrides. The list is built only here, so that the
+configuration, the RBAC rules and the webhook entries always agree.
 */}}
 
-{{/* The presets that the chart brings, as a JSON list of names. */}}
+{{/* The names of the chart's presets, as a JSON list. */}}
 {{- define "belay.presets" -}}
 {{- $names := list -}}
 {{- range $path, $_ := .Files.Glob "files/presets/*.yaml" -}}
@@ -12,11 +12,11 @@ nowhere else, so that the configuration, the rights and the webhook entries alwa
 {{- $names | sortAlpha | toJson -}}
 {{- end -}}
 
-{{/* The rules of one preset as a JSON list, or a refusal: belay.presetRules (dict "root" $ "preset" "arc"). */}}
+{{/* A preset's rules as a JSON list. Fails if it is invalid. belay.presetRules (dict "root" $ "preset" "arc") */}}
 {{- define "belay.presetRules" -}}
 {{- $known := include "belay.presets" .root | fromJsonArray -}}
 {{- if not (has .preset $known) -}}
-{{- fail (printf "busyHints.presets names %s, which this chart does not bring. It brings: %s" .preset (join ", " $known | default "none")) -}}
+{{- fail (printf "busyHints.presets contains unknown preset %s. Available presets: %s" .preset (join ", " $known | default "none")) -}}
 {{- end -}}
 {{- $rules := .root.Files.Get (printf "files/presets/%s.yaml" .preset) | fromYamlArray -}}
 {{- range $rules -}}
@@ -30,7 +30,7 @@ nowhere else, so that the configuration, the rights and the webhook entries alwa
 {{- $rules | toJson -}}
 {{- end -}}
 
-{{/* Every rule as a JSON list; empty while the capability is off. */}}
+{{/* All rules as a JSON list. Empty if busy hints are disabled. */}}
 {{- define "belay.busyRules" -}}
 {{- $busy := .Values.busyHints -}}
 {{- $rules := list -}}
@@ -39,7 +39,7 @@ nowhere else, so that the configuration, the rights and the webhook entries alwa
 {{- range $preset := $busy.presets -}}
 {{- $overrides := get $busy.presetOverrides $preset | default dict -}}
 {{- range $rule := include "belay.presetRules" (dict "root" $ "preset" $preset) | fromJsonArray -}}
-{{/* Key by key, since sprig's mergeOverwrite takes false and an empty list for absent. */}}
+{{/* Merges key by key, because sprig's mergeOverwrite treats false and empty lists as unset. */}}
 {{- range $key, $value := $overrides -}}
 {{- if kindIs "map" $value -}}
 {{- $merged := get $rule $key | default dict -}}
@@ -58,14 +58,14 @@ nowhere else, so that the configuration, the rights and the webhook entries alwa
 {{- $rules | toJson -}}
 {{- end -}}
 
-{{/* The resource of an owner or of what leads to it, as RBAC names it. */}}
+{{/* The RBAC resource name of an `owner` or `owner.through`. */}}
 {{- define "belay.ownerResource" -}}
 {{- .resource | default (printf "%ss" (lower .kind)) -}}
 {{- end -}}
 
 {{/*
-The resources of the owners that the rules name, as a JSON map from API group to a sorted list without doubles.
-belay.ownerResources (dict "root" $ "deleted" true) gives only those that a rule may delete.
+The owner resources of all rules, as a JSON map from API group to a sorted list without duplicates.
+belay.ownerResources (dict "root" $ "deleted" true) returns only those that a rule can delete.
 */}}
 {{- define "belay.ownerResources" -}}
 {{- $deleted := .deleted -}}

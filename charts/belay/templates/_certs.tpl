@@ -1,11 +1,11 @@
-{{/* Where the webhook's certificates come from, where Belay does not make them itself. */}}
+{{/* Helpers for certificates from cert-manager or an existing Secret. */}}
 
-{{/* Where a mounted Secret stands in the pods. */}}
+{{/* The mount path of the certificate Secret. */}}
 {{- define "belay.certs.folder" -}}
 /etc/belay-certs
 {{- end -}}
 
-{{/* The Secret that the serving certificate is mounted from; empty where each replica signs its own. */}}
+{{/* The Secret that contains the serving certificate. Empty in auto mode, in which each replica issues its own. */}}
 {{- define "belay.certs.secretName" -}}
 {{- if eq .Values.certs.mode "certManager" -}}
 {{ include "belay.webhookName" . }}-tls
@@ -14,14 +14,14 @@
 {{- end -}}
 {{- end -}}
 
-{{/* "true" where cert-manager's cainjector writes the caBundle, so that the controller leaves it alone. */}}
+{{/* "true" if cert-manager's cainjector, and not the controller, writes the caBundle. */}}
 {{- define "belay.certs.injected" -}}
 {{- if and (eq .Values.certs.mode "certManager") .Values.certs.certManager.caInjector -}}true{{- end -}}
 {{- end -}}
 
 {{/*
-The Secret's volume of a component; empty where it needs none. The controller reads just what is to be trusted, and only
-where it is the one that writes that.
+A component's certificate volume, or empty if it needs none. The controller mounts only ca.crt, and only if it writes
+the caBundle.
 belay.certs.volume (dict "root" $ "component" "webhook")
 */}}
 {{- define "belay.certs.volume" -}}
@@ -32,7 +32,7 @@ belay.certs.volume (dict "root" $ "component" "webhook")
 secret:
   secretName: {{ . | quote }}
   {{- if not $isWebhook }}
-  # Handovers need no certificate: without this one the controller runs, and says what is missing.
+  # Handovers need no certificate, so the controller starts without this Secret and logs that it is missing.
   optional: true
   items:
     - key: ca.crt
@@ -51,32 +51,32 @@ secret:
 {{- with $annotations }}{{ toYaml . }}{{ end -}}
 {{- end -}}
 
-{{/* Values that contradict each other. */}}
+{{/* Rejects conflicting certificate values. */}}
 {{- define "belay.validate.certs" -}}
 {{- $certs := .Values.certs -}}
 {{- $inject := "cert-manager.io/inject-ca-from" -}}
 {{- if hasKey .Values.admission.annotations $inject -}}
-{{- fail (printf "admission.annotations sets %s: set certs.mode to certManager, which sets it, or two would write the caBundle in turns" $inject) -}}
+{{- fail (printf "admission.annotations sets %s, so cainjector and Belay could overwrite each other's caBundle. Remove the annotation and set certs.mode to certManager, which adds it" $inject) -}}
 {{- end -}}
 {{- if and (eq $certs.mode "existingSecret") (not $certs.existingSecret.name) -}}
-{{- fail "certs.mode is existingSecret and certs.existingSecret.name is empty: name the Secret with tls.crt, tls.key and ca.crt" -}}
+{{- fail "certs.mode is existingSecret, but certs.existingSecret.name is empty. Set it to a Secret that contains tls.crt, tls.key and ca.crt" -}}
 {{- end -}}
 {{- if and (ne $certs.mode "existingSecret") $certs.existingSecret.name -}}
-{{- fail (printf "certs.existingSecret.name is %s and certs.mode is %s, which does not read it: set certs.mode to existingSecret, or remove the name" $certs.existingSecret.name $certs.mode) -}}
+{{- fail (printf "certs.existingSecret.name is %s and certs.mode is %s, which does not use that Secret. Remove the name, or set certs.mode to existingSecret" $certs.existingSecret.name $certs.mode) -}}
 {{- end -}}
 {{- if eq $certs.existingSecret.name (include "belay.caSecretName" .) -}}
-{{- fail (printf "certs.existingSecret.name is %s, the Secret of the authority that certs.mode auto makes: use another name" $certs.existingSecret.name) -}}
+{{- fail (printf "certs.existingSecret.name is %s, which is reserved for the CA that Belay creates in auto mode. Use another name" $certs.existingSecret.name) -}}
 {{- end -}}
 {{- if ne $certs.mode "certManager" -}}
 {{- if $certs.certManager.issuerRef -}}
-{{- fail (printf "certs.certManager.issuerRef is set and certs.mode is %s, which asks no issuer: set certs.mode to certManager, or remove it" $certs.mode) -}}
+{{- fail (printf "certs.certManager.issuerRef is set and certs.mode is %s, which does not use an issuer. Remove issuerRef, or set certs.mode to certManager" $certs.mode) -}}
 {{- end -}}
 {{- else -}}
 {{- if and $certs.certManager.issuerRef (not $certs.certManager.issuerRef.name) -}}
-{{- fail "certs.certManager.issuerRef has no name: name the issuer, or leave issuerRef empty for an authority of the chart's own" -}}
+{{- fail "certs.certManager.issuerRef has no name. Set the issuer's name, or leave issuerRef empty to let the chart create a CA" -}}
 {{- end -}}
 {{- if lt (include "belay.seconds" $certs.certManager.duration | int) 3600 -}}
-{{- fail (printf "certs.certManager.duration is %s: cert-manager issues certificates for 1h at least" $certs.certManager.duration) -}}
+{{- fail (printf "certs.certManager.duration is %s, but cert-manager requires at least 1h" $certs.certManager.duration) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -1,14 +1,12 @@
 {{/*
-The cleanup Jobs: pods and Deployments outlive Belay, so what it wrote on them must be taken off while its program is still
-at hand. They and all that they need are hooks, made before them and gone after them, since no other process should ever
-have their rights.
+Cleanup Jobs. Pods and Deployments outlive Belay, so the Jobs remove Belay's changes while its image is still in use.
+The Jobs and their RBAC objects are hooks, so the permissions exist only while a Job runs.
 */}}
 
 {{/*
-Which Jobs there are, as a JSON list: when each runs, and its arguments besides `cleanup`. After an upgrade, and a rollback,
-which is one that Helm runs other hooks for, what is on is left alone; while Scale and busy hints are on, the
-controller itself takes off what nothing governs any more, so no Job is needed. The two of a release that can have
-both have names of their own: to Argo CD and Kustomize two objects of one name are one.
+The Jobs as a JSON list, each with its hook and its arguments after `cleanup`. After an upgrade or rollback, a Job skips
+the enabled capabilities. If Scale handovers and busy hints are both enabled, the controller removes stale values itself,
+so that Job is not needed. The two Jobs have different names, because Argo CD and Kustomize identify objects by name.
 */}}
 {{- define "belay.cleanup.jobs" -}}
 {{- $jobs := list -}}
@@ -34,7 +32,7 @@ both have names of their own: to Argo CD and Kustomize two objects of one name a
 {{- $jobs | toJson -}}
 {{- end -}}
 
-{{/* belay.cleanup.annotations (dict "job" . "weight" "0"); a failed Job stays for its log. */}}
+{{/* belay.cleanup.annotations (dict "job" . "weight" "0"). A failed Job is kept for its log. */}}
 {{- define "belay.cleanup.annotations" -}}
 helm.sh/hook: {{ .job.hook }}
 helm.sh/hook-weight: {{ .weight | quote }}
@@ -42,8 +40,9 @@ helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end -}}
 
 {{/*
-The name of a hook's Job or Pod: (dict "root" $ "component" "cleanup" "spec" TEXT). Who applies rendered manifests keeps
-these objects, whose pods cannot be changed, so another spec has another name. 54 leaves room for that in a label's value.
+The name of a hook's Job or Pod: (dict "root" $ "component" "cleanup" "spec" TEXT). Tools that apply rendered manifests
+keep these objects, and their pod specs are immutable, so the name includes a hash of the spec. Truncating to 54
+characters lets the name fit in a label value.
 */}}
 {{- define "belay.hookName" -}}
 {{ printf "%s-%s" (include "belay.fullname" .root) .component | trunc 54 | trimSuffix "-" }}-{{ sha256sum .spec | trunc 8 }}

@@ -1,4 +1,4 @@
-{{/* The configuration file, in a template of its own so that the pods can carry its checksum. */}}
+{{/* The configuration file. It is a named template so that the pods can be annotated with its checksum. */}}
 {{- define "belay.config" -}}
 {{- $hold := .Values.evictionHold -}}
 {{- $election := .Values.controller.leaderElection -}}
@@ -73,10 +73,10 @@ leaderElection:
 writesPerSecond: {{ int .Values.writesPerSecond }}
 {{- end -}}
 
-{{/* Only what is no default: a program from before these keys, to which `kubectl rollout undo` may lead, reads the rest. */}}
+{{/* Renders only non-default keys, so that an older binary can read the file after `kubectl rollout undo`. */}}
 {{- define "belay.config.consolidation" -}}
 {{- $default := dict "coverage" "Cluster" "isolation" "None" "destinations" "Cluster" "deadline" "1m" "zoneBudgets" list "preferences" "Respect" "spotToSpot" false -}}
-{{- /* While the mode is off, these count as defaults whatever they are. */ -}}
+{{- /* If the mode is Off, these keys are treated as defaults regardless of their values. */ -}}
 {{- $ofController := dict "mode" "Off" "executeNodePools" list "instanceTypes" "" "interval" "1m" -}}
 {{- $values := .Values.consolidation -}}
 {{- range $key, $value := $ofController -}}

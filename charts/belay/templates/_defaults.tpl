@@ -1,6 +1,6 @@
 {{/*
-An empty value is the default. Helm drops a key that has no value, and its default with it; `--reuse-values` lacks the keys
-that are new. Every template begins with this, which puts them back from files/defaults.json: no template can read values.yaml.
+Restores the defaults of missing keys. Helm drops a null key together with its default, and `--reuse-values` omits new
+keys. Every template calls this first. The defaults come from files/defaults.json, because templates cannot read values.yaml.
 */}}
 {{- define "belay.defaults" -}}
 {{- if not .belayHasDefaults -}}
@@ -10,8 +10,8 @@ that are new. Every template begins with this, which puts them back from files/d
 {{- end -}}
 
 {{/*
-Where Kubernetes knows a "none", no value means that, as in other charts; so does it of a single key within, such as
-`resources.limits`.
+The keys for which null means none instead of the default, as in other charts. This also applies to their nested keys,
+such as `resources.limits`.
 */}}
 {{- define "belay.defaults.none" -}}
 ^\.(podSecurityContext|securityContext|dashboard\.labels|(webhook|controller)\.(resources|priorityClassName|nodeSelector|topologySpreadConstraints))$

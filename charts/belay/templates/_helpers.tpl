@@ -1,10 +1,10 @@
-{{/* Names and labels. Every name derives from belay.fullname, so that two objects never disagree about one. */}}
+{{/* Names and labels. Every name is derived from belay.fullname, so that references between objects always match. */}}
 
 {{- define "belay.name" -}}
 {{- .Values.nameOverride | default .Chart.Name | trunc 63 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* 52 = 63 characters of a label value less the longest suffix, "-controller". */}}
+{{/* 52 is the 63-character limit of a label value minus the longest suffix, "-controller". */}}
 {{- define "belay.fullname" -}}
 {{- if .Values.fullnameOverride -}}
 {{- .Values.fullnameOverride | trunc 52 | trimSuffix "-" -}}
@@ -19,7 +19,7 @@
 {{ include "belay.fullname" . }}-webhook
 {{- end -}}
 
-{{/* The name by which the API server calls. */}}
+{{/* The DNS name that the API server uses to call the webhook. */}}
 {{- define "belay.webhookDnsName" -}}
 {{ include "belay.webhookName" . }}.{{ .Release.Namespace }}.svc
 {{- end -}}
@@ -28,7 +28,7 @@
 {{ include "belay.fullname" . }}-controller
 {{- end -}}
 
-{{/* The Secret with the CA. The program creates it: a rendered one would be overwritten at every upgrade. */}}
+{{/* The CA Secret. The controller creates it, because a rendered Secret would be overwritten on every upgrade. */}}
 {{- define "belay.caSecretName" -}}
 {{ include "belay.fullname" . }}-ca
 {{- end -}}
@@ -43,12 +43,12 @@
 {{- $account.name | default (printf "%s-%s" (include "belay.fullname" .root) .component) -}}
 {{- end -}}
 
-{{/* "true" where a capability is enabled; without one nothing runs, and so nothing has any rights. */}}
+{{/* "true" if any capability is enabled. Otherwise, the chart creates no workloads and grants no permissions. */}}
 {{- define "belay.enabled" -}}
 {{- if or .Values.evictionHold.enabled .Values.busyHints.enabled .Values.deletionCost.enabled (include "belay.plans" .) -}}true{{- end -}}
 {{- end -}}
 
-{{/* "true" where the controller makes plans. `Off` without quotation marks arrives as `false`. */}}
+{{/* "true" if the controller computes consolidation plans. YAML parses an unquoted `Off` as `false`. */}}
 {{- define "belay.plans" -}}
 {{- if has (toString .Values.consolidation.mode) (list "Advise" "Execute") -}}true{{- end -}}
 {{- end -}}
@@ -57,19 +57,19 @@
 {{ include "belay.fullname" . }}-planner
 {{- end -}}
 
-{{/* "true" where a capability that holds evictions is enabled: else nobody is asked about them, and nothing records one. */}}
+{{/* "true" if a capability that holds evictions is enabled. Otherwise, there is no eviction webhook. */}}
 {{- define "belay.holds" -}}
 {{- if or .Values.evictionHold.enabled .Values.busyHints.enabled -}}true{{- end -}}
 {{- end -}}
 
-{{/* "true" where workloads may be handed over by Scale. */}}
+{{/* "true" if Scale handovers are enabled. */}}
 {{- define "belay.scales" -}}
 {{- if and .Values.evictionHold.enabled .Values.evictionHold.scale.enabled -}}true{{- end -}}
 {{- end -}}
 
 {{/*
-The groups of webhook replicas that have a standby entry, as a JSON list. None with `Fail`: a group without a replica would
-refuse every eviction.
+The groups of webhook replicas that have a standby entry, as a JSON list. Empty with failurePolicy Fail, because a group
+without replicas would cause every eviction to fail.
 */}}
 {{- define "belay.standbys" -}}
 {{- $eviction := .Values.admission.eviction -}}
@@ -82,24 +82,24 @@ refuse every eviction.
 {{- end -}}
 {{- end -}}
 
-{{/* The names of their Services, as further items of a list. */}}
+{{/* The DNS names of the standby Services, as additional YAML list items. */}}
 {{- define "belay.standbyDnsNames" -}}
 {{- range include "belay.standbys" . | fromJsonArray }}
     - {{ include "belay.webhookName" $ }}-{{ . }}.{{ $.Release.Namespace }}.svc
 {{- end -}}
 {{- end -}}
 
-{{/* "true" where the leading controller asks whether evictions come to the webhook. */}}
+{{/* "true" if the leader runs the self-probe. */}}
 {{- define "belay.probes" -}}
 {{- if and .Values.probe.enabled (include "belay.holds" .) -}}true{{- end -}}
 {{- end -}}
 
-{{/* "true" where `helm test` has something to run. */}}
+{{/* "true" if the chart includes the `helm test` Pod. */}}
 {{- define "belay.helmTest" -}}
 {{- if and .Values.probe.helmTest (include "belay.holds" .) -}}true{{- end -}}
 {{- end -}}
 
-{{/* What all pods of the release have in common. */}}
+{{/* The labels that all pods of the Helm release share. */}}
 {{- define "belay.releaseLabels" -}}
 app.kubernetes.io/name: {{ include "belay.name" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -110,7 +110,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: {{ .component }}
 {{- end -}}
 
-{{/* The labels that the chart sets by itself, and that nobody can change. */}}
+{{/* The labels that the chart sets. Values cannot override them. */}}
 {{- define "belay.ownLabels" -}}
 {{ include "belay.releaseLabels" .root }}
 {{- with .component }}
@@ -122,7 +122,7 @@ app.kubernetes.io/managed-by: {{ .root.Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .root.Chart.Name .root.Chart.Version | replace "+" "_" | trunc 63 | trimSuffix "-" }}
 {{- end -}}
 
-{{/* belay.labels (dict "root" $ "component" "webhook"); the component may be left out. */}}
+{{/* belay.labels (dict "root" $ "component" "webhook"). The component is optional. */}}
 {{- define "belay.labels" -}}
 {{ include "belay.ownLabels" . }}
 {{- with .root.Values.commonLabels }}
@@ -138,17 +138,16 @@ helm.sh/chart: {{ printf "%s-%s" .root.Chart.Name .root.Chart.Version | replace 
 {{- end -}}
 
 {{/*
-The namespaces that are never Belay's business, as a JSON list: its own, because it must never hold itself;
-kube-system, because the cluster hangs on it; and the user's. The program excludes the first two by itself as well.
+The excluded namespaces, as a JSON list: the release namespace, because Belay must never hold its own pods; kube-system,
+because the cluster depends on it; and those in the values. The binary also excludes the first two.
 */}}
 {{- define "belay.excludedNamespaces" -}}
 {{- concat (list .Release.Namespace "kube-system") .Values.evictionHold.excludedNamespaces | uniq | toJson -}}
 {{- end -}}
 
 {{/*
-The namespaceSelector of every webhook: what is excluded from one capability is excluded from all, and so is a namespace
-that says so by its label.
-belay.namespaceSelector (dict "root" $ "only" list); an empty `only` stands for every namespace.
+The namespaceSelector of every webhook. Excluded namespaces and the belay.dev/ignore label apply to all capabilities.
+belay.namespaceSelector (dict "root" $ "only" list). An empty `only` selects all other namespaces.
 */}}
 {{- define "belay.namespaceSelector" -}}
 {{- $selector := .root.Values.admission.namespaceSelector -}}
@@ -175,7 +174,7 @@ matchExpressions:
   {{- end }}
 {{- end -}}
 
-{{/* What every entry that is asked about new pods has in common: belay.podCreation (dict "root" $ "path" "/mutate/pods"). */}}
+{{/* The fields that all pod creation webhook entries share. belay.podCreation (dict "root" $ "path" "/mutate/pods") */}}
 {{- define "belay.podCreation" -}}
 {{- $call := .root.Values.admission.podCreation -}}
 admissionReviewVersions: [v1]
@@ -198,7 +197,7 @@ failurePolicy: {{ $call.failurePolicy }}
 timeoutSeconds: {{ int $call.timeoutSeconds }}
 {{- end -}}
 
-{{/* Seconds of a duration such as 1h30m (the schema has checked its form). */}}
+{{/* Converts a duration such as 1h30m to seconds. The schema has already validated its format. */}}
 {{- define "belay.seconds" -}}
 {{- $unit := dict "h" 3600 "m" 60 "s" 1 -}}
 {{- $total := 0 -}}
@@ -208,14 +207,13 @@ timeoutSeconds: {{ int $call.timeoutSeconds }}
 {{- $total -}}
 {{- end -}}
 
-{{/* The alerts, as a JSON list; the prose of the file is Prometheus' templates, not Helm's. */}}
+{{/* The alerts, as a JSON list. The templates in the file are evaluated by Prometheus, not by Helm. */}}
 {{- define "belay.alerts" -}}
 {{- .Files.Get "files/alerts.yaml" | fromYamlArray | toJson -}}
 {{- end -}}
 
 {{/*
-The users that write on pods and workloads, as a JSON list: the controller, and the Jobs, by whichever name they have at an
-upgrade.
+The users that modify pods and workloads, as a JSON list: the controller, and the cleanup Jobs under both of their names.
 */}}
 {{- define "belay.writers" -}}
 {{- $users := list -}}

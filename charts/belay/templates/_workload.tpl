@@ -1,6 +1,6 @@
 {{/*
-What both components have in common. Arguments everywhere: (dict "root" $ "component" "webhook"); the component's name
-is the subcommand, the suffix of every name and the key of its values.
+Templates that both components share. Each takes (dict "root" $ "component" "webhook"). The component name is also the
+subcommand, the suffix of object names and the key in the values.
 */}}
 
 {{- define "belay.serviceAccount" -}}
@@ -17,7 +17,7 @@ metadata:
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
-# Pods that need a token ask for it themselves; no other one of this account gets any.
+# Belay's pods request a token explicitly. Other pods that use this ServiceAccount get none.
 automountServiceAccountToken: false
 {{- end -}}
 {{- end -}}
@@ -34,7 +34,7 @@ metadata:
     {{- include "belay.labels" . | nindent 4 }}
 spec:
   maxUnavailable: {{ $budget.maxUnavailable }}
-  # A replica that is not Ready protects nothing, so it must not hold up a drain either.
+  # A replica that is not Ready protects no pods, so it must not block a drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
@@ -42,7 +42,7 @@ spec:
 {{- end -}}
 {{- end -}}
 
-{{/* The affinity of all parts, with each kind of it that the component has of its own instead, as JSON. */}}
+{{/* The global affinity as JSON, with each key that the component sets replaced by the component's value. */}}
 {{- define "belay.ownAffinity" -}}
 {{- $affinity := deepCopy .root.Values.affinity -}}
 {{- range $kind, $own := .values.affinity -}}
@@ -51,7 +51,7 @@ spec:
 {{- toJson $affinity -}}
 {{- end -}}
 
-{{/* The user's affinity and what podAntiAffinity adds. Per revision, so that the surge pod of a rollout finds a node. */}}
+{{/* The configured affinity plus the podAntiAffinity term, which is per revision so that a rollout's new pod can schedule. */}}
 {{- define "belay.affinity" -}}
 {{- $values := index .root.Values .component -}}
 {{- $affinity := include "belay.ownAffinity" (dict "root" .root "values" $values) | fromJson -}}
@@ -69,7 +69,7 @@ spec:
 {{- with $affinity }}{{ toYaml . }}{{ end -}}
 {{- end -}}
 
-{{/* What every pod of the chart is given, whoever makes it: (dict "root" $ "component" "webhook" "values" .Values.webhook). */}}
+{{/* The pod spec fields that all pods share. (dict "root" $ "component" "webhook" "values" .Values.webhook) */}}
 {{- define "belay.podSpec" -}}
 serviceAccountName: {{ include "belay.serviceAccountName" . }}
 automountServiceAccountToken: true
@@ -95,7 +95,7 @@ tolerations:
 {{- end }}
 {{- end -}}
 
-{{/* The same for the pod of a hook, which is placed like the controller's, but also beside it: (dict "root" $ "component" "probe"). */}}
+{{/* A hook's pod spec: scheduled like the controller, without its anti-affinity. (dict "root" $ "component" "probe") */}}
 {{- define "belay.hookPodSpec" -}}
 {{- $like := dict "root" .root "component" .component "values" .root.Values.controller -}}
 restartPolicy: Never
@@ -139,7 +139,7 @@ securityContext:
 {{- range $values.topologySpreadConstraints -}}
 {{- $constraints = append $constraints (merge (dict) . (dict "labelSelector" (dict "matchLabels" (include "belay.selectorLabels" $ | fromYaml)))) -}}
 {{- end -}}
-{{/* A changed configuration rolls the pods: the checksum is part of their template. */}}
+{{/* The checksum in the pod template restarts the pods when the configuration changes. */}}
 {{- $annotations := merge (dict
       "checksum/config" (include "belay.config" $root | sha256sum)
       "kubectl.kubernetes.io/default-container" .component) $values.podAnnotations -}}
@@ -162,7 +162,7 @@ spec:
       {{- include "belay.selectorLabels" . | nindent 6 }}
   strategy:
     type: RollingUpdate
-    # A replica goes only after its successor is Ready: fewer would be calls that the API server cannot make.
+    # Remove an old replica only after the new one is Ready, so that the API server's calls do not fail.
     rollingUpdate:
       maxSurge: 1
       maxUnavailable: 0
@@ -174,7 +174,7 @@ spec:
         {{- toYaml $labels | nindent 8 }}
     spec:
       {{- include "belay.podSpec" (dict "root" $root "component" .component "values" $values) | nindent 6 }}
-      # The program goes on serving for 10 s after SIGTERM, until every API server has seen that it left, then drains.
+      # After SIGTERM, Belay serves for 10 s so that all API servers see the endpoint's removal, then drains connections.
       terminationGracePeriodSeconds: 30
       {{- if and $isWebhook $values.hostNetwork }}
       hostNetwork: true
@@ -215,7 +215,7 @@ spec:
             - name: BELAY_LISTEN
               value: {{ printf "%s:%d" $root.Values.bindAddress (int $values.port) | quote }}
             {{- else }}
-            # For `belay probe` in this pod, whose rights it has.
+            # Used by `belay probe` when it is run in this pod with the pod's permissions.
             - name: BELAY_VALIDATING_CONFIGURATION
               value: {{ include "belay.fullname" $root | quote }}
             {{- if include "belay.standbys" $root | fromJsonArray }}
@@ -250,14 +250,14 @@ spec:
             - name: admin
               containerPort: {{ int $root.Values.adminPort }}
               protocol: TCP
-          # A minute to start: a large cluster's first lists may take a while; nothing waits for it under `Ignore`.
+          # Allow 60 s for the initial lists in a large cluster. With failurePolicy Ignore, no request waits for this.
           startupProbe:
             httpGet:
               path: /livez
               port: admin
             periodSeconds: 1
             failureThreshold: 60
-          # Ready as soon as it can answer from its caches, and out of the Service within seconds when it cannot.
+          # Ready once the caches are synced, and removed from the Service within seconds if it cannot serve.
           readinessProbe:
             httpGet:
               path: /readyz

@@ -1,9 +1,10 @@
 {{- include "belay.defaults" . -}}
 {{- /*
-Helm cannot compile an expression, so the program checks the user's own rules before anything is changed. Whether this is
-a first installation it sees by the release's ConfigMap: to Argo CD every sync is one, and to Helm a second try is none.
-Its settings are variables, which an older image passes over. It needs no role. Who has switched the other Jobs off runs
-no hooks, and who brings an account may have the image's pull secret there: both go without.
+Helm cannot compile CEL, so a Job validates the custom busy rules before anything is changed. It needs no RBAC role.
+The Job detects a first install by the absence of the release's ConfigMap, because Argo CD reports every sync as an
+install and Helm reports a retried install as an upgrade. Its options are environment variables, which older images ignore.
+The Job is skipped if cleanup is disabled, because such users do not run hooks. It is also skipped if the controller uses
+an existing ServiceAccount, which may hold the image pull Secret.
 */}}
 {{- $busy := .Values.busyHints }}
 {{- if and (include "belay.enabled" .) $busy.enabled $busy.checkRules $busy.rules .Values.cleanup.enabled .Values.controller.serviceAccount.create }}
@@ -73,12 +74,12 @@ spec:
 {{- define "belay.check.jobSpec" -}}
 {{- $values := .Values.controller -}}
 {{- $component := dict "root" $ "component" "check" -}}
-# As long as Helm itself waits for a hook by default.
+# Matches Helm's default timeout for hooks.
 activeDeadlineSeconds: 300
 backoffLimit: 3
-# Long enough to read why it failed; no release deletes it then.
+# Keeps a failed Job long enough to read its log. Helm does not delete it.
 ttlSecondsAfterFinished: 3600
-# A wrong rule is as wrong the next time; a pod that was lost with its node is tried again.
+# Do not retry if a rule is invalid. Other failures, such as a lost node, are retried.
 podFailurePolicy:
   rules:
     - action: FailJob

@@ -27,7 +27,7 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     {{- if eq $component "webhook" }}
-    # The API server's addresses cannot be selected by label and differ from cluster to cluster.
+    # API server addresses cannot be selected by label, and differ between clusters.
     - ports:
         - port: {{ int $.Values.webhook.port }}
           protocol: TCP
@@ -65,7 +65,7 @@ spec:
   podSelector:
     matchLabels:
       {{- include "belay.selectorLabels" (dict "root" $ "component" .component) | nindent 6 }}
-  # No ingress at all: it serves nothing.
+  # No ingress rules, because the pod serves no ports.
   policyTypes: [Ingress, Egress]
   egress:
     {{- include "belay.networkPolicy.egress" $ | nindent 4 }}

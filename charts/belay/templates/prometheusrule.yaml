@@ -14,7 +14,7 @@ spec:
     - name: {{ include "belay.fullname" $ | quote }}
       rules:
         {{- range include "belay.alerts" $ | fromJsonArray }}
-        {{- /* Where nobody probes, nothing is known, which is as it should be. */}}
+        {{- /* Omit the self-probe alerts if the self-probe is disabled. */}}
         {{- $isMoot := and (hasPrefix "BelayProbe" .alert) (not (include "belay.probes" $)) }}
         {{- if not (or $isMoot (has .alert $.Values.prometheusRule.disabled)) }}
         {{- $override := get $.Values.prometheusRule.overrides .alert | default dict }}

@@ -1,8 +1,8 @@
 {{- include "belay.defaults" . -}}
 {{- if and .Values.serviceMonitor.enabled (include "belay.enabled" .) }}
 {{- $labels := dict "root" . "component" "metrics" }}
-# Headless: Prometheus scrapes each pod. Of both components, since they are one program that serves the same metrics; pods
-# without the port (those of Jobs) have no endpoint.
+# A headless Service, so that Prometheus scrapes each pod. It selects both components, which export the same metrics.
+# Job pods have no admin port, so they get no endpoint.
 apiVersion: v1
 kind: Service
 metadata:
@@ -13,7 +13,7 @@ metadata:
 spec:
   type: ClusterIP
   clusterIP: None
-  # Whoever is not Ready is looked at first.
+  # Also scrape pods that are not Ready, because their metrics are needed for troubleshooting.
   publishNotReadyAddresses: true
   selector:
     {{- include "belay.releaseLabels" . | nindent 4 }}

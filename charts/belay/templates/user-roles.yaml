@@ -24,7 +24,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
-  # Holds are Belay's own record: who may write policies still may not forge or lift a hold.
+  # EvictionHolds are omitted, so that users who can write policies cannot forge or release a hold.
   - apiGroups: [belay.dev]
     resources: [handoverpolicies]
     verbs: [create, update, patch, delete, deletecollection]

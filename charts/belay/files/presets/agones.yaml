@@ -1,24 +1,25 @@
-# Agones game servers (agones.dev/v1): a server with players stays, a waiting one may go.
+# Agones game servers (agones.dev/v1). A server with players is protected; a waiting server can be evicted.
 #
 # Sources (googleforgames/agones 1.56):
-# - Label and owner of a pod: pkg/apis/agones/v1/gameserver.go, podObjectMeta. Pod and GameServer share their name.
-# - States: the same file, GameServerState, IsDeletable (Allocated and Reserved are not), TerminalGameServerStates.
-# - Hints that Agones sets in the pod's create: pkg/cloudproduct/eviction/eviction.go, SetEviction, and gke/gke.go.
+# - Pod label and owner: pkg/apis/agones/v1/gameserver.go, podObjectMeta. The pod and GameServer have the same name.
+# - States: the same file, GameServerState, IsDeletable (false for Allocated and Reserved), TerminalGameServerStates.
+# - Hints that Agones sets at pod creation: pkg/cloudproduct/eviction/eviction.go, SetEviction, and gke/gke.go.
 #
-# What remains for Belay: Agones writes `cluster-autoscaler.kubernetes.io/safe-to-evict` once, when it creates the
-# pod, from the server's `eviction.safe`. That value is Agones' own and is never touched, so the hint for Cluster
-# Autoscaler is switched off here. (Where Agones leaves the key out, GKE Autopilot without extended run time, "false"
-# is refused.) Karpenter, the descheduler, kured and every drain follow the server's state by Belay's hints and holds.
-# Per `eviction.safe`:
-# - `OnUpgrade` fits best: Cluster Autoscaler stays away ("false"), drains are held while players are on the server.
-# - `Always`: Cluster Autoscaler plans with every server; the eviction of an allocated one is held, and the scale-down
-#   fails.
-# - `Never` (the default): Agones' own budget agones-gameserver-safe-to-evict-false refuses every eviction, of waiting
-#   servers too. Belay's hold changes nothing there.
+# Agones sets `cluster-autoscaler.kubernetes.io/safe-to-evict` once, at pod creation, from the server's `eviction.safe`.
+# Belay never changes that value, so this preset disables the Cluster Autoscaler hint. (Agones omits the annotation on
+# GKE Autopilot without extended run time, where "false" is rejected.) Belay's other hints and its holds make Karpenter,
+# the descheduler, kured and drains respect the server's state. The effect of each `eviction.safe` value:
+# - `OnUpgrade` (recommended): Cluster Autoscaler skips the node, and drains are held while the server has players.
+# - `Always`: Cluster Autoscaler treats every server as evictable. Belay holds the eviction of an allocated server, so
+#   the scale-down fails.
+# - `Never` (the default): the PodDisruptionBudget agones-gameserver-safe-to-evict-false denies every eviction, including
+#   those of waiting servers. Belay's hold has no effect.
 #
-# What it does not see: players on a server that is not Allocated (SDK counters and lists are not read: add a rule of
-# your own before this one), and an allocation in the instant between the look at the GameServer and the eviction.
-# GameServers have no finalizer that would decide this, so deleting the owner would be no safer.
+# Limitations:
+# - Players on a server that is not Allocated are not detected, because the rule does not read SDK counters or lists. To
+#   protect such servers, add a custom rule.
+# - A server can be allocated between Belay's check and the eviction. GameServers have no finalizer that resolves this
+#   race, so deleting the owner would not be safer.
 - name: agones-gameserver
   podSelector:
     matchLabels:
@@ -32,7 +33,7 @@
       when: >-
         has(owner.status) && has(owner.status.state)
         && owner.status.state in ['Shutdown', 'Error', 'Unhealthy']
-    # Before Ready nobody can be on the server, and Agones replaces one that is evicted.
+    # A server has no players before it is Ready, and Agones replaces it if it is evicted.
     - state: Idle
       when: >-
         !has(owner.status) || !has(owner.status.state)

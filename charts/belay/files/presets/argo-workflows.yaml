@@ -1,16 +1,16 @@
-# Pods of Argo Workflows (argoproj.io): busy until Argo has marked the pod completed.
+# Argo Workflows pods (argoproj.io). A pod is busy until Argo marks it as completed.
 #
 # Sources (argoproj/argo-workflows 4.1):
 # - Labels: workflow/common/common.go, LabelKeyWorkflow and LabelKeyCompleted. Every pod is created with
-#   workflows.argoproj.io/completed: "false" (workflow/controller/workflowpod.go; agent.go; artifact_gc.go), and set
-#   to "true" once its node of the workflow is over (workflow/controller/pod/queue.go, getPodCleanupPatch).
+#   workflows.argoproj.io/completed: "false" (workflow/controller/workflowpod.go; agent.go; artifact_gc.go). The label
+#   changes to "true" when the pod's workflow node finishes (workflow/controller/pod/queue.go, getPodCleanupPatch).
 #
-# What it does not see:
-# - Whether a step could be run again: a template with a `retryStrategy` for errors loses only time by an eviction. To
-#   let such pods go, label them in the template and put a rule of your own before this one.
-# - Agent pods (HTTP and plugin templates) that wait between two tasks: busy for as long as their workflow needs them.
-# - A budget of the workflow itself (`podDisruptionBudget`): do not put a second one over Belay's busy label then.
-# - Hints in a template's pod metadata: those are yours.
+# Limitations:
+# - Steps that can be retried are also protected, although an eviction costs them only time if their `retryStrategy`
+#   covers errors. To allow their eviction, label them in the template and add a custom rule for that label.
+# - Agent pods (HTTP and plugin templates) are busy for as long as their workflow needs them, even between tasks.
+# - If the workflow sets `podDisruptionBudget`, do not add a second PodDisruptionBudget that selects Belay's busy label.
+# - Belay does not change hints that are set in a template's pod metadata.
 - name: argo-workflows-pod
   podSelector:
     matchExpressions:

@@ -1,16 +1,16 @@
-# Pods of Tekton TaskRuns (tekton.dev v1 and v1beta1): busy until the TaskRun has succeeded or failed.
+# Tekton TaskRun pods (tekton.dev v1 and v1beta1). A pod is busy until its TaskRun succeeds or fails.
 #
 # Sources (tektoncd/pipeline 1.15):
-# - Label and owner of a pod: pkg/pod/pod.go, Build and makeLabels; pkg/apis/pipeline/register.go, TaskRunLabelKey.
-# - The end of a TaskRun: pkg/apis/pipeline/v1/taskrun_types.go, IsDone: condition `Succeeded` is no longer Unknown. A
-#   retry sets it back to Unknown and has a pod of its own.
-# - A TaskRun ends after `timeout`, 60 min by default: pkg/apis/config/default.go, DefaultTimeoutMinutes.
+# - Pod label and owner: pkg/pod/pod.go, Build and makeLabels; pkg/apis/pipeline/register.go, TaskRunLabelKey.
+# - Completion: pkg/apis/pipeline/v1/taskrun_types.go, IsDone. A TaskRun is done when its `Succeeded` condition is not
+#   Unknown. A retry resets the condition to Unknown and creates a new pod.
+# - A TaskRun ends after `timeout`, 60 minutes by default: pkg/apis/config/default.go, DefaultTimeoutMinutes.
 #
-# What it does not see:
-# - Sidecars that still run when the steps have ended: the TaskRun is done then, and its pod may go.
-# - Affinity assistants (StatefulSet pods labelled app.kubernetes.io/component: affinity-assistant) that keep the pods
-#   of a PipelineRun on one node. Tekton replaces those itself when their node is cordoned.
-# - Hints that stand in the annotations of a TaskRun: Tekton copies them to the pod, and they are yours.
+# Limitations:
+# - Sidecars that still run after the last step are not protected, because the TaskRun is already done.
+# - The rule does not cover affinity assistants (StatefulSet pods labeled app.kubernetes.io/component:
+#   affinity-assistant), which keep a PipelineRun's pods on one node. Tekton replaces them when their node is cordoned.
+# - Tekton copies a TaskRun's annotations to its pod. Belay does not change hints that are set this way.
 - name: tekton-taskrun
   podSelector:
     matchExpressions:

@@ -11,21 +11,21 @@ metadata:
     {{- . | nindent 4 }}
   {{- end }}
 webhooks:
-  # No caBundle here: see the validating configuration.
+  # The caBundle is not rendered; see the ValidatingWebhookConfiguration.
   {{- if .Values.evictionHold.enabled }}
   - name: pod.handover.belay.dev
     {{- include "belay.podCreation" (dict "root" . "path" "/mutate/pods") | nindent 4 }}
     namespaceSelector:
       {{- include "belay.namespaceSelector" (dict "root" .) | nindent 6 }}
     matchConditions:
-      # Only a Deployment's pods are handed over: no call is spent on those of Jobs, DaemonSets, StatefulSets and nodes.
+      # Handovers apply only to ReplicaSet pods, so skip the pods of Jobs, DaemonSets and StatefulSets, and mirror pods.
       - name: owned-by-replicaset
         expression: >-
           has(object.metadata.ownerReferences) && object.metadata.ownerReferences.exists(owner,
           owner.kind == "ReplicaSet" && owner.apiVersion.startsWith("apps/"))
   {{- end }}
   {{- range include "belay.busyRules" . | fromJsonArray }}
-  # An entry for each rule: the API server calls Belay for the pods that the rule selects, and for no others.
+  # Each busy rule has its own entry, so that the API server calls Belay only for the pods that the rule selects.
   - name: {{ .name }}.busy.belay.dev
     {{- include "belay.podCreation" (dict "root" $ "path" "/mutate/busy") | nindent 4 }}
     namespaceSelector:
@@ -42,7 +42,7 @@ webhooks:
         namespace: {{ .Release.Namespace | quote }}
         path: /mutate/bindings
         port: 443
-    # Annotations of a Binding land on the pod in the scheduler's own write: a pod's first cost is no write of Belay's.
+    # The API server copies a Binding's annotations to the pod, so the initial deletion cost needs no extra write.
     rules:
       - apiGroups: [""]
         apiVersions: [v1]
@@ -51,11 +51,11 @@ webhooks:
         scope: Namespaced
     matchPolicy: Equivalent
     sideEffects: None
-    # A cost follows from the pod and its node alone, which no later webhook changes.
+    # The cost depends only on the pod and its node, which later webhooks do not change.
     reinvocationPolicy: Never
     failurePolicy: {{ .Values.admission.binding.failurePolicy }}
     timeoutSeconds: {{ int .Values.admission.binding.timeoutSeconds }}
-    # No objectSelector: it would look at the labels of the Binding, which has none.
+    # No objectSelector, because it would match the labels of the Binding, which has none.
     namespaceSelector:
       {{- include "belay.namespaceSelector" (dict "root" .) | nindent 6 }}
   {{- end }}

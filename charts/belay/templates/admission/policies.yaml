@@ -3,8 +3,8 @@
 {{- $fullname := include "belay.fullname" . }}
 {{- $own := include "belay.writers" . | fromJsonArray }}
 {{- $free := concat $own .Values.admissionPolicy.exemptUsers }}
-# Only Belay writes what it keeps on objects for itself. Whoever changes an object and leaves these as they are passes: the
-# API server's own controllers, `kubectl apply`, an autoscaler.
+# Allows only Belay to change its state annotations and its busy label. Updates that leave them unchanged are allowed,
+# such as those by Kubernetes controllers, `kubectl apply` or an autoscaler.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -12,12 +12,12 @@ metadata:
   labels:
     {{- include "belay.labels" (dict "root" .) | nindent 4 }}
 spec:
-  # An expression that cannot be evaluated must not block the objects of a whole cluster.
+  # An expression error must not block updates across the whole cluster.
   failurePolicy: Ignore
   matchConstraints:
     resourceRules:
-      # Objects that are created carry what they are given: a restored backup is no attack. Who may write a status may write
-      # annotations with it.
+      # CREATE is not matched, so that backups can be restored. The status subresources are matched, because a status
+      # update can also change annotations.
       - apiGroups: [""]
         apiVersions: [v1]
         resources: [pods, pods/status]
@@ -41,16 +41,16 @@ spec:
   matchConditions:
     - name: by-somebody-else
       expression: {{ printf "!(request.userInfo.username in %s)" (toJson $free) | quote }}
-    # `kubectl rollout undo` brings an old ReplicaSet's annotations back with its pod template; whoever changes what a
-    # Deployment runs may.
+    # `kubectl rollout undo` restores an old ReplicaSet's annotations together with its pod template, so updates that
+    # change the pod template are exempt.
     - name: not-a-release
       expression: request.resource.resource != "deployments" || object.spec.template == oldObject.spec.template
   variables:
     - name: keys
       expression: '["belay.dev/managed", "belay.dev/busy-since", "belay.dev/handovers", "belay.dev/surge"]'
-    # KEDA copies a ScaledObject's annotations to the autoscaler that it makes. Belay writes on the ScaledObject, and what
-    # stands on an autoscaler that one controls means nothing to it: there is no record while, and only while, that is so.
-    # Both sides are looked at, or an owner that comes with a record, or goes from one, would let it pass.
+    # KEDA copies a ScaledObject's annotations to its HorizontalPodAutoscaler. Belay ignores those copies, so an HPA is
+    # treated as having no annotations while a ScaledObject controls it. Both the old and the new object are checked;
+    # otherwise, adding or removing the owner reference could bypass the policy.
     - name: wasCopy
       expression: >-
         request.resource.resource == "horizontalpodautoscalers" &&
@@ -71,12 +71,12 @@ spec:
     - expression: variables.changed.size() == 0
       messageExpression: >-
         "belay: only Belay writes the annotation " + variables.changed.join(", ") +
-        ": leave it as it is (belay.dev/handover is yours to set)"
+        "; do not change or remove it (to configure a workload, set belay.dev/handover)"
       reason: Forbidden
     - expression: >-
         request.resource.resource != "pods" || oldObject.metadata.?labels[?"belay.dev/busy"] ==
         object.metadata.?labels[?"belay.dev/busy"]
-      message: "belay: only Belay writes the label belay.dev/busy, by its busy rules: leave it as it is"
+      message: "belay: only Belay writes the label belay.dev/busy, based on its busy rules; do not change or remove it"
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -89,7 +89,7 @@ spec:
   policyName: {{ $fullname }}-records
   validationActions: [Deny]
 ---
-# RBAC grants the right to patch whole objects. This leaves Belay's own accounts what they need of it.
+# RBAC grants patch permission on whole objects. This policy restricts Belay's ServiceAccounts to the fields they need.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -100,7 +100,7 @@ spec:
   failurePolicy: Fail
   matchConstraints:
     resourceRules:
-      # As far as there are rights: of subresources there are none.
+      # The resources that Belay can patch. It has no permissions on their subresources.
       - apiGroups: [""]
         apiVersions: [v1]
         resources: [pods]
@@ -127,12 +127,12 @@ spec:
   variables:
     - name: kind
       expression: request.resource.resource
-    # Of no type, since one expression is for several kinds and for fields that are yet to come.
+    # Untyped, because the expressions cover several kinds, and fields that future Kubernetes versions add.
     - name: was
       expression: dyn(oldObject)
     - name: now
       expression: dyn(object)
-    # What of `spec` a surge writes; of the pod template more is said below.
+    # The `spec` fields that a handover changes. A separate validation restricts changes to the pod template.
     - name: free
       expression: >-
         {"pods": [], "deployments": ["replicas", "template"], "horizontalpodautoscalers": ["minReplicas"],
@@ -153,7 +153,7 @@ spec:
     - expression: >-
         variables.now.spec.all(key, key in variables.free || variables.now.spec[?key] == variables.was.spec[?key])
         && variables.was.spec.all(key, key in variables.free || key in variables.now.spec)
-      message: "Belay may change how many replicas there are, and of pods nothing of spec"
+      message: "Belay may change only the replica count in the spec of a workload or autoscaler, and no field in the spec of a pod"
       reason: Forbidden
     - expression: >-
         variables.kind != "deployments" || (
@@ -162,7 +162,7 @@ spec:
         && variables.templateAfter.all(key, key == "belay.dev/restart" ||
         variables.templateAfter[?key] == variables.templateBefore[?key])
         && variables.templateBefore.all(key, key == "belay.dev/restart" || key in variables.templateAfter))
-      message: "Belay may restart Deployments, by the annotation belay.dev/restart of the pod template, not change what they run"
+      message: "Belay may change only the belay.dev/restart annotation in the pod template of a Deployment"
       reason: Forbidden
     - expression: >-
         variables.kind == "pods" || (
@@ -170,7 +170,7 @@ spec:
         && variables.labelsBefore.all(key, key == "belay.dev/surge" || key in variables.labelsAfter)
         && variables.after.all(key, key.startsWith("belay.dev/") || variables.after[?key] == variables.before[?key])
         && variables.before.all(key, key.startsWith("belay.dev/") || key in variables.after))
-      message: "Belay may write annotations of its own on workloads and autoscalers, no others and no labels but belay.dev/surge"
+      message: "Belay may change only belay.dev/ annotations and the belay.dev/surge label on workloads and autoscalers"
       reason: Forbidden
     - expression: >-
         variables.now.metadata.?ownerReferences == variables.was.metadata.?ownerReferences
@@ -188,7 +188,7 @@ spec:
   policyName: {{ $fullname }}-limits
   validationActions: [Deny]
 ---
-# The same of the right to delete ReplicaSets.
+# Restricts Belay's permission to delete ReplicaSets.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

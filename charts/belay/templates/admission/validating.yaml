@@ -11,8 +11,8 @@ metadata:
     {{- . | nindent 4 }}
   {{- end }}
 webhooks:
-  # No caBundle here: the controller (or cert-manager's cainjector) owns that field, and a rendered one, even empty,
-  # would be fought over.
+  # The caBundle is not rendered. The controller or cert-manager's cainjector owns the field, and a rendered value, even
+  # an empty one, would conflict with it.
   - name: eviction.hold.belay.dev
     admissionReviewVersions: [v1]
     clientConfig:
@@ -27,20 +27,20 @@ webhooks:
         resources: [pods/eviction]
         operations: [CREATE]
         scope: Namespaced
-    # Evictions posted as policy/v1beta1 (Cluster Autoscaler) are the same thing.
+    # Also matches policy/v1beta1 evictions, which Cluster Autoscaler sends.
     matchPolicy: Equivalent
-    # A hold is recorded and starts a handover (or retires an owner), which outlives the request; a dry run does neither.
+    # Except in a dry run, a request can create an EvictionHold, which starts a handover or deletes an idle pod's owner.
     sideEffects: NoneOnDryRun
     failurePolicy: {{ .Values.admission.eviction.failurePolicy }}
     timeoutSeconds: {{ int .Values.admission.eviction.timeoutSeconds }}
-    # No objectSelector: it would look at the labels of the Eviction, which has none.
+    # No objectSelector, because it would match the labels of the Eviction, which has none.
     namespaceSelector:
       {{- include "belay.namespaceSelector" (dict "root" .) | nindent 6 }}
     {{- with .Values.admission.eviction.matchConditions }}
     matchConditions:
       {{- toYaml . | nindent 6 }}
     {{- end }}
-  # The way of the entry above, for probes alone: they ask whether evictions come to Belay.
+  # Matches only self-probes, which check that evictions reach Belay through the same Service as the entry above.
   - name: canary.hold.belay.dev
     admissionReviewVersions: [v1]
     clientConfig:
@@ -57,7 +57,7 @@ webhooks:
         scope: Namespaced
     matchPolicy: Equivalent
     sideEffects: None
-    # Whatever becomes of a probe, Belay's own pods can be evicted.
+    # A failed call must never block the eviction of Belay's own pods.
     failurePolicy: Ignore
     timeoutSeconds: {{ int .Values.admission.eviction.timeoutSeconds }}
     namespaceSelector:
@@ -72,7 +72,7 @@ webhooks:
       - name: of-a-probe
         expression: has(object.metadata.annotations) && "belay.dev/probe" in object.metadata.annotations
   {{- range include "belay.standbys" . | fromJsonArray }}
-  # The first entry once more, by half of the replicas: it holds where that one meets a replica that has just died.
+  # Standby entry, served by half of the replicas. It holds the eviction if the first entry calls a crashed replica.
   - name: {{ . }}.eviction.hold.belay.dev
     admissionReviewVersions: [v1]
     clientConfig:

@@ -3,10 +3,10 @@
 {{- $root := .root -}}
 {{- $values := $root.Values.controller -}}
 {{- $component := dict "root" $root "component" .job.component -}}
-# As long as Helm itself waits for a hook by default.
+# Matches Helm's default timeout for hooks.
 activeDeadlineSeconds: 300
 backoffLimit: 3
-# Long enough to read why it failed; the next one may have another name, and so not take its place.
+# Keeps a failed Job long enough to read its log. The next Job may have a different name and not replace it.
 ttlSecondsAfterFinished: 86400
 template:
   metadata:
@@ -35,7 +35,7 @@ template:
             value: {{ include "belay.controllerName" $root }}
           - name: BELAY_MUTATING_CONFIGURATION
             value: {{ include "belay.fullname" $root | quote }}
-          # A variable, which an older image passes over.
+          # An environment variable instead of a flag, so that older images ignore it.
           - name: BELAY_AS_HOOK
             value: "true"
           {{- include "belay.logEnv" $root | nindent 10 }}

@@ -36,7 +36,7 @@ containers:
     {{- include "belay.containerImage" . | nindent 4 }}
     args:
       - probe
-      # More than one, since the API server chooses a replica each time.
+      # Several attempts, because each call can go to a different replica.
       - --attempts=10
     env:
       - name: POD_NAMESPACE

@@ -26,8 +26,8 @@ spec:
   isCA: true
   commonName: {{ $authority }}
   secretName: {{ $authority }}
-  # Ten years, and the same key when it is renewed: the cainjector trusts the new authority alone at once, and only by the
-  # key do the serving certificates of the old one stay good until they are renewed themselves.
+  # Valid for 10 years, and renewed with the same key. cainjector replaces the CA in the caBundle immediately, so existing
+  # serving certificates remain valid only if the key is unchanged.
   duration: 87600h
   privateKey:
     algorithm: ECDSA
