@@ -25,7 +25,9 @@ use crate::crypto::provider;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum VerifyError {
     /// The bundle contains no certificate.
-    #[error("caBundle contains no certificate; waiting for the Belay controller or cert-manager's cainjector to inject it")]
+    #[error(
+        "caBundle contains no certificate; waiting for the Belay controller or cert-manager's cainjector to inject it"
+    )]
     NoCertificate,
     /// The bundle contains certificates, but no usable CA.
     #[error(

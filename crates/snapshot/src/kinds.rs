@@ -45,7 +45,7 @@ impl TypeMeta {
         !self.api_version.is_empty() && !self.kind.is_empty()
     }
 
-    /// Returns whether a list with this type is truncated. Every list has a `kind`, and kubectl writes it after the items.
+    /// Returns whether a list of this type is truncated. Every list has a `kind`, and kubectl writes it last.
     pub(super) fn breaks_off(&self) -> bool {
         self.kind.is_empty() && !self.api_version.is_empty()
     }

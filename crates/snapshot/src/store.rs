@@ -79,7 +79,7 @@ impl Entry {
         (self.kind, self.name())
     }
 
-    /// Compares two versions of an object. The newer one is greater, and they are equal if their metadata does not show it.
+    /// Compares two versions of an object. The newer one is greater. They are equal if the metadata cannot decide.
     fn age(&self, other: &Self) -> Ordering {
         let compare =
             |mine: Option<u64>, other: Option<u64>| mine.zip(other).map_or(Ordering::Equal, |(a, b)| a.cmp(&b));
@@ -128,7 +128,7 @@ impl Store {
         if self.bytes > limits::KEPT { Err(Cause::TooMany) } else { Ok(()) }
     }
 
-    /// Sorts the entries and keeps the newest version of each object. If that is unknown, keeps the one that was read last.
+    /// Sorts the entries and keeps the newest version of each object, or the last one read if that is unknown.
     pub(super) fn settle(&mut self) -> Option<Contradiction> {
         self.entries.sort_by(|one, other| one.place().cmp(&other.place()));
         let mut contradiction: Option<Contradiction> = None;

@@ -12,7 +12,7 @@ impl Read {
         self.kinds.contains(&kind) || self.header.as_ref().is_some_and(|header| header.has_read(kind))
     }
 
-    /// Passes the kinds that were read and Karpenter's metrics to the builder. Returns options for the cluster's version.
+    /// Passes the kinds that were read and Karpenter's metrics to the builder. Returns the cluster's options.
     pub fn configure_builder(&self, builder: &mut Builder) -> Options {
         Kind::ALL.iter().filter(|kind| self.has_read(**kind)).for_each(|kind| builder.has_read(*kind));
         let header = self.header.as_ref();

@@ -34,7 +34,8 @@ fn prices_sizes_and_failures_of_consolidation_are_read_however_the_file_was_save
 
 #[test]
 fn other_text_and_a_sample_that_breaks_off_are_refused() {
-    let table = [("", NONE), ("go_goroutines 4\n", NONE), (&METRICS[..METRICS.len() - 1], "line 15: invalid sample of")];
+    let table =
+        [("", NONE), ("go_goroutines 4\n", NONE), (&METRICS[..METRICS.len() - 1], "line 15: invalid sample of")];
     for (text, words) in table {
         let error = load(&Folder::new().write("metrics.txt", text)).unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
