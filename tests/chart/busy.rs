@@ -1,4 +1,4 @@
-//! The busy rules: what becomes of one in the configuration and among the webhook entries, and how presets are expanded.
+//! Tests how busy rules are rendered into the configuration and webhook entries, and how presets are expanded.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -9,7 +9,7 @@ use crate::chart::{self, NAMESPACE, Objects};
 use crate::documentation;
 use crate::matrix;
 
-/// The rules of the presets that the tests bring themselves, so that they do not hang on what a real one says.
+/// Test presets, so that the tests do not depend on the content of the real ones.
 const PRESETS: &[(&str, &str)] = &[
     (
         "one",
@@ -40,9 +40,9 @@ const PRESETS: &[(&str, &str)] = &[
     ("boundless", "- {name: boundless, podSelector: {matchLabels: {}}, states: [{state: Busy, when: 'true'}]}\n"),
 ];
 
-/// A copy of the chart that brings these presets and no others.
+/// A copy of the chart that contains only the test presets.
 pub(crate) static WITH_PRESETS: LazyLock<PathBuf> = LazyLock::new(|| {
-    // A folder of this process's own: several test runs may share the target folder.
+    // One directory per process, because several test runs can share the target directory.
     let copy = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("chart-{}", std::process::id()));
     copy_folder(&chart::folder(), &copy);
     let presets = copy.join("files/presets");
@@ -67,14 +67,14 @@ fn copy_folder(from: &Path, to: &Path) {
     }
 }
 
-/// Values with busy hints on.
+/// Returns values that enable busy hints.
 fn busy(more: &Value) -> Value {
     let mut values = json!({ "busyHints": more });
     values["busyHints"]["enabled"] = json!(true);
     values
 }
 
-/// The rules of the configuration file that the program will read.
+/// Returns the rules in the rendered configuration file.
 fn rules(objects: &Objects) -> Vec<Value> {
     objects.config()["busyHints"]["rules"].as_array().expect("a list of rules").clone()
 }
@@ -215,7 +215,7 @@ fn overrides_change_single_keys_of_every_rule_of_their_preset() {
     assert_eq!(rules.len(), 3);
 }
 
-/// Names of the presets that the chart brings, sorted.
+/// Returns the sorted names of the chart's presets.
 pub(crate) fn presets() -> Vec<String> {
     let folder = chart::folder().join("files/presets");
     let files = std::fs::read_dir(folder).into_iter().flatten();
@@ -233,7 +233,7 @@ fn a_preset_is_the_same_as_its_rules_written_out() {
     let known = ["agones", "arc", "argo-workflows", "buildkite", "gitlab-runner", "tekton"];
     assert_eq!(presets(), known);
     for preset in known {
-        // As values, so that the schema, which no preset meets, is held against them.
+        // Passing the rules as values validates them against the schema, which does not apply to presets.
         let written = chart::read_yaml(&format!("files/presets/{preset}.yaml"));
         let by_hand = Objects::render(&busy(&json!({ "rules": written })));
         let by_name = Objects::render(&busy(&json!({ "presets": [preset] })));
@@ -242,11 +242,11 @@ fn a_preset_is_the_same_as_its_rules_written_out() {
     }
     let row = documentation::rows().into_iter().find(|row| row.path == "busyHints.presets").expect("it is documented");
     assert!(known.iter().all(|preset| row.description.contains(&format!("`{preset}`"))), "{}", row.description);
-    // All at once: no two of them may have a rule of the same name.
+    // Enabling all presets checks that their rule names are unique.
     Objects::render(&busy(&json!({ "presets": known })));
 }
 
-/// The rule that a comment of values.yaml shows with every key.
+/// Returns the example rule from the comment in values.yaml.
 pub(crate) fn documented_rule() -> Value {
     let values = chart::read("values.yaml");
     let lines = values.lines().skip_while(|line| !line.starts_with("#   - name:"));
@@ -281,19 +281,33 @@ fn the_documented_rule_is_accepted_and_shows_every_key() {
 }
 
 #[test]
-fn the_examples_of_the_readme_are_accepted() {
-    let readme = chart::read("README.md");
-    let (_, section) = readme.split_once("## Busy hints\n").expect("the README has the section");
-    let (section, _) = section.split_once("\n## ").expect("the section has an end");
-    let examples: Vec<&str> = section.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-    assert_eq!(examples.len(), 2);
-    for example in examples {
+fn typical_preset_and_custom_rule_values_are_accepted() {
+    let preset = "
+busyHints:
+  enabled: true
+  presets: [arc]
+  presetOverrides:
+    arc: {namespaces: [arc-runners], maxBusy: 24h}
+";
+    let custom = "
+busyHints:
+  enabled: true
+  rules:
+    - name: worker
+      namespaces: [ci]
+      podSelector:
+        matchLabels: {app: worker}
+      owner: {group: example.com, kind: Worker}
+      states:
+        - {state: Busy, when: 'has(owner.status) && has(owner.status.job)'}
+";
+    for example in [preset, custom] {
         assert!(!rules(&Objects::render(&chart::parse(example)[0])).is_empty(), "{example}");
     }
 }
 
 #[test]
-fn a_job_checks_the_users_own_rules_unless_the_values_speak_against_hooks() {
+fn check_job_runs_for_custom_rules_unless_disabled() {
     let table = [
         (json!({}), true),
         (json!({ "busyHints": { "rules": [], "presets": ["arc"] } }), false),

@@ -1,4 +1,4 @@
-//! Certificates that come from elsewhere: what is made for them, mounted, and not written.
+//! Tests the objects, volumes and configuration for each certificate mode.
 
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ fn cert_manager(more: &Value) -> Value {
     json!({ "certs": { "mode": "certManager", "certManager": more } })
 }
 
-/// The volume of the certificates in a component's pods and the variable that names its folder, which agree.
+/// Returns a component's certificate volume, and asserts that `BELAY_CERTS` matches its mount path.
 fn mounted(objects: &Objects, component: &str) -> Value {
     let pod = &objects.get("Deployment", &format!("belay-{component}"))["spec"]["template"]["spec"];
     let named = |list: &Value, name: &str| -> Value {
@@ -111,14 +111,14 @@ fn modes_that_contradict_other_values_are_refused_with_the_way_out() {
     for (values, parts) in [
         (mode(json!({ "mode": "helm" })), &["/certs/mode", "'existingSecret'"][..]),
         (mode(json!({ "modes": "auto" })), &["/certs", "'modes' not allowed"]),
-        (mode(json!({ "mode": "existingSecret" })), &["certs.existingSecret.name is empty", "name the Secret"]),
+        (mode(json!({ "mode": "existingSecret" })), &["certs.existingSecret.name is empty", "Set it to a Secret"]),
         (
             mode(json!({ "existingSecret": { "name": "mine" } })),
             &["certs.existingSecret.name is mine and certs.mode is auto", "set certs.mode to existingSecret"],
         ),
         (
             mode(json!({ "mode": "existingSecret", "existingSecret": { "name": "belay-ca" } })),
-            &["belay-ca, the Secret of the authority", "another name"],
+            &["belay-ca, which is reserved for the CA", "another name"],
         ),
         (
             mode(json!({ "mode": "existingSecret", "existingSecret": { "name": "A_b" } })),
@@ -132,7 +132,7 @@ fn modes_that_contradict_other_values_are_refused_with_the_way_out() {
             cert_manager(&json!({ "issuerRef": { "kind": "ClusterIssuer" } })),
             &["certs.certManager.issuerRef has no name", "leave issuerRef empty"],
         ),
-        (cert_manager(&json!({ "duration": "59m" })), &["certs.certManager.duration is 59m", "1h at least"]),
+        (cert_manager(&json!({ "duration": "59m" })), &["certs.certManager.duration is 59m", "at least 1h"]),
         (cert_manager(&json!({ "duration": "90d" })), &["/certs/certManager/duration"]),
         (cert_manager(&json!({ "caInjector": "no" })), &["/certs/certManager/caInjector", "want boolean"]),
         (json!({ "admission": inject }), &["admission.annotations sets cert-manager.io/inject-ca-from", "certs.mode"]),

@@ -1,4 +1,4 @@
-//! Renders the chart with the real Helm and gives the objects to the tests.
+//! Helpers that render the chart with the real Helm binary.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -8,39 +8,39 @@ use std::sync::LazyLock;
 use belay_e2e::programs::Programs;
 use serde_json::{Value, json};
 
-/// The namespace of every render; not the chart's name, so that a name that should be a namespace shows.
+/// The namespace of every render. It differs from the chart name, so that tests detect if the two are confused.
 pub(crate) const NAMESPACE: &str = "belay-system";
 
-/// The entry of the validating configuration that is there for probes alone.
+/// The validating webhook entry that matches only self-probes.
 pub(crate) const CANARY: &str = "canary.hold.belay.dev";
 
-/// Where the image is, unless a test says otherwise.
+/// The default image registry in tests.
 pub(crate) const REGISTRY: &str = "images.example.com";
 
-/// Set to rewrite what is generated instead of comparing it.
+/// The environment variable that makes tests rewrite generated files instead of comparing them.
 const UPDATE: &str = "UPDATE_GOLDEN";
 
 static HELM: LazyLock<PathBuf> = LazyLock::new(|| Programs::ensure().expect("Helm can be found or built").helm);
 
-/// The chart's folder.
+/// Returns the chart's directory.
 pub(crate) fn folder() -> PathBuf {
     belay_testing::repository().join("charts/belay")
 }
 
-/// The text of one of the chart's files.
+/// Reads a file of the chart.
 pub(crate) fn read(name: &str) -> String {
     let path = folder().join(name);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()))
 }
 
-/// One of the chart's YAML files.
+/// Reads and parses a YAML file of the chart.
 pub(crate) fn read_yaml(name: &str) -> Value {
     parse(&read(name)).into_iter().next().unwrap_or_else(|| panic!("{name} is empty"))
 }
 
-/// Runs Helm with `values` on standard input, for a `-f -` among the arguments.
+/// Runs Helm with `values` on standard input, for use with `-f -`.
 ///
-/// Helm gets an empty home and no cluster: a render must not depend on either, as under Argo CD.
+/// Helm gets no home directory and no cluster, because a render must also work without them in Argo CD.
 pub(crate) fn helm(arguments: &[&str], values: &Value) -> Output {
     let mut child = Command::new(&*HELM)
         .args(arguments)
@@ -52,20 +52,20 @@ pub(crate) fn helm(arguments: &[&str], values: &Value) -> Output {
         .spawn()
         .expect("Helm starts");
     let mut stdin = child.stdin.take().expect("the pipe was asked for");
-    // A Helm that stops before it reads its values says so itself.
+    // If Helm exits before it reads the values, its own output reports the error.
     let _ = stdin.write_all(values.to_string().as_bytes());
     drop(stdin);
     child.wait_with_output().expect("Helm ends")
 }
 
-/// The manifest of a release `belay` as text, or Helm's error.
+/// Renders the Helm release `belay` and returns the manifest, or Helm's error.
 pub(crate) fn template(values: &Value, more: &[&str]) -> Result<String, String> {
     template_of(&folder(), values, more)
 }
 
-/// The same of another chart.
+/// Renders the chart in the given directory, like [`template`].
 pub(crate) fn template_of(chart: &Path, values: &Value, more: &[&str]) -> Result<String, String> {
-    // A first installation has to say where the image is.
+    // A first install requires an image registry.
     let mut all = json!({"image": {"registry": REGISTRY}});
     for (key, value) in values.as_object().into_iter().flatten() {
         match value.as_object().filter(|_| key == "image") {
@@ -76,7 +76,7 @@ pub(crate) fn template_of(chart: &Path, values: &Value, more: &[&str]) -> Result
     template_as_given(chart, &all, more)
 }
 
-/// The same, with these values and no others.
+/// Renders a chart with exactly these values, without adding an image registry.
 pub(crate) fn template_as_given(chart: &Path, values: &Value, more: &[&str]) -> Result<String, String> {
     let chart = chart.to_str().expect("the path is UTF-8");
     let mut arguments = vec!["template", "belay", chart, "--namespace", NAMESPACE, "-f", "-"];
@@ -89,7 +89,7 @@ pub(crate) fn template_as_given(chart: &Path, values: &Value, more: &[&str]) -> 
     }
 }
 
-/// Every document of a YAML text; comments alone are none.
+/// Parses all documents in a YAML text, skipping empty ones.
 pub(crate) fn parse(yaml: &str) -> Vec<Value> {
     let documents: Vec<Value> =
         serde_saphyr::from_multiple(yaml).unwrap_or_else(|error| panic!("not YAML: {error}\n{yaml}"));
@@ -105,12 +105,12 @@ impl Objects {
         Self::render_of(&folder(), values)
     }
 
-    /// The same of another chart.
+    /// Renders the chart in the given directory.
     pub(crate) fn render_of(chart: &Path, values: &Value) -> Self {
         Self(parse(&template_of(chart, values, &[]).unwrap_or_else(|error| panic!("{values}: {error}"))))
     }
 
-    /// Those of a manifest that was rendered elsewhere.
+    /// Wraps objects that are already rendered.
     pub(crate) fn of(objects: Vec<Value>) -> Self {
         Self(objects)
     }
@@ -123,21 +123,21 @@ impl Objects {
         self.iter().filter(move |object| object["kind"] == kind)
     }
 
-    /// `kind/name` of every object that is installed, sorted; not of hooks, which come and go.
+    /// Returns the sorted `kind/name` of all objects except hooks.
     pub(crate) fn names(&self) -> Vec<String> {
         let mut names: Vec<String> = self.iter().filter(|object| hook(object).is_none()).map(name).collect();
         names.sort();
         names
     }
 
-    /// The entries that the API server asks about other pods than Belay's: all but the one for probes.
+    /// Returns all webhook entries except the self-probe entry.
     pub(crate) fn webhooks_of_others(&self) -> Vec<&Value> {
         let mut entries = self.webhooks();
         entries.retain(|entry| entry["name"] != CANARY);
         entries
     }
 
-    /// When a hook runs and its `kind/name`, sorted.
+    /// Returns the hook annotation and `kind/name` of each hook, sorted.
     pub(crate) fn hooks(&self) -> Vec<(&str, String)> {
         let hooks = self.iter().filter_map(|object| Some((hook(object)?, name(object))));
         let mut hooks: Vec<(&str, String)> = hooks.collect();
@@ -145,7 +145,7 @@ impl Objects {
         hooks
     }
 
-    /// The templates of every pod that the release makes, with the name of what makes them.
+    /// Returns each pod or pod template, with the `kind/name` of the object that contains it.
     pub(crate) fn pods(&self) -> impl Iterator<Item = (String, &Value)> {
         self.iter().filter_map(|object| match object["kind"].as_str() {
             Some("Deployment" | "Job") => Some((name(object), &object["spec"]["template"])),
@@ -154,7 +154,7 @@ impl Objects {
         })
     }
 
-    /// The entries of all webhook configurations.
+    /// Returns the entries of all webhook configurations.
     pub(crate) fn webhooks(&self) -> Vec<&Value> {
         ["ValidatingWebhookConfiguration", "MutatingWebhookConfiguration"]
             .iter()
@@ -163,33 +163,33 @@ impl Objects {
             .collect()
     }
 
-    /// The object, which must be there.
+    /// Returns an object, and panics if it does not exist.
     pub(crate) fn get(&self, kind: &str, name: &str) -> &Value {
         self.iter()
             .find(|object| self::name(object) == format!("{kind}/{name}"))
             .unwrap_or_else(|| panic!("no {kind} {name} among {:?}", self.names()))
     }
 
-    /// The configuration file that the program will read.
+    /// Returns the parsed configuration file.
     pub(crate) fn config(&self) -> Value {
         let text = self.get("ConfigMap", "belay-config")["data"]["config.yaml"].as_str().expect("the file is text");
         parse(text).remove(0)
     }
 }
 
-/// When Helm makes an object that is not part of the release itself.
+/// Returns an object's `helm.sh/hook` annotation.
 fn hook(object: &Value) -> Option<&str> {
     object["metadata"]["annotations"]["helm.sh/hook"].as_str()
 }
 
-/// `kind/name` of an object; of a Job or Pod without the checksum at its end.
+/// Returns an object's `kind/name`, without the hash suffix of a Job or Pod.
 pub(crate) fn name(object: &Value) -> String {
     let (kind, name) = (object["kind"].as_str().unwrap_or("?"), object["metadata"]["name"].as_str().unwrap_or("?"));
     let name = name.rsplit_once('-').filter(|_| matches!(kind, "Job" | "Pod")).map_or(name, |(name, _)| name);
     format!("{kind}/{name}")
 }
 
-/// Compares a generated text with the file that holds it, or rewrites the file where that is asked for.
+/// Asserts that a file contains the generated text, or rewrites the file if `UPDATE_GOLDEN` is set.
 pub(crate) fn assert_generated(path: &Path, expected: &str) {
     if std::env::var_os(UPDATE).is_some() {
         std::fs::write(path, expected).unwrap_or_else(|error| panic!("cannot write {}: {error}", path.display()));
@@ -199,12 +199,12 @@ pub(crate) fn assert_generated(path: &Path, expected: &str) {
     let difference = expected.lines().zip(actual.lines()).position(|(expected, actual)| expected != actual);
     assert!(
         expected == actual,
-        "{} is out of date, first at line {}: run the test again with {UPDATE}=1 and look at the difference",
+        "{} is out of date at line {}; rerun the test with {UPDATE}=1 and review the diff",
         path.display(),
         difference.unwrap_or_else(|| expected.lines().count().min(actual.lines().count())) + 1
     );
 }
 
-/// The names by which API servers call the webhook by default.
+/// The default DNS names of the webhook's Services.
 pub(crate) const DNS_NAMES: [&str; 3] =
     ["belay-webhook.belay-system.svc", "belay-webhook-a.belay-system.svc", "belay-webhook-b.belay-system.svc"];

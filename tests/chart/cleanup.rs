@@ -1,24 +1,24 @@
-//! The cleanup Jobs: when each runs, with what, and that nothing of them stays.
+//! Tests when each cleanup Job runs, its arguments, and that its objects are deleted afterwards.
 
 use serde_json::{Value, json};
 
 use crate::chart::{NAMESPACE, Objects, name};
 use crate::matrix;
 
-/// The kinds of a Job and of what it needs, which are all of its name.
+/// The kinds of a Job and its supporting objects, which all share the Job's name.
 const KINDS: [&str; 6] = ["ClusterRole", "ClusterRoleBinding", "Job", "Role", "RoleBinding", "ServiceAccount"];
 
-/// When a Job runs, its name without the release's, and its arguments.
+/// A Job's hook, name suffix and arguments.
 type Job = (&'static str, &'static str, &'static [&'static str]);
 
 const UNINSTALL: Job = ("pre-delete", "cleanup", &["cleanup", "--stop-controller"]);
 const UPGRADE: &str = "post-upgrade,post-rollback";
 
-/// The Jobs of a combination of capabilities.
+/// Returns the expected Jobs for a combination of capabilities.
 fn jobs(values: &Value) -> Vec<Job> {
     let on = |capability: &str| values[capability]["enabled"] != false;
     match (on("evictionHold"), on("busyHints"), on("deletionCost")) {
-        // The controller itself takes off what nothing governs any more.
+        // The controller removes stale values itself, so no post-upgrade Job is needed.
         (true, true, _) => vec![UNINSTALL],
         (true, false, true) => {
             vec![(UPGRADE, "leftovers", &["cleanup", "--keep-deletion-costs", "--keep-handovers"]), UNINSTALL]
@@ -33,7 +33,7 @@ fn jobs(values: &Value) -> Vec<Job> {
     }
 }
 
-/// Just these Jobs are rendered, sorted by when they run, each with what it needs.
+/// Asserts that exactly these Jobs and their supporting objects are rendered. `jobs` must be sorted by hook.
 fn assert_jobs(values: &Value, jobs: &[Job]) {
     let objects = Objects::render(values);
     let names = jobs.iter().flat_map(|(hook, name, _)| KINDS.map(|kind| (*hook, format!("{kind}/belay-{name}"))));
@@ -147,7 +147,7 @@ fn its_pod_is_made_and_placed_like_the_controllers() {
             }
             let nodes = &controller["spec"]["affinity"]["nodeAffinity"];
             assert_eq!(job["spec"]["affinity"]["nodeAffinity"], *nodes, "{}", case.name);
-            // Nothing keeps it off the controllers' own nodes, which may be all there are.
+            // The Job must be able to run on the controller's nodes, which may be the only ones.
             assert!(job["spec"]["affinity"].get("podAntiAffinity").is_none(), "{}", case.name);
             assert!(job["spec"].get("topologySpreadConstraints").is_none(), "{}", case.name);
         }
@@ -173,7 +173,7 @@ fn no_other_component_takes_its_pod_for_one_of_its_own() {
     }
 }
 
-/// No selector but that of a NetworkPolicy of its own finds the pod of a hook, which is made from this template.
+/// Asserts that only the hook's own NetworkPolicy selects the pod with this template.
 pub(crate) fn assert_stands_alone(objects: &Objects, job: &str, template: &Value) {
     let labels = &template["metadata"]["labels"];
     let finds = |selector: &Value| {
@@ -193,7 +193,7 @@ pub(crate) fn assert_stands_alone(objects: &Objects, job: &str, template: &Value
     let policies: Vec<&Value> = policies.collect();
     assert_eq!(policies.len(), 1, "{job}");
     let labels = &policies[0]["metadata"]["labels"];
-    // No hook, so it stays and is there before the Job.
+    // The NetworkPolicy is not a hook, so it exists before the Job starts.
     assert_eq!(policies[0]["metadata"], json!({ "name": job, "namespace": NAMESPACE, "labels": labels }));
     assert_eq!(policies[0]["spec"]["policyTypes"], json!(["Ingress", "Egress"]), "{job}");
     assert!(policies[0]["spec"].get("ingress").is_none(), "{job}");

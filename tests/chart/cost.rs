@@ -1,4 +1,4 @@
-//! The deletion costs: what becomes of their values in the configuration and among the webhook entries.
+//! Tests how deletion cost values are rendered into the configuration and webhook entries.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use crate::matrix;
 
 const ENTRY: &str = "binding.cost.belay.dev";
 
-/// The entry that is asked about bindings, where there is one.
+/// Returns the binding webhook entry, if it is rendered.
 fn entry(objects: &Objects) -> Option<Value> {
     objects.webhooks().into_iter().find(|entry| entry["name"] == ENTRY).cloned()
 }
@@ -63,7 +63,7 @@ fn bindings_are_asked_about_while_they_are_on_and_only_then() {
         let objects = Objects::render(&values);
         let found = entry(&objects);
         assert_eq!(found, name.contains("deletionCost").then(|| expected.clone()), "{name}");
-        // Only the eviction hold and the busy hints have a use for evictions, and only they bring holds to read.
+        // Only the eviction hold and busy hints need the eviction webhook and the role for reading holds.
         let holds = name.contains("evictionHold") || name.contains("busyHints");
         let evictions = objects.of_kind("ValidatingWebhookConfiguration").count();
         assert_eq!(evictions, usize::from(holds), "{name}");
@@ -96,11 +96,8 @@ fn both_components_are_told_which_pod_they_are() {
 }
 
 #[test]
-fn the_example_of_the_readme_is_accepted() {
-    let readme = chart::read("README.md");
-    let (_, section) = readme.split_once("## Deletion cost\n").expect("the README has the section");
-    let (_, rest) = section.split_once("```yaml\n").expect("the section has an example");
-    let (example, _) = rest.split_once("```").expect("the example ends");
+fn node_pools_from_a_values_file_are_rendered() {
+    let example = "deletionCost:\n  enabled: true\n  nodePools: [general]\n";
     let objects = Objects::render(&chart::parse(example)[0]);
     assert_eq!(objects.config()["deletionCost"]["nodePools"], json!(["general"]));
 }

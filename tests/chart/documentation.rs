@@ -1,5 +1,5 @@
-//! The documentation of the values: the comments of values.yaml are its source, the README's table is made from them,
-//! and the schema must know every key. So none of the three can drift from the others.
+//! Keeps the documentation of the values in sync. The tables in the chart's README and in `docs/reference/values.md`
+//! are generated from the comments in values.yaml, and the schema must describe every key.
 
 use std::fmt::Write as _;
 
@@ -7,11 +7,22 @@ use serde_json::Value;
 
 use crate::chart;
 
-/// The table stands between these lines of the README.
-const BEGIN: &str = "<!-- values: made from values.yaml -->\n\n";
+/// The lines that delimit the table in the README.
+const BEGIN: &str = "<!-- values: generated from values.yaml -->\n\n";
 const END: &str = "\n<!-- /values -->\n";
 
-/// Keys that a parent chart sets and that values.yaml therefore does not have.
+/// The text above the table in `docs/reference/values.md`.
+const PAGE_HEADER: &str = "# Helm values
+
+<!-- Generated from charts/belay/values.yaml by tests/chart/documentation.rs. Do not edit. -->
+
+These are the values of the chart in `charts/belay`. A null value selects the default. For `resources`,
+`priorityClassName`, `nodeSelector`, `topologySpreadConstraints`, the security contexts and `dashboard.labels`, null
+means none.
+
+";
+
+/// Keys that only a parent chart sets, and that are therefore not in values.yaml.
 const FOR_PARENT_CHARTS: &[&str] = &["enabled", "global"];
 
 /// One documented value.
@@ -22,16 +33,16 @@ pub(crate) struct Row {
     pub(crate) description: String,
 }
 
-/// Every documented value, in the order of values.yaml: a key with a comment right above it.
+/// Returns every key in values.yaml that has a comment directly above it, in file order.
 ///
-/// A key without a comment is a section, whose keys must be documented in turn; what is below a documented key is its
-/// default.
+/// A key without a comment is a section, and each of its keys must be documented. Everything nested under a documented
+/// key is that key's default.
 pub(crate) fn rows() -> Vec<Row> {
     let defaults = chart::read_yaml("values.yaml");
     let mut rows = Vec::new();
     let mut sections: Vec<String> = Vec::new();
     let mut comment = String::new();
-    // Deeper lines than a documented key belong to its default.
+    // The depth of the last documented key. Deeper lines belong to its default.
     let mut inside: Option<usize> = None;
     for line in chart::read("values.yaml").lines() {
         let text = line.trim_start();
@@ -67,9 +78,9 @@ pub(crate) fn rows() -> Vec<Row> {
     rows
 }
 
-/// The table in Markdown. A default that is long is shown by its kind; values.yaml has it in full.
+/// Renders the Markdown table. A long default is replaced by a reference to values.yaml.
 fn table(rows: &[Row]) -> String {
-    let mut table = String::from("| Value | Default | What it is |\n|---|---|---|\n");
+    let mut table = String::from("| Value | Default | Description |\n|---|---|---|\n");
     for row in rows {
         let mut default = row.default.to_string();
         if default.len() > 60 {
@@ -83,12 +94,18 @@ fn table(rows: &[Row]) -> String {
 }
 
 #[test]
-fn the_table_of_the_readme_is_made_from_the_values() {
+fn readme_table_is_up_to_date() {
     let readme = chart::read("README.md");
     let (before, rest) = readme.split_once(BEGIN).expect("the README has a place for the table");
     let (_, after) = rest.split_once(END).expect("the table has an end");
     let expected = format!("{before}{BEGIN}{}{END}{after}", table(&rows()));
     chart::assert_generated(&chart::folder().join("README.md"), &expected);
+}
+
+#[test]
+fn values_reference_is_up_to_date() {
+    let page = belay_testing::repository().join("docs/reference/values.md");
+    chart::assert_generated(&page, &format!("{PAGE_HEADER}{}", table(&rows())));
 }
 
 #[test]
@@ -114,7 +131,7 @@ fn every_value_is_documented() {
     assert!(documented.len() > 60, "only {} values were found", documented.len());
 }
 
-/// The schema of one value, with what it refers to.
+/// A node of the JSON schema, with the root for resolving `$ref`.
 struct Schema<'a> {
     root: &'a Value,
     here: &'a Value,

@@ -1,11 +1,11 @@
-//! A value that is empty is the default, or is refused by its name; where Kubernetes knows a "none", it is that.
+//! Tests that an empty value selects the default, means none, or is rejected with an error that includes its key.
 
 use serde_json::{Value, json};
 
 use crate::chart::{self, Objects};
 use crate::documentation::rows;
 
-/// Empty, these mean none, as does a key within them.
+/// The keys for which an empty value means none. The same applies to their nested keys.
 const NONE: [&str; 7] = [
     "podSecurityContext",
     "securityContext",
@@ -16,14 +16,14 @@ const NONE: [&str; 7] = [
     "topologySpreadConstraints",
 ];
 
-/// So many that nearly every template reads its values.
+/// Returns values that enable enough features for nearly every template to be rendered.
 fn switched_on() -> Value {
     let on = json!({"enabled": true});
     json!({"image": {"registry": "registry.example.com"}, "deletionCost": on, "admissionPolicy": on, "podMonitor": on,
         "prometheusRule": on, "dashboard": on, "networkPolicy": on, "busyHints": {"enabled": true, "presets": ["arc"]}})
 }
 
-/// Every key of values.yaml, sections too, with its default.
+/// Returns every key of values.yaml, including sections, with its default.
 fn keys() -> Vec<(String, Value)> {
     let defaults = chart::read_yaml("values.yaml");
     let paths = rows().into_iter().flat_map(|row| {
@@ -42,11 +42,11 @@ fn with(path: &str, value: &Value) -> Value {
 }
 
 fn render(values: &Value) -> Result<String, String> {
-    // An upgrade, which needs no registry.
+    // Render an upgrade, which needs no registry.
     chart::template_as_given(&chart::folder(), values, &["--is-upgrade"])
 }
 
-/// Tries each key with each of these empty values, on both cores.
+/// Checks each key with each of these empty values, in two threads.
 fn try_each(empty: &[Value]) {
     let (base, keys) = (switched_on(), keys());
     let plain = render(&base);
@@ -54,7 +54,7 @@ fn try_each(empty: &[Value]) {
         let is_set = path.split('.').try_fold(&base, |section, key| section.get(key)).is_some();
         let key = path.rsplit('.').next().unwrap_or_default();
         let has_none = path.contains('.') && NONE.contains(&key) || NONE.contains(&path.as_str());
-        // Where the default is none, both readings are one.
+        // If the default is already empty, none and the default are the same.
         let means_none = has_none && *default != json!({});
         for empty in empty.iter().filter(|empty| *empty != default) {
             match render(&with(path, empty)) {
@@ -70,7 +70,7 @@ fn try_each(empty: &[Value]) {
                     assert!(Ok(manifest) != plain || *empty == json!({}), "{path}: {empty} is not none");
                 }
                 Ok(manifest) => {
-                    // Keys that are there already stay beside an empty `{}`, but not in `with`.
+                    // Helm merges `{}` with existing keys, but `with` replaces them, so compare with the default.
                     let expected = if is_set { render(&with(path, default)) } else { plain.clone() };
                     assert!(Ok(manifest) == expected, "{path}: {empty} is not the default");
                 }
@@ -90,7 +90,7 @@ fn the_defaults_that_templates_read_are_those_of_the_values() {
     chart::assert_generated(&chart::folder().join("files/defaults.json"), &format!("{json}\n"));
 }
 
-/// To YAML a key without a value, `null` and a section whose contents are commented out are the same.
+/// YAML parses a key without a value, `null`, and a section whose keys are commented out as the same value.
 #[test]
 fn each_key_without_a_value_is_its_default() {
     try_each(&[Value::Null]);

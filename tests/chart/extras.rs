@@ -1,4 +1,4 @@
-//! What people look for in any chart: an image that can exist, values for all parts, doors for what was not thought of.
+//! Tests common chart features: image validation, global scheduling values, extra objects and hook names.
 
 use serde_json::{Value, json};
 
@@ -19,10 +19,10 @@ fn an_image_that_cannot_exist_or_is_not_ours_and_a_level_that_is_none_are_refuse
         (image("registry.example.com/", "belay"), true, Some("image.registry")),
         (image("", "registry.example.com/platform/belay:0.1.0"), true, Some("image.tag")),
         (image("registry.example.com", "belay@sha256:abc"), true, Some("image.digest")),
-        (image("registry.example.com", "Platform/belay"), true, Some("small letters")),
+        (image("registry.example.com", "Platform/belay"), true, Some("lowercase")),
         (level("warning"), false, None),
         (level("INFO,belay::webhook=debug,kube_client"), false, None),
-        (level("verbose"), false, Some("logLevel has \"verbose\"")),
+        (level("verbose"), false, Some("logLevel contains \"verbose\"")),
         (level("belay=warning"), false, None),
         (level("belay=loud"), false, Some("logLevel")),
         (level("info."), false, Some("logLevel")),
@@ -63,7 +63,7 @@ fn further_objects_stay_text() {
     assert_eq!(*Objects::render(&json!({"extraObjects": [object]})).get("ConfigMap", "own"), object);
 }
 
-/// The names of the Jobs and Pods, as they are.
+/// Returns the full names of the hook Jobs and Pods, including the hash suffix.
 fn hook_pods(values: &Value) -> Vec<String> {
     let objects = Objects::render(values);
     let hooks = objects.of_kind("Job").chain(objects.of_kind("Pod"));

@@ -1,5 +1,5 @@
-//! What a real API server and the real Helm make of the chart. No node is ever Ready here, so the pods stay Pending:
-//! what the program does is tested elsewhere, this is about the objects.
+//! Tests the chart's objects with a real API server and Helm. No node is Ready, so Belay's pods remain Pending; other
+//! suites test the binary.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,23 +13,23 @@ use serde_json::{Value, json};
 use crate::chart::{self, Objects};
 use crate::matrix;
 
-/// Every kind of object that the chart makes by default, and Secrets.
+/// The kinds that the chart creates by default, plus Secrets.
 const NAMESPACED: &str = "configmaps,deployments,networkpolicies,poddisruptionbudgets,rolebindings,roles,secrets,\
                           serviceaccounts,services";
 const CLUSTER_SCOPED: &str = "clusterrolebindings,clusterroles,customresourcedefinitions,\
                               mutatingwebhookconfigurations,validatingwebhookconfigurations";
 
-/// Kinds whose status controllers write; for the others even the resource version must not move.
+/// Kinds whose status is written by controllers. For all other kinds, even the resourceVersion must not change.
 const WITH_STATUS: &[&str] = &["CustomResourceDefinition", "Deployment", "PodDisruptionBudget"];
 
 /// Runs Helm on the chart: `helm install belay CHART --namespace NS -f - MORE`.
 async fn helm(ns: &Namespace, action: &str, values: &Value, more: &[&str]) -> anyhow::Result<()> {
     let folder = chart::folder();
     let chart = folder.to_str().context("the path is not UTF-8")?;
-    // No program runs here, so the cleanup Job would never end.
+    // No pods run here, so the cleanup Job would never finish.
     let mut arguments = vec![action, "belay", chart, "--namespace", ns.name(), "--no-hooks", "-f", "-"];
     if action == "upgrade" {
-        // Else Helm takes empty values for "those of the revision before".
+        // Otherwise, Helm reuses the previous revision's values if the new ones are empty.
         arguments.push("--reset-values");
     }
     let registry = format!("--set=image.registry={}", chart::REGISTRY);
@@ -44,12 +44,12 @@ async fn items(ns: &Namespace, arguments: &[&str]) -> anyhow::Result<Vec<Value>>
     Ok(list["items"].as_array().cloned().unwrap_or_default())
 }
 
-/// Every object of the release, by `kind/name`, as Helm left it: without what controllers add later.
+/// Returns the objects of the Helm release by `kind/name`, without the status that controllers add.
 async fn objects(ns: &Namespace) -> anyhow::Result<BTreeMap<String, Value>> {
     let label = ["-l", "app.kubernetes.io/instance=belay"];
     let mut found = items(ns, &[&[NAMESPACED], &label[..]].concat()).await?;
     found.extend(items(ns, &[&[CLUSTER_SCOPED], &label[..]].concat()).await?);
-    // Other tests have releases of that name, in namespaces of their own.
+    // Other tests install Helm releases with the same name in other namespaces.
     found.retain(|object| object["metadata"]["annotations"]["meta.helm.sh/release-namespace"] == ns.name());
     for object in &mut found {
         let has_status = WITH_STATUS.iter().any(|kind| object["kind"] == *kind);
@@ -65,7 +65,7 @@ async fn objects(ns: &Namespace) -> anyhow::Result<BTreeMap<String, Value>> {
     Ok(found.into_iter().map(|object| (chart::name(&object), object)).collect())
 }
 
-/// Waits until the controllers have written what they write once.
+/// Waits until the Kubernetes controllers have written the initial status of each object.
 async fn settled(ns: &Namespace) -> anyhow::Result<()> {
     let observed = async || {
         for object in items(ns, &["deployments,poddisruptionbudgets"]).await? {
@@ -82,7 +82,7 @@ async fn settled(ns: &Namespace) -> anyhow::Result<()> {
     ns.eventually("controllers have seen every object", Duration::from_secs(30), observed).await
 }
 
-/// Writes the field that Belay's controller owns, as it does: with a field manager of its own, outside of Helm.
+/// Sets the `caBundle` fields as Belay's controller does: outside Helm, with a separate field manager.
 async fn set_ca_bundles(ns: &Namespace) -> anyhow::Result<()> {
     let certificates = ns.get("configmap", "kube-root-ca.crt").await?;
     let bundle = certificates["data"]["ca.crt"].as_str().context("the cluster has a CA")?;
@@ -99,7 +99,7 @@ async fn set_ca_bundles(ns: &Namespace) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What differs between two states of the release, for people.
+/// Describes the differences between two states of the Helm release.
 fn differences(before: &BTreeMap<String, Value>, after: &BTreeMap<String, Value>) -> Vec<String> {
     let names = before.keys().chain(after.keys());
     let changed = names.filter(|name| before.get(*name) != after.get(*name));
@@ -114,14 +114,14 @@ fn differences(before: &BTreeMap<String, Value>, after: &BTreeMap<String, Value>
     texts
 }
 
-/// Rules and capabilities come and go in upgrades, and with them their webhook entries, whatever the program wrote into
-/// those.
+/// Checks that upgrades add and remove webhook entries as rules and capabilities change, even after the controller has
+/// set a `caBundle` in them.
 async fn entries_follow_the_values(ns: &Namespace, how: &str) -> anyhow::Result<()> {
     let entries = async || {
         let configuration = ns.get("mutatingwebhookconfiguration", "belay").await?;
         let entries = configuration["webhooks"].as_array().cloned().unwrap_or_default();
         let complete = entries.iter().all(|entry| !entry["clientConfig"]["service"].is_null());
-        ensure!(complete, "what is left of an entry is no entry: {configuration}");
+        ensure!(complete, "a webhook entry was only partly removed: {configuration}");
         let names = entries.iter().filter_map(|entry| entry["name"].as_str().map(str::to_owned));
         let mut names: Vec<String> = names.collect();
         names.sort();
@@ -170,7 +170,7 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
         expected.retain(|name| !name.starts_with("Namespace/"));
         ensure!(installed.keys().eq(&expected), "{:?} instead of {expected:?}", installed.keys());
 
-        // Twice as Helm 4 does it, by server-side apply, and once as Helm 3 does, by a three-way merge.
+        // Upgrade twice with server-side apply, like Helm 4, and once with a three-way merge, like Helm 3.
         for more in [&[][..], &[], &["--server-side=false"]] {
             helm(ns, "upgrade", &json!({}), more).await?;
             let changed = differences(&installed, &objects(ns).await?);
@@ -188,7 +188,7 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
             entries_follow_the_values(ns, how).await.context(how)?;
         }
 
-        // Off and on again: what a capability brought goes and comes back.
+        // Disabling a capability removes its objects, and enabling it restores them.
         for values in [matrix::cost_alone(), json!({ "evictionHold": { "enabled": false } })] {
             helm(ns, "upgrade", &values, &[]).await?;
             let off = Objects::render(&values).names();
@@ -208,7 +208,7 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
         ensure!(in_namespace == ["ConfigMap/kube-root-ca.crt", "ServiceAccount/default"], "{in_namespace:?} are left");
         ns.get("handoverpolicy", "web").await.context("the user's policy is kept with its CRD")?;
 
-        // A later installation takes the kept ones over, and may be told to take them with it.
+        // A later install adopts the kept CRDs, and can be configured to delete them on uninstall.
         let values = json!({ "crds": { "keep": false } });
         helm(ns, "install", &values, &[]).await?;
         ns.get("handoverpolicy", "web").await?;
@@ -219,7 +219,7 @@ fn upgrades_change_nothing_and_uninstalling_leaves_only_the_crds() {
     });
 }
 
-/// As everywhere here, without the cleanup Job.
+/// The arguments for uninstalling without the cleanup Job, which cannot run here.
 const UNINSTALL: [&str; 4] = ["uninstall", "belay", "--wait", "--no-hooks"];
 
 const KEPT: [&str; 3] = [
@@ -242,7 +242,7 @@ spec:
 #[test]
 fn the_api_server_knows_every_field_that_any_option_makes() {
     world::test("chart-fields", async |ns: &Namespace| {
-        // A Pod by itself is admitted only where its account is there, which a dry run does not make.
+        // A Pod is admitted only if its ServiceAccount exists, and a dry run does not create it.
         ns.kubectl(["create", "serviceaccount", "strict-probe"]).ok().await?;
         for definitions in [programs::cert_manager, programs::prometheus_operator] {
             let definitions = tokio::task::spawn_blocking(definitions).await;
@@ -250,7 +250,7 @@ fn the_api_server_knows_every_field_that_any_option_makes() {
         }
         for case in matrix::cases() {
             let mut values = case.values;
-            // A name of its own keeps it apart from another test's release.
+            // A unique name avoids conflicts with other tests' Helm releases.
             values["fullnameOverride"] = json!("strict");
             let manifest = chart::template(&values, &["--namespace", ns.name()]).map_err(anyhow::Error::msg)?;
             let as_helm = ["apply", "--server-side", "--force-conflicts"];
@@ -262,13 +262,13 @@ fn the_api_server_knows_every_field_that_any_option_makes() {
     });
 }
 
-/// The commands of a page that change a webhook configuration called `belay`, as words, for one of this name.
+/// Returns the arguments of a page's commands that patch the webhook configurations `belay`, renamed to `name`.
 fn patches(page: &str, name: &str) -> Vec<Vec<String>> {
     let lines = page.lines().filter_map(|line| line.strip_prefix("kubectl "));
     let lines = lines.filter(|line| line.starts_with("patch ") && line.contains("webhookconfiguration belay "));
     let words = |line: &str| {
         let mut words = Vec::new();
-        // What is quoted is one word.
+        // Quoted text is one argument.
         for (number, part) in line.split('\'').enumerate() {
             if number % 2 == 1 {
                 words.push(part.to_owned());
@@ -302,7 +302,7 @@ fn the_runbook_lets_requests_pass_at_once_and_upgrades_go_on_from_there() {
                 for entry in entries {
                     ensure!(
                         !entry["clientConfig"]["service"].is_null(),
-                        "what is left of an entry is no entry: {entry}"
+                        "a webhook entry was only partly removed: {entry}"
                     );
                     let name = entry["name"].as_str().unwrap_or_default().to_owned();
                     all.insert(name, entry["failurePolicy"].as_str().unwrap_or_default().to_owned());
@@ -310,7 +310,7 @@ fn the_runbook_lets_requests_pass_at_once_and_upgrades_go_on_from_there() {
             }
             anyhow::Ok(all)
         };
-        // A release apart from that of another test.
+        // Use a separate Helm release from other tests.
         let folder = chart::folder().display().to_string();
         let helm = async |action: &[&str], policy: &str| {
             let here = [
@@ -328,7 +328,7 @@ fn the_runbook_lets_requests_pass_at_once_and_upgrades_go_on_from_there() {
         };
         helm(&["install"], "Fail").await?;
         let strict = policies().await?;
-        let page = std::fs::read_to_string(chart::folder().join("../../docs/operations.md"))?;
+        let page = std::fs::read_to_string(chart::folder().join("../../docs/operations/runbooks.md"))?;
         let commands = patches(&page, RELEASE);
         ensure!(commands.len() == 2, "{commands:?}");
         for command in &commands {
@@ -359,7 +359,7 @@ fn a_namespace_of_the_restricted_standard_admits_the_pods() {
         for values in [json!({}), matrix::small()] {
             for (maker, template) in Objects::render(&values).pods() {
                 let mut spec = template["spec"].clone();
-                // The chart's own account is not installed here.
+                // The chart's ServiceAccounts are not installed here.
                 spec["serviceAccountName"] = json!("default");
                 let mut pod =
                     json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "belay" }, "spec": spec });
@@ -376,7 +376,7 @@ fn a_namespace_of_the_restricted_standard_admits_the_pods() {
     });
 }
 
-/// Whether the API server would create the object, and what it says if not.
+/// Creates the object in a dry run, and returns the API server's error if it is rejected.
 async fn create(ns: &Namespace, object: &Value) -> anyhow::Result<Result<(), String>> {
     let arguments = ["create", "--dry-run=server", "-f", "-"];
     let exit = ns.kubectl(arguments).stdin(&object.to_string()).output().await?;

@@ -1,15 +1,15 @@
-//! The sets of values that the tests render: every property below must hold for each of them.
+//! The sets of values that the tests render. Tests of general properties run on every set.
 
 use belay_e2e::world::merge;
 use serde_json::{Value, json};
 
-/// A set of values and what to call it.
+/// A named set of values.
 pub(crate) struct Case {
     pub(crate) name: &'static str,
     pub(crate) values: Value,
 }
 
-/// Every case, the defaults first.
+/// Returns all cases, starting with the defaults.
 pub(crate) fn cases() -> Vec<Case> {
     vec![
         Case { name: "defaults", values: json!({}) },
@@ -20,12 +20,12 @@ pub(crate) fn cases() -> Vec<Case> {
         Case { name: "small", values: small() },
         Case { name: "a service monitor", values: with_service_monitor(&everything()) },
         Case { name: "an existing Secret", values: existing_secret() },
-        Case { name: "an authority of cert-manager's", values: json!({ "certs": { "mode": "certManager" } }) },
+        Case { name: "a CA from cert-manager", values: json!({ "certs": { "mode": "certManager" } }) },
         Case { name: "everything", values: everything() },
     ]
 }
 
-/// A rule with an owner, linked pods and every other key that changes what is rendered.
+/// Returns a rule with an owner, linked pods and every other key that affects rendering.
 pub(crate) fn runner_rule() -> Value {
     json!({
         "name": "runner",
@@ -47,7 +47,7 @@ pub(crate) fn runner_rule() -> Value {
     })
 }
 
-/// A rule that has just what a rule must have.
+/// Returns a rule with only the required keys.
 pub(crate) fn plain_rule() -> Value {
     json!({
         "name": "plain",
@@ -56,7 +56,7 @@ pub(crate) fn plain_rule() -> Value {
     })
 }
 
-/// Busy hints with those two rules and without the eviction hold.
+/// Returns values that enable only busy hints, with [`runner_rule`] and [`plain_rule`].
 pub(crate) fn busy_alone() -> Value {
     json!({
         "evictionHold": { "enabled": false },
@@ -64,17 +64,17 @@ pub(crate) fn busy_alone() -> Value {
     })
 }
 
-/// Deletion costs without any other capability.
+/// Returns values that enable only deletion costs.
 pub(crate) fn cost_alone() -> Value {
     json!({ "evictionHold": { "enabled": false }, "deletionCost": { "enabled": true } })
 }
 
-/// Certificates of a Secret of the user's.
+/// Returns values that read the certificates from an existing Secret.
 pub(crate) fn existing_secret() -> Value {
     json!({ "certs": { "mode": "existingSecret", "existingSecret": { "name": "webhook" } } })
 }
 
-/// A name for the capabilities that are on, and values that switch on just these.
+/// Returns every combination of capabilities, as a name and the values that enable it.
 pub(crate) fn combinations() -> Vec<(String, Value)> {
     const NAMES: [&str; 3] = ["evictionHold", "busyHints", "deletionCost"];
     let combination = |set: usize| {
@@ -90,7 +90,7 @@ pub(crate) fn combinations() -> Vec<(String, Value)> {
     (0..1 << NAMES.len()).map(combination).collect()
 }
 
-/// One replica of each and nothing around them, as on a laptop.
+/// Returns minimal values with one replica per component, as on a laptop.
 pub(crate) fn small() -> Value {
     let component = json!({
         "replicas": 1,
@@ -108,7 +108,7 @@ pub(crate) fn small() -> Value {
     })
 }
 
-/// What both components can be told, under a ServiceAccount of that name.
+/// Returns non-default values for every setting that both components have.
 fn component(account: &str) -> Value {
     json!({
         "replicas": 3,
@@ -163,7 +163,7 @@ fn admission() -> Value {
     })
 }
 
-/// These values with the ServiceMonitor in the PodMonitor's place: the chart refuses both at once.
+/// Replaces the PodMonitor with the ServiceMonitor, because the chart rejects enabling both.
 pub(crate) fn with_service_monitor(values: &Value) -> Value {
     let mut values = values.clone();
     values["podMonitor"]["enabled"] = json!(false);
@@ -171,7 +171,7 @@ pub(crate) fn with_service_monitor(values: &Value) -> Value {
     values
 }
 
-/// Certificates of an issuer of the user's.
+/// Returns `certs` values that use an existing cert-manager issuer.
 fn issued() -> Value {
     json!({
         "mode": "certManager",
@@ -183,7 +183,7 @@ fn issued() -> Value {
     })
 }
 
-/// An image by its digest, from a registry of the user's.
+/// Returns `image` values with a digest and a custom registry.
 fn image() -> Value {
     json!({
         "registry": "registry.example.com:5000",
@@ -194,7 +194,7 @@ fn image() -> Value {
     })
 }
 
-/// Every value changed from its default, but for what excludes another one.
+/// Returns values in which every key differs from its default, except mutually exclusive keys.
 pub(crate) fn everything() -> Value {
     let mut all = everything_but_monitoring();
     merge(&mut all, &monitoring());

@@ -1,4 +1,4 @@
-//! Alerts and the dashboard, held against Prometheus' own parsers and engine and against the metrics that Belay serves.
+//! Checks the alerts and the dashboard with Prometheus's parsers and engine, and against the metrics that Belay exports.
 
 mod alerts;
 mod dashboard;
@@ -13,12 +13,12 @@ use belay_e2e::{process, programs};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// What Prometheus says to a request, see `tests/go/promql/main.go`.
+/// The response of the helper in `tests/go/promql/main.go`.
 #[derive(Deserialize)]
 struct Answer {
-    /// What it refuses.
+    /// Errors in the rules and expressions.
     wrong: Vec<String>,
-    /// What each expression asks for, those of the rules first.
+    /// The selectors of each expression, starting with those of the rules.
     asked: Vec<Vec<Selector>>,
     /// The alerts that fire in each scene.
     firing: Vec<Vec<Alert>>,
@@ -31,7 +31,7 @@ struct Selector {
     labels: Vec<String>,
 }
 
-/// An alert as it reaches a person.
+/// A firing alert with its templates expanded.
 #[derive(Debug, Deserialize)]
 struct Alert {
     name: String,
@@ -39,7 +39,7 @@ struct Alert {
     annotations: BTreeMap<String, String>,
 }
 
-/// Asks Prometheus about a rule file, expressions and scenes.
+/// Evaluates a rule file, expressions and scenes with Prometheus's libraries.
 fn prometheus(rules: &Value, expressions: &[String], scenes: &[Value]) -> Answer {
     let request = json!({ "rules": rules.to_string(), "expressions": expressions, "scenes": scenes });
     let program = programs::promql().expect("the program can be built");
@@ -49,7 +49,7 @@ fn prometheus(rules: &Value, expressions: &[String], scenes: &[Value]) -> Answer
         .stderr(Stdio::piped())
         .spawn()
         .expect("the program starts");
-    // It reads everything before it answers.
+    // The helper reads all of its input before it responds, so this cannot deadlock.
     let mut input = child.stdin.take().expect("its input is ours");
     input.write_all(request.to_string().as_bytes()).expect("it reads the request");
     drop(input);
@@ -58,59 +58,59 @@ fn prometheus(rules: &Value, expressions: &[String], scenes: &[Value]) -> Answer
     serde_json::from_slice(&output.stdout).expect("an answer")
 }
 
-/// Labels that come with being scraped, see the PodMonitor and the ServiceMonitor.
+/// The labels that the PodMonitor and the ServiceMonitor add to scraped series.
 const OF_TARGETS: &[&str] = &["namespace", "pod", "job", "instance"];
 
-/// Those that every target has, whoever says what is scraped.
+/// The labels that every target has, regardless of the scrape configuration.
 const OF_ALL_TARGETS: &[&str] = &["job", "instance"];
 
-/// What Prometheus itself writes of each target.
+/// The metrics that Prometheus generates for each target.
 const OF_PROMETHEUS: &[&str] = &["up"];
 
-/// The API server's metrics that alerts and dashboard read, with their labels, by `pkg/admission/metrics/metrics.go` of
-/// `k8s.io/apiserver`.
+/// The API server metrics that the alerts and dashboard read, with their labels. Source: `k8s.io/apiserver`,
+/// `pkg/admission/metrics/metrics.go`.
 const OF_API_SERVERS: &[(&str, &[&str])] = &[
     ("apiserver_admission_webhook_fail_open_count", &["name", "type"]),
     ("apiserver_admission_webhook_rejection_count", &["name", "type", "operation", "error_type", "rejection_code"]),
     ("apiserver_admission_webhook_admission_duration_seconds_bucket", &["name", "type", "operation", "rejected", "le"]),
 ];
 
-/// What Belay serves: metrics and their labels, by the table of `docs/operations.md`, which a test of the program holds
-/// against the program.
+/// Returns Belay's metrics and their labels from `docs/reference/metrics.md`, which is generated from the code.
 fn served() -> BTreeMap<String, BTreeSet<String>> {
-    let page = operations();
+    let page = read_page("reference/metrics.md");
     let rows = page.lines().filter(|line| line.starts_with("| `belay_"));
     let served: BTreeMap<String, BTreeSet<String>> = rows
         .map(|row| {
             let mut columns = row.trim_matches('|').split('|').map(str::trim);
             let name = columns.next().expect("a name").trim_matches('`').to_owned();
-            (name, labels(columns.next().expect("labels")))
+            // The columns are name, type, labels and help.
+            (name, labels(columns.nth(1).expect("labels")))
         })
         .collect();
     assert!(served.len() > 25, "only {served:?} were found");
     served
 }
 
-/// The labels that a cell names; what stands in parentheses are their values.
+/// Returns the label names in a table cell, skipping any values in parentheses.
 fn labels(cell: &str) -> BTreeSet<String> {
     let outside = cell.split('(').map(|part| part.split_once(')').map_or(part, |(_, rest)| rest));
     let outside = outside.collect::<Vec<_>>().concat();
     outside.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
-/// The page with the runbooks.
-fn operations() -> String {
-    let path = belay_testing::repository().join("docs/operations.md");
-    std::fs::read_to_string(path).expect("the page can be read")
+/// Reads a page of the manual by its path in `docs/`.
+fn read_page(path: &str) -> String {
+    let path = belay_testing::repository().join("docs").join(path);
+    std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("cannot read {}: {error}", path.display()))
 }
 
-/// The metric that a series belongs to: a histogram's are those of one.
+/// Returns a series' metric name without any histogram suffix, and whether the series is a bucket.
 fn family(series: &str) -> (&str, bool) {
     let parts = ["_bucket", "_count", "_sum"].iter().find_map(|part| series.strip_suffix(part));
     parts.map_or((series, false), |family| (family, series.ends_with("_bucket")))
 }
 
-/// Every selector must ask for what somebody serves.
+/// Asserts that every selector uses only metrics and labels that exist.
 fn assert_served(asked: &[Vec<Selector>]) {
     let served = served();
     for selector in asked.iter().flatten() {

@@ -1,4 +1,4 @@
-//! Plans: what becomes of the mode in the configuration and among the rights.
+//! Tests how the consolidation mode affects the configuration and RBAC rules.
 
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ fn render(consolidation: &Value) -> Objects {
 #[test]
 fn while_the_mode_is_off_however_it_is_written_nothing_of_it_is_rendered() {
     let text = |values: &Value| chart::template(values, &[]).expect("the values are right");
-    // `false` is what Helm makes of `Off` without quotation marks.
+    // Helm parses an unquoted `Off` as `false`.
     for mode in [json!("Off"), json!(false)] {
         let off = json!({"mode": mode, "instanceTypes": "types", "interval": "5s"});
         assert_eq!(text(&json!({"consolidation": off, "rbac": {"karpenterNamespace": "karpenter"}})), text(&json!({})));

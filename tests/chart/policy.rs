@@ -1,5 +1,5 @@
-//! What must be true of every render, whatever the values: nothing that Helm and the program would fight over, nothing
-//! that lets Belay hold itself, pods that the strictest namespaces admit.
+//! Invariants of every render: Helm and Belay never own the same field, Belay cannot hold its own pods, and the pods
+//! meet the restricted Pod Security Standard.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ fn for_every_case(check: impl Fn(&str, &Objects)) {
     }
 }
 
-/// Whether a key occurs anywhere in a value.
+/// Returns whether a key occurs anywhere in a value.
 fn has_key(value: &Value, key: &str) -> bool {
     match value {
         Value::Object(map) => map.iter().any(|(name, value)| name == key || has_key(value, key)),
@@ -24,7 +24,7 @@ fn has_key(value: &Value, key: &str) -> bool {
     }
 }
 
-/// What a namespaceSelector says of a namespace with these labels (as the API server evaluates it).
+/// Evaluates a namespaceSelector against a namespace's labels, as the API server does.
 fn selects(selector: &Value, labels: &Value) -> bool {
     let wanted = selector["matchLabels"].as_object().into_iter().flatten();
     let expressions = selector["matchExpressions"].as_array().into_iter().flatten();
@@ -93,7 +93,7 @@ fn belay_is_never_asked_about_itself_or_kube_system_but_by_a_probe() {
                 labels["kubernetes.io/metadata.name"] = json!(namespace);
                 labels
             };
-            // All rules of the cases but the plain one are for that namespace alone.
+            // All rules except `plain` apply only to the namespace `ci`.
             let rule = hook["name"].as_str().and_then(|name| name.strip_suffix(".busy.belay.dev"));
             assert_eq!(selects(selector, &labels("shop")), rule.is_none_or(|rule| rule == "plain"), "{case}");
             assert!(selects(selector, &labels("ci")), "{case}");
@@ -101,7 +101,7 @@ fn belay_is_never_asked_about_itself_or_kube_system_but_by_a_probe() {
             assert!(!selects(selector, &labels("kube-system")), "{case}");
             let of_pods = hook["rules"][0]["resources"] == json!(["pods"]);
             let selected = hook.get("objectSelector").is_some();
-            assert!(of_pods || !selected, "{case}: it would look at the own labels of an Eviction or Binding");
+            assert!(of_pods || !selected, "{case}: an objectSelector would match the labels of an Eviction or Binding");
         }
     });
 }
@@ -112,9 +112,9 @@ fn a_probe_goes_the_way_of_evictions_and_can_hold_nothing() {
         let hooks = objects.webhooks();
         let named = |name: &str| hooks.iter().filter(|hook| hook["name"] == name).collect::<Vec<_>>();
         let (eviction, canary) = (named("eviction.hold.belay.dev"), named(CANARY));
-        assert_eq!(canary.len(), eviction.len(), "{case}: where no eviction is held there is nothing to be asked");
+        assert_eq!(canary.len(), eviction.len(), "{case}: the canary must exist exactly if the eviction entry does");
         for (eviction, canary) in eviction.iter().zip(&canary) {
-            // The same server, rule and time; another path, and nothing that fails.
+            // The canary has the same Service, rules and timeout, but a different path, and always fails open.
             let mut expected = (**eviction).clone();
             expected["name"] = json!(CANARY);
             expected["clientConfig"]["service"]["path"] = json!("/validate/canary");
@@ -123,7 +123,7 @@ fn a_probe_goes_the_way_of_evictions_and_can_hold_nothing() {
             expected["namespaceSelector"] = json!({ "matchExpressions": [
                 { "key": "kubernetes.io/metadata.name", "operator": "In", "values": [NAMESPACE] },
             ] });
-            // Dry runs alone, and of those only what says that it is a probe.
+            // It matches only dry runs that have the probe annotation.
             expected["matchConditions"] = json!([
                 { "name": "dry-run", "expression": "has(request.dryRun) && request.dryRun" },
                 {

@@ -1,4 +1,4 @@
-//! `helm test`: its Pod, and all that it needs, which are there only meanwhile.
+//! Tests the `helm test` Pod and its supporting objects, which exist only during the test.
 
 use serde_json::{Value, json};
 
@@ -8,7 +8,7 @@ use crate::matrix;
 
 const KINDS: [&str; 6] = ["ClusterRole", "ClusterRoleBinding", "Pod", "Role", "RoleBinding", "ServiceAccount"];
 
-/// What is made for `helm test`, sorted.
+/// Returns the sorted `kind/name` of the `helm test` hooks.
 fn made(values: &Value) -> Vec<String> {
     let objects = Objects::render(values);
     let of_test = objects.hooks().into_iter().filter(|(hook, _)| *hook == "test");
@@ -22,7 +22,7 @@ fn a_release_that_holds_evictions_can_be_tested() {
         let holds = name.contains("evictionHold") || name.contains("busyHints");
         assert_eq!(made(&values), if holds { &expected[..] } else { &[] }, "{name}");
     }
-    assert_eq!(made(&json!({ "probe": { "enabled": false } })), expected, "by hand, whether or not by itself");
+    assert_eq!(made(&json!({ "probe": { "enabled": false } })), expected, "helm test works without the self-probe");
     assert_eq!(made(&json!({ "probe": { "helmTest": false } })), Vec::<String>::new());
 }
 
@@ -42,7 +42,7 @@ fn it_runs_the_program_itself_as_the_controller_is_run() {
         { "name": "TZ", "value": "UTC" },
     ]);
     assert_eq!(container["env"], expected);
-    // By hand, it runs in a controller's pod: `kubectl exec deploy/rope-controller -- /usr/local/bin/belay probe`.
+    // Users can also run the probe manually: `kubectl exec deploy/rope-controller -- /usr/local/bin/belay probe`.
     let controller = &objects.get("Deployment", "rope-controller")["spec"]["template"]["spec"]["containers"][0];
     for variable in &expected.as_array().expect("it is a list")[..2] {
         let its = controller["env"].as_array().expect("it has variables");

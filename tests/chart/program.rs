@@ -1,4 +1,4 @@
-//! That chart and program speak of the same things: what the chart renders is read by the program's own code.
+//! Tests that the chart and the binary agree, by parsing the rendered configuration with Belay's own code.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use crate::busy;
 use crate::chart::{self, Objects};
 use crate::matrix;
 
-/// The configuration file of a render as the program reads it, unknown keys and contradictions refused.
+/// Parses the rendered configuration file as Belay does.
 fn read(objects: &Objects) -> Config {
     read_of(objects.get("ConfigMap", "belay-config"))
 }
 
-/// The same of a ConfigMap.
+/// Parses the configuration file in a ConfigMap.
 pub(crate) fn read_of(map: &Value) -> Config {
     let text = map["data"]["config.yaml"].as_str().expect("the file is text");
     Config::parse(Path::new("/etc/belay/config.yaml"), text).unwrap_or_else(|error| panic!("{error}\n{text}"))
@@ -92,13 +92,13 @@ fn the_defaults_of_chart_and_program_are_the_same() {
     let own = Config::parse(Path::new("config.yaml"), required).expect("the rest has defaults");
     assert_eq!(rendered, own);
 
-    // Rendered only while it is on.
+    // The `deletionCost` section is rendered only if it is enabled.
     let on = "deletionCost: { enabled: true }\nevictionHold: { enabled: false }\n";
     let own = Config::parse(Path::new("config.yaml"), &format!("{required}{on}")).expect("the rest has defaults");
     assert_eq!(read(&Objects::render(&matrix::cost_alone())), own);
 }
 
-/// A program from before `consolidation` reads the configuration, too, where nobody set any of it.
+/// Omitting the defaults lets a binary that does not support `consolidation` read the configuration.
 #[test]
 fn what_is_searched_by_default_is_not_rendered() {
     assert_eq!(Objects::render(&json!({})).config()["consolidation"], Value::Null);

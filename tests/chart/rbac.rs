@@ -1,4 +1,4 @@
-//! The rights of each component, told in full: a right more is as wrong as a right less.
+//! Tests the exact RBAC permissions of each component. An extra permission fails the test, as does a missing one.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use crate::chart::{NAMESPACE, Objects};
 use crate::matrix;
 
-/// `scope group/resource[name] verb`; the scope is `cluster` or the role's namespace.
+/// Permissions in the form `scope group/resource[name] verb`. The scope is `cluster` or the role's namespace.
 type Rights = BTreeSet<String>;
 
-/// Expands one line of a table, `"pods, nodes: get list"`, into single rights.
+/// Expands lines such as `"pods, nodes: get list"` into individual permissions.
 pub(crate) fn grant(scope: &str, lines: &[&str]) -> Rights {
     let mut rights = Rights::new();
     for line in lines {
@@ -22,12 +22,12 @@ pub(crate) fn grant(scope: &str, lines: &[&str]) -> Rights {
     rights
 }
 
-/// What the roles bound to a ServiceAccount grant.
+/// Returns the permissions of the roles that are bound to a ServiceAccount.
 fn granted(objects: &Objects, account: &str) -> Rights {
     each_granted(objects, account).into_iter().collect()
 }
 
-/// The same, with every right as often as it is granted.
+/// Returns a ServiceAccount's permissions, including duplicates.
 fn each_granted(objects: &Objects, account: &str) -> Vec<String> {
     let mut rights = Vec::new();
     for (binding, role, scope) in [("ClusterRoleBinding", "ClusterRole", "cluster"), ("RoleBinding", "Role", NAMESPACE)]
@@ -101,14 +101,14 @@ const HOLD_CONTROLLER_WRITES: &[&str] = &[
     "events.k8s.io/events: create patch",
 ];
 
-/// What a probe compares: where evictions are sent.
+/// The permission to read which Service receives evictions.
 const PROBED: &[&str] = &["admissionregistration.k8s.io/validatingwebhookconfigurations[belay]: get"];
 
-/// The probe of whether evictions come to the webhook.
+/// The permission to send the self-probe's dry-run eviction.
 const PROBE: &[&str] = &["pods/eviction[belay-canary]: create"];
 
-/// How the controller finds its own Deployment, which the Secret goes with; the eviction hold reads them anyway, and the
-/// busy hints the pods.
+/// The permissions to find the controller's Deployment, which owns the CA Secret. The eviction hold already grants both
+/// cluster-wide, and busy hints grant the one for pods.
 const OWN_REPLICA_SET: &[&str] = &["apps/replicasets: get"];
 const OWN_POD: &[&str] = &["pods: get"];
 
@@ -130,7 +130,7 @@ const COST_READS: &[&str] = &[
 const COST_WEBHOOK_READS: &[&str] = &["pods: get"];
 const COST_CONTROLLER_WRITES: &[&str] = &["pods: patch", "events.k8s.io/events: create patch"];
 
-/// The rights of both components, webhook first, with these tables of the enabled capabilities.
+/// Returns the expected permissions of the webhook and the controller, given those of the enabled capabilities.
 fn expected(reads: &[&[&str]], webhook_writes: &[&[&str]], controller_writes: &[&[&str]]) -> [Rights; 2] {
     let component = |own: &[&str], namespace: &[&str], writes: &[&[&str]]| {
         let mut rights = grant("cluster", own);
@@ -144,7 +144,7 @@ fn expected(reads: &[&[&str]], webhook_writes: &[&[&str]], controller_writes: &[
     ]
 }
 
-/// The rights of both components of a render, webhook first.
+/// Returns the rendered permissions of the webhook and the controller.
 pub(crate) fn components(objects: &Objects) -> [Rights; 2] {
     ["belay-webhook", "belay-controller"].map(|account| granted(objects, account))
 }
@@ -185,7 +185,7 @@ fn the_deletion_costs_give_each_component_exactly_what_it_needs() {
     assert_eq!(components(&Objects::render(&matrix::cost_alone())), expected);
 }
 
-/// What a component may do with these rights: one in a namespace is none beside the same in the whole cluster.
+/// Removes the namespaced permissions that are also granted cluster-wide.
 fn effective(mut rights: Rights) -> Rights {
     let whole = rights.clone();
     let in_namespace = format!("{NAMESPACE} ");
@@ -216,7 +216,7 @@ fn capabilities_together_give_what_each_gives_and_nothing_twice() {
     }
 }
 
-/// A rule of that name with these keys besides the required ones.
+/// Returns a minimal rule with this name and these additional keys.
 fn rule(name: &str, more: &Value) -> Value {
     let mut rule = matrix::plain_rule();
     rule["name"] = json!(name);
@@ -232,7 +232,7 @@ fn rights_to_owners_follow_the_rules() {
     let runner = json!({ "group": "actions.github.com", "kind": "EphemeralRunner" });
     let rules = json!([
         rule("one", &json!({ "owner": runner, "eviction": retire })),
-        // The same owner again, not to be deleted by this rule.
+        // The same owner again, in a rule that does not delete it.
         rule("two", &json!({ "owner": runner })),
         rule("proxy", &json!({ "owner": { "group": "example.com", "kind": "Proxy", "resource": "proxies" } })),
         rule("core", &json!({ "owner": { "group": "", "kind": "ReplicationController" }, "eviction": retire })),
@@ -268,7 +268,7 @@ fn rights_to_owners_follow_the_rules() {
     expected[1].extend(grant(NAMESPACE, PROBE));
     assert_eq!(components(&objects), expected);
 
-    // One rule an API group, in order, nothing twice: a role that people can read.
+    // The role stays readable: one rule per API group, sorted and without duplicates.
     let rules = objects.get("ClusterRole", "belay-webhook")["rules"].as_array().expect("a role has rules").clone();
     let read = rules.iter().filter(|rule| rule["verbs"] == json!(["get", "list", "watch"]));
     let read = read.filter(|rule| rule["resources"] != json!(["pods"]) && rule.get("resourceNames").is_none());
@@ -306,7 +306,7 @@ fn the_cleanup_may_do_no_more_than_its_task_at_that_time() {
                          admissionregistration.k8s.io/mutatingwebhookconfigurations[belay]: get delete";
     before_uninstallation.extend(grant("cluster", &[configuration]));
     before_uninstallation.extend(grant(NAMESPACE, &["apps/deployments/scale[belay-controller]: patch"]));
-    // What is on, the controller looks after: no right to it.
+    // The controller handles enabled capabilities, so the post-upgrade Job gets no permissions for them.
     let default = Objects::render(&json!({}));
     assert_eq!(granted(&default, "belay-leftovers"), after_upgrade());
     assert_eq!(granted(&default, "belay-cleanup"), before_uninstallation);
@@ -330,7 +330,7 @@ fn certificates_from_elsewhere_take_along_the_rights_that_nobody_needs_for_them(
     for (capability, values) in matrix::combinations().into_iter().filter(|(name, _)| !name.is_empty()) {
         let [webhook, controller] = components(&Objects::render(&values));
         let own: Vec<&str> = controller.iter().map(String::as_str).collect();
-        // Its own Deployment, the owner of the Secret, where these are not read of the whole cluster anyway.
+        // The permissions to find the Secret's owner, unless they are already granted cluster-wide.
         let owner: Vec<&str> = ["apps/replicasets: get", "pods: get"]
             .into_iter()
             .filter(|line| grant(NAMESPACE, &[line]).iter().all(|right| own.contains(&right.as_str())))
@@ -352,7 +352,7 @@ fn certificates_from_elsewhere_take_along_the_rights_that_nobody_needs_for_them(
                 expected[1].extend(grant("cluster", PROBED));
             }
             assert_eq!(components(&objects), expected, "{capability}: {}", values["certs"]);
-            // A role without rules would be none.
+            // The webhook's Role would have no rules, so it is omitted.
             assert!(objects.of_kind("Role").all(|role| role["metadata"]["name"] != "belay-webhook"));
         }
     }
@@ -419,7 +419,7 @@ fn users_read_holds_and_write_policies_but_never_write_holds() {
     assert_eq!(aggregated_to("belay-view"), ["admin", "edit", "view"]);
     assert_eq!(aggregated_to("belay-edit"), ["admin", "edit"]);
 
-    // Without the eviction hold there are no policies to see.
+    // Without the eviction hold, users need no access to HandoverPolicies.
     let busy = Objects::render(&matrix::busy_alone());
     let view = busy.get("ClusterRole", "belay-view")["rules"].as_array().expect("a role has rules").clone();
     let view: Rights = view.iter().flat_map(|rule| expand(rule, "cluster")).collect();
@@ -438,7 +438,7 @@ fn no_role_uses_a_wildcard() {
 
 #[test]
 fn the_manual_has_a_row_for_every_right_of_both_components() {
-    let page = crate::chart::read("../../docs/rights.md");
+    let page = crate::chart::read("../../docs/operations/rbac.md");
     let cells = page.lines().filter_map(|row| row.split(" | ").nth(1));
     let grants: Vec<_> = cells.flat_map(|cell| cell.split("; ")).filter_map(|grant| grant.split_once(": ")).collect();
     let all =

@@ -1,4 +1,4 @@
-//! Values that the chart refuses, and that the refusal says which value and what to do.
+//! Tests that the chart rejects invalid values with a message that includes the value and the fix.
 
 use std::path::Path;
 
@@ -8,12 +8,12 @@ use crate::busy;
 use crate::chart;
 use crate::matrix;
 
-/// Each set of values must be refused with a message that has all of these parts.
+/// Asserts that each set of values is rejected with a message that contains all of its phrases.
 fn assert_refused(cases: &[(Value, &[&str])]) {
     assert_refused_by(&chart::folder(), cases);
 }
 
-/// The same of another chart.
+/// Asserts the same as [`assert_rejected`] for the chart in `folder`.
 fn assert_refused_by(folder: &Path, cases: &[(Value, &[&str])]) {
     for (values, parts) in cases {
         let error = chart::template_of(folder, values, &[]).err().unwrap_or_else(|| panic!("{values} was accepted"));
@@ -26,7 +26,7 @@ fn assert_refused_by(folder: &Path, cases: &[(Value, &[&str])]) {
 #[test]
 fn values_that_contradict_each_other() {
     assert_refused(&[
-        (json!({ "image": { "repository": "" } }), &["image.repository is empty", "name the image"]),
+        (json!({ "image": { "repository": "" } }), &["image.repository is empty", "Set it to the image's repository"]),
         (
             json!({ "webhook": { "replicas": 0 } }),
             &["webhook.replicas is 0", "evictionHold.enabled=false", "deletionCost.enabled=false"],
@@ -45,16 +45,16 @@ fn values_that_contradict_each_other() {
             &["admission.binding.failurePolicy is Fail", "no pod", "webhook.replicas to 2"],
         ),
     ]);
-    // What nobody is asked about cannot fail.
+    // The failurePolicy of a webhook that is not rendered has no effect.
     let strict = json!({ "failurePolicy": "Fail" });
     let mut values = json!({ "webhook": { "replicas": 1 }, "admission": { "binding": strict } });
-    chart::template(&values, &[]).expect("no binding is asked about");
+    chart::template(&values, &[]).expect("the binding webhook is disabled");
     values["admission"] = json!({ "eviction": strict, "podCreation": strict });
     values["evictionHold"] = json!({ "enabled": false });
-    chart::template(&cost(&values), &[]).expect("neither evictions nor new pods are asked about");
+    chart::template(&cost(&values), &[]).expect("the eviction and pod webhooks are disabled");
 }
 
-/// Deletion costs on, with these values.
+/// Returns these values with deletion costs enabled.
 fn cost(values: &Value) -> Value {
     let mut values = values.clone();
     values["deletionCost"]["enabled"] = json!(true);
@@ -85,13 +85,13 @@ fn deletion_costs_that_are_out_of_bounds() {
         (
             at("writesPerSecond", json!(20)),
             &[
-                "deletionCost.writesPerSecond (20) is not below writesPerSecond (20)",
-                "lower the first or raise the second",
+                "deletionCost.writesPerSecond (20) must be less than writesPerSecond (20)",
+                "Lower the first value or raise the second",
             ],
         ),
         (
             cost(&json!({ "writesPerSecond": 9 })),
-            &["deletionCost.writesPerSecond (10) is not below writesPerSecond (9)"],
+            &["deletionCost.writesPerSecond (10) must be less than writesPerSecond (9)"],
         ),
     ]);
     for (settle, stand_down, writes) in [("1s", "1s", 1), ("1h", "24h", 19), ("59m60s", "23h60m", 10)] {
@@ -115,8 +115,8 @@ fn deletion_costs_that_the_schema_refuses() {
         (at("maxNodes", json!(1.5)), &["/deletionCost/maxNodes", "want integer"]),
         (at("nodePools", json!("general")), &["/deletionCost/nodePools", "want array"]),
         (at("nodePools", json!([""])), &["/deletionCost/nodePools/0"]),
-        (cost(&at("nodePools", json!(["a/b"]))), &["deletionCost.nodePools", "is not a pool's name"]),
-        (cost(&at("nodePools", json!(["a".repeat(64)]))), &["deletionCost.nodePools", "is not a pool's name"]),
+        (cost(&at("nodePools", json!(["a/b"]))), &["deletionCost.nodePools", "is not a pool name"]),
+        (cost(&at("nodePools", json!(["a".repeat(64)]))), &["deletionCost.nodePools", "is not a pool name"]),
         (at("nodePools", json!(["a", "a"])), &["/deletionCost/nodePools"]),
         (at("spreadZones", json!("no")), &["/deletionCost/spreadZones", "want boolean"]),
         (at("settlePeriod", json!("1d")), &["/deletionCost/settlePeriod", "'1d' does not match"]),
@@ -144,7 +144,7 @@ fn workloads_that_would_block_or_share_too_much() {
         ),
         (
             json!({ "controller": { "serviceAccount": { "create": false } } }),
-            &["controller.serviceAccount.name is empty", "Name an existing ServiceAccount"],
+            &["controller.serviceAccount.name is empty", "Set the name of an existing ServiceAccount"],
         ),
         (
             json!({
@@ -155,7 +155,7 @@ fn workloads_that_would_block_or_share_too_much() {
         ),
         (
             json!({ "webhook": { "podAntiAffinity": "Required", "affinity": { "podAntiAffinity": { "a": [] } } } }),
-            &["webhook.podAntiAffinity is Required", "use one of them"],
+            &["webhook.podAntiAffinity is Required", "Use only one of them"],
         ),
         (
             json!({ "webhook": { "extraEnv": [{ "name": "BELAY_LISTEN", "value": "x" }] } }),
@@ -163,11 +163,11 @@ fn workloads_that_would_block_or_share_too_much() {
         ),
         (
             json!({ "controller": { "extraEnv": [{ "name": "POD_UID", "value": "x" }] } }),
-            &["controller.extraEnv sets POD_UID", "the chart sets itself"],
+            &["controller.extraEnv sets POD_UID", "reserved by the chart"],
         ),
         (
             json!({ "commonLabels": { "helm.sh/chart": "x" } }),
-            &["commonLabels sets helm.sh/chart", "the chart sets itself"],
+            &["commonLabels sets helm.sh/chart", "reserved by the chart"],
         ),
         (
             json!({ "podMonitor": { "labels": { "app.kubernetes.io/name": "x" } } }),
@@ -188,19 +188,19 @@ fn workloads_that_would_block_or_share_too_much() {
         ),
         (
             json!({ "serviceMonitor": { "enabled": true }, "podMonitor": { "enabled": true } }),
-            &["podMonitor.enabled and serviceMonitor.enabled are both true", "Switch one of them off"],
+            &["podMonitor.enabled and serviceMonitor.enabled are both true", "Disable one of them"],
         ),
         (
             json!({ "prometheusRule": { "disabled": ["BelaySlwo"] } }),
-            &["prometheusRule.disabled names BelaySlwo", "use BelayFailedOpen"],
+            &["prometheusRule.disabled contains unknown alert BelaySlwo", "Available alerts: BelayFailedOpen"],
         ),
         (
             json!({ "prometheusRule": { "overrides": { "BelaySlwo": { "for": "1h" } } } }),
-            &["prometheusRule.overrides names BelaySlwo"],
+            &["prometheusRule.overrides contains unknown alert BelaySlwo"],
         ),
         (
             json!({ "prometheusRule": { "disabled": ["BelaySlow"], "overrides": { "BelaySlow": { "for": "1h" } } } }),
-            &["prometheusRule.overrides changes BelaySlow, which prometheusRule.disabled leaves out"],
+            &["prometheusRule.overrides contains BelaySlow, which is also in prometheusRule.disabled"],
         ),
     ]);
 }
@@ -237,7 +237,7 @@ fn namespaces_that_are_both_in_and_out() {
         "matchExpressions": [{ "key": "kubernetes.io/metadata.name", "operator": "In", "values": ["shop"] }],
     } });
     assert_refused(&[
-        (default_policy(json!([]), json!([])), &["defaultPolicy.namespaces is empty", "covers nothing"]),
+        (default_policy(json!([]), json!([])), &["defaultPolicy.namespaces is empty", "applies to no Deployments"]),
         (default_policy(json!(["kube-system"]), json!([])), &["defaultPolicy.namespaces contains kube-system"]),
         (default_policy(json!(["belay-system"]), json!([])), &["defaultPolicy.namespaces contains belay-system"]),
         (default_policy(json!(["shop"]), json!(["shop"])), &["contains shop", "excludedNamespaces excludes"]),
@@ -281,9 +281,9 @@ fn signals_of_nodes_that_contradict_themselves() {
     assert_refused(&[
         (doom(&json!({ "signalStability": "0s" })), &["evictionHold.doom.signalStability is 0s", "1s to 10m"]),
         (doom(&json!({ "signalStability": "10m1s" })), &["evictionHold.doom.signalStability is 10m1s", "1s to 10m"]),
-        (doom(&json!({ "taints": [{ "key": "a" }, { "key": "a", "notice": "5s" }] })), &["names a twice"]),
-        (doom(&json!({ "taints": [{ "key": "a", "notice": "0s" }] })), &["a a notice of 0s", "leave it out"]),
-        (doom(&json!({ "taints": [{ "key": "a", "notice": "24h1s" }] })), &["a a notice of 24h1s", "1s to 24h"]),
+        (doom(&json!({ "taints": [{ "key": "a" }, { "key": "a", "notice": "5s" }] })), &["contains a twice"]),
+        (doom(&json!({ "taints": [{ "key": "a", "notice": "0s" }] })), &["taint a has notice 0s", "Omit it"]),
+        (doom(&json!({ "taints": [{ "key": "a", "notice": "24h1s" }] })), &["taint a has notice 24h1s", "1s to 24h"]),
     ]);
 }
 
@@ -353,7 +353,7 @@ fn a_name_that_no_service_can_have() {
         let output = chart::helm(&["template", release, folder, "-f", "-"], &json!({}));
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(!output.status.success(), "{release} was accepted");
-        assert!(error.contains("cannot be the name of a Service") && error.contains("fullnameOverride"), "{error}");
+        assert!(error.contains("is not a valid Service name") && error.contains("fullnameOverride"), "{error}");
     }
 }
 
@@ -363,7 +363,7 @@ fn a_parent_chart_may_pass_its_own_keys() {
     chart::template(&values, &[]).expect("a parent chart's keys are allowed");
 }
 
-/// Busy hints with one rule, which is the plain one with these keys.
+/// Returns values that enable busy hints with one minimal rule plus these keys.
 fn rule(more: &Value) -> Value {
     let mut rule = matrix::plain_rule();
     for (key, value) in more.as_object().expect("keys") {
@@ -381,8 +381,8 @@ fn busy_rules_that_contradict_themselves_or_each_other() {
     excluded["evictionHold"] = json!({ "excludedNamespaces": ["shop"] });
     let twice = json!({ "busyHints": { "enabled": true, "rules": [matrix::plain_rule(), matrix::plain_rule()] } });
     assert_refused(&[
-        (json!({ "busyHints": { "enabled": true } }), &["presets and busyHints.rules are empty", "name a preset"]),
-        (twice, &["two rules are named plain", "Rename yours"]),
+        (json!({ "busyHints": { "enabled": true } }), &["presets and busyHints.rules are empty", "Add a preset"]),
+        (twice, &["two rules are named plain", "Rename your custom rule"]),
         (
             rule(&json!({ "podSelector": { "matchLabels": {} } })),
             &["rule plain has an empty podSelector", "matchLabels"],
@@ -393,10 +393,10 @@ fn busy_rules_that_contradict_themselves_or_each_other() {
         ),
         (
             rule(&json!({ "namespaces": ["ci", "kube-system"] })),
-            &["rule plain is for namespace kube-system", "excluded"],
+            &["rule plain lists namespace kube-system", "excluded"],
         ),
-        (rule(&json!({ "namespaces": ["belay-system"] })), &["rule plain is for namespace belay-system"]),
-        (excluded, &["rule plain is for namespace shop", "evictionHold.excludedNamespaces"]),
+        (rule(&json!({ "namespaces": ["belay-system"] })), &["rule plain lists namespace belay-system"]),
+        (excluded, &["rule plain lists namespace shop", "evictionHold.excludedNamespaces"]),
         (
             rule(&json!({ "eviction": { "idle": "DeleteOwner" } })),
             &["rule plain has eviction.idle DeleteOwner but no owner", "use Allow"],
@@ -425,11 +425,11 @@ fn expressions_over_what_their_rule_does_not_name() {
     };
     let none = json!({});
     assert_refused(&[
-        (states("has(owner.status)", &none), &["rule plain reads owner in states[1].when", "Say which with owner"]),
+        (states("has(owner.status)", &none), &["rule plain reads owner in states[1].when", "Add owner to the rule"]),
         (states("pod.metadata.name == owner.metadata.name", &none), &["reads owner"]),
         (states("!has( owner.status )", &none), &["reads owner"]),
         (states("'owner' == owner.kind", &none), &["reads owner"]),
-        (states("linked.size() > 0", &none), &["rule plain reads linked in states[1].when", "with linkedPods"]),
+        (states("linked.size() > 0", &none), &["rule plain reads linked in states[1].when", "Add linkedPods"]),
         (states("true ||\nlinked.exists(one, true)", &none), &["reads linked"]),
         (
             states("linked.size() > 0", &json!({ "owner": { "group": "", "kind": "ReplicationController" } })),
@@ -457,20 +457,29 @@ fn presets_that_do_not_exist_or_are_not_what_they_should_be() {
     let mut excluded = presets(json!(["one"]), json!({}));
     excluded["evictionHold"] = json!({ "excludedNamespaces": ["b"] });
     let cases: &[(Value, &[&str])] = &[
-        (json!({ "busyHints": { "enabled": true } }), &["this chart brings: boundless, broken, empty, one, two"]),
-        (presets(json!(["onne"]), json!({})), &["names onne", "It brings: boundless, broken, empty, one, two"]),
-        (presets(json!(["one"]), json!({ "two": { "maxBusy": "1h" } })), &["changes preset two", "(one)", "add it"]),
+        (json!({ "busyHints": { "enabled": true } }), &["available presets: boundless, broken, empty, one, two"]),
+        (
+            presets(json!(["onne"]), json!({})),
+            &["unknown preset onne", "Available presets: boundless, broken, empty, one, two"],
+        ),
+        (
+            presets(json!(["one"]), json!({ "two": { "maxBusy": "1h" } })),
+            &["contains preset two", "(one)", "Add the preset"],
+        ),
         (presets(json!(["broken"]), json!({})), &["presets/broken.yaml", "is not a list of busy rules"]),
         (presets(json!(["empty"]), json!({})), &["presets/empty.yaml", "has no busy rules"]),
         (presets(json!(["boundless"]), json!({})), &["rule boundless has an empty podSelector"]),
         (presets(json!(["one"]), json!({ "one": { "maxBusy": "121h" } })), &["rule one has maxBusy 121h"]),
-        (presets(json!(["one"]), json!({ "one": { "namespaces": ["kube-system"] } })), &["for namespace kube-system"]),
+        (
+            presets(json!(["one"]), json!({ "one": { "namespaces": ["kube-system"] } })),
+            &["lists namespace kube-system"],
+        ),
         (
             presets(json!(["two"]), json!({ "two": { "eviction": { "idle": "DeleteOwner" } } })),
             &["rule two-a", "no owner"],
         ),
         (clash, &["two rules are named one"]),
-        (excluded, &["rule one is for namespace b"]),
+        (excluded, &["rule one lists namespace b"]),
     ];
     assert_refused_by(&busy::WITH_PRESETS, cases);
 }

@@ -1,4 +1,4 @@
-//! That renders are repeatable and clean, and that each value does what it says.
+//! Tests that renders are reproducible and pass lint, and that each value has its documented effect.
 
 use std::path::Path;
 
@@ -8,14 +8,14 @@ use crate::chart::{self, NAMESPACE, Objects};
 use crate::documentation;
 use crate::matrix;
 
-/// What is installed even where no capability is enabled.
+/// The objects that are installed even if no capability is enabled.
 const BASE: &[&str] = &[
     "CustomResourceDefinition/consolidationplans.belay.dev",
     "CustomResourceDefinition/evictionholds.belay.dev",
     "CustomResourceDefinition/handoverpolicies.belay.dev",
 ];
 
-/// What the eviction hold adds; the busy hints need nearly the same.
+/// The objects that the eviction hold adds. Busy hints add nearly the same ones.
 const EVICTION_HOLD: &[&str] = &[
     "ClusterRole/belay-controller",
     "ClusterRole/belay-edit",
@@ -60,7 +60,7 @@ fn lint_is_clean() {
 #[test]
 fn the_default_render_is_the_golden_one() {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/default.yaml");
-    // Without the CRDs, which are golden files themselves.
+    // The CRDs are omitted because they have their own golden files.
     chart::assert_generated(&golden, &rendered(&json!({ "crds": { "enabled": false } })));
 }
 
@@ -129,7 +129,7 @@ fn each_capability_alone_makes_what_it_needs() {
     assert_eq!(Objects::render(&matrix::busy_alone()).names(), expected, "there are no policies to edit");
     expected.retain(|name| *name != "ClusterRole/belay-view" && *name != "ValidatingWebhookConfiguration/belay");
     expected.retain(|name| !name.starts_with("Service/belay-webhook-"));
-    assert_eq!(Objects::render(&matrix::cost_alone()).names(), expected, "no eviction is held, so none is asked about");
+    assert_eq!(Objects::render(&matrix::cost_alone()).names(), expected, "deletion costs need no eviction webhook");
 }
 
 #[test]
@@ -268,7 +268,7 @@ fn older_servers_are_refused_by_name() {
     }
 }
 
-/// The value with every float that is a whole number as an integer.
+/// Converts every float without a fractional part to an integer.
 fn whole_numbers(value: Value) -> Value {
     match value {
         Value::Number(number) => match number.as_f64() {
@@ -337,7 +337,7 @@ fn names_that_look_like_numbers_or_booleans_stay_text() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).expect("a manifest is UTF-8");
     for object in chart::parse(&text) {
-        // Helm reads YAML 1.1, where a bare `on` is true; a reader of YAML 1.2 would not notice.
+        // Helm reads YAML 1.1, in which an unquoted `on` is true. A YAML 1.2 parser would not detect that.
         assert!(object["metadata"]["name"].is_string());
         assert_eq!(object["metadata"]["labels"]["app.kubernetes.io/instance"], "123");
         assert_eq!(object["metadata"]["labels"]["app.kubernetes.io/name"], "1");
@@ -347,7 +347,7 @@ fn names_that_look_like_numbers_or_booleans_stay_text() {
     assert_eq!(bare, None);
 }
 
-/// `values` with what the pointer leads to taken away.
+/// Returns `values` without the key at the JSON pointer.
 fn without(values: &Value, pointer: &str) -> Value {
     let mut values = values.clone();
     let (parent, key) = pointer.rsplit_once('/').expect("a pointer has a slash");
@@ -362,23 +362,23 @@ fn every_value_has_an_effect() {
     let baseline = rendered(&everything);
     for row in documentation::rows() {
         let pointer = format!("/{}", row.path.replace('.', "/"));
-        // Where another value hides the effect, that one goes first.
+        // First remove any other value that would hide the effect.
         let before = match row.path.as_str() {
-            // The digest wins over it.
+            // The digest takes precedence over the tag.
             "image.tag" => without(&everything, "/image/digest"),
-            // Overrides of a preset that is not there are refused.
+            // Overrides for a preset that is not enabled are rejected.
             "busyHints.presets" => without(&everything, "/busyHints/presetOverrides"),
-            // There is another time for the Job while hints are on.
+            // The post-upgrade Job is not rendered while both Scale handovers and busy hints are enabled.
             "cleanup.onUpgrade" => without(&everything, "/busyHints/enabled"),
             path if path.starts_with("serviceMonitor.") => matrix::with_service_monitor(&everything),
-            // An issuer that nobody asks is refused.
+            // An issuerRef is rejected in other modes.
             "certs.mode" => without(&everything, "/certs/certManager/issuerRef"),
             "certs.existingSecret.name" => {
                 let mut values = everything.clone();
                 values["certs"] = matrix::existing_secret()["certs"].clone();
                 values
             }
-            // They contradict others of everything.
+            // These conflict with other values in `everything`.
             "evictionHold.scale.enabled" => json!({}),
             "consolidation.mode" | "consolidation.executeNodePools" | "consolidation.instanceTypes" => {
                 json!({ "consolidation": { "mode": "Execute", "executeNodePools": ["a"], "instanceTypes": "types" } })
@@ -386,17 +386,17 @@ fn every_value_has_an_effect() {
             "consolidation.interval" | "rbac.karpenterNamespace" => {
                 json!({ "consolidation": { "mode": "Advise", "interval": "5s" }, "rbac": { "karpenterNamespace": "a" } })
             }
-            // They are none of the chart's, which other tests go through.
+            // `everything` omits extra objects, because other tests check every rendered object.
             "extraObjects" => json!({ "extraObjects": [{ "apiVersion": "v1", "kind": "ConfigMap", "metadata": {} }] }),
             "admission.eviction.standby" => json!({ "admission": { "eviction": { "standby": "Never" } } }),
             _ => everything.clone(),
         };
         let mut changed = before.clone();
         if row.path == "evictionHold.defaultPolicy.namespaces" {
-            // An enabled default policy that covers nothing is refused.
+            // An enabled default policy without namespaces is rejected.
             changed["evictionHold"]["defaultPolicy"]["namespaces"] = json!(["shop"]);
         } else if row.path == "certs.existingSecret.name" {
-            // Without a name it is refused.
+            // An empty name is rejected.
             changed["certs"]["existingSecret"]["name"] = json!("other");
         } else if before.pointer(&pointer).is_some() {
             changed = without(&before, &pointer);
@@ -454,31 +454,31 @@ fn the_notes_say_how_to_opt_in_where_to_look_and_what_failure_means() {
         "evictionHold": { "defaultPolicy": { "enabled": true, "namespaces": ["shop"] } },
         "crds": { "keep": false },
     }));
-    for part in ["failurePolicy is Fail", "covered too in: shop", "belay.dev/handover=Off"] {
+    for part in ["failurePolicy is Fail", "without a HandoverPolicy in: shop", "belay.dev/handover=Off"] {
         assert!(strict.contains(part), "{part}: {strict}");
     }
     assert!(!strict.contains("kubectl delete crd"), "{strict}");
 
     let busy = notes(&matrix::busy_alone());
-    for part in ["\n  runner in ci\n  plain\n", "belay.dev/busy=true", "by the Job belay-cleanup"] {
+    for part in ["\n  runner in ci\n  plain\n", "belay.dev/busy=true", "the Job belay-cleanup"] {
         assert!(busy.contains(part), "{part}: {busy}");
     }
     assert!(!busy.contains("HandoverPolicy\n") && !default.contains("belay.dev/busy"), "{busy}");
 
     let cost = notes(&matrix::cost_alone());
-    for part in ["belay explain node NODE", "COST:.metadata.annotations.controller", "by the Job belay-cleanup"] {
+    for part in ["belay explain node NODE", "COST:.metadata.annotations.controller", "the Job belay-cleanup"] {
         assert!(cost.contains(part), "{part}: {cost}");
     }
     for part in ["kind: HandoverPolicy", "get evictionholds", "failurePolicy"] {
         assert!(!cost.contains(part), "{part}: {cost}");
     }
-    assert!(!default.contains("explain node") && default.contains("by the Job belay-cleanup"), "{default}");
+    assert!(!default.contains("explain node") && default.contains("the Job belay-cleanup"), "{default}");
     let mut strict = matrix::cost_alone();
     strict["admission"] = json!({ "binding": { "failurePolicy": "Fail" } });
     let strict = notes(&strict);
     assert!(strict.contains("admission.binding.failurePolicy is Fail") && strict.contains("scheduled"), "{strict}");
 
-    let unscraped = "BelayWebhookAbsent fires in ten minutes";
+    let unscraped = "BelayWebhookAbsent fires in 10 minutes";
     let alerts = json!({ "prometheusRule": { "enabled": true } });
     assert!(notes(&alerts).contains(unscraped) && !default.contains(unscraped));
     for monitor in ["podMonitor", "serviceMonitor"] {
@@ -497,7 +497,7 @@ fn the_notes_say_what_is_set_and_does_nothing() {
         json!({ "busyHints": { "presets": ["arc"] }, "evictionHold": { "defaultPolicy": { "namespaces": ["shop"] } } });
     let said = notes(&values);
     for key in ["busyHints.presets", "evictionHold.defaultPolicy.namespaces"] {
-        assert!(said.contains(&format!("NOTE: {key} is set and does nothing")), "{said}");
+        assert!(said.contains(&format!("NOTE: {key} has no effect")), "{said}");
     }
-    assert!(!notes(&json!({})).contains("does nothing"));
+    assert!(!notes(&json!({})).contains("has no effect"));
 }

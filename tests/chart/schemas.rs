@@ -1,4 +1,4 @@
-//! What Kubernetes from 1.33 to 1.37 makes of every render: its strict decoder knows every field, and none stands twice.
+//! Checks every render with the strict decoders of Kubernetes 1.33 to 1.37, which reject unknown and duplicate fields.
 
 use std::io::Write as _;
 use std::process::Stdio;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::chart;
 use crate::matrix;
 
-/// Kinds of other projects, which Kubernetes itself has not; `live.rs` has an API server look at them.
+/// Kinds that are not built into Kubernetes. `live.rs` validates them with a real API server.
 const OF_OTHERS: &[(&str, &str)] = &[
     ("monitoring.coreos.com/v1", "PodMonitor"),
     ("monitoring.coreos.com/v1", "ServiceMonitor"),
@@ -19,7 +19,7 @@ const OF_OTHERS: &[(&str, &str)] = &[
     ("cert-manager.io/v1", "Issuer"),
 ];
 
-/// What one version says of one object, see `tests/go/schemas/main.go`.
+/// The result of decoding one object with one Kubernetes version; see `tests/go/schemas/main.go`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Verdict {
@@ -30,7 +30,7 @@ struct Verdict {
     error: String,
 }
 
-/// Every version's verdicts on each manifest, with the version.
+/// Decodes each manifest with every Kubernetes version, and returns the results by version.
 fn judge(manifests: &[String]) -> Vec<(String, Vec<Vec<Verdict>>)> {
     let programs = programs::schemas().expect("the programs can be built");
     let judged = programs.into_iter().map(|(version, program)| {
@@ -41,7 +41,7 @@ fn judge(manifests: &[String]) -> Vec<(String, Vec<Vec<Verdict>>)> {
             .expect("the program starts");
         let mut input = child.stdin.take().expect("its input is ours");
         let output = std::thread::scope(|scope| {
-            // From a thread of its own, or both would wait for the other to read.
+            // Write from a separate thread, so that full pipes cannot deadlock the two processes.
             scope.spawn(move || {
                 for manifest in manifests {
                     let line = json!(manifest).to_string() + "\n";
@@ -87,7 +87,7 @@ fn a_field_that_a_version_has_not_or_that_stands_twice_is_refused() {
         assert_eq!(errors[2], "", "{version}");
     }
 
-    // The versions are what they say: a pod has the one field since 1.34, the other since 1.37.
+    // Confirm the decoders' versions: `hostnameOverride` was added in 1.34, and `evictionResponders` in 1.37.
     let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "web" }, "spec": { "containers": [] } });
     let with = |key: &str, value: Value| {
         let mut pod = pod.clone();

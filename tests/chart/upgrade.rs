@@ -1,7 +1,7 @@
-//! The upgrade from an earlier chart: the values that a team keeps are taken as they are, nothing that was installed goes,
-//! and no pod is restarted without a reason.
+//! Tests the upgrade from an earlier chart: existing values remain valid, no object is removed, and pods restart only
+//! for a known reason.
 //!
-//! `upgrade/manifest.yaml` is what an earlier chart rendered from `upgrade/values.yaml`, hooks left out.
+//! `upgrade/manifest.yaml` is the earlier chart's render of `upgrade/values.yaml`, without hooks.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,18 +13,18 @@ use serde_json::{Value, json};
 use crate::chart::{self, Objects};
 use crate::program;
 
-/// The namespace that the manifest is for.
+/// The namespace that the earlier manifest was rendered for.
 const NAMESPACE: &str = "earlier-system";
 
-/// What of a pod template may differ from the manifest's, and so restart every pod at the upgrade: the configuration file
-/// was rendered anew, and has more in it. Whoever adds a line says why that restart is due.
+/// The pod template fields that can differ from the earlier manifest. Each difference restarts all pods on upgrade, so
+/// document the reason for any entry that you add. The checksum differs because the configuration file has new keys.
 const DUE: &[&str] = &[
     "/metadata/annotations/checksum~1config",
-    // The default was less than what the first list of 50,000 pods takes.
+    // The earlier limit is too low for the initial list of 50,000 pods.
     "/spec/containers/0/resources/limits/memory",
 ];
 
-/// The same of environment variables: new ones, which programs of before do without.
+/// The environment variables that the earlier manifest does not set.
 const DUE_VARIABLES: &[&str] = &["BELAY_VALIDATING_CONFIGURATION", "BELAY_STANDBY_PODS"];
 
 fn folder() -> PathBuf {
@@ -36,18 +36,18 @@ fn values() -> Value {
     chart::parse(&text).remove(0)
 }
 
-/// The earlier chart's manifest.
+/// Reads the earlier chart's manifest.
 fn manifest() -> String {
     std::fs::read_to_string(folder().join("manifest.yaml")).expect("the manifest can be read")
 }
 
-/// What the present chart makes of the same values.
+/// Renders the current chart with the same values.
 fn present() -> Objects {
     let manifest = chart::template(&values(), &["--namespace", NAMESPACE, "--no-hooks"]);
     Objects::of(chart::parse(&manifest.unwrap_or_else(|error| panic!("the values are refused: {error}"))))
 }
 
-/// The template of a Deployment's pods, without what may differ.
+/// Returns a Deployment's pod template without the fields that can differ.
 fn template(deployment: &Value) -> Value {
     let mut template = deployment["spec"]["template"].clone();
     for pointer in DUE {
@@ -70,8 +70,8 @@ fn nothing_that_was_installed_goes_and_no_pod_differs_without_a_reason() {
     let mut compared = 0;
     for old in before.of_kind("Deployment") {
         let new = after.get("Deployment", old["metadata"]["name"].as_str().expect("a name"));
-        assert_eq!(new["spec"]["selector"], old["spec"]["selector"], "no API server takes another selector");
-        assert_eq!(template(new), template(old), "see DUE");
+        assert_eq!(new["spec"]["selector"], old["spec"]["selector"], "a Deployment's selector is immutable");
+        assert_eq!(template(new), template(old), "see ALLOWED_CHANGES");
         compared += 1;
     }
     assert_eq!(compared, 2);
@@ -85,12 +85,12 @@ fn the_program_reads_the_earlier_configuration() {
     assert_eq!(config.deletion_cost.node_pools, ["general"]);
 }
 
-/// A chart that renders the earlier manifest, whatever its values are.
+/// Writes a chart that renders the earlier manifest for any values.
 fn earlier_chart(folder: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(folder.join("templates"))?;
     let version = env!("CARGO_PKG_VERSION");
     std::fs::write(folder.join("Chart.yaml"), format!("apiVersion: v2\nname: belay\nversion: {version}\n"))?;
-    // It has nothing in it that Helm would take for a template.
+    // The manifest contains no template syntax.
     std::fs::write(folder.join("templates/all.yaml"), manifest())
 }
 
@@ -102,7 +102,7 @@ async fn deployments(ns: &Namespace) -> anyhow::Result<Vec<Value>> {
     Ok(items)
 }
 
-/// The revisions of the Deployments' rollouts, once their controller has seen the last change.
+/// Returns the Deployments' rollout revisions, after the Deployment controller has observed the last change.
 async fn revisions(ns: &Namespace) -> anyhow::Result<Vec<String>> {
     ns.eventually("the Deployments are observed", Duration::from_secs(30), async || {
         let mut revisions = Vec::new();
@@ -134,11 +134,11 @@ fn an_upgrade_restarts_the_pods_for_a_changed_configuration_and_for_nothing_else
         let before = revisions(ns).await?;
         ensure!(before == ["1", "1"], "{before:?}");
 
-        // That lacks the keys that are new.
+        // `--reuse-values` omits the keys that are new.
         let reused = [&["upgrade"], &here[..], &[&present, "--reuse-values", "--dry-run=server"]].concat();
         cluster.helm(reused).ok().await?;
 
-        // As docs/upgrade.md says.
+        // The command from docs/operations/upgrade.md.
         let upgrade = [&["upgrade"], &here[..], &[&present, "--reset-then-reuse-values"]].concat();
         cluster.helm(upgrade).ok().await?;
         let text = cluster.kubectl(["get", "configmap", "earlier-config", "-n", NAMESPACE, "-o", "json"]).ok().await?;
@@ -150,7 +150,7 @@ fn an_upgrade_restarts_the_pods_for_a_changed_configuration_and_for_nothing_else
 
         cluster.helm([&["uninstall", "--wait"], &here[..]].concat()).ok().await?;
         cluster.kubectl(["delete", "namespace", NAMESPACE, "--wait=false"]).ok().await?;
-        // The namespace of this test stays free of all that.
+        // The test's own namespace is not affected.
         ensure!(json!(ns.list("deployments").await?) == json!([]));
         Ok(())
     });

@@ -1,25 +1,26 @@
-//! The alerts: that Prometheus accepts them, that each has a runbook, and that the values change them.
+//! Tests that Prometheus accepts the alerts, that each has a runbook, and that values can change them.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::{assert_served, operations, prometheus};
+use super::{assert_served, prometheus, read_page};
 use crate::chart::{self, Objects};
 
-/// The rules of a release with these values of `prometheusRule`, as a rule file.
+const RUNBOOKS: &str = "operations/runbooks.md";
+
+/// Renders the alerts with these `prometheusRule` values, as a rule file.
 pub(super) fn rules(values: &Value) -> Value {
     let mut values = json!({ "prometheusRule": values });
     values["prometheusRule"]["enabled"] = json!(true);
     json!({ "groups": Objects::render(&values).get("PrometheusRule", "belay")["spec"]["groups"] })
 }
 
-/// The alerts of a rule file.
+/// Returns the alerts in a rule file.
 pub(super) fn alerts(rules: &Value) -> Vec<Value> {
     rules["groups"][0]["rules"].as_array().expect("a group has rules").clone()
 }
 
-/// The name of an alert.
 pub(super) fn name(alert: &Value) -> &str {
     alert["alert"].as_str().expect("an alert has a name")
 }
@@ -42,16 +43,16 @@ fn every_alert_says_what_is_wrong_how_bad_it_is_and_where_to_read_on() {
         assert!(text("summary").ends_with('.') && !text("summary").contains("{{"), "{alert}");
         assert!(text("description").len() > text("summary").len(), "{alert}");
         let anchor = name(&alert).to_lowercase();
-        assert_eq!(text("runbook_url"), format!("docs/operations.md#{anchor}"));
+        assert_eq!(text("runbook_url"), format!("docs/{RUNBOOKS}#{anchor}"));
     }
 }
 
-/// The runbooks of the page: headings of alerts and what stands below each.
+/// Returns the heading and text of each `## AlertName` section of the runbook page.
 fn runbooks() -> Vec<(String, String)> {
-    let page = operations();
-    let section = page.split("\n## Alerts\n").nth(1).and_then(|rest| rest.split("\n## ").next()).expect("a section");
-    let parts = section.split("\n### ").skip(1).filter_map(|part| part.split_once('\n'));
-    parts.map(|(heading, text)| (heading.to_owned(), text.to_owned())).collect()
+    let page = read_page(RUNBOOKS);
+    let sections = page.split("\n## ").skip(1).filter_map(|section| section.split_once('\n'));
+    let alerts = sections.filter(|(heading, _)| heading.starts_with("Belay") && !heading.contains(' '));
+    alerts.map(|(heading, text)| (heading.to_owned(), text.to_owned())).collect()
 }
 
 #[test]
@@ -60,7 +61,7 @@ fn every_alert_has_a_runbook_and_the_other_way_round() {
     let alerts: Vec<&str> = rules.iter().map(name).collect();
     let runbooks = runbooks();
     let headings: Vec<&str> = runbooks.iter().map(|(heading, _)| heading.as_str()).collect();
-    assert_eq!(headings, alerts, "the headings below Alerts in docs/operations.md, in the order of files/alerts.yaml");
+    assert_eq!(headings, alerts, "the headings in docs/{RUNBOOKS} must follow the order of files/alerts.yaml");
     for (heading, text) in &runbooks {
         for part in ["**Meaning.**", "**Impact.**", "**Look at**", "**Do**"] {
             assert!(text.contains(part), "{heading} has no {part}");
@@ -70,7 +71,7 @@ fn every_alert_has_a_runbook_and_the_other_way_round() {
 
 #[test]
 fn the_table_of_alerts_shows_what_the_rules_say() {
-    let page = operations();
+    let page = read_page(RUNBOOKS);
     for alert in alerts(&rules(&json!({}))) {
         let name = name(&alert);
         let row = page.lines().find(|line| line.starts_with(&format!("| [{name}](#{}) |", name.to_lowercase())));
@@ -84,7 +85,7 @@ fn the_table_of_alerts_shows_what_the_rules_say() {
 
 #[test]
 fn the_command_of_the_page_prints_a_rule_file_of_the_release() {
-    let page = operations();
+    let page = read_page("operations/monitoring.md");
     let command = page.lines().find_map(|line| line.strip_prefix("helm template belay charts/belay "));
     let (arguments, rest) = command.and_then(|line| line.split_once(" | ")).expect("the page has the command");
     assert!(rest.starts_with("yq .spec > "), "{rest}");
@@ -94,7 +95,7 @@ fn the_command_of_the_page_prints_a_rule_file_of_the_release() {
     let output = chart::helm(&words, &json!({}));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let object = chart::parse(std::str::from_utf8(&output.stdout).expect("it is UTF-8")).remove(0);
-    assert_eq!(object["spec"], rules(&json!({})), "what Prometheus reads, of a release belay in belay-system");
+    assert_eq!(object["spec"], rules(&json!({})), "the rule file of the Helm release belay in belay-system");
 }
 
 #[test]

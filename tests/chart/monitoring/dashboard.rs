@@ -1,4 +1,4 @@
-//! The dashboard: that its expressions are Prometheus', that it shows every metric, and that Grafana finds it.
+//! Tests that the dashboard's expressions are valid, that it shows every metric, and that Grafana can discover it.
 
 use std::collections::BTreeSet;
 
@@ -7,20 +7,20 @@ use serde_json::{Value, json};
 use super::{assert_served, family, prometheus, served};
 use crate::chart::{self, Objects};
 
-/// What Grafana puts in for a variable of its own, where it stands for no text.
+/// A built-in Grafana variable that appears outside strings, and a value to substitute so that expressions parse.
 const RATE_INTERVAL: (&str, &str) = ("$__rate_interval", "2m");
 
 fn dashboard() -> Value {
     serde_json::from_str(&chart::read("files/dashboard.json")).expect("the dashboard is JSON")
 }
 
-/// The panels of a dashboard, without the headings of its rows.
+/// Returns a dashboard's panels, excluding row headings.
 fn panels(dashboard: &Value) -> Vec<&Value> {
     let panels = dashboard["panels"].as_array().expect("there are panels");
     panels.iter().filter(|panel| panel["type"] != "row").collect()
 }
 
-/// The expressions of a panel, as they reach Prometheus.
+/// Returns a panel's expressions as Prometheus receives them.
 fn expressions(panel: &Value) -> Vec<String> {
     let targets = panel["targets"].as_array().unwrap_or_else(|| panic!("{} asks nothing", panel["title"]));
     let texts = targets.iter().map(|target| target["expr"].as_str().expect("a target has an expression"));
@@ -36,7 +36,7 @@ fn every_expression_parses_and_asks_for_what_is_served() {
     assert_eq!(answer.wrong, [] as [String; 0]);
     assert_served(&answer.asked);
 
-    // One dashboard is for all releases: each of its metrics is chosen by the variables.
+    // One dashboard serves all Helm releases, so every selector must filter by the dashboard variables.
     for (expression, selectors) in expressions.iter().zip(&answer.asked) {
         for selector in selectors.iter().filter(|selector| selector.metric.starts_with("belay_")) {
             let chosen = ["namespace", "job"].iter().all(|label| selector.labels.iter().any(|one| one == label));
@@ -69,9 +69,9 @@ fn what_the_api_servers_count_shows_from_its_first_step_on() {
             assert_eq!(answer.wrong, [] as [String; 0]);
             answer.firing[0].len()
         };
-        assert_eq!(alert("_x18 2x2", "1x20"), 1, "{title}: the series begins with the step");
-        assert_eq!(alert("0x10 2x10", "1x20"), 0, "{title}: that was five minutes ago");
-        assert_eq!(alert("2x2 _x16 2x2", "1x2 _x16 1x2"), 0, "{title}: Prometheus was away");
+        assert_eq!(alert("_x18 2x2", "1x20"), 1, "{title}: the series starts with the increment");
+        assert_eq!(alert("0x10 2x10", "1x20"), 0, "{title}: the increment was five minutes ago");
+        assert_eq!(alert("2x2 _x16 2x2", "1x2 _x16 1x2"), 0, "{title}: Prometheus was unavailable");
     }
 }
 

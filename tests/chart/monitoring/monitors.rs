@@ -1,10 +1,10 @@
-//! The PodMonitor and the ServiceMonitor: that either finds the metrics of both components, and only those.
+//! Tests that the PodMonitor and the ServiceMonitor each scrape exactly the two components.
 
 use serde_json::{Value, json};
 
 use crate::chart::Objects;
 
-/// Whether labels have everything that a selector asks for.
+/// Returns whether the labels match the selector.
 fn selects(selector: &Value, labels: &Value) -> bool {
     selector.as_object().expect("a selector").iter().all(|(key, value)| labels[key] == *value)
 }

@@ -1,8 +1,8 @@
-//! Which alerts fire on which series: Prometheus' engine evaluates all of them on each scene, so an alert that fires beside
-//! the one that is meant shows as well.
+//! Tests which alerts fire for which series. Prometheus's engine evaluates all alerts on each scene, so an unexpected
+//! alert also fails the test.
 //!
-//! A scene is an hour and a little, with a sample every 30 s, as `tests/go/promql/main.go` reads it. What a scene does not
-//! change is as on a day without trouble.
+//! A scene is 65 minutes of samples at 30 s intervals, in the format of `tests/go/promql/main.go`. Metrics that a scene
+//! does not override have healthy values.
 
 use std::collections::BTreeSet;
 
@@ -11,33 +11,33 @@ use serde_json::{Value, json};
 use super::alerts::{alerts, name, rules};
 use super::prometheus;
 
-/// Longer than every `for`, and than what the alerts look back.
+/// The length of a scene, which exceeds every `for` duration and lookback window.
 const MINUTES: u32 = 65;
 
-/// Seconds since 1970 at the end of a scene.
+/// The Unix time at the end of a scene.
 const END: u32 = MINUTES * 60;
 
-/// The labels of the release's targets, of whichever pod.
+/// The target labels that all of Belay's pods share.
 const RELEASE: &str = r#"namespace="belay-system",job="belay-system/belay","#;
 
-/// Those of an API server.
+/// The target labels of an API server.
 const API_SERVER: &str = r#"job="apiserver",instance="10.0.0.1:6443","#;
 
-/// Those of another one, which is not there on a day without trouble.
+/// The target labels of a second API server, which the healthy baseline does not include.
 const OTHER_API_SERVER: &str = r#"job="apiserver",instance="10.0.0.2:6443","#;
 
-/// A series by its metric, its labels besides the release's or the API server's, and its values as promtool writes them.
+/// Formats a series of Belay or the API server. `values` uses promtool's notation.
 fn series(metric: &str, labels: &str, values: &str) -> String {
     let target = if metric.starts_with("apiserver_") { API_SERVER } else { RELEASE };
     of(target, metric, labels, values)
 }
 
-/// The same of any target.
+/// Formats a series with the given target labels.
 fn of(target: &str, metric: &str, labels: &str, values: &str) -> String {
     format!("{metric}{{{target}{labels}}} {values}")
 }
 
-/// What Prometheus scrapes while all is well.
+/// Returns the series of a healthy installation.
 fn healthy() -> Vec<String> {
     let leader = |pod: &str, leads: u8| series("belay_leader", &format!("pod=\"{pod}\""), &format!("{leads}x130"));
     let mut all = vec![leader("controller-1", 1), leader("controller-2", 0), leader("webhook-1", 0)];
@@ -74,7 +74,7 @@ fn healthy() -> Vec<String> {
     all
 }
 
-/// That day, but for the metrics that these series are of.
+/// Returns the healthy baseline, with each metric that appears in `changes` replaced by those series.
 fn scene(changes: &[String]) -> Value {
     let metric = |series: &str| series.split('{').next().unwrap_or_default().to_owned();
     let told: BTreeSet<String> = changes.iter().map(|series| metric(series)).collect();
@@ -84,7 +84,7 @@ fn scene(changes: &[String]) -> Value {
     json!({ "series": all, "minutes": MINUTES })
 }
 
-/// A scene in which just this alert fires, once, with these words in its description.
+/// A scene in which exactly one alert fires, and the phrases that its description must contain.
 struct Firing {
     alert: &'static str,
     series: Vec<String>,
@@ -95,7 +95,7 @@ fn firing(alert: &'static str, says: &'static [&'static str], metric: &str, labe
     Firing { alert, series: vec![series(metric, labels, values)], says }
 }
 
-/// A certificate that lives for so many hours, of which so many are left at the end of the scene.
+/// Returns the series of a certificate with a lifetime of `lives` hours, of which `left` remain at the end.
 fn certificate(role: &str, lives: i64, left: i64) -> [String; 2] {
     let labels = format!(r#"pod="some-pod",role="{role}""#);
     let end = i64::from(END) + left * 3600;
@@ -105,7 +105,7 @@ fn certificate(role: &str, lives: i64, left: i64) -> [String; 2] {
 }
 
 fn counters() -> Vec<Firing> {
-    // The first step of a counter of the API server, whose series begins with it.
+    // An API server counter's series starts with its first increment.
     let first = "_x125 2x5";
     let open = "apiserver_admission_webhook_fail_open_count";
     let rejected = "apiserver_admission_webhook_rejection_count";
@@ -120,18 +120,18 @@ fn counters() -> Vec<Firing> {
     vec![
         firing("BelayFailedOpen", &["for 2 evictions"], open, evictions, first),
         firing("BelayFailedOpen", &["unprotected"], open, evictions, "7x125 9x5"),
-        firing("BelayFailedClosed", &["eviction.hold.belay.dev", "refused 2 requests"], rejected, error, first),
+        firing("BelayFailedClosed", &["eviction.hold.belay.dev", "rejected 2 requests"], rejected, error, first),
         firing("BelayFailedClosed", &["Ignore"], rejected, error, "7x125 9x5"),
         firing(
             "BelayPodsMissed",
-            &["no answer from arc-runner.busy.belay.dev"],
+            &["no response from arc-runner.busy.belay.dev"],
             open,
             r#"name="arc-runner.busy.belay.dev",type="admit""#,
             "0+1x130",
         ),
         firing(
             "BelayPodsMissed",
-            &["no answer from binding.cost.belay.dev"],
+            &["no response from binding.cost.belay.dev"],
             open,
             r#"name="binding.cost.belay.dev",type="admit""#,
             "_x100 1+1x30",
@@ -146,7 +146,7 @@ fn counters() -> Vec<Firing> {
             says: &["for 2 evictions"],
         },
         firing("BelayUnsynced", here, reviews, r#"pod="webhook-1",reason="NotSynced""#, step),
-        // A replica that has just begun, before its first scrape.
+        // A new replica incremented the counter before its first scrape.
         firing("BelayUnsynced", here, reviews, r#"pod="webhook-2",reason="NotSynced""#, "_x125 3x5"),
         firing("BelayOverloaded", &["(TimedOut)"], unserved, r#"pod="webhook-1",reason="TimedOut""#, step),
         firing("BelayOverloaded", &["(Overloaded)", "Add replicas"], unserved, r#"reason="Overloaded""#, step),
@@ -161,20 +161,20 @@ fn counters() -> Vec<Firing> {
         firing("BelayNotTrusted", here, "belay_webhook_handshake_failures_total", r#"reason="PeerRefused""#, step),
         firing(
             "BelayWritesRefused",
-            &["writes of Pod by", "(Forbidden)"],
+            &["Pod writes from Belay", "(Forbidden)"],
             writes,
             r#"kind="Pod",result="Forbidden""#,
             step,
         ),
         firing(
             "BelayWritesRefused",
-            &["EvictionHolds by the webhook", "(Refused)"],
+            &["EvictionHold writes by the webhook", "(Refused)"],
             records,
             r#"result="Refused""#,
             step,
         ),
-        firing("BelayQueueFull", &["EvictionHolds of Belay"], records, r#"result="QueueFull""#, step),
-        firing("BelayQueueFull", &["Events of Belay"], writes, r#"kind="Event",result="QueueFull""#, step),
+        firing("BelayQueueFull", &["EvictionHold writes"], records, r#"result="QueueFull""#, step),
+        firing("BelayQueueFull", &["Event writes"], writes, r#"kind="Event",result="QueueFull""#, step),
         firing("BelayHandoverFailed", &["ended as Expired"], "belay_handovers_total", r#"outcome="Expired""#, step),
         firing("BelayDeadlinePassed", here, reviews, r#"reason="DeadlinePassed""#, step),
         firing("BelayStateUnknown", here, reviews, r#"reason="PodStateUnknown""#, step),
@@ -219,7 +219,7 @@ fn gauges() -> Vec<Firing> {
         ),
         firing(
             "BelayProbeUnknown",
-            &["leads in belay-system", "belay probe"],
+            &["has a leader in belay-system", "belay probe"],
             "belay_probe_last_reached_timestamp_seconds",
             r#"pod="webhook-1""#,
             "0x130",
@@ -230,13 +230,13 @@ fn gauges() -> Vec<Firing> {
             series: vec![slow("0.16384", "0x130"), slow("0.32768", "0+1x130"), slow("+Inf", "0+1x130")],
             says: &["/validate/eviction", "326ms"],
         },
-        expiring("BelayCertificateExpires", &["belay-system/some-pod is valid for 23h"], "Leaf", 7 * 24, 23),
-        expiring("BelayCertificateExpires", &["valid for 4h"], "Leaf", 24, 4),
-        expiring("BelayCertificateExpires", &["valid for 23h"], "Leaf", 90 * 24, 23),
+        expiring("BelayCertificateExpires", &["belay-system/some-pod expires in 23h"], "Leaf", 7 * 24, 23),
+        expiring("BelayCertificateExpires", &["expires in 4h"], "Leaf", 24, 4),
+        expiring("BelayCertificateExpires", &["expires in 23h"], "Leaf", 90 * 24, 23),
         expiring("BelayAuthorityExpires", &["29d"], "Authority", 365 * 24, 29 * 24),
         expiring("BelayAuthorityExpires", &["5d"], "Authority", 30 * 24, 5 * 24),
-        nobody("1x120 0x10", "0x130", &["0 controllers of Belay in belay-system"]),
-        nobody("1x130", "0x120 1x10", &["2 controllers"]),
+        nobody("1x120 0x10", "0x130", &["0 leaders in belay-system"]),
+        nobody("1x130", "0x120 1x10", &["2 leaders"]),
         firing(
             "BelayBlind",
             &["cannot watch EphemeralRunner.actions.github.com"],
@@ -246,15 +246,15 @@ fn gauges() -> Vec<Firing> {
         ),
         firing(
             "BelayHoldNearDeadline",
-            &["ends in 1m 40s"],
+            &["expires in 1m 40s"],
             deadline,
             r#"pod="controller-1""#,
             &format!("{}x130", END + 100),
         ),
-        Firing { alert: "BelayHoldNearDeadline", series: vec![stale], says: &["ends in -1m 0s"] },
+        Firing { alert: "BelayHoldNearDeadline", series: vec![stale], says: &["expires in -1m 0s"] },
         firing(
             "BelayStoodDown",
-            &["of 2 objects", "ReplicaSet"],
+            &["for 2 objects", "ReplicaSet"],
             "belay_deletion_cost_stood_down",
             r#"pod="controller-1",kind="ReplicaSet""#,
             "0x5 2x125",
@@ -284,14 +284,14 @@ fn each_alert_fires_when_it_is_meant_to_and_no_other_one_with_it() {
     assert_eq!(tried, all.iter().map(name).collect(), "every alert is seen to fire");
 }
 
-/// The scenes of one cluster beside a quiet one, with a label that says which.
+/// Runs each scene alongside a healthy cluster, distinguished by the `cluster` label.
 #[test]
 fn clusters_under_one_prometheus_are_kept_apart() {
     let of_cluster = |cluster: &str, series: &[String]| -> Vec<String> {
         series.iter().map(|one| one.replacen('{', &format!("{{cluster=\"{cluster}\","), 1)).collect()
     };
     let quiet = of_cluster("quiet", &healthy());
-    // Where another cluster has the metric, it is not absent.
+    // `absent` does not fire while another cluster has the metric.
     let cases = counters().into_iter().chain(gauges()).filter(|case| case.alert != "BelayWebhookAbsent");
     let cases: Vec<Firing> = cases.collect();
     let beside = |series: &[String]| {
@@ -317,13 +317,13 @@ fn clusters_under_one_prometheus_are_kept_apart() {
     }
 }
 
-/// Counters that Prometheus did not see for a while, which did not move.
+/// Returns scenes in which an unchanged counter reappears after a gap in scraping.
 fn unseen() -> Vec<(&'static str, Vec<String>)> {
     let open = "apiserver_admission_webhook_fail_open_count";
     let rejected = "apiserver_admission_webhook_rejection_count";
     vec![
         (
-            "calls that failed before Prometheus was away for a while",
+            "calls that failed before a Prometheus outage",
             vec![
                 of(API_SERVER, "up", "", "1x90 _x25 1x14"),
                 series(open, r#"name="eviction.hold.belay.dev""#, "7x90 _x25 7x14"),
@@ -343,7 +343,7 @@ fn unseen() -> Vec<(&'static str, Vec<String>)> {
             ],
         ),
         (
-            "what replicas let pass before Prometheus was away for a while",
+            "unchecked evictions before a Prometheus outage",
             vec![
                 of(RELEASE, "up", r#"pod="webhook-1""#, "1x90 _x25 1x14"),
                 series("belay_eviction_reviews_total", r#"pod="webhook-1",reason="NotSynced""#, "3x90 _x25 3x14"),
@@ -361,20 +361,20 @@ fn nothing_fires_on_what_is_no_trouble() {
     let deadline = "belay_hold_next_deadline_timestamp_seconds";
     let leads = |pod: &str, values: &str| series("belay_leader", &format!("pod=\"{pod}\""), values);
     let mut quiet = vec![
-        ("a day without trouble", vec![]),
+        ("a healthy installation", vec![]),
         ("a hold with time left", one(deadline, r#"pod="controller-1""#, &format!("{}x130", END + 300))),
         (
-            "what a former leader knew last",
+            "stale gauges of a former leader",
             vec![
                 series(deadline, r#"pod="controller-2""#, "10x130"),
                 series("belay_probe_reached", r#"pod="controller-2""#, "0x130"),
                 series("belay_deletion_cost_stood_down", r#"pod="controller-2",kind="Node""#, "5x130"),
             ],
         ),
-        ("a lead that moves", vec![leads("controller-1", "1x60 0x70"), leads("controller-2", "0x59 1x70")]),
+        ("a leader change", vec![leads("controller-1", "1x60 0x70"), leads("controller-2", "0x59 1x70")]),
         ("a probe that fails once", one("belay_probe_reached", r#"pod="controller-1""#, "1x100 0x2 1x28")),
         (
-            "a controller that has just begun to lead, and has not asked yet",
+            "a new leader that has not probed yet",
             vec![
                 leads("controller-1", "_x110 1x20"),
                 series("belay_probe_last_reached_timestamp_seconds", r#"pod="webhook-1""#, "0x130"),
@@ -382,7 +382,7 @@ fn nothing_fires_on_what_is_no_trouble() {
         ),
         ("a watch that fails for a moment", one("belay_watch_failing", r#"kind="pods""#, "0x125 1x5")),
         (
-            "holds, which are rejections that are meant",
+            "holds, which are intended rejections",
             one(
                 "apiserver_admission_webhook_rejection_count",
                 r#"name="eviction.hold.belay.dev",error_type="no_error",rejection_code="429""#,
@@ -416,7 +416,7 @@ fn nothing_fires_on_what_is_no_trouble() {
     ];
     quiet.extend(unseen());
     let mut scenes: Vec<Value> = quiet.iter().map(|(_, series)| scene(series)).collect();
-    // Another release has every trouble at once, which is its own alerts' business.
+    // Every failure in another Helm release must not fire this release's alerts.
     let elsewhere = counters().into_iter().chain(gauges()).flat_map(|case| case.series);
     let elsewhere = elsewhere.filter(|series| series.contains("namespace="));
     let elsewhere: BTreeSet<String> = elsewhere
