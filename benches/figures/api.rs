@@ -1,7 +1,7 @@
-//! The real `belay webhook`, of this release build, at an API server that lists as many pods as is asked for.
+//! Runs the release build of `belay webhook` against a fake API server with any number of pods.
 //!
-//! The API server is one of this program's own, on the loopback: it answers lists page by page, and opens watches on
-//! which nothing happens. A real one takes minutes to be filled, and its own work would be measured as well.
+//! The fake runs in this process, on the loopback interface. It serves paginated lists and idle watches. A real API
+//! server takes minutes to populate, and its own work would affect the measurements.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -36,18 +36,18 @@ use crate::memory::environment;
 use crate::process::{Folder, Process, free_address};
 use crate::reviews::{Workload, recorded_creation, unbound_pod};
 
-/// As many objects of a list as kube asks for at once.
+/// The page size that kube requests.
 const PAGE: usize = 500;
 
 const PODS: &str = "/api/v1/pods";
 
-/// So many pods of each page change from one list to the next: one in a hundred, in the time in which a watch is lost.
+/// Pods per page that change between two lists: 1% of the pods change while the watch is down.
 const CHANGED: usize = 5;
 
-/// Names another build of the program to be measured.
+/// The environment variable that selects another `belay` binary to measure.
 const PROGRAM: &str = "BELAY_BIN";
 
-/// What an API server says where it has forgotten the version from which a watch goes on.
+/// The API server's response to a watch whose resource version has expired.
 const GONE: &str = concat!(
     r#"{"type":"ERROR","object":{"kind":"Status","apiVersion":"v1","status":"Failure","#,
     r#""message":"too old resource version","reason":"Expired","code":410}}"#,
@@ -56,23 +56,23 @@ const GONE: &str = concat!(
 
 pub(crate) struct Api {
     pub(crate) folder: Folder,
-    /// Who signs the webhook's certificate.
+    /// The CA that signs the webhook's certificate.
     pub(crate) authority: CertificateDer<'static>,
     store: Arc<Store>,
     _runtime: tokio::runtime::Runtime,
 }
 
-/// What is served.
+/// The fake API server's state.
 struct Store {
     /// Pages of a list, or a single object, by path.
     pages: BTreeMap<String, Vec<Bytes>>,
-    /// The pages of every other list of pods.
+    /// The pages that every second pod list returns.
     changed: Vec<Bytes>,
-    /// How many lists of pods have begun.
+    /// The number of pod lists started.
     lists: AtomicUsize,
-    /// Ends the watch of pods.
+    /// Expires the pod watch.
     expire: Notify,
-    /// When the last list of pods began, and when the watch behind it: by then the list has been taken in.
+    /// Start times of the last pod list and of the watch after it. The watch starts once the list is processed.
     listed: Mutex<(Option<Timestamp>, Option<Timestamp>)>,
 }
 
@@ -91,10 +91,10 @@ impl Webhook {
 
 impl Api {
     pub(crate) fn start(size: Size) -> anyhow::Result<Self> {
-        // One sends pages while the other answers the read of a pod.
+        // One thread sends pages while the other serves live pod reads.
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         let now = Clock::wall();
-        let ca: CaSecret = plan(None, &[], now).apply(None, "benchmark", now)?.context("no authority was made")?;
+        let ca: CaSecret = plan(None, &[], now).apply(None, "benchmark", now)?.context("no CA was generated")?;
         let pages = pages(size, &ca);
         let changed = pages[PODS].iter().map(|page| with_unready_pods(page)).collect::<anyhow::Result<_>>()?;
         let (lists, expire, listed) = (AtomicUsize::new(0), Notify::new(), Mutex::default());
@@ -105,7 +105,7 @@ impl Api {
         });
         let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))?;
         let address = listener.local_addr()?;
-        // As Go's servers do. A socket that is gone says so at the next read.
+        // Go servers also set TCP_NODELAY. If the socket is closed, the next read reports it.
         let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
         runtime.spawn(async move { axum::serve(listener, router).await });
         let folder = Folder::new("api")?;
@@ -137,11 +137,11 @@ impl Api {
         Ok(Webhook { process, port: listen.port(), admin })
     }
 
-    /// Has the webhook list all pods anew; from when to when it did.
+    /// Forces the webhook to re-list all pods, and returns the time span of the list.
     pub(crate) fn relist(&self, webhook: &mut Webhook) -> anyhow::Result<Range<Timestamp>> {
         *self.store.listed.lock() = (None, None);
         self.store.expire.notify_one();
-        webhook.process.until("the pods are listed anew", || {
+        webhook.process.until("the pods are re-listed", || {
             let (list, watch) = *self.store.listed.lock();
             Some(list?..watch?)
         })
@@ -205,14 +205,14 @@ fn list(objects: impl IntoIterator<Item = Value>) -> Vec<Bytes> {
     pages
 }
 
-/// A page of pods, some of which are not ready any more; none of the last one, which has those that requests are about.
+/// Marks some pods of a page as not ready. Skips the last page, which has the pods that the requests refer to.
 fn with_unready_pods(page: &[u8]) -> anyhow::Result<Bytes> {
     let page = std::str::from_utf8(page)?;
     let count = if page.contains(r#""continue":"""#) { 0 } else { CHANGED };
     Ok(page.replacen(r#""status":"True""#, r#""status":"False""#, count).into())
 }
 
-/// A pod with all that decisions do not read: most of what comes over the wire.
+/// Adds the fields that decisions do not read. They make up most of a pod's size on the wire.
 fn whole(mut pod: Value, recorded: &Value) -> Value {
     let node = pod["spec"]["nodeName"].take();
     pod["spec"] = recorded["spec"].clone();

@@ -1,5 +1,5 @@
-//! The yardsticks beside those of the commit that the promises name: a ratio also improves where what it is divided by
-//! gets worse. That commit's own benchmark is run, built from its source with the same compiler.
+//! Compares the bare handler and full ranking with the first release (`78c12ca`). Other targets are ratios to these two,
+//! and a ratio also improves if its denominator gets slower. That commit's benchmark is built with the same compiler.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -13,10 +13,10 @@ use crate::memory::environment;
 use crate::process::{Process, given};
 use crate::table::{Table, Turns};
 
-/// Names that benchmark's program.
+/// The environment variable with the path of the first release's benchmark.
 const FIGURES: &str = "BELAY_BASELINE_FIGURES";
 
-/// Each takes seconds, and is a median itself.
+/// Few rounds suffice: each takes seconds and is already a median.
 const TURNS_OF_RANKING: usize = 3;
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
@@ -29,7 +29,7 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
         || ranking(&program, &["costs"]),
     )?;
     let (now, then) = turns.medians();
-    let row = format!("rank everything from nothing: {now:.1} ms; at `78c12ca`: {then:.1} ms");
+    let row = format!("full ranking: {now:.1} ms; at `78c12ca`: {then:.1} ms");
     table.at_most(&row, turns.ratio(), 1.0, "times as long");
     Ok(())
 }
@@ -42,12 +42,12 @@ fn bare_handler(program: &Path, table: &mut Table) -> anyhow::Result<()> {
     let then = Target { port: server.ports()?.1, path: "/bare", body: load.bare.body.clone() };
     let turns = Turns::take(MANY_TURNS, || load.bare.saturated(), || then.saturated())?;
     let (now, then) = turns.medians();
-    let row = format!("the bare handler at saturation: {now:.0} requests/s; at `78c12ca`: {then:.0}");
+    let row = format!("bare handler at saturation: {now:.0} requests/s; at `78c12ca`: {then:.0}");
     table.at_least(&row, turns.ratio(), 1.0, "times as many");
     Ok(())
 }
 
-/// The milliseconds in the row of a program's table that is about ranking from nothing.
+/// Runs a benchmark binary and returns its time for a full ranking, in milliseconds.
 fn ranking(program: &Path, args: &[&str]) -> anyhow::Result<f64> {
     let output = Command::new(program).args(args).output();
     let output = output.with_context(|| format!("cannot run {}", program.display()))?;
@@ -55,5 +55,5 @@ fn ranking(program: &Path, args: &[&str]) -> anyhow::Result<f64> {
     let text = String::from_utf8_lossy(&output.stdout);
     let row = text.lines().find(|row| row.starts_with("| rank 5000 nodes and 150000 pods from nothing"));
     let millis = row.and_then(|row| row.split('|').nth(2)?.trim().strip_suffix(" ms")?.parse().ok());
-    millis.with_context(|| format!("{} says nothing of ranking: {text}", program.display()))
+    millis.with_context(|| format!("{} printed no ranking time: {text}", program.display()))
 }

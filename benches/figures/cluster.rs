@@ -1,4 +1,4 @@
-//! A large cluster, as the API server would tell it: objects as JSON, read and projected as the program does.
+//! A large synthetic cluster. Objects are generated as JSON, then parsed and projected as in the `belay` binary.
 
 use belay_cluster::cache::costs::{CostSink, Costs, Pair};
 use belay_cluster::cache::index::{Index, IndexSink, SeenNode};
@@ -14,18 +14,18 @@ use jiff::{SignedDuration, Timestamp};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-/// When the cluster is looked at.
+/// Returns the fixed current time of the benchmarks.
 pub(crate) fn now() -> Timestamp {
     Timestamp::from_second(1_796_047_200).unwrap_or_default()
 }
 
-/// So many pods, thirty on a node, thirty in a ReplicaSet; every third ReplicaSet is spread over three zones.
+/// A cluster's size, with 30 pods per node and per ReplicaSet. Every third ReplicaSet is spread over three zones.
 #[derive(Clone, Copy)]
 pub(crate) struct Size {
     pub(crate) pods: usize,
 }
 
-/// What is usual on a node of middle size, and in a Deployment.
+/// Pods per node and per ReplicaSet. This is typical of a mid-size node and of a Deployment.
 const EACH: usize = 30;
 
 impl Size {
@@ -37,7 +37,7 @@ impl Size {
         self.pods.div_ceil(EACH)
     }
 
-    /// The node of a pod: a ReplicaSet's pods lie on thirty nodes.
+    /// Returns the index of a pod's node. A ReplicaSet's pods run on 30 different nodes.
     pub(crate) fn node_of(self, pod: usize) -> usize {
         let (set, at) = (pod / EACH, pod % EACH);
         (set + at * (self.nodes() / EACH).max(1)) % self.nodes()
@@ -45,10 +45,10 @@ impl Size {
 }
 
 pub(crate) fn read<T: DeserializeOwned>(value: Value) -> T {
-    serde_json::from_value(value).unwrap_or_else(|error| unreachable!("an object of the API server's: {error}"))
+    serde_json::from_value(value).unwrap_or_else(|error| unreachable!("invalid generated object: {error}"))
 }
 
-/// Sixteen hexadecimal digits in the shape of a UID.
+/// Returns a deterministic UID.
 fn uid(kind: u32, number: usize) -> String {
     format!("{kind:08x}-5c1f-4e0b-9d7a-{number:012x}")
 }
@@ -112,7 +112,7 @@ pub(crate) fn pod(size: Size, number: usize) -> PodSubset {
     read(pod_json(size, number))
 }
 
-/// Both caches, filled.
+/// Returns the populated index and deletion cost cache.
 pub(crate) fn filled(size: Size) -> (Index, Costs) {
     let index = Index::new(Vec::new());
     let costs = Costs::new(Cluster::new(Options::default(), SignedDuration::from_mins(10)));
@@ -120,7 +120,7 @@ pub(crate) fn filled(size: Size) -> (Index, Costs) {
     (index, costs)
 }
 
-/// Fills both caches, as the watches of a process do.
+/// Populates both caches in the same way as the watches.
 fn fill(index: &Index, costs: &Costs, size: Size) {
     let mut both = Pair(IndexSink(index.clone()), CostSink(Some(costs.clone())));
     let interner = Interner::default();
@@ -142,7 +142,7 @@ fn fill(index: &Index, costs: &Costs, size: Size) {
     both.replace(views_of(size, interner).collect());
 }
 
-/// All pods, as both caches take them.
+/// Projects every pod for both caches.
 fn views_of(size: Size, interner: Interner) -> impl Iterator<Item = (Option<PodView>, Option<KnownPod>)> {
     (0..size.pods).map(move |number| {
         let pod = pod(size, number);
@@ -153,7 +153,7 @@ fn views_of(size: Size, interner: Interner) -> impl Iterator<Item = (Option<PodV
     })
 }
 
-/// A pod as the cache knows it.
+/// Projects a pod for the deletion cost cache.
 pub(crate) fn known(size: Size, number: usize) -> KnownPod {
     project::cost::pod(&pod(size, number), &LeftOut::default(), now())
 }

@@ -1,4 +1,4 @@
-//! Deletion costs: all nodes ranked from nothing, how that grows, and one node's change beside it.
+//! Deletion costs: the time of a full ranking, how it scales, and the time of an update after one node changes.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -12,23 +12,23 @@ use jiff::SignedDuration;
 use crate::cluster::{self, Size, known, node_name, now};
 use crate::table::{Table, Times, Turns};
 
-/// By which a child is told to rank from nothing, and to print that row alone.
+/// The argument that makes a child process run a full ranking and print only that row.
 pub(crate) const CHILD: &str = "rank";
 
 /// The largest cluster that Kubernetes supports.
 pub(crate) const SIZE: Size = Size { pods: 150_000 };
 
-/// Between these it is seen how the time grows.
+/// The two sizes that are compared to measure scaling.
 const SMALL: Size = Size { pods: 50_000 };
 const LARGE: Size = Size { pods: 500_000 };
 
-/// As often as is quick.
+/// Limited to keep the benchmark short.
 const TIMES: usize = 9;
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     one_node(table)?;
     let [small, large] = [SMALL, LARGE].map(unranked);
-    // A copy that was just made is in the processor's cache if it is small. One of the large cluster drives it out.
+    // A fresh copy of a small cluster is still in the CPU cache. Copying the large cluster evicts it.
     let cold = |cluster: &Cluster| {
         let prepare = |_| (cluster.clone(), large.clone());
         Ok(Times::of(1, prepare, |(mut cluster, other)| (cluster.reconcile(now()), cluster, other)).percentile(50))
@@ -37,12 +37,12 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let (of_large, of_small) = turns.medians();
     let n_log_n = |size: Size| size.pods as f64 * (size.pods as f64).ln();
     let most = (n_log_n(LARGE) / n_log_n(SMALL) * 10.0).floor() / 10.0;
-    let row = format!("rank {} pods from nothing: {of_large:.1} ms; {} pods: {of_small:.1} ms", LARGE.pods, SMALL.pods);
+    let row = format!("full ranking of {} pods: {of_large:.1} ms; {} pods: {of_small:.1} ms", LARGE.pods, SMALL.pods);
     table.at_most(&row, turns.ratio(), most, "times as long");
     Ok(())
 }
 
-/// Measures as the benchmark of `78c12ca` does, and says it in the same words.
+/// Measures like the benchmark of `78c12ca`. The row title must match that benchmark's, because `baseline` parses both.
 pub(crate) fn child(pods: usize) -> ExitCode {
     let size = Size { pods };
     println!(
@@ -57,27 +57,27 @@ fn unranked(size: Size) -> Cluster {
     cluster::filled(size).1.read(Clone::clone)
 }
 
-/// Milliseconds until all nodes are ranked and the values of all pods decided: the median of so many times.
+/// Returns the median time to rank all nodes and compute every pod's deletion cost, in milliseconds.
 fn from_nothing(unranked: &Cluster, times: usize) -> f64 {
     Times::of(times, |_| unranked.clone(), |mut cluster| (cluster.reconcile(now()), cluster)).percentile(50)
 }
 
-/// Each ranked node in turn gets a pod that must stay.
+/// Measures the update when a ranked node gets a do-not-disrupt pod, for each ranked node in turn.
 fn one_node(table: &mut Table) -> anyhow::Result<()> {
     let (_, costs) = cluster::filled(SIZE);
     let unranked = costs.read(Clone::clone);
-    table.note("writes until all ranked nodes' pods carry their values", settle(&costs).to_string());
+    table.note("writes to set the deletion costs on all ranked nodes", settle(&costs).to_string());
     let later = costs.read(Clone::clone).reconcile(now() + SignedDuration::from_hours(1));
-    table.at_most("writes when all is decided anew an hour later", later.pods.len() as f64, 0.0, "writes");
+    table.at_most("writes in a full reconcile one hour later", later.pods.len() as f64, 0.0, "writes");
 
     let ranked = costs.read(|cluster| cluster.ranking().order().map(str::to_owned).collect::<Vec<_>>());
     let names: Vec<String> = (0..SIZE.nodes()).map(node_name).collect();
     let mut nodes = ranked.iter();
     let (mut written, mut elsewhere) = (0_usize, 0);
     let protect = || {
-        let node = nodes.next().context("no node is left")?;
-        let number = (0..SIZE.pods).find(|pod| names[SIZE.node_of(*pod)] == *node).context("a node without pods")?;
-        // A copy of everything leaves the processor's caches as cold as a controller's are between two changes.
+        let node = nodes.next().context("no ranked nodes remain")?;
+        let number = (0..SIZE.pods).find(|pod| names[SIZE.node_of(*pod)] == *node).context("the node has no pods")?;
+        // Copying the cluster leaves the CPU caches as cold as a controller's are between two changes.
         let prepare = |_| {
             let cluster = costs.read(Clone::clone);
             let mut pod = current(&cluster, known(SIZE, number));
@@ -91,34 +91,34 @@ fn one_node(table: &mut Table) -> anyhow::Result<()> {
         });
         let (outcome, cluster) = after.context("nothing was measured")?;
         for (namespace, name) in &outcome.pods {
-            let (known, _) = cluster.pending_write(namespace, name).context("a write to no pod")?;
+            let (known, _) = cluster.pending_write(namespace, name).context("the pod has no pending write")?;
             written += 1;
             elsewhere += usize::from(known.pod.node.as_deref() != Some(node));
         }
         Ok(time.percentile(50))
     };
     let turns = Turns::take(ranked.len(), || Ok(from_nothing(&unranked, 1)), protect)?;
-    ensure!(written > 0, "a node that is protected keeps its values");
+    ensure!(written > 0, "protecting a node changed no deletion costs");
     let (everything, one) = turns.medians();
     let row = format!(
-        "one ranked node becomes protected: {one:.2} ms; rank {} nodes and {} pods from nothing: {everything:.1} ms",
+        "update after one node becomes protected: {one:.2} ms; full ranking of {} nodes, {} pods: {everything:.1} ms",
         SIZE.nodes(),
         SIZE.pods
     );
     table.at_least(&row, turns.ratio(), 150.0, "times as fast");
-    let row = format!("pods written for it: {:.1} on that node; on others", written as f64 / ranked.len() as f64);
+    let row = format!("pod writes per update: {:.1} on that node; on other nodes", written as f64 / ranked.len() as f64);
     table.at_most(&row, elsewhere as f64, 0.0, "writes");
     Ok(())
 }
 
-/// A pod with the value that it carries by now.
+/// Returns the cached pod, with its current deletion cost.
 fn current(cluster: &Cluster, pod: KnownPod) -> KnownPod {
     let set = pod.pod.set.clone().unwrap_or_default();
     let found = cluster.pods_of(&set).into_iter().find(|(known, _)| known.pod.uid == pod.pod.uid);
     found.map_or(pod, |(known, _)| known.clone())
 }
 
-/// Performs what is asked for until nothing is.
+/// Applies pending writes until none remain, and returns their number.
 fn settle(costs: &Costs) -> usize {
     let mut writes = 0;
     loop {

@@ -1,10 +1,11 @@
 //! The load generator.
 //!
-//! `h2load` makes requests at a rate, over HTTP/1.1 connections that are kept, as API servers do. Left to itself it opens
-//! all connections at once and then asks on all of them at once, which measures how long a burst takes; opened one after
-//! the other they ask one after the other. A connection whose answer is late sends its next request late, which would hide
-//! how long that one had to wait; so to each answer that took longer than the time between two requests of its connection
-//! are added those that ought to have been under way meanwhile.
+//! `h2load` sends requests at a fixed rate over keep-alive HTTP/1.1 connections, as API servers do. By default it opens
+//! all connections together and sends on all of them simultaneously, which measures bursts. Opening the connections one
+//! at a time staggers the requests.
+//!
+//! A late response delays the connection's next request, which hides that request's wait (coordinated omission). So for
+//! each response slower than the connection's request interval, samples are added for the requests that were due.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -26,35 +27,35 @@ use serde_json::Value;
 use crate::process::Process;
 use crate::table::Times;
 
-/// Requests a second: more than the largest clusters make.
+/// Requests per second. This is more than the largest clusters send.
 pub(crate) const RATE: u32 = 1000;
 
 /// Below the 25 that an API server keeps for each webhook (client-go, transport/cache.go).
 const CONNECTIONS: u32 = 20;
 
-/// A request of each connection comes so long after the one before, in milliseconds.
+/// The interval between two requests on one connection, in milliseconds.
 const BETWEEN: u32 = 1000 * CONNECTIONS / RATE;
 
-/// Answers are not counted for so long: connections are being made.
+/// The initial period in which connections are opened and responses are not counted.
 const WARM_UP: Duration = Duration::from_millis(150);
 
-/// How long one is measured before another has its turn: a machine that others use as well is now slower and now faster,
-/// and only turns that follow each other closely compare.
+/// The length of one measurement round. The speed of a shared machine varies, so only rounds that closely follow each
+/// other are comparable.
 const TURN: Duration = Duration::from_millis(500);
 
-/// The same at saturation, where a quarter of a second has thousands of answers.
+/// The warm-up and round length at saturation, where 250 ms yield thousands of responses.
 const SATURATED_WARM_UP: Duration = Duration::from_millis(50);
 const SATURATED_TURN: Duration = Duration::from_millis(250);
 
-/// What it says of itself, and how it is used.
+/// Returns h2load's version and settings.
 pub(crate) fn describe() -> anyhow::Result<String> {
     let output = Command::new("h2load").arg("--version").output();
     let output = output.context("cannot run h2load; install it (Debian: nghttp2-client)")?;
     let version = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    Ok(format!("{version}, HTTP/1.1 over TLS 1.3, {CONNECTIONS} connections that are kept"))
+    Ok(format!("{version}, HTTP/1.1 over TLS 1.3, {CONNECTIONS} keep-alive connections"))
 }
 
-/// Who is asked what.
+/// An endpoint and the request to send to it.
 pub(crate) struct Target {
     pub(crate) port: u16,
     pub(crate) path: &'static str,
@@ -62,11 +63,11 @@ pub(crate) struct Target {
     pub(crate) body: PathBuf,
 }
 
-/// When each request began, and after how many milliseconds it was answered.
+/// The start time and the latency in milliseconds of each request.
 pub(crate) struct Answers(Vec<(Timestamp, f64)>);
 
 impl Answers {
-    /// The times of those that began in this span, with those that were never asked for because one was late.
+    /// Returns the latencies of the requests that started in `span`, corrected for coordinated omission.
     pub(crate) fn during(&self, span: &Range<Timestamp>) -> anyhow::Result<Times> {
         let mut all = Vec::new();
         for &(_, mut took) in self.0.iter().filter(|(start, _)| span.contains(start)) {
@@ -76,12 +77,12 @@ impl Answers {
             }
         }
         let expected = span.end.duration_since(span.start).as_secs_f64() * f64::from(RATE);
-        ensure!(all.len() as f64 >= expected * 0.8, "only {} answers of {expected:.0}", all.len());
+        ensure!(all.len() as f64 >= expected * 0.8, "received only {} of {expected:.0} expected responses", all.len());
         Ok(Times::from(all))
     }
 }
 
-/// Lets so many turns pass; from when to when that was.
+/// Sleeps for `turns` rounds, and returns the time span.
 pub(crate) fn wait_turns(turns: u32) -> Range<Timestamp> {
     let start = Clock::wall();
     std::thread::sleep(TURN * turns);
@@ -101,16 +102,16 @@ impl Target {
         h2load
     }
 
-    /// How long answers take in one turn at the rate.
+    /// Measures latencies for one round at [`RATE`].
     pub(crate) fn at_rate(&self) -> anyhow::Result<Times> {
         let (answers, turn) = self.at_rate_while(|| Ok(wait_turns(1)))?;
         answers.during(&turn)
     }
 
-    /// Asks at the rate for as long as something takes.
+    /// Sends requests at [`RATE`] while `happens` runs.
     pub(crate) fn at_rate_while<R>(&self, happens: impl FnOnce() -> anyhow::Result<R>) -> anyhow::Result<(Answers, R)> {
         let log = self.body.with_extension("log");
-        // It is appended to.
+        // h2load appends to the file.
         fs::write(&log, "")?;
         let mut h2load = self.h2load();
         h2load
@@ -121,20 +122,20 @@ impl Target {
         let h2load = Process::start(h2load.stdout(Stdio::null()))?;
         std::thread::sleep(WARM_UP);
         let happened = happens()?;
-        // For the answers that are under way.
+        // Wait for in-flight responses.
         std::thread::sleep(Duration::from_millis(u64::from(5 * BETWEEN)));
         drop(h2load);
         let mut answers = Vec::new();
         // Start (µs since 1970), status, microseconds.
         for line in fs::read_to_string(&log)?.lines() {
             let [start, status, took] = line.split('\t').collect::<Vec<_>>()[..] else { continue };
-            ensure!(status == "200", "an answer of {} was {status}", self.path);
+            ensure!(status == "200", "{} responded with status {status}", self.path);
             answers.push((Timestamp::from_microsecond(start.parse()?)?, took.parse::<f64>()? / 1000.0));
         }
         Ok((Answers(answers), happened))
     }
 
-    /// Answers a second in one turn in which every connection asks as soon as it was answered.
+    /// Measures responses per second for one round without a rate limit.
     pub(crate) fn saturated(&self) -> anyhow::Result<f64> {
         let mut h2load = self.h2load();
         h2load.arg(format!("--warm-up-time={}ms", SATURATED_WARM_UP.as_millis()));
@@ -146,10 +147,11 @@ impl Target {
         let none_failed = line("requests:").is_some_and(|it| it.ends_with("0 failed, 0 errored, 0 timeout"));
         ensure!(output.status.success() && all_good && none_failed, "h2load: {text}");
         let rate = line("finished in").and_then(|it| it.split(',').nth(1)?.trim().strip_suffix(" req/s")?.parse().ok());
-        rate.with_context(|| format!("h2load says no rate: {text}"))
+        rate.with_context(|| format!("h2load printed no request rate: {text}"))
     }
 
-    /// The `response` to one request. h2load does not read it, and a webhook that lets everything pass says 200 as well.
+    /// Sends one request and returns the review's `response`. h2load ignores the body, and a webhook that allows
+    /// everything also returns 200.
     pub(crate) fn ask(&self, trusted: &CertificateDer<'_>) -> anyhow::Result<Value> {
         let mut roots = RootCertStore::empty();
         roots.add(trusted.clone())?;
@@ -165,6 +167,6 @@ impl Target {
         let mut answer = String::new();
         stream.read_to_string(&mut answer)?;
         let review = answer.split_once("\r\n\r\n").and_then(|(_, body)| serde_json::from_str::<Value>(body).ok());
-        Ok(review.with_context(|| format!("{} answered {answer:?}", self.path))?["response"].take())
+        Ok(review.with_context(|| format!("unexpected response from {}: {answer:?}", self.path))?["response"].take())
     }
 }

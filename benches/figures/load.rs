@@ -1,5 +1,5 @@
-//! The webhook under load beside its peers: a handler of the same server that does nothing, and a webhook on
-//! controller-runtime that gives the same answer.
+//! Compares the webhook under load with a no-op (bare) handler on the same server, and with a controller-runtime webhook
+//! that returns the same response.
 
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
@@ -19,19 +19,19 @@ use crate::reviews::{self, CREATION_BYTES};
 use crate::served::{self, BARE_PATH};
 use crate::table::{Table, Turns};
 
-/// What is cached meanwhile.
+/// The size of the cached cluster.
 pub(crate) const SIZE: Size = Size { pods: 50_000 };
 
-/// Names the program of `tests/go/peer-webhook`.
+/// The environment variable with the path of the `tests/go/peer-webhook` binary.
 const PEER: &str = "BELAY_PEER_WEBHOOK";
 
-/// Enough for a median that one bad second does not move.
+/// Enough rounds that one slow second does not move the median.
 const TURNS: usize = 11;
 
-/// Where a few hundredths are to be told, or a quarter between figures that double from one turn to the next.
+/// Enough rounds to resolve a few percent, or 25% if results can double from one round to the next.
 pub(crate) const MANY_TURNS: usize = 51;
 
-/// At the rate the peer in Go has no target, and needs fewer.
+/// The fixed-rate comparison with the Go webhook has no target, so it needs fewer rounds.
 const TURNS_OF_PEER: usize = 3;
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
@@ -40,11 +40,11 @@ pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     load.at_saturation(table)?;
     load.at_rate(table)?;
     let most = resident(load.server.id(), "VmHWM:");
-    table.at_most(&format!("most memory of that server, with {} pods", SIZE.pods), most, 128.0, "MiB");
+    table.at_most(&format!("peak server memory with {} pods", SIZE.pods), most, 128.0, "MiB");
     Ok(())
 }
 
-/// The servers, and what is sent to them.
+/// The servers under test and their requests.
 pub(crate) struct Load {
     server: Process,
     mutate: Target,
@@ -78,16 +78,16 @@ impl Load {
         })
     }
 
-    /// The peer in Go, with the same certificate; it has been seen to answer with the same patch.
+    /// Starts the Go webhook with the same certificate, and checks that it returns the same patch.
     fn start_peer(&self) -> anyhow::Result<(Process, Target)> {
         let address = free_address()?;
         let mut command = Command::new(given(PEER)?);
         let mut peer = Process::start(command.arg(self.folder.path()).arg(address.port().to_string()))?;
-        peer.until("the peer listens", || TcpStream::connect(address).ok())?;
+        peer.until("the Go webhook is listening", || TcpStream::connect(address).ok())?;
         let target = Target { port: address.port(), path: PODS_PATH, body: self.mutate.body.clone() };
         let (ours, theirs) = (self.patch(&self.mutate)?, self.patch(&target)?);
         let is_same = serde_json::from_str::<Value>(&ours)? == serde_json::from_str::<Value>(&theirs)?;
-        ensure!(is_same && ours.len() == theirs.len(), "Belay patches {ours}, and the peer {theirs}");
+        ensure!(is_same && ours.len() == theirs.len(), "patches differ: Belay: {ours}; controller-runtime: {theirs}");
         Ok((peer, target))
     }
 
@@ -103,11 +103,11 @@ impl Load {
         let both = Turns::take(MANY_TURNS, || self.saturated(&self.mutate), || self.saturated(&self.bare))?;
         let turns = both.map(|(rate, _)| *rate);
         let (ours, bare) = turns.medians();
-        let row = format!("{what}: {ours:.0} requests/s; the bare handler: {bare:.0}");
+        let row = format!("{what}: {ours:.0} requests/s; bare handler: {bare:.0}");
         table.at_least(&row, turns.ratio(), 0.9, "times as many");
         let turns = both.map(|(_, micros)| *micros);
         let (ours, bare) = turns.medians();
-        let row = format!("… processor time of the server for each: {ours:.0} and {bare:.0} µs");
+        let row = format!("… server CPU time per request: {ours:.0} and {bare:.0} µs");
         table.note(&row, format!("{:.2} times as much", turns.ratio()));
         let turns = Turns::take(TURNS, || self.mutate.saturated(), || peer.saturated())?;
         let (ours, theirs) = turns.medians();
@@ -116,7 +116,7 @@ impl Load {
         let turns =
             Turns::take(TURNS_OF_PEER, || self.mutate.at_rate(), || peer.at_rate())?.map(|times| times.percentile(99));
         let (ours, theirs) = turns.medians();
-        let row = format!("patch it at {RATE} requests/s, 99 of 100: {ours:.2} ms; controller-runtime: {theirs:.2} ms");
+        let row = format!("patch a pod at {RATE} requests/s, p99: {ours:.2} ms; controller-runtime: {theirs:.2} ms");
         table.note(&row, format!("{:.2} times as long", turns.ratio()));
         Ok(())
     }
@@ -125,20 +125,20 @@ impl Load {
         let response = self.evict.ask(self.certificate.der())?;
         ensure!(response["status"]["code"] == 429, "the eviction is not held: {response}");
         for (what, target, bare, most, turns) in [
-            ("patch it", &self.mutate, &self.bare, 1.25, MANY_TURNS),
+            ("patch a pod", &self.mutate, &self.bare, 1.25, MANY_TURNS),
             ("hold an eviction", &self.evict, &self.bare_eviction, 1.5, MANY_TURNS / 2),
         ] {
             let turns = Turns::take(turns, || target.at_rate(), || bare.at_rate())?;
             let (what, usual) = (format!("{what} at {RATE} requests/s"), turns.map(|times| times.percentile(50)));
             let (ours, bare) = usual.medians();
-            let row = format!("{what}, median: {ours:.2} ms; the bare handler: {bare:.2} ms");
+            let row = format!("{what}, median: {ours:.2} ms; bare handler: {bare:.2} ms");
             table.note(&row, format!("{:.2} times as long", usual.ratio()));
-            turns.slowest(table, &what, "the bare handler", most);
+            turns.slowest(table, &what, "bare handler", most);
         }
         Ok(())
     }
 
-    /// Answers a second, and the server's processor time for each in microseconds.
+    /// Measures responses per second, and the server's CPU time per response in microseconds.
     fn saturated(&self, target: &Target) -> anyhow::Result<(f64, f64)> {
         let (before, started) = (self.server.processor_time()?, Instant::now());
         let rate = target.saturated()?;

@@ -1,4 +1,4 @@
-//! Where the figures come from.
+//! Describes the machine that runs the benchmarks.
 
 use std::fs;
 
@@ -10,8 +10,8 @@ pub(crate) fn measure(table: &mut Table) {
         processors.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": ")).map(|(_, model)| model);
     let cores = std::thread::available_parallelism().map_or(0, std::num::NonZero::get);
     table.note("machine", format!("{cores} cores, {}", model.unwrap_or("unknown")));
-    // Whoever else computes meanwhile makes every figure worse.
+    // Other load on the machine makes every result worse.
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load = load.split_whitespace().next().unwrap_or("unknown");
-    table.note("load of the machine at the start, over a minute", load.to_owned());
+    table.note("1-minute load average at the start", load.to_owned());
 }

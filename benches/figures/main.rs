@@ -1,5 +1,5 @@
-//! What Belay costs, printed beside what it may cost. `cargo xtask bench` runs it from a release build. Nothing here
-//! decides whether a test passes: a busy machine only prints worse figures.
+//! Prints Belay's latency, throughput and memory use with their targets. `cargo xtask bench` runs this from a release
+//! build. No test depends on the results, because they get worse on a busy machine.
 
 mod api;
 mod baseline;
@@ -19,17 +19,17 @@ mod waits;
 
 use std::process::ExitCode;
 
-/// As in the program itself.
+/// The same allocator as in the `belay` binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Measures, and adds its lines.
+/// A benchmark that adds its rows to the table.
 type Measure = fn(&mut table::Table) -> anyhow::Result<()>;
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    // A cache is filled in a process of its own, so that nothing that was freed before hides what it needs; and what
-    // serves under load does nothing else.
+    // Caches are populated in a child process, so that previously freed memory does not hide their size. The server under
+    // load also has a dedicated process.
     if let [what, pods] = args.as_slice()
         && let Ok(pods) = pods.parse()
     {
@@ -50,10 +50,10 @@ fn main() -> ExitCode {
         ("memory", memory::measure),
         ("planner", planner::measure),
     ];
-    // Cargo adds an argument of its own to all benchmarks.
+    // Cargo passes `--bench` to every benchmark.
     let asked: Vec<_> = args.iter().filter(|arg| *arg != "--bench").collect();
     if let Some(unknown) = asked.iter().find(|arg| parts.iter().all(|(name, _)| name != *arg)) {
-        eprintln!("error: there are no figures {unknown:?}, only of {}", parts.map(|(name, _)| name).join(", "));
+        eprintln!("error: unknown benchmark {unknown:?}; expected one of {}", parts.map(|(name, _)| name).join(", "));
         return ExitCode::FAILURE;
     }
     let mut table = table::Table::default();

@@ -1,30 +1,30 @@
-//! What the caches need: resident memory of a process that holds nothing else.
+//! Measures the resident memory of a process that contains only the caches.
 
 use std::process::{Command, ExitCode};
 
 use crate::cluster::{Size, filled};
 use crate::table::Table;
 
-/// By which a child is told to fill the caches.
+/// The argument that makes a child process populate the caches.
 pub(crate) const CHILD: &str = "fill-caches";
 
-/// Pods, and the most that the whole program may need with them, in MiB.
+/// Pod counts, each with the memory limit for the whole process in MiB.
 const TARGETS: [(usize, f64); 3] = [(10_000, 64.0), (50_000, 128.0), (150_000, 300.0)];
 
-/// What the image sets in the environment of the program: how soon freed memory goes back, for one.
+/// Returns the environment variables that the image sets, such as the delay before freed memory is returned to the OS.
 pub(crate) fn environment() -> impl Iterator<Item = (&'static str, &'static str)> {
     let lines = include_str!("../../Dockerfile").lines();
     lines.filter_map(|line| line.strip_prefix("ENV ")?.split_once('='))
 }
 
-/// What the program needs before it has seen an object is part of the target; the child's own is taken for it.
+/// Measures cache memory. The targets include startup memory, which is approximated by the child process's.
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     for (pods, most) in TARGETS {
         let Resident { before, after, most_ever } = run(CHILD, pods)?;
-        table.at_most(&format!("caches of {pods} pods: handovers and deletion costs"), after, most, "MiB");
+        table.at_most(&format!("handover and deletion cost caches with {pods} pods"), after, most, "MiB");
         let each = (after - before) / (pods as f64 / 10_000.0);
-        table.note(&format!("of that for each 10,000 of {pods} pods"), format!("{each:.1} MiB"));
-        table.note(&format!("most while {pods} pods were listed"), format!("{most_ever:.2} MiB"));
+        table.note(&format!("memory per 10,000 pods with {pods} pods"), format!("{each:.1} MiB"));
+        table.note(&format!("peak memory while listing {pods} pods"), format!("{most_ever:.2} MiB"));
     }
     Ok(())
 }
@@ -36,7 +36,7 @@ pub(crate) struct Resident {
     pub(crate) most_ever: f64,
 }
 
-/// What this child of the benchmark says.
+/// Runs a child process and parses the memory use that it prints.
 pub(crate) fn run(child: &str, pods: usize) -> anyhow::Result<Resident> {
     let program = std::env::current_exe()?;
     let output = Command::new(program).args([child, &pods.to_string()]).envs(environment()).output()?;
@@ -44,11 +44,11 @@ pub(crate) fn run(child: &str, pods: usize) -> anyhow::Result<Resident> {
     let figures: Vec<f64> = text.split_whitespace().map_while(|figure| figure.parse().ok()).collect();
     match figures.as_slice() {
         [before, after, most_ever] => Ok(Resident { before: *before, after: *after, most_ever: *most_ever }),
-        _ => anyhow::bail!("{child} of {pods} pods said {text:?} and ended with {}", output.status),
+        _ => anyhow::bail!("{child} with {pods} pods printed {text:?} ({})", output.status),
     }
 }
 
-/// Fills the caches, and prints resident memory before, after and at its highest, in MiB.
+/// Populates the caches, and prints the resident memory before, after and at its peak, in MiB.
 pub(crate) fn child(pods: usize) -> ExitCode {
     let before = status("VmRSS:");
     let caches = filled(Size { pods });
@@ -61,7 +61,7 @@ pub(crate) fn status(key: &str) -> f64 {
     resident(std::process::id(), key)
 }
 
-/// What `/proc/PID/status` says there of a process, in MiB.
+/// Reads a memory field of `/proc/PID/status`, in MiB.
 pub(crate) fn resident(process: u32, key: &str) -> f64 {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix(key));

@@ -1,4 +1,4 @@
-//! What `consolidation.mode: Advise` adds to a controller's memory: the planner's cache, and a plan.
+//! Measures the memory that `consolidation.mode: Advise` adds to a controller: the planner's cache and a plan.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -14,41 +14,41 @@ use crate::cluster::{Size, filled, node_json, now, pod_json, read};
 use crate::memory::{self, Resident, status};
 use crate::table::Table;
 
-/// By which a child is told to fill the caches and to plan.
+/// The argument that makes a child process populate the caches and compute a plan.
 pub(crate) const CHILD: &str = "plan-beside-caches";
 
 const POOLS: usize = 9;
 
-/// Pods, and the most that the whole program may need with them, in MiB.
+/// Pod counts, each with the memory limit for the whole process in MiB.
 const TARGETS: [(usize, f64); 2] = [(10_000, 64.0), (50_000, 128.0)];
 
-/// What a search needs it has by then.
+/// A search reaches its peak memory within this time.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     for (pods, most) in TARGETS {
         let Resident { after, most_ever, .. } = memory::run(CHILD, pods)?;
-        table.at_most(&format!("caches of {pods} pods with the planner's"), after, most, "MiB");
-        table.at_most(&format!("most while {pods} pods were listed and planned"), most_ever, most, "MiB");
+        table.at_most(&format!("all caches, including the planner's, with {pods} pods"), after, most, "MiB");
+        table.at_most(&format!("peak memory while listing and planning {pods} pods"), most_ever, most, "MiB");
     }
     Ok(())
 }
 
-/// Fills all caches and plans; prints resident memory before, with the caches, and at its highest, in MiB.
+/// Populates all caches and plans. Prints the resident memory before, with the caches and at its peak, in MiB.
 pub(crate) fn child(pods: usize) -> ExitCode {
     let before = status("VmRSS:");
     let caches = (filled(Size { pods }), cache(Size { pods }));
     let after = status("VmRSS:");
     let has_planned = std::thread::scope(|scope| scope.spawn(|| planned(&caches.1)).join());
     if !has_planned.unwrap_or_default() {
-        println!("nothing can go, so that this is no plan to be measured");
+        println!("no node can be removed, so the plan is not representative");
         return ExitCode::FAILURE;
     }
     println!("{before} {after} {}", status("VmHWM:"));
     ExitCode::SUCCESS
 }
 
-/// Node groups that are half full.
+/// Builds the planner's cache, with half-full node groups.
 fn cache(size: Size) -> Objects {
     let objects = Objects::new(tokio::sync::watch::Sender::new(0));
     let nodes = (0..size.nodes()).map(|number| {
@@ -73,7 +73,7 @@ fn cache(size: Size) -> Objects {
     objects
 }
 
-/// Plans as the controller does. Whether anything can go.
+/// Plans as the controller does. Returns whether any node can be removed.
 fn planned(objects: &Objects) -> bool {
     let mut builder = Builder::default();
     objects.all().into_iter().filter_map(|entry| entry.object().ok()).for_each(|object| builder.take(object));

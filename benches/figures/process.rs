@@ -1,4 +1,4 @@
-//! The processes and files of a measurement, none of which outlives it.
+//! Child processes and temporary files that are cleaned up after a measurement.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::{SocketAddr, TcpListener};
@@ -8,17 +8,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 
-/// What takes longer will not come.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// Between two questions whether it has come.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// A process that ends with this.
+/// A child process that is killed on drop.
 pub(crate) struct Process(Child);
 
 impl Process {
-    /// Its standard input stays open for as long as this process lives: servers end with it.
+    /// Starts a child with piped standard input. Servers exit when the pipe closes, so they do not outlive this process.
     pub(crate) fn start(command: &mut Command) -> anyhow::Result<Self> {
         let child = command.stdin(Stdio::piped()).spawn();
         Ok(Self(child.with_context(|| format!("cannot start {}", command.get_program().display()))?))
@@ -28,22 +26,22 @@ impl Process {
         self.0.id()
     }
 
-    /// What all its threads have used so far.
+    /// Returns the CPU time that all threads have used so far.
     pub(crate) fn processor_time(&self) -> anyhow::Result<Duration> {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.id()))?;
-        // proc_pid_stat(5): utime and stime, in hundredths of a second, are the twelfth and thirteenth behind the name.
+        // proc_pid_stat(5): utime and stime are the 12th and 13th fields after the name, in hundredths of a second.
         let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(2);
         Ok(Duration::from_millis(10 * fields.map(str::parse::<u64>).sum::<Result<u64, _>>()?))
     }
 
-    /// The ports that it prints first, one a line.
+    /// Reads two ports from the first two lines of the output.
     pub(crate) fn ports(&mut self) -> anyhow::Result<(u16, u16)> {
         let mut lines = BufReader::new(self.0.stdout.take().context("the server has no output")?).lines();
-        let mut port = || -> anyhow::Result<u16> { Ok(lines.next().context("the server ended")??.parse()?) };
+        let mut port = || -> anyhow::Result<u16> { Ok(lines.next().context("the server exited")??.parse()?) };
         Ok((port()?, port()?))
     }
 
-    /// Waits for something of it.
+    /// Polls until the closure returns a value. Fails if the process exits or the wait times out.
     pub(crate) fn until<T>(&mut self, what: &str, mut has_come: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
         let started = Instant::now();
         loop {
@@ -51,9 +49,9 @@ impl Process {
                 return Ok(found);
             }
             if let Some(status) = self.0.try_wait()? {
-                bail!("ended before {what}: {status}");
+                bail!("the process exited before {what}: {status}");
             }
-            ensure!(started.elapsed() < PATIENCE, "not so after {PATIENCE:?}: {what}");
+            ensure!(started.elapsed() < PATIENCE, "timed out after {PATIENCE:?} waiting until {what}");
             std::thread::sleep(PAUSE);
         }
     }
@@ -66,13 +64,13 @@ impl Drop for Process {
     }
 }
 
-/// A folder that goes with this.
+/// A temporary directory that is removed on drop.
 pub(crate) struct Folder(PathBuf);
 
 impl Folder {
     pub(crate) fn new(purpose: &str) -> anyhow::Result<Self> {
         let path = std::env::temp_dir().join(format!("belay-figures-{}-{purpose}", std::process::id()));
-        std::fs::create_dir_all(&path).with_context(|| format!("cannot make {}", path.display()))?;
+        std::fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
         Ok(Self(path))
     }
 
@@ -80,7 +78,7 @@ impl Folder {
         &self.0
     }
 
-    /// Writes a file there; its path.
+    /// Writes a file in the directory, and returns its path.
     pub(crate) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> anyhow::Result<PathBuf> {
         let path = self.0.join(name);
         std::fs::write(&path, content).with_context(|| format!("cannot write {}", path.display()))?;
@@ -94,13 +92,13 @@ impl Drop for Folder {
     }
 }
 
-/// Where nobody listens now.
+/// Returns a loopback address that is currently unused.
 pub(crate) fn free_address() -> anyhow::Result<SocketAddr> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
 }
 
-/// A program that `cargo xtask bench` has built and names in this variable.
+/// Returns the path of a binary that `cargo xtask bench` built and passed in `variable`.
 pub(crate) fn given(variable: &str) -> anyhow::Result<PathBuf> {
     let path = std::env::var_os(variable).map(PathBuf::from);
-    path.with_context(|| format!("{variable} is not set; run this by `cargo xtask bench`"))
+    path.with_context(|| format!("{variable} is not set; run this benchmark with `cargo xtask bench`"))
 }

@@ -1,4 +1,4 @@
-//! How soon the program is ready, and how much memory it holds then.
+//! Measures the webhook's time to readiness and its memory use afterwards.
 
 use std::time::{Duration, Instant};
 
@@ -11,31 +11,31 @@ use crate::table::{Table, Times, millis};
 
 const SIZE: Size = Size { pods: 10_000 };
 
-/// As often as is quick.
+/// Limited to keep the benchmark short.
 const TIMES: usize = 5;
 
-/// What the lists needed is given back by then, while the process is asked now and then, as by a kubelet.
+/// The memory used for the initial lists is freed within this time. Meanwhile the process is probed, as by a kubelet.
 const AT_REST_AFTER: Duration = Duration::from_secs(1);
 
 pub(crate) fn measure(table: &mut Table) -> anyhow::Result<()> {
     let api = Api::start(SIZE)?;
     let starts = (0..TIMES).map(|_| start(&api)).collect::<anyhow::Result<Vec<_>>>()?;
     let of = |figure: fn(&Start) -> f64| Times::from(starts.iter().map(figure).collect::<Vec<_>>()).percentile(50);
-    let what = format!("ready after start with {} pods, median of {TIMES}", SIZE.pods);
+    let what = format!("time to readiness with {} pods, median of {TIMES}", SIZE.pods);
     table.at_most(&what, of(|start| start.millis), 2000.0, "ms");
-    let what = format!("memory of the webhook with {} pods, a second later", SIZE.pods);
+    let what = format!("webhook memory with {} pods, 1 s after readiness", SIZE.pods);
     table.at_most(&what, of(|start| start.resident), 64.0, "MiB");
-    table.note("most memory of the webhook while it started", format!("{:.2} MiB", of(|start| start.most)));
+    table.note("peak webhook memory during startup", format!("{:.2} MiB", of(|start| start.most)));
     Ok(())
 }
 
-/// How a start went.
+/// The measurements of one startup.
 struct Start {
-    /// From the start of the process until it says that it is ready.
+    /// The time from process start to readiness.
     millis: f64,
-    /// Its memory when it was at rest, in MiB.
+    /// Resident memory when idle, in MiB.
     resident: f64,
-    /// The most that it ever was, in MiB.
+    /// Peak resident memory, in MiB.
     most: f64,
 }
 
@@ -46,7 +46,7 @@ fn start(api: &Api) -> anyhow::Result<Start> {
     let ready = Instant::now();
     while ready.elapsed() < AT_REST_AFTER {
         std::thread::sleep(AT_REST_AFTER / 20);
-        ensure!(webhook.is_ready(), "the webhook was ready, and is not any more");
+        ensure!(webhook.is_ready(), "the webhook is no longer ready");
     }
     let process = webhook.process.id();
     Ok(Start { millis, resident: resident(process, "VmRSS:"), most: resident(process, "VmHWM:") })

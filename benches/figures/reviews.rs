@@ -1,4 +1,4 @@
-//! What is asked of a webhook under load, and the workload that it is about.
+//! The admission requests for the load benchmarks, and the workload that they refer to.
 
 use belay_cluster::clock::Clock;
 use jiff::SignedDuration;
@@ -6,18 +6,18 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Size, node_name, pod_json};
 
-/// An AdmissionReview of a pod of common size.
+/// The size of an AdmissionReview for a typical pod.
 pub(crate) const CREATION_BYTES: usize = 8192;
 
-/// The node of the pod whose eviction is held. `tests/go/peer-webhook` names it too.
+/// The node of the held pod. `tests/go/peer-webhook` uses the same name.
 const NODE: &str = "node-1";
 
 const SET: &str = "web-d7f965486";
 const HASH: &str = "d7f965486";
 const VICTIM: &str = "web-d7f965486-ppzlz";
 
-/// The Deployment of the recorded eviction, protected and in a handover: the eviction of its pod is held, and its new pod
-/// gets an affinity.
+/// The Deployment of the recorded eviction, during a handover. Its pod's eviction is held, and its replacement pod gets
+/// a node affinity.
 pub(crate) struct Workload {
     pub(crate) deployment: Value,
     pub(crate) set: Value,
@@ -64,14 +64,14 @@ impl Workload {
     }
 }
 
-/// The recorded creation of a small pod.
+/// Returns the recorded AdmissionReview for the creation of a small pod.
 pub(crate) fn recorded_creation() -> Value {
     serde_json::from_str(include_str!("../../tests/fixtures/admission-reviews/pod-create-by-replicaset.json"))
         .unwrap_or_default()
 }
 
-/// The creation of a pod of the workload. It is as large as pods commonly are, and by what makes them so: many small
-/// values, each of which `managedFields` names once more. One long text would be much quicker to pass over.
+/// Returns the review for a new pod of the workload. Like a real pod, it gets its size from many small values that are
+/// each repeated in `managedFields`. One long string would be much faster to skip.
 pub(crate) fn creation() -> String {
     let mut review = recorded_creation();
     let metadata = &mut review["request"]["object"]["metadata"];
@@ -95,14 +95,14 @@ pub(crate) fn creation() -> String {
     text
 }
 
-/// The recorded eviction of the workload's pod.
+/// Returns the recorded review for the eviction of the workload's pod.
 pub(crate) fn eviction() -> String {
     let text = include_str!("../../tests/fixtures/admission-reviews/pod-eviction-by-kubectl-drain.json");
-    // As the API server sends it.
+    // Compact JSON, as the API server sends it.
     serde_json::from_str::<Value>(text).unwrap_or_default().to_string()
 }
 
-/// A further pod of a ReplicaSet that is spread over zones, so that it gets a value on whichever node.
+/// Returns an unscheduled pod of a ReplicaSet that is spread over zones, so it gets a deletion cost on any node.
 pub(crate) fn unbound_pod(size: Size) -> Value {
     let mut pod = pod_json(size, 0);
     pod["metadata"]["name"] = "service-0-6d4cf56db6-unbound".into();
@@ -112,7 +112,7 @@ pub(crate) fn unbound_pod(size: Size) -> Value {
     pod
 }
 
-/// The bind of that pod.
+/// Returns the review for the binding of [`unbound_pod`].
 pub(crate) fn binding(size: Size) -> String {
     let pod = unbound_pod(size);
     let [name, namespace, uid] = ["name", "namespace", "uid"].map(|key| &pod["metadata"][key]);

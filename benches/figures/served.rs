@@ -1,5 +1,5 @@
-//! The server under load, in a process of its own: the program's endpoints over filled caches, and beside them the same
-//! server with a handler that does nothing.
+//! The child process that serves the load: the webhook's endpoints with populated caches, and the same server with a
+//! no-op handler.
 
 use std::io::Read as _;
 use std::process::ExitCode;
@@ -30,17 +30,17 @@ use webhook_server::{Options, Server, Telemetry};
 use crate::cluster::{Size, filled, read};
 use crate::reviews::Workload;
 
-/// By which a child is told to serve.
+/// The argument that makes a child process serve.
 pub(crate) const CHILD: &str = "serve";
 
-/// The path of the handler that does nothing.
+/// The path of the no-op handler.
 pub(crate) const BARE_PATH: &str = "/bare";
 
-/// The files in its working folder that it serves with, named as controller-runtime expects them.
+/// The TLS files in the working directory, with the names that controller-runtime expects.
 pub(crate) const CERTIFICATE: &str = "tls.crt";
 pub(crate) const KEY: &str = "tls.key";
 
-/// Serves until its standard input ends. Prints the ports of the program's endpoints and of the bare handler.
+/// Serves until standard input closes. Prints the ports of the webhook's endpoints and of the bare handler.
 pub(crate) fn child(pods: usize) -> ExitCode {
     let served = runtime().map_err(anyhow::Error::from).and_then(|runtime| runtime.block_on(serve(pods)));
     match served {
@@ -53,7 +53,7 @@ pub(crate) fn child(pods: usize) -> ExitCode {
 }
 
 async fn serve(pods: usize) -> anyhow::Result<()> {
-    // As the program does when it begins.
+    // The `belay` binary does the same at startup.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let stop = CancellationToken::new();
     let (index, costs) = filled(Size { pods });
@@ -61,7 +61,7 @@ async fn serve(pods: usize) -> anyhow::Result<()> {
     let metrics = Arc::new(Metrics::default());
     let telemetry = metrics.register(Telemetry::register);
     let endpoints = router(Arc::new(handlers(index, metrics, &stop)?));
-    // Both as the program serves: its limits, its fallback, one certificate.
+    // Both servers use the binary's limits and fallback, and share one certificate.
     let resolver = CertResolver::new();
     resolver.set_certified(certificate()?);
     let tls = resolver.server_config()?;
@@ -79,7 +79,7 @@ async fn serve(pods: usize) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What every answer costs that is made without a thought.
+/// Returns a constant response, to measure the fixed cost of a request.
 async fn answer_nothing(_body: Bytes) -> ([(header::HeaderName, HeaderValue); 1], &'static str) {
     let json = HeaderValue::from_static("application/json");
     let answer =
@@ -95,7 +95,7 @@ fn certificate() -> anyhow::Result<Arc<CertifiedKey>> {
 fn handlers(index: Index, metrics: Arc<Metrics>, stop: &CancellationToken) -> anyhow::Result<Handlers> {
     let text = "certs: {secretName: ca, dnsNames: [localhost]}\nwebhookConfigurations: {validating: b, mutating: b}\n";
     let config = Config::parse("benchmark.yaml".as_ref(), text)?;
-    // There is no API server. Nothing on the way of a request asks for one; what is recorded is tried in vain.
+    // There is no API server. The request path does not need one, and the recorder's writes fail.
     let client = kube::Client::try_from(kube::Config::new("http://127.0.0.1:1".parse()?))?;
     let recorder = Recorder::start(&client, 20, Arc::clone(&metrics), &Tasks::new(stop.clone()), stop);
     let settings = Arc::new(ArcSwap::from_pointee(Settings::of(&config, "belay-system")));

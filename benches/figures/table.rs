@@ -1,57 +1,56 @@
-//! Figures beside their targets.
+//! The table of benchmark results and their targets, and the statistics for it.
 
 use std::fmt;
 use std::time::{Duration, Instant};
 
-/// One line.
 struct Line {
     what: String,
     measured: String,
     target: String,
-    kept: Option<bool>,
+    met: Option<bool>,
 }
 
-/// All lines, in the order in which they were measured.
+/// All rows, in measurement order.
 #[derive(Default)]
 pub(crate) struct Table(Vec<Line>);
 
 impl Table {
-    /// A figure that may be at most so much, in this unit.
+    /// Adds a result with an upper limit.
     pub(crate) fn at_most(&mut self, what: &str, measured: f64, most: f64, unit: &str) {
         let (measured_text, target) = (format!("{measured:.2} {unit}"), format!("at most {most} {unit}"));
-        self.0.push(Line { what: what.to_owned(), measured: measured_text, target, kept: Some(measured <= most) });
+        self.0.push(Line { what: what.to_owned(), measured: measured_text, target, met: Some(measured <= most) });
     }
 
-    /// A figure that must be at least so much, in this unit.
+    /// Adds a result with a lower limit.
     pub(crate) fn at_least(&mut self, what: &str, measured: f64, least: f64, unit: &str) {
         let digits = if least < 10.0 { 2 } else { 0 };
         let (measured_text, target) = (format!("{measured:.digits$} {unit}"), format!("at least {least} {unit}"));
-        self.0.push(Line { what: what.to_owned(), measured: measured_text, target, kept: Some(measured >= least) });
+        self.0.push(Line { what: what.to_owned(), measured: measured_text, target, met: Some(measured >= least) });
     }
 
-    /// A figure without a target.
+    /// Adds a result without a target.
     pub(crate) fn note(&mut self, what: &str, measured: String) {
-        self.0.push(Line { what: what.to_owned(), measured, target: String::new(), kept: None });
+        self.0.push(Line { what: what.to_owned(), measured, target: String::new(), met: None });
     }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "| Figure | Measured | Target | |")?;
+        writeln!(f, "| Benchmark | Measured | Target | |")?;
         writeln!(f, "|---|---|---|---|")?;
-        for Line { what, measured, target, kept } in &self.0 {
-            let kept = kept.map_or("", |kept| if kept { "kept" } else { "missed" });
-            writeln!(f, "| {what} | {measured} | {target} | {kept} |")?;
+        for Line { what, measured, target, met } in &self.0 {
+            let verdict = met.map_or("", |met| if met { "met" } else { "missed" });
+            writeln!(f, "| {what} | {measured} | {target} | {verdict} |")?;
         }
         Ok(())
     }
 }
 
-/// Milliseconds that something took, sorted.
+/// Sorted durations in milliseconds.
 pub(crate) struct Times(Vec<f64>);
 
 impl Times {
-    /// Does something so often; only `measured` counts: neither `prepare`, nor freeing what `measured` gives back.
+    /// Times `measured` repeatedly. The durations exclude `prepare` and dropping the result of `measured`.
     pub(crate) fn of<T, R>(
         times: usize,
         mut prepare: impl FnMut(usize) -> T,
@@ -68,10 +67,9 @@ impl Times {
         Self::from((0..times).map(one).collect::<Vec<f64>>())
     }
 
-    /// So many of a hundred took no longer.
-    pub(crate) fn percentile(&self, hundredth: usize) -> f64 {
+    pub(crate) fn percentile(&self, percent: usize) -> f64 {
         let last = self.0.len().saturating_sub(1);
-        self.0.get(last * hundredth / 100).copied().unwrap_or_default()
+        self.0.get(last * percent / 100).copied().unwrap_or_default()
     }
 }
 
@@ -82,11 +80,11 @@ impl From<Vec<f64>> for Times {
     }
 }
 
-/// What was measured of two by turns, pair by pair.
+/// Paired measurements of two subjects, one pair per round.
 pub(crate) struct Turns<T = f64>(Vec<(T, T)>);
 
 impl<T> Turns<T> {
-    /// Measures both so often. They take turns at being first, in case that matters.
+    /// Measures both subjects for `turns` rounds. The order alternates, to cancel any effect of running first.
     pub(crate) fn take(
         turns: usize,
         mut one: impl FnMut() -> anyhow::Result<T>,
@@ -102,20 +100,20 @@ impl<T> Turns<T> {
         (0..turns).map(pair).collect::<anyhow::Result<_>>().map(Self)
     }
 
-    /// One figure of each.
+    /// Reduces each measurement to one number.
     pub(crate) fn map(&self, figure: impl Fn(&T) -> f64) -> Turns {
         Turns(self.0.iter().map(|(one, other)| (figure(one), figure(other))).collect())
     }
 }
 
 impl Turns<Times> {
-    /// Rows for 99 of 100 of what is measured beside what it is compared with: in the usual turn, where that may be so many
-    /// times as much, and in all turns together, where one bad second of the machine decides.
+    /// Adds two rows that compare p99 latencies. The first has the median over the rounds, with a ratio of at most
+    /// `most`. The second pools all rounds and has no target, because one slow second can dominate it.
     pub(crate) fn slowest(&self, table: &mut Table, what: &str, beside: &str, most: f64) {
         let slow = self.map(|times| times.percentile(99));
         let (one, other) = slow.medians();
         table.at_most(
-            &format!("{what}, 99 of 100: {one:.2} ms; {beside}: {other:.2} ms"),
+            &format!("{what}, p99: {one:.2} ms; {beside}: {other:.2} ms"),
             slow.ratio(),
             most,
             "times as long",
@@ -124,7 +122,7 @@ impl Turns<Times> {
             Times::from(self.0.iter().flat_map(|pair| &of(pair).0).copied().collect::<Vec<_>>()).percentile(99)
         };
         let (one, other) = (together(|pair| &pair.0), together(|pair| &pair.1));
-        table.note("… in all turns together", format!("{one:.2} and {other:.2} ms"));
+        table.note("… p99 over all rounds", format!("{one:.2} and {other:.2} ms"));
     }
 }
 
@@ -133,7 +131,7 @@ impl Turns {
         (self.median(|(one, _)| one), self.median(|(_, other)| other))
     }
 
-    /// The median of the pairs' ratios: a drift of the machine meets both of a pair.
+    /// Returns the median of the pairs' ratios. A change in machine speed affects both halves of a pair equally.
     pub(crate) fn ratio(&self) -> f64 {
         self.median(|(one, other)| one / other)
     }
@@ -149,7 +147,6 @@ impl<T> From<Vec<(T, T)>> for Turns<T> {
     }
 }
 
-/// A duration in milliseconds.
 pub(crate) fn millis(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1000.0
 }

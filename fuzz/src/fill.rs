@@ -1,4 +1,4 @@
-//! What the cache of the webhook holds: of each kind of pod that answers differ for, one.
+//! Populates the webhook's cache with one pod for each case that gets a different response.
 
 use belay_api::config::DeletionCost;
 use belay_cluster::cache::costs::Costs;
@@ -15,14 +15,13 @@ use jiff::SignedDuration;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-/// Where all of it is.
 const NAMESPACE: &str = "default";
 
 fn read<T: DeserializeOwned>(value: Value) -> T {
-    serde_json::from_value(value).expect("an object of the API server's")
+    serde_json::from_value(value).expect("the fixture is a valid object")
 }
 
-/// A pod of a ReplicaSet, Ready for years.
+/// Returns a pod of a ReplicaSet that has been Ready for years.
 pub(crate) fn pod(set: &str, hash: &str, name: &str, labels: &Value) -> Value {
     let mut labels = labels.clone();
     labels["pod-template-hash"] = json!(hash);
@@ -52,8 +51,8 @@ fn replica_set(name: &str, hash: &str, owner: Option<&str>, replicas: i32) -> Va
     })
 }
 
-/// A protected Deployment of one pod, which is the recorded victim, held already; and pods that are busy, idle, and to be
-/// retired.
+/// Adds a protected single-replica Deployment whose pod is already held and matches the recorded eviction. Also adds
+/// pods that are busy, idle and due to be retired.
 pub(crate) fn index(index: &Index) {
     let mut sink = IndexSink(index.clone());
     for name in ["node-1", "node-2"] {
@@ -101,7 +100,7 @@ pub(crate) fn index(index: &Index) {
     }
 }
 
-/// Two nodes that are ranked, and a ReplicaSet whose pods get a value when they are bound.
+/// Returns a cache with two ranked nodes, and a ReplicaSet whose pods get a deletion cost when they are bound.
 pub(crate) fn costs(options: &DeletionCost) -> Costs {
     let mut cluster = Cluster::new(options.options(), SignedDuration::from_mins(10)).only_ranks();
     let now = Clock::wall();

@@ -1,13 +1,13 @@
-//! What the fuzz targets do with their bytes, and what must hold whatever those are.
+//! The bodies of the fuzz targets, and the invariants that they check for any input.
 //!
-//! Each function panics where something does not hold: that is how a target tells what it found. It takes any bytes, and
-//! keeps nothing from one call to the next that could change an answer, so that one input is enough to see a defect again.
+//! Each function accepts any bytes and panics if an invariant is violated. No state that affects a result is kept
+//! between calls, so one input is enough to reproduce a bug.
 
 #![allow(
     clippy::expect_used,
     clippy::panic,
     clippy::missing_panics_doc,
-    reason = "a panic is how a target tells what it found"
+    reason = "a fuzz target reports a bug by panicking"
 )]
 
 mod fill;
@@ -27,16 +27,16 @@ use serde_json::{Value, json};
 
 pub use seeds::{TARGETS, seeds};
 
-/// What is not UTF-8 is no text that anybody could have written.
+/// Skips input that is not UTF-8, because a user cannot have written it as text.
 fn text(data: &[u8]) -> Option<&str> {
     std::str::from_utf8(data).ok()
 }
 
-/// The parser of reviews: it reads what serde_json reads, and that is answered with its uid, in JSON that says the same.
+/// Checks that the review parser agrees with serde_json, and that the response is valid JSON with the request's UID.
 pub fn review(data: &[u8]) {
     let Ok(review) = Review::parse(data) else { return };
     if let Ok(strictly) = serde_json::from_slice::<Review<'_>>(data) {
-        // Only serde takes a list for a struct.
+        // Only serde accepts a JSON array as a struct.
         let whole: Value = serde_json::from_slice(data).unwrap_or_default();
         if whole["request"].is_object() && !whole["request"]["userInfo"].is_array() {
             let skimmed: Option<Review<'_>> = Review::parse_whole(data);
@@ -50,28 +50,28 @@ pub fn review(data: &[u8]) {
     }
     let words = format!("{} {eviction:?}", request.user(), eviction = request.name);
     let bytes = Answer::allow_with(words.clone()).encode(review.api_version.as_deref(), &request.uid);
-    let answer: Value = serde_json::from_slice(&bytes).expect("an answer is JSON");
+    let answer: Value = serde_json::from_slice(&bytes).expect("the response is JSON");
     assert_eq!(answer["response"], json!({ "uid": request.uid, "allowed": true, "warnings": [words] }));
 }
 
-/// A body at every endpoint of a webhook with a filled cache: see [`stage::Stage::check`].
+/// Posts a body to every endpoint of a webhook with a populated cache. See [`stage::Stage::check`].
 pub fn answer(data: &[u8]) {
     kinds_of_answers(data);
 }
 
-/// What the endpoints made of a body: the path and `allowed`, `refused` or `patched`, for each.
+/// Returns each endpoint's path with its outcome for a body: `allowed`, `denied` or `patched`.
 pub fn kinds_of_answers(data: &[u8]) -> Vec<String> {
     let mut kinds = Vec::new();
     stage::with(|stage| kinds = stage.check(data));
     kinds
 }
 
-/// A configuration: what is accepted compiles and can be put in force, what is not says what is wrong with it.
+/// Checks that an accepted configuration compiles and can be applied, and that an error includes the file name.
 pub fn config(data: &[u8]) {
     let Some(text) = text(data) else { return };
     match Config::parse(Path::new("config.yaml"), text) {
         Ok(config) => {
-            let (rules, selects) = config.busy_hints.compile().expect("what is accepted compiles");
+            let (rules, selects) = config.busy_hints.compile().expect("an accepted configuration compiles");
             assert_eq!(rules.len(), selects.len());
             let settings = Settings::of(&config, "belay-system");
             assert!(settings.rules.excludes("belay-system") && settings.rules.excludes("kube-system"));
@@ -82,7 +82,7 @@ pub fn config(data: &[u8]) {
     }
 }
 
-/// An expression of a busy rule: what compiles can be evaluated on anything, to the same every time.
+/// Checks that a busy rule expression that compiles evaluates deterministically on any input.
 pub fn expression(data: &[u8]) {
     let Some(text) = text(data) else { return };
     let Ok(expression) = Expression::compile(text, &["pod", "owner", "linked", "now"]) else { return };
@@ -99,19 +99,19 @@ pub fn expression(data: &[u8]) {
     }
 }
 
-/// A cluster in a file: what is read is written as a snapshot, which says the same; what is not says in one line why.
+/// Checks that a parsed cluster dump round-trips through a snapshot, and that a parse error is one line.
 pub fn snapshot(data: &[u8]) {
     let written = |cluster: &Cluster| {
         let mut text = Vec::new();
-        cluster.write(&mut text).expect("memory can be written");
+        cluster.write(&mut text).expect("writing to memory succeeds");
         text
     };
     match Cluster::of_text("a file", data) {
         Ok(cluster) => {
             let text = written(&cluster);
-            let again = Cluster::of_text("a snapshot", text.as_slice()).expect("what was written is read");
+            let again = Cluster::of_text("a snapshot", text.as_slice()).expect("a written snapshot can be read");
             assert_eq!(String::from_utf8(written(&again)), String::from_utf8(text));
-            // Only a configuration that is none can be in the way.
+            // Only an invalid configuration can make anonymization fail.
             let has_configuration = !cluster.about.configurations.is_empty();
             assert!(cluster.anonymised().is_ok() || has_configuration);
         }
@@ -122,7 +122,7 @@ pub fn snapshot(data: &[u8]) {
     }
 }
 
-/// Manifests: each pod that they make has a namespace, and a name that no other has; what is not read says in one line why.
+/// Checks that each pod generated from manifests has a namespace and a unique name, and that a parse error is one line.
 pub fn manifests(data: &[u8]) {
     match Manifests::of_text("a file", data).map(|manifests| manifests.apply("default")) {
         Ok(Ok(applied)) => {
@@ -131,7 +131,7 @@ pub fn manifests(data: &[u8]) {
             assert_eq!(names.len(), applied.pods.len());
             assert!(names.iter().all(|(namespace, name)| !namespace.is_empty() && !name.is_empty()));
         }
-        Ok(Err(too_much)) => assert!(too_much.to_string().ends_with("ask about fewer replicas")),
+        Ok(Err(too_much)) => assert!(too_much.to_string().ends_with("reduce the number of replicas")),
         Err(error) => {
             let error = error.to_string();
             assert!(error.starts_with("cannot read a file") && !error.contains('\n'), "{error}");

@@ -1,23 +1,23 @@
-//! What the targets begin with: things that stand elsewhere in the repository and are not kept here a second time.
+//! Seed inputs for the fuzz targets. They are derived from other files in the repository, to avoid copies.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The targets.
+/// The names of the fuzz targets.
 pub const TARGETS: [&str; 6] = ["review", "answer", "config", "expression", "snapshot", "manifests"];
 
-/// Reviews that an API server sent.
+/// AdmissionReviews recorded from an API server.
 const REVIEWS: &str = "tests/fixtures/admission-reviews";
-/// What the chart makes of its default values; a configuration among it.
+/// The chart rendered with its default values. It includes a configuration file.
 const CHART: &str = "tests/chart/golden/default.yaml";
 /// Lists of busy rules.
 const PRESETS: &str = "charts/belay/files/presets";
 
-/// The seeds of a target, each with a name, from the repository at this path. Empty for a target that there is not.
+/// Returns the named seeds of a target, or none if the target is unknown.
 ///
 /// # Errors
-/// When what they are made of cannot be read.
+/// Fails if a source file cannot be read.
 pub fn seeds(repository: &Path, target: &str) -> io::Result<Vec<(String, Vec<u8>)>> {
     match target {
         "review" | "answer" => reviews(repository),
@@ -28,7 +28,7 @@ pub fn seeds(repository: &Path, target: &str) -> io::Result<Vec<(String, Vec<u8>
     }
 }
 
-/// The recorded reviews; that of an eviction for other pods of the cache, too, and as a bind.
+/// Returns the recorded reviews, plus variants of the eviction for other cached pods and for a binding.
 fn reviews(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     let mut all = read_all(&repository.join(REVIEWS))?;
     let recorded = all.iter().find(|(name, _)| name == "pod-eviction-by-kubectl-drain.json");
@@ -42,7 +42,7 @@ fn reviews(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     Ok(all)
 }
 
-/// What the chart makes, as documents and as a list, and a pod as the API server sends it.
+/// Returns the rendered chart as YAML documents and as a List, plus a pod in JSON and a node in YAML.
 fn clusters(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     let documents = fs::read_to_string(repository.join(CHART))?;
     let items = documents.split("---\n").filter(|document| !document.trim().is_empty());
@@ -59,7 +59,7 @@ fn clusters(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     ])
 }
 
-/// The files of a folder, in the order of their names.
+/// Reads the files of a directory, sorted by name.
 fn read_all(folder: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     let mut paths: Vec<PathBuf> = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
     paths.sort();
@@ -67,7 +67,7 @@ fn read_all(folder: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     paths.iter().map(|path| Ok((name(path), fs::read(path)?))).collect()
 }
 
-/// The default configuration, and it with each preset.
+/// Returns the default configuration, and one variant for each preset.
 fn configurations(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     let chart = fs::read_to_string(repository.join(CHART))?;
     let lines = chart.lines().skip_while(|line| *line != "  config.yaml: |").skip(1);
@@ -76,7 +76,7 @@ fn configurations(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     let plain: Vec<&str> = lines.collect();
     let plain = plain.join("\n") + "\n";
     let mut all = vec![("default.yaml".to_owned(), plain.clone().into_bytes())];
-    // The chart keeps the section away while it is off.
+    // Remove any existing `busyHints` section. The chart omits it while the feature is disabled.
     let plain: Vec<&str> = plain.split_inclusive('\n').collect();
     let others = sections(&plain).into_iter().filter(|section| !section.starts_with("busyHints:")).collect::<String>();
     for (name, rules) in read_all(&repository.join(PRESETS))? {
@@ -86,7 +86,7 @@ fn configurations(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     Ok(all)
 }
 
-/// The parts of a YAML map that each begin with a key of its own.
+/// Splits a YAML map at its top-level keys.
 fn sections(lines: &[&str]) -> Vec<String> {
     let mut sections: Vec<String> = Vec::new();
     for line in lines {
@@ -98,7 +98,7 @@ fn sections(lines: &[&str]) -> Vec<String> {
     sections
 }
 
-/// Every `when` of the presets, as it is written on its line or on those below it.
+/// Returns every `when` expression of the presets, including multi-line ones.
 fn expressions(repository: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     let mut all = Vec::new();
     for (name, preset) in read_all(&repository.join(PRESETS))? {

@@ -1,4 +1,4 @@
-//! A webhook with a filled cache, and what must hold of its answers.
+//! A webhook with a populated cache, and the invariants of its responses.
 
 use std::cell::LazyCell;
 use std::convert::Infallible;
@@ -35,7 +35,7 @@ use webhook_server::{Unserved, UnservedReason};
 
 use super::fill;
 
-/// Every feature on; the rules select the pods of the recorded reviews among others.
+/// Enables every feature. The rules also select the pods of the recorded reviews.
 const CONFIG: &str = "
 certs: {secretName: ca, dnsNames: [belay.svc]}
 webhookConfigurations: {validating: b, mutating: b}
@@ -58,19 +58,19 @@ busyHints:
       states: [{state: Busy, when: 'has(pod.metadata.annotations) && pod.metadata.annotations.exists(k, k == \"busy\")'}]
 ";
 
-/// Where reviews of creations and bindings may be answered with a patch.
+/// The endpoints that may respond with a patch.
 const MUTATING: [&str; 3] = [PODS_PATH, BUSY_PATH, BINDINGS_PATH];
 
 thread_local! {
     static STAGE: LazyCell<Stage> = LazyCell::new(Stage::new);
 }
 
-/// Gives the stage, made at the first call.
+/// Runs a closure with this thread's fixture, which is created on first use.
 pub(crate) fn with(play: impl FnOnce(&Stage)) {
     STAGE.with(|stage| play(stage));
 }
 
-/// What calls share. What a webhook remembers of victims, and of pods that it saw bound, is not among it.
+/// The state that calls share. It excludes what the webhook remembers about held and recently bound pods.
 pub(crate) struct Stage {
     runtime: Runtime,
     config: Config,
@@ -88,8 +88,8 @@ impl Stage {
     fn new() -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
         let entered = runtime.enter();
-        let config = Config::parse("config.yaml".as_ref(), CONFIG).expect("a good configuration");
-        let (rules, selects) = config.busy_hints.compile().expect("good rules");
+        let config = Config::parse("config.yaml".as_ref(), CONFIG).expect("the configuration is valid");
+        let (rules, selects) = config.busy_hints.compile().expect("the rules are valid");
         let left_out = LeftOut::of(config.rules("belay-system"), &selects, &rules);
         let index = Index::new(rules);
         fill::index(&index);
@@ -105,7 +105,7 @@ impl Stage {
         Self { runtime, config, index, selects, left_out, client, resources, recorder, metrics, clock }
     }
 
-    /// A webhook that has not been asked for anything.
+    /// Returns a webhook that has not handled any request.
     fn webhook(&self) -> Router {
         let live = LiveReader::new(self.client.clone(), self.resources.clone());
         let costs = fill::costs(&self.config.deletion_cost);
@@ -121,12 +121,14 @@ impl Stage {
         }))
     }
 
-    /// Every endpoint answers what can be read with 200, its uid and a verdict, and all else with 400; only evictions
-    /// are refused, only creations and bindings patched; and a patch can be applied, and changes nothing that was there. Says what
-    /// each endpoint did.
+    /// Posts a body to every endpoint, and returns each outcome. Checks that:
+    ///
+    /// - a parsable review gets status 200, its UID and a verdict, and any other body gets status 400;
+    /// - only evictions are denied, and only creations and bindings are patched;
+    /// - a patch applies and changes no existing value.
     pub(crate) fn check(&self, body: &[u8]) -> Vec<String> {
         let readable = Review::parse(body).ok().and_then(|review| Some(review.request?.uid.into_owned()));
-        // Of a pod that is to be created most is passed over unchecked.
+        // Most fields of a new pod are skipped without validation.
         let readable_pod = Review::<pods::Pod<'_>>::parse_whole(body).and_then(|review| Some(review.request?.uid));
         let webhook = self.webhook();
         let mut kinds = Vec::new();
@@ -150,7 +152,7 @@ impl Stage {
             } else if is_allowed {
                 "allowed"
             } else {
-                "refused"
+                "denied"
             };
             kinds.push(format!("{path} {kind}"));
         }
@@ -165,7 +167,7 @@ impl Stage {
         kinds
     }
 
-    /// The `response` of an answer to a review with this uid; absent where the body was none.
+    /// Checks the status and UID, and returns the review's `response`. Returns `None` if the request was not a review.
     fn judge(&self, readable: Option<&str>, response: Response<Body>) -> Option<Value> {
         let status = response.status();
         let bytes = self.runtime.block_on(to_bytes(response.into_body(), usize::MAX)).expect("a body");
@@ -175,13 +177,13 @@ impl Stage {
             return None;
         };
         assert_eq!(status, StatusCode::OK);
-        let answer: Value = serde_json::from_slice(&bytes).expect("an answer is JSON");
+        let answer: Value = serde_json::from_slice(&bytes).expect("the response is JSON");
         assert_eq!((&answer["kind"], &answer["response"]["uid"]), (&json!("AdmissionReview"), &json!(uid)));
         Some(answer["response"].clone())
     }
 }
 
-/// An API server with one pod, which is to be bound, and nothing else.
+/// Simulates an API server that contains only one unscheduled pod.
 fn serve(request: &Request<kube::client::Body>) -> Response<kube::client::Body> {
     let (status, body) = match request.uri().path() {
         "/api/v1/namespaces/default/pods/many-1" => (200, fill::pod("many", "1", "many-1", &json!({ "app": "many" }))),
@@ -192,10 +194,10 @@ fn serve(request: &Request<kube::client::Body>) -> Response<kube::client::Body> 
     response
 }
 
-/// Nothing refuses the patch, and what was there is there still.
+/// Checks that the patch applies and preserves all existing values.
 fn check_patch(body: &[u8], patch: &str) {
-    // What the webhook does not look at may be no text at all, no JSON, or more than a `Value` holds (`1e999`, half of a
-    // surrogate pair): then there is nothing to apply it to.
+    // Fields that the webhook skips can be invalid UTF-8, invalid JSON, or unrepresentable in a `Value` (`1e999`, a lone
+    // surrogate). In that case there is no object to patch.
     let Ok(review) = serde_json::from_str::<Value>(&String::from_utf8_lossy(body)) else { return };
     let before = &review["request"]["object"];
     let patch = base64::engine::general_purpose::STANDARD.decode(patch).expect("base64");
@@ -205,7 +207,7 @@ fn check_patch(body: &[u8], patch: &str) {
     assert!(contains(&after, before), "{patch} of {before}");
 }
 
-/// Everything of `part` stands in `whole`, lists at their beginning; what is empty may have been filled.
+/// Returns whether `whole` contains all of `part`. Lists must match as a prefix, and empty values match anything.
 fn contains(whole: &Value, part: &Value) -> bool {
     match (whole, part) {
         (_, Value::Null) => true,

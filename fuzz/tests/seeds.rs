@@ -1,4 +1,4 @@
-//! The fuzz targets over everything that they begin with, without a fuzzer: so that they go on compiling and holding.
+//! Runs the fuzz targets on their seeds without a fuzzer, so that they keep compiling and passing.
 
 #[path = "../src/lib.rs"]
 pub mod fuzz;
@@ -8,13 +8,11 @@ use std::path::Path;
 
 use fuzz::{TARGETS, seeds};
 
-/// The repository.
 fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The function of a target.
-fn of(target: &str) -> Option<fn(&[u8])> {
+fn target_fn(target: &str) -> Option<fn(&[u8])> {
     match target {
         "review" => Some(fuzz::review),
         "answer" => Some(fuzz::answer),
@@ -27,9 +25,9 @@ fn of(target: &str) -> Option<fn(&[u8])> {
 }
 
 #[test]
-fn every_target_holds_on_its_seeds_and_on_parts_of_them() {
+fn targets_pass_on_seeds_and_corrupted_seeds() {
     for target in TARGETS {
-        let (seeds, run) = (seeds(repository(), target).unwrap(), of(target).expect(target));
+        let (seeds, run) = (seeds(repository(), target).unwrap(), target_fn(target).expect(target));
         assert!(seeds.len() > 2, "{target} has {} seeds", seeds.len());
         for (_, seed) in &seeds {
             run(seed);
@@ -46,7 +44,7 @@ fn every_target_holds_on_its_seeds_and_on_parts_of_them() {
 }
 
 #[test]
-fn seeds_are_what_they_are_meant_to_be() {
+fn config_and_expression_seeds_are_valid() {
     for (name, seed) in seeds(repository(), "config").unwrap() {
         let text = String::from_utf8(seed).unwrap();
         let config = belay_api::config::Config::parse(name.as_ref(), &text).unwrap();
@@ -61,19 +59,19 @@ fn seeds_are_what_they_are_meant_to_be() {
 }
 
 #[test]
-fn seeds_of_answers_get_every_kind_of_answer() {
+fn review_seeds_cover_every_outcome() {
     let mut kinds = BTreeSet::new();
     for (_, seed) in seeds(repository(), "answer").unwrap() {
         kinds.extend(fuzz::kinds_of_answers(&seed));
     }
-    let expected = ["/mutate/bindings patched", "/mutate/busy patched", "/validate/eviction refused"];
+    let expected = ["/mutate/bindings patched", "/mutate/busy patched", "/validate/eviction denied"];
     for kind in expected {
         assert!(kinds.contains(kind), "{kind} is not among {kinds:?}");
     }
 }
 
 #[test]
-fn the_targets_are_those_that_cargo_fuzz_finds() {
+fn target_list_matches_fuzz_manifest() {
     let manifest = std::fs::read_to_string(repository().join("fuzz/Cargo.toml")).unwrap();
     let found: BTreeSet<&str> = manifest
         .split("[[bin]]")

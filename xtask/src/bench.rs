@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: prints what Belay costs beside what it may cost, from a release build.
+//! `cargo xtask bench`: measures a release build, and prints the results with their targets.
 
 use std::fs;
 use std::path::PathBuf;
@@ -10,24 +10,24 @@ use clap::Args;
 
 use crate::workspace;
 
-/// Between these stands the table in docs/measurements.md.
+/// The markers around the table in docs/benchmarks.md.
 const MARKS: [&str; 2] = ["<!-- figures: cargo xtask bench --write -->\n", "<!-- end of figures -->"];
 
-/// What to measure.
+/// The arguments of `bench`.
 #[derive(Args)]
 pub(crate) struct BenchArgs {
-    /// Only these benchmarks.
+    /// Run only these benchmarks.
     #[arg(value_parser = ["load", "waits", "costs", "baseline", "ready", "memory", "planner", "plan", "devices", "advise"])]
     parts: Vec<String>,
-    /// Put the table into docs/measurements.md. On a machine that does nothing else meanwhile.
+    /// Update the table in docs/benchmarks.md. Use an otherwise idle machine.
     #[arg(long, conflicts_with = "parts")]
     write: bool,
 }
 
-/// The parts that are measured beside upstream's own code or on its control plane, each by a program of its own.
+/// The benchmarks that use upstream code or a real control plane. Each has a separate binary.
 const BESIDE_UPSTREAM: [&str; 3] = ["plan", "devices", "advise"];
 
-/// Builds and runs it.
+/// Builds and runs the benchmarks.
 pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
     let (beside, others): (Vec<&str>, Vec<&str>) =
         args.parts.iter().map(String::as_str).partition(|part| BESIDE_UPSTREAM.contains(part));
@@ -45,7 +45,7 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
     }
     for part in BESIDE_UPSTREAM.iter().filter(|part| args.parts.is_empty() || beside.contains(part)) {
         let lines = measure(if *part == "advise" { "belay-e2e" } else { "belay-oracles" }, part, &[], &[])?;
-        // Its head is there already.
+        // Keep only the first table's header.
         let head = if table.is_empty() { 0 } else { 2 };
         table.extend(lines.split_inclusive('\n').skip(head));
     }
@@ -63,20 +63,20 @@ fn failed_rows(table: &str) -> Vec<&str> {
     table.lines().filter(|row| row.ends_with("| missed |") || row.contains("| not measured: ")).collect()
 }
 
-/// Replaces the table in docs/measurements.md.
+/// Replaces the table in docs/benchmarks.md.
 fn write(table: &str) -> anyhow::Result<()> {
-    let path = workspace::folder().join("docs/measurements.md");
+    let path = workspace::folder().join("docs/benchmarks.md");
     let page = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-    let written = put(&page, table).with_context(|| format!("{} has no place for figures", path.display()))?;
+    let written = put(&page, table).with_context(|| format!("{} has no table markers", path.display()))?;
     fs::write(&path, written).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// The benchmark of the first release, built from its source.
+/// Builds the first release's benchmark from source, and returns its path.
 fn baseline() -> anyhow::Result<PathBuf> {
     let source = programs::released::FIRST.source()?;
     let mut command = workspace::cargo();
     command.args(["bench", "--no-run", "--locked", "--package=belay", "--bench=figures"]);
-    // A target folder of its own: in ours Cargo would take its packages for ours of the same names.
+    // Use a separate target directory, because Cargo would confuse that release's packages with the current ones.
     let built = workspace::build(command.arg("--target-dir=target").current_dir(&source))
         .with_context(|| format!("cannot build the benchmark in {}", source.display()))?;
     built
@@ -86,17 +86,17 @@ fn baseline() -> anyhow::Result<PathBuf> {
         .context("cargo did not build the benchmark")
 }
 
-/// The table that a benchmark prints. It finds the programs of its `peers` in these variables.
+/// Runs a benchmark and returns its table. `peers` are environment variables with the paths of binaries to compare with.
 fn measure(package: &str, bench: &str, parts: &[&str], peers: &[(&str, PathBuf)]) -> anyhow::Result<String> {
     let mut command = workspace::cargo();
     command.envs(peers.iter().cloned());
     command.args(["bench", "--quiet", "--package", package, "--bench", bench, "--"]).args(parts);
     let output = command.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
     ensure!(output.status.success(), "the benchmark {bench} failed ({})", output.status);
-    String::from_utf8(output.stdout).context("the benchmark printed no text")
+    String::from_utf8(output.stdout).context("the benchmark's output is not UTF-8")
 }
 
-/// The text with the table in its place; absent where it has none.
+/// Replaces the text between the markers with `table`. Returns `None` if a marker is missing.
 fn put(text: &str, table: &str) -> Option<String> {
     let [begin, end] = MARKS;
     let (before, rest) = text.split_once(begin)?;

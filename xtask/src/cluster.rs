@@ -47,22 +47,22 @@ pub struct DemoArgs {
 /// The arguments of `soak`.
 #[derive(Debug, Args)]
 pub struct SoakArgs {
-    /// How many drains.
+    /// The number of drains.
     #[arg(long, default_value_t = 1000)]
     pub drains: usize,
     /// The seed for the workloads, the drains and the faults.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// How many sets of workloads are drained at a time.
+    /// The number of workload sets to drain concurrently.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=32))]
     pub parallel: u8,
     /// Run with `failurePolicy: Ignore`, kill one webhook replica at a time, and count the evictions that bypass the webhook.
     #[arg(long)]
     pub ignore: bool,
-    /// The same without the standby entries.
+    /// With --ignore, also disable the standby webhook entries.
     #[arg(long, requires = "ignore")]
     pub no_standby: bool,
-    /// Write the table to this file, too.
+    /// Also write the results to this file.
     #[arg(long, value_name = "FILE")]
     pub report: Option<PathBuf>,
 }
@@ -75,21 +75,21 @@ pub enum ControlPlane {
     /// The first time, the programs are built from source, which takes minutes. Pods of the image `belay.dev/web` serve
     /// HTTP, and pods of any other image run without doing anything.
     Up {
-        /// How many simulated nodes.
+        /// The number of simulated nodes.
         #[arg(long, default_value_t = 3)]
         nodes: usize,
     },
-    /// Show the clusters that run.
+    /// List the running clusters.
     Status,
     /// Stop the clusters that `up` started, and remove what crashed ones left behind.
     Down {
-        /// Stop only the one with this number.
+        /// Stop only the cluster with this number.
         number: Option<u8>,
     },
-    /// Own a cluster until SIGTERM; what `up` runs in the background.
+    /// Run a cluster until SIGTERM. `up` starts this command in the background.
     #[command(hide = true)]
     Serve {
-        /// How many simulated nodes.
+        /// The number of simulated nodes.
         #[arg(long)]
         nodes: usize,
     },

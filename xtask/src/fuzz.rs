@@ -1,8 +1,7 @@
-//! `cargo xtask fuzz`: runs the fuzz targets of `fuzz/`, each for a while.
+//! `cargo xtask fuzz`: runs each fuzz target in `fuzz/` for a fixed time.
 //!
-//! What a target calls runs over its seeds in the normal tests, too; here the compiler instruments it, and libFuzzer looks
-//! for inputs that reach more of it. Its flags are those of a nightly compiler, which the one that we build with takes
-//! when it is told that it may.
+//! The normal tests run the targets only on their seeds. Here the code is instrumented, and libFuzzer searches for inputs
+//! that increase coverage. This needs nightly compiler flags, which `RUSTC_BOOTSTRAP` enables on the stable compiler.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,8 +16,8 @@ mod seeds;
 
 use seeds::{TARGETS, seeds};
 
-/// Longest input in bytes, by target: what is longer than anything real only slows a fuzzer down, and an expression longer
-/// than 2 KiB is refused before it is read.
+/// Returns a target's maximum input size in bytes. Unrealistically long inputs only slow the fuzzer down, and an
+/// expression over 2 KiB is rejected before it is parsed.
 fn longest(target: &str) -> usize {
     match target {
         "expression" => 2048,
@@ -26,19 +25,19 @@ fn longest(target: &str) -> usize {
     }
 }
 
-/// Runs one target or all of them, each for so many seconds.
+/// Runs one target or all targets, each for `seconds`.
 pub(crate) fn run(only: Option<&str>, seconds: u64) -> anyhow::Result<()> {
     if let Some(unknown) = only.filter(|target| !TARGETS.contains(target)) {
         bail!("there is no fuzz target {unknown}; the targets are {}", TARGETS.join(", "));
     }
     let program = tools::FUZZ.ensure()?;
     let folder = workspace::folder().join("fuzz");
-    // The versions that are shipped; Cargo adds what only the fuzzer needs.
+    // Use the same dependency versions as the release. Cargo adds the fuzzer's dependencies.
     std::fs::copy(workspace::folder().join("Cargo.lock"), folder.join("Cargo.lock"))
         .context("cannot copy Cargo.lock")?;
     for target in TARGETS.into_iter().filter(|target| only.is_none_or(|only| only == *target)) {
         plant(&folder, target)?;
-        // Without a sanitizer: our code has no unsafe part, and what a panic tells is enough.
+        // No sanitizer is needed, because Belay has no unsafe code and the targets report bugs by panicking.
         let status = std::process::Command::new(&program)
             .current_dir(workspace::folder())
             .args(["run", "--fuzz-dir", "fuzz", "--sanitizer", "none", target, "--"])
@@ -52,10 +51,10 @@ pub(crate) fn run(only: Option<&str>, seconds: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Puts the seeds of a target into its corpus, beside what earlier runs found.
+/// Adds a target's seeds to its corpus, and keeps the inputs from earlier runs.
 fn plant(folder: &Path, target: &str) -> anyhow::Result<()> {
     let corpus = folder.join("corpus").join(target);
-    std::fs::create_dir_all(&corpus).with_context(|| format!("cannot make {}", corpus.display()))?;
+    std::fs::create_dir_all(&corpus).with_context(|| format!("cannot create {}", corpus.display()))?;
     let all: BTreeMap<String, Vec<u8>> = seeds(&workspace::folder(), target)?.into_iter().collect();
     for (name, seed) in all {
         std::fs::write(corpus.join(&name), seed).with_context(|| format!("cannot write the seed {name}"))?;

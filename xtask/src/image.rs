@@ -1,11 +1,10 @@
-//! The stage `image`: the image's last stage, built without a network from the release program, and looked into.
+//! The `image` test stage: builds the Dockerfile's last stage offline from the release binary, and inspects the image.
 //!
-//! The program and its surroundings are made by the scripts that the Dockerfile's first stage calls; of the Dockerfile
-//! itself everything from its last `FROM` on is used as it stands. So what is checked is what is shipped, but for the base
-//! image of the first stage.
+//! The binary and root filesystem come from the scripts that the Dockerfile's first stage calls. The Dockerfile is used
+//! from its last `FROM` on. So the test covers the shipped image, except for the first stage's base image.
 //!
-//! The program is compiled as for a release, whole: nothing less tells how large it is, or that it can be linked
-//! statically. It is kept in the target folder, so that is done once, and after that only what changed.
+//! Only a full release build shows the binary's size and that it links statically. The build is cached in the target
+//! directory, so later runs recompile only what changed.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -22,22 +21,22 @@ use crate::workspace;
 /// It is about 1 MiB above the current size, so that growth is noticed.
 const MOST_BYTES: u64 = 38 << 20;
 
-/// Every file that is in it, and its permissions.
+/// Every file in the image, with its permissions.
 const FILES: [(&str, u32); 2] = [("etc/ssl/certs/ca-certificates.crt", 0o644), ("usr/local/bin/belay", 0o755)];
 
-/// Builds and checks; says what came of it.
+/// Builds and checks the image, and returns its version and size.
 pub(crate) fn run(log: &Path) -> anyhow::Result<String> {
     let target = workspace::target_folder()?;
     let folder = target.join("xtask/image");
-    // What an earlier run left: containers are kept in it, and it is made anew in a moment.
+    // Remove the containers of an earlier run. The directory is quick to recreate.
     if folder.exists() {
         fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
     }
     let context = folder.join("context");
     let layout = context.join("rootfs");
-    fs::create_dir_all(&layout).with_context(|| format!("cannot make {}", layout.display()))?;
+    fs::create_dir_all(&layout).with_context(|| format!("cannot create {}", layout.display()))?;
     let script = |name: &str| {
-        // Minutes of compiling, beside tests that wait for each other: it takes what they leave.
+        // Compiling takes minutes. At the lowest priority, it uses only the CPU time that concurrent tests leave.
         let mut command = Command::new("nice");
         command.args(["-n", "19"]).arg(workspace::folder().join("image").join(name));
         command
@@ -47,7 +46,7 @@ pub(crate) fn run(log: &Path) -> anyhow::Result<String> {
     let builder = which("buildah").context("buildah is not in $PATH")?;
     fs::write(context.join("Dockerfile"), last_stage(&dockerfile()?)?)?;
     let builder = Builder { program: builder, folder: &folder, log };
-    // No namespaces: that works without any right that a container lacks.
+    // chroot isolation needs no namespaces, so it works in an unprivileged container.
     builder.run(&["build", "--isolation", "chroot", "--timestamp", "0", "--tag", "belay", "context"])?;
     check_config(&serde_json::from_str(&builder.run(&["inspect", "--type", "image", "belay"])?)?)?;
     let container = builder.run(&["from", "belay"])?;
@@ -61,20 +60,20 @@ fn dockerfile() -> anyhow::Result<String> {
     fs::read_to_string(workspace::folder().join("Dockerfile")).context("cannot read the Dockerfile")
 }
 
-/// The Dockerfile from its last `FROM` on, with what it takes from the stage before taken from a folder.
+/// Returns the Dockerfile's last stage, changed to copy from a directory instead of from the build stage.
 fn last_stage(dockerfile: &str) -> anyhow::Result<String> {
     const COPY: &str = "COPY --from=build /rootfs /";
-    let at = dockerfile.rfind("\nFROM ").context("the Dockerfile has one stage")?;
+    let at = dockerfile.rfind("\nFROM ").context("the Dockerfile has only one stage")?;
     let stage = &dockerfile[at + 1..];
-    ensure!(stage.matches("--from=").count() == 1 && stage.contains(COPY), "the last stage is not filled by {COPY}");
+    ensure!(stage.matches("--from=").count() == 1 && stage.contains(COPY), "the last stage must copy only with {COPY}");
     ensure!(
         dockerfile[..at].contains(r#"image/rootfs.sh "$(image/build.sh)" /rootfs"#),
-        "the build stage goes another way"
+        "the build stage does not run image/build.sh and image/rootfs.sh as expected"
     );
     Ok(stage.replace(COPY, "COPY rootfs /"))
 }
 
-/// buildah, with its storage in a folder of its own.
+/// buildah, with a dedicated storage directory.
 struct Builder<'a> {
     program: PathBuf,
     folder: &'a Path,
@@ -84,7 +83,7 @@ struct Builder<'a> {
 impl Builder<'_> {
     fn run(&self, args: &[&str]) -> anyhow::Result<String> {
         let mut command = Command::new(&self.program);
-        // Plain folders: nothing is mounted, and nothing has to be unmounted.
+        // The vfs driver uses plain directories, so nothing needs to be unmounted.
         command.current_dir(self.folder).args(["--storage-driver", "vfs", "--root"]).arg(self.folder.join("storage"));
         said(command.arg("--runroot").arg(self.folder.join("run")).args(args), self.log)
     }
@@ -97,18 +96,19 @@ fn check_config(image: &Value) -> anyhow::Result<()> {
         "ExposedPorts": { "8080/tcp": {}, "8443/tcp": {} },
     });
     for (field, value) in expected.as_object().into_iter().flatten() {
-        ensure!(config[field] == *value, "the image's {field} is {} and not {value}", config[field]);
+        ensure!(config[field] == *value, "the image's {field} is {}, expected {value}", config[field]);
     }
     for field in ["Cmd", "Volumes"] {
-        ensure!(config[field].is_null(), "the image has {field}: {}", config[field]);
+        ensure!(config[field].is_null(), "the image must not set {field}: {}", config[field]);
     }
     let sets = |one: &str| config["Env"].as_array().is_some_and(|all| all.iter().any(|set| set == one));
-    ensure!(sets("MIMALLOC_PURGE_DELAY=0"), "the image's environment: {}", config["Env"]);
-    ensure!(config["Labels"]["org.opencontainers.image.licenses"] == "Apache-2.0", "its labels: {}", config["Labels"]);
+    ensure!(sets("MIMALLOC_PURGE_DELAY=0"), "the image does not set MIMALLOC_PURGE_DELAY=0: {}", config["Env"]);
+    let labels = &config["Labels"];
+    ensure!(labels["org.opencontainers.image.licenses"] == "Apache-2.0", "wrong or missing license label: {labels}");
     Ok(())
 }
 
-/// It holds these files, with these permissions, and nothing else; the answer is their size.
+/// Checks that the image contains exactly [`FILES`] and is within the size limit. Returns the total size.
 fn check_files(root: &Path) -> anyhow::Result<u64> {
     let mut files = Vec::new();
     let mut size = 0;
@@ -128,21 +128,21 @@ fn check_files(root: &Path) -> anyhow::Result<u64> {
     }
     files.sort();
     let is_expected = files.iter().map(|(name, mode)| (name.as_str(), *mode)).eq(FILES);
-    ensure!(is_expected, "the image holds {}, and not {}", listed(&files), listed(&FILES));
+    ensure!(is_expected, "the image contains {}; expected {}", listed(&files), listed(&FILES));
     ensure!(size <= MOST_BYTES, "the image has {size} bytes; at most {MOST_BYTES} are allowed");
     Ok(size)
 }
 
-/// As `ls` would: permissions as octal numbers, and names.
+/// Formats files as octal permissions and names.
 fn listed(files: &[(impl AsRef<str>, u32)]) -> String {
     let files: Vec<String> = files.iter().map(|(name, mode)| format!("{mode:o} {}", name.as_ref())).collect();
     files.join(", ")
 }
 
-/// The program runs where nothing else is, as the user that the image names.
+/// Checks that the binary runs in the image's filesystem as the image's user, and that the image has no shell.
 fn check_program(root: &Path, log: &Path) -> anyhow::Result<String> {
-    // By its path: it is not looked for where the environment is empty.
-    let chroot = which("chroot").context("no chroot is in $PATH")?;
+    // Resolve the path first, because the command runs without $PATH.
+    let chroot = which("chroot").context("chroot is not in $PATH")?;
     let chroot = |args: &[&str]| {
         let mut command = Command::new(&chroot);
         command.arg("--userspec=65532:65532").arg(root).args(args).env_clear();
@@ -154,9 +154,9 @@ fn check_program(root: &Path, log: &Path) -> anyhow::Result<String> {
     Ok(version)
 }
 
-fn check_version(said: &str) -> anyhow::Result<String> {
+fn check_version(printed: &str) -> anyhow::Result<String> {
     let expected = format!("belay {}", env!("CARGO_PKG_VERSION"));
-    ensure!(said == expected, "it says it is {said:?} and not {expected:?}");
+    ensure!(printed == expected, "belay --version printed {printed:?}, expected {expected:?}");
     Ok(expected)
 }
 
@@ -164,7 +164,7 @@ fn mebibytes(bytes: u64) -> String {
     format!("{:.1} MiB", bytes as f64 / 1_048_576.0)
 }
 
-/// What a program says; what it says beside that is added to the log.
+/// Runs a command and returns its standard output. Standard error is appended to the log.
 fn said(command: &mut Command, log: &Path) -> anyhow::Result<String> {
     let file = fs::File::options().create(true).append(true).open(log);
     let output = command

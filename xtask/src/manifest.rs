@@ -7,7 +7,7 @@ use belay_test_programs::{Programs, which};
 
 use crate::workspace;
 
-/// Without hooks, which only Helm and Argo CD run when they are due, and with its namespace.
+/// Adds the namespace and omits hooks, because only Helm and Argo CD run hooks at the right time.
 const ARGUMENTS: [&str; 4] = [
     "--namespace=belay-system",
     "--kube-version=1.33",
@@ -15,10 +15,10 @@ const ARGUMENTS: [&str; 4] = [
     r#"--set-json=extraObjects=[{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"belay-system"}}]"#,
 ];
 
-/// The chart's default repository: an image of that name can only have been loaded into the nodes.
+/// The chart's default repository. It is not published, so its image must already be loaded on the nodes.
 const UNPUBLISHED: &str = "belay-dev/belay";
 
-/// Prints it, for this image.
+/// Prints the manifest for `image`.
 pub(crate) fn run(image: &str) -> anyhow::Result<()> {
     let helm = which("helm").map_or_else(|| Programs::ready_made().map(|programs| programs.helm), Ok)?;
     let mut command = Command::new(&helm);
@@ -29,7 +29,7 @@ pub(crate) fn run(image: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Helm's arguments for an image written as `REPOSITORY:TAG` or `REPOSITORY@DIGEST`.
+/// Returns the Helm arguments for an image written as `REPOSITORY:TAG` or `REPOSITORY@DIGEST`.
 pub fn image_values(image: &str) -> anyhow::Result<Vec<String>> {
     let tagged = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map(|parts| ("tag", parts));
     let found = image.split_once('@').map(|parts| ("digest", parts)).or(tagged);

@@ -1,4 +1,4 @@
-//! `cargo xtask sbom`: what a release is made of, as CycloneDX.
+//! `cargo xtask sbom`: writes the software bill of materials in CycloneDX format.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,10 +7,10 @@ use anyhow::{Context as _, ensure};
 
 use crate::{tools, workspace};
 
-/// What stands for the folder in which it was made, of which a published file should say nothing.
+/// Replaces the local workspace path, which must not appear in a published file.
 const SOURCES: &str = "/belay";
 
-/// Writes `target/sbom/belay-VERSION.cdx.json`, and says so.
+/// Writes `target/sbom/belay-VERSION.cdx.json`, and prints its path.
 pub(crate) fn run() -> anyhow::Result<()> {
     let path = write()?;
     println!("{}", path.display());
@@ -21,13 +21,13 @@ fn write() -> anyhow::Result<PathBuf> {
     let program = tools::CYCLONEDX.ensure()?;
     let output = std::process::Command::new(&program)
         .current_dir(workspace::folder())
-        // A program called by cargo gets its subcommand's name first.
+        // A Cargo subcommand expects its own name as the first argument.
         .args(["cyclonedx", "--format", "json", "--spec-version", "1.5", "--quiet"])
         .output()
         .with_context(|| format!("cannot run {}", program.display()))?;
     ensure!(output.status.success(), "cargo-cyclonedx failed:\n{}", String::from_utf8_lossy(&output.stderr));
     let mut sbom = None;
-    // It writes one beside each manifest; what is released is one program.
+    // cargo-cyclonedx writes one file per package, but only `belay` is released.
     for package in workspace::packages()? {
         let path = package.folder.join(format!("{}.cdx.json", package.name));
         let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
@@ -36,10 +36,10 @@ fn write() -> anyhow::Result<PathBuf> {
             sbom = Some((package.version, text));
         }
     }
-    let (version, text) = sbom.context("cargo-cyclonedx said nothing of the package belay")?;
+    let (version, text) = sbom.context("cargo-cyclonedx wrote no SBOM for the package belay")?;
     let text = text.replace(&workspace::folder().display().to_string(), SOURCES);
     let folder = workspace::target_folder()?.join("sbom");
-    fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let path = folder.join(format!("belay-{version}.cdx.json"));
     fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)

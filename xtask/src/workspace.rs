@@ -1,4 +1,4 @@
-//! Where things are in the work tree, as Cargo knows it.
+//! Workspace paths, packages and builds, from Cargo.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -9,23 +9,23 @@ use serde_json::Value;
 /// The environment variable that tells the test harness which `belay` binary to run.
 pub(crate) const BELAY_BIN: &str = "BELAY_BIN";
 
-/// The work tree.
+/// Returns the workspace root.
 pub(crate) fn folder() -> PathBuf {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
     own.parent().unwrap_or(own).to_owned()
 }
 
-/// The cargo that runs us, in the work tree.
+/// Returns a command that runs the current Cargo in the workspace root.
 pub(crate) fn cargo() -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(folder());
     cargo
 }
 
-/// Where Cargo puts what it builds.
+/// Returns Cargo's target directory.
 pub(crate) fn target_folder() -> anyhow::Result<PathBuf> {
     let metadata = metadata()?;
-    let target = metadata["target_directory"].as_str().context("cargo metadata names no target folder")?;
+    let target = metadata["target_directory"].as_str().context("cargo metadata has no target_directory")?;
     Ok(target.into())
 }
 
@@ -81,15 +81,12 @@ pub(crate) fn pin(belay: &Path, user: &str) -> anyhow::Result<PathBuf> {
 
 /// A package of the workspace.
 pub(crate) struct Package {
-    /// Its name.
     pub(crate) name: String,
-    /// Its version.
     pub(crate) version: String,
-    /// Where its manifest is.
+    /// The directory of its manifest.
     pub(crate) folder: PathBuf,
 }
 
-/// The packages of the workspace.
 pub(crate) fn packages() -> anyhow::Result<Vec<Package>> {
     let metadata = metadata()?;
     let packages = metadata["packages"].as_array().into_iter().flatten();
@@ -98,7 +95,7 @@ pub(crate) fn packages() -> anyhow::Result<Vec<Package>> {
         let folder = Path::new(package["manifest_path"].as_str()?).parent()?.to_owned();
         Some(Package { name: text("name")?, version: text("version")?, folder })
     };
-    packages.map(|package| read(package).context("cargo metadata says too little of a package")).collect()
+    packages.map(|package| read(package).context("cargo metadata has an incomplete package entry")).collect()
 }
 
 fn metadata() -> anyhow::Result<Value> {

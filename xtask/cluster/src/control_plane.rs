@@ -1,4 +1,4 @@
-//! `cargo xtask control-plane`: a cluster to look around in.
+//! `cargo xtask control-plane`: manages a local cluster for manual testing.
 
 use std::time::Instant;
 
@@ -20,7 +20,7 @@ fn up(nodes: usize) -> anyhow::Result<()> {
     let began = Instant::now();
     let record = standing::start(&["control-plane", "serve", "--nodes", &nodes.to_string()])?;
     eprintln!(
-        "cluster {} is up after {:.1} s, with {nodes} simulated nodes. Look around:",
+        "cluster {} is ready after {:.1} s, with {nodes} simulated nodes. To use it, run:",
         record.octet,
         began.elapsed().as_secs_f64()
     );
@@ -46,7 +46,7 @@ fn status() -> anyhow::Result<()> {
                 };
                 println!("{}", describe(&record, &health));
             }
-            Running::Passing(octet) => println!("cluster {octet}: of a test run or a demo, goes with it"),
+            Running::Passing(octet) => println!("cluster {octet}: owned by a test run or demo, and stops with it"),
         }
     }
     Ok(())
@@ -68,23 +68,23 @@ fn down(number: Option<u8>) -> anyhow::Result<()> {
         match cluster {
             Running::Standing(record) if number.is_none_or(|number| number == record.octet) => {
                 standing::stop(&record)?;
-                println!("cluster {} is gone", record.octet);
+                println!("cluster {} stopped", record.octet);
                 stopped += 1;
             }
             Running::Passing(octet) if number == Some(octet) => {
-                bail!("cluster {octet} belongs to a test run or a demo: end that");
+                bail!("cluster {octet} belongs to a test run or demo; stop that process instead");
             }
             _ => {}
         }
     }
     if let (Some(number), 0) = (number, stopped) {
-        bail!("there is no cluster {number}; `cargo xtask control-plane status` shows those that run");
+        bail!("cluster {number} not found; `cargo xtask control-plane status` lists the running clusters");
     }
     for folder in instance::remove_leftovers()? {
-        println!("removed {}, which nobody owned", folder.display());
+        println!("removed orphaned directory {}", folder.display());
     }
     if stopped == 0 {
-        println!("no cluster was standing");
+        println!("no cluster started by `up` was running");
     }
     Ok(())
 }

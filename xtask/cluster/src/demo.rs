@@ -1,7 +1,7 @@
-//! `cargo xtask demo`: the same drain twice, without Belay and with it, in front of a client that counts.
+//! `cargo xtask demo`: drains a node without Belay and with it, while a client counts failed requests.
 //!
-//! It narrates what a person would see who watches the nodes, the pods and the drainer, and succeeds only if it went
-//! as promised: requests fail without Belay, and none fails with it.
+//! The demo prints what happens to the nodes, the pods and `kubectl drain`. It succeeds only if requests fail without
+//! Belay and none fail with it.
 
 mod narrator;
 mod requests;
@@ -17,18 +17,17 @@ use narrator::Narrator;
 use requests::Tally;
 use stage::Stage;
 
-/// How long one act may take. A handover takes seconds; a cluster that must pull images first takes minutes.
+/// The timeout for one drain. A handover takes seconds, or minutes if the cluster must pull images first.
 const ACT_WITHIN: Duration = Duration::from_mins(10);
 
-/// How often the stage is looked at.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// The Deployment that is drained.
 const WORKLOAD: &str = "web";
 
 pub(crate) fn run(args: &DemoArgs) -> anyhow::Result<()> {
-    println!("Belay demo: one drain of one node, twice. A single-replica Deployment runs on it, and a client asks it");
-    println!("for an answer fifty times a second.\n");
+    println!("Belay demo: a node is drained twice, without Belay and with it. The node runs a single-replica");
+    println!("Deployment, and a client sends it 50 requests per second.\n");
     let stage = Stage::set(args)?;
     let outcome = stage.block_on(play(&stage));
     if args.keep {
@@ -52,14 +51,14 @@ async fn play(stage: &Stage) -> anyhow::Result<()> {
     let with = act(stage).await?;
     println!("\n   {with}\n");
 
-    ensure!(without.failed > 0, "the drain without Belay failed no request: there is nothing to compare with");
+    ensure!(without.failed > 0, "no request failed during the drain without Belay, so there is nothing to compare");
     ensure!(with.failed == 0, "{} requests failed although Belay held the drain", with.failed);
-    ensure!(with.held > 0, "the drain was never held: Belay had no part in it");
+    ensure!(with.held > 0, "Belay did not hold any eviction during the drain");
     println!("The same drain: {} failed requests without Belay, 0 with it.", without.failed);
     Ok(())
 }
 
-/// One drain, told as it happens.
+/// Runs one drain, and prints its events as they happen.
 async fn act(stage: &Stage) -> anyhow::Result<Tally> {
     let victim = stage.victim().await?;
     let requests = stage.requests().await?;
@@ -68,13 +67,13 @@ async fn act(stage: &Stage) -> anyhow::Result<Tally> {
     let drain = stage.drain(&victim.node).await?;
     let result = tokio::time::timeout(ACT_WITHIN, watch(stage, &mut narrator, &drain)).await;
     stage.uncordon(&victim.node).await?;
-    result.context("the drain did not end")??;
+    result.context("the drain timed out")??;
     let mut tally = requests.stop().await;
     tally.held = narrator.held();
     Ok(tally)
 }
 
-/// Until the drain has ended and the Deployment serves again.
+/// Prints events until the drain has finished and the Deployment is available again.
 async fn watch(stage: &Stage, narrator: &mut Narrator, drain: &Running) -> anyhow::Result<()> {
     loop {
         narrator.drainer(&drain.lines());

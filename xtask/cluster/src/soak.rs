@@ -1,4 +1,4 @@
-//! `cargo xtask soak`: a soak at the length of one's choice, with its table.
+//! `cargo xtask soak`: runs a soak test of any length, and prints its results.
 
 use std::io::Write as _;
 
@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use belay_e2e::soak::{self, Entries, Soak};
 use xtask::cluster::SoakArgs;
 
-/// Runs it; Ctrl-C ends it in order, and a second one at once.
+/// Runs the soak test. Ctrl-C stops it gracefully, and a second Ctrl-C exits immediately.
 pub(crate) fn run(args: &SoakArgs) -> anyhow::Result<()> {
     let entries = match (args.ignore, args.no_standby) {
         (false, _) => Entries::Fail,
@@ -20,20 +20,20 @@ pub(crate) fn run(args: &SoakArgs) -> anyhow::Result<()> {
     if let Some(path) = &args.report {
         std::fs::write(path, &table).with_context(|| format!("cannot write {}", path.display()))?;
     }
-    ensure!(tally.is_clean(), "not every drain was done, or something that must not be was counted");
+    ensure!(tally.is_clean(), "the soak test failed: a drain did not finish, or an invariant was violated");
     Ok(())
 }
 
-/// Nobody who redirects it wants to wait for a buffer to fill.
+/// Prints a line and flushes it, so that redirected output is not delayed.
 fn say(line: &str) {
     println!("{line}");
-    // A terminal that is gone takes nothing any more; the run goes on for its report.
+    // If the terminal is closed, the run continues so that it can write its report.
     let _ = std::io::stdout().flush();
 }
 
 async fn interrupted() {
     if tokio::signal::ctrl_c().await.is_err() {
-        // Without the signal it just runs to its end.
+        // Without a signal handler, the test runs to completion.
         std::future::pending::<()>().await;
     }
     tokio::spawn(async {

@@ -2,7 +2,7 @@ use super::*;
 
 #[test]
 fn the_page_has_a_place_for_figures() {
-    let page = fs::read_to_string(workspace::folder().join("docs/measurements.md")).unwrap();
+    let page = fs::read_to_string(workspace::folder().join("docs/benchmarks.md")).unwrap();
     assert!(put(&page, "| a |\n").is_some());
 }
 
@@ -19,8 +19,8 @@ fn a_table_takes_the_place_of_the_one_before() {
 #[test]
 fn missed_and_unmeasured_targets_fail_the_run() {
     for (row, fails) in [
-        ("| Figure | Measured | Target | |", false),
-        ("| memory | 40.00 MiB | at most 64 MiB | kept |", false),
+        ("| Benchmark | Measured | Target | |", false),
+        ("| memory | 40.00 MiB | at most 64 MiB | met |", false),
         ("| cache misses | 3 missed |  |  |", false),
         ("| memory | 70.00 MiB | at most 64 MiB | missed |", true),
         ("| load | not measured: h2load is not installed |  |  |", true),

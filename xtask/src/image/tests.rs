@@ -23,7 +23,7 @@ fn a_dockerfile_that_goes_another_way_is_refused() {
     }
 }
 
-/// What buildah says of an image as it has to be, but for one field of its configuration.
+/// Returns buildah's description of a valid image, with one configuration field replaced.
 fn image_but(field: &str, value: Value) -> Value {
     let mut image = json!({ "OCIv1": { "config": {
         "User": "65532:65532",
@@ -55,7 +55,7 @@ fn an_image_is_refused_for_each_field_that_is_another() {
     }
 }
 
-/// A folder with the image's files, the program of this size, in bytes.
+/// A temporary directory with the image's files and a binary of a given size.
 struct Layout(PathBuf);
 
 impl Layout {

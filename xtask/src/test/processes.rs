@@ -24,7 +24,7 @@ pub(super) fn ensure_none_left() -> anyhow::Result<()> {
     }
 }
 
-/// Processes with this variable in their environment, as `number name`.
+/// Returns the processes that have this variable in their environment, as `PID name`.
 fn marked_processes(variable: &str) -> Vec<String> {
     let own = std::process::id().to_string();
     let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -40,7 +40,7 @@ fn marked_processes(variable: &str) -> Vec<String> {
 }
 
 fn is_marked(process: &Path, variable: &str) -> bool {
-    // Processes of others cannot be read, and are none of ours.
+    // The environment of another user's process is unreadable. Such a process is not part of this run.
     let environment = std::fs::read(process.join("environ")).unwrap_or_default();
     environment.split(|&byte| byte == 0).any(|entry| entry == variable.as_bytes())
 }

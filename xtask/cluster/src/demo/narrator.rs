@@ -1,4 +1,4 @@
-//! Tells what happens, a line each, with its time and who did it.
+//! Prints one line per event, with its time and actor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::stage::{Seen, Stage};
 
-/// What was told already, so that each change is told once.
+/// The state that was already reported, so that each change is printed once.
 pub(super) struct Narrator {
     began: Instant,
     colour: bool,
@@ -36,7 +36,6 @@ impl PodState {
     }
 }
 
-/// Who does something.
 #[derive(Clone, Copy)]
 enum Who {
     Drainer,
@@ -58,12 +57,12 @@ impl Narrator {
             slot: seen.slot,
             gone: BTreeSet::new(),
         };
-        narrator.tell(Who::Cluster, &format!("{} serves on node {}", victim.name, victim.node));
+        narrator.tell(Who::Cluster, &format!("{} is serving on node {}", victim.name, victim.node));
         narrator.tell(Who::Drainer, &format!("kubectl drain {}", victim.node));
         Ok(narrator)
     }
 
-    /// How often the drain was told to wait.
+    /// Returns how many evictions were denied.
     pub(super) fn held(&self) -> usize {
         self.held
     }
@@ -82,14 +81,14 @@ impl Narrator {
         }
     }
 
-    /// Tells what the drainer wrote since the last look.
+    /// Reports new output of `kubectl drain`.
     pub(super) fn drainer(&mut self, lines: &[Line]) {
         for line in lines.iter().skip(self.lines) {
             if let Some((_, refusal)) = line.text.split_once("denied the request: ") {
                 self.held += 1;
-                // The drainer says it every five seconds; here once is enough unless it is news.
+                // kubectl repeats the denial every five seconds. Print it only when it changes.
                 if self.last_hold != refusal {
-                    self.tell(Who::Drainer, "is told to wait");
+                    self.tell(Who::Drainer, "eviction denied, will retry");
                     self.tell(Who::Belay, refusal.strip_prefix("belay: ").unwrap_or(refusal));
                 }
                 refusal.clone_into(&mut self.last_hold);
@@ -100,10 +99,10 @@ impl Narrator {
         self.lines = lines.len();
     }
 
-    /// Tells what changed in the cluster since the last look.
+    /// Reports what changed in the cluster since the last call.
     pub(super) fn look(&mut self, seen: &Seen) {
         if self.slot != seen.slot {
-            self.tell(Who::Belay, "restarts the Deployment once, so that it rolls out a replacement");
+            self.tell(Who::Belay, "restarted the Deployment to create a replacement pod");
             self.slot.clone_from(&seen.slot);
         }
         for pod in &seen.pods {
@@ -111,14 +110,14 @@ impl Narrator {
             let now = PodState::of(pod);
             let was = before.unwrap_or_default();
             if before.is_none() || (now.bound && !was.bound) {
-                let place = if now.bound { format!("on node {}", pod.node) } else { "and waits for a node".to_owned() };
-                self.tell(Who::Cluster, &format!("{} is created {place}", pod.name));
+                let place = if now.bound { format!("on node {}", pod.node) } else { "(not scheduled yet)".to_owned() };
+                self.tell(Who::Cluster, &format!("{} was created {place}", pod.name));
             }
             if now.ready && !was.ready {
-                self.tell(Who::Cluster, &format!("{} is ready and serves", pod.name));
+                self.tell(Who::Cluster, &format!("{} is ready", pod.name));
             }
             if now.terminating && !was.terminating {
-                self.tell(Who::Cluster, &format!("{} is asked to stop", pod.name));
+                self.tell(Who::Cluster, &format!("{} is terminating", pod.name));
             }
             self.pods.insert(pod.name.clone(), now);
         }
@@ -127,7 +126,7 @@ impl Narrator {
         for name in missing {
             self.pods.remove(&name);
             if self.gone.insert(name.clone()) {
-                self.tell(Who::Cluster, &format!("{name} is gone"));
+                self.tell(Who::Cluster, &format!("{name} was deleted"));
             }
         }
         for hold in &seen.holds {
@@ -137,7 +136,7 @@ impl Narrator {
             }
             let message = hold["status"]["message"].as_str().unwrap_or_default();
             match phase.as_str() {
-                "Released" => self.tell(Who::Belay, &format!("releases the victim: {message}")),
+                "Released" => self.tell(Who::Belay, &format!("released the hold: {message}")),
                 "Completed" => self.tell(Who::Belay, "the handover is complete"),
                 _ => {}
             }

@@ -1,4 +1,4 @@
-//! The client that counts, on either kind of cluster.
+//! The client that sends requests to the workload and counts failures.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,40 +11,40 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior};
 
-/// Requests a second.
+/// Requests per second.
 pub(super) const RATE: u32 = 50;
 
-/// A cluster that has just become available answers within seconds.
+/// The timeout for the first responses. They normally arrive within seconds.
 const FLOWING_WITHIN: Duration = Duration::from_mins(1);
 
-/// What became of the requests of one act.
+/// The request counts of one drain.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Tally {
     pub(super) answered: u64,
     pub(super) failed: u64,
-    /// The longest time between two answers.
+    /// The longest time between two successful responses.
     pub(super) longest_gap: Duration,
-    /// How often the drain was told to wait.
+    /// The number of denied evictions.
     pub(super) held: usize,
 }
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { answered, failed, longest_gap, .. } = self;
-        write!(f, "requests: {answered} answered, {failed} failed; longest time without an answer {longest_gap:.1?}")
+        write!(f, "requests: {answered} succeeded, {failed} failed; longest gap between responses: {longest_gap:.1?}")
     }
 }
 
-/// Requests that flow until they are stopped.
+/// A stream of requests that runs until it is stopped.
 pub(super) enum Requests {
-    /// Straight to the ready endpoints, as kube-proxy would send them.
+    /// Sent directly to the ready endpoints, as kube-proxy would route them.
     Endpoints(Load),
-    /// Through the API server's service proxy, which reaches pods on any cluster.
+    /// Sent through the API server's service proxy, which can reach pods on any cluster.
     Proxy(Proxied),
 }
 
 impl Requests {
-    /// Waits until answers come.
+    /// Waits until requests succeed.
     pub(super) async fn flowing(&self) -> anyhow::Result<()> {
         match self {
             Self::Endpoints(load) => load.ok(u64::from(RATE), FLOWING_WITHIN).await,
@@ -63,7 +63,7 @@ impl Requests {
     }
 }
 
-/// A load through the API server.
+/// Requests that are sent through the API server.
 pub(super) struct Proxied {
     count: Arc<Mutex<Count>>,
     task: JoinHandle<()>,
@@ -101,10 +101,10 @@ impl Proxied {
             while self.count.lock().tally.answered < u64::from(RATE) {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
-            // What failed before the first answers came says nothing of the drain.
+            // Failures before the first responses are unrelated to the drain.
             self.count.lock().tally = Tally::default();
         };
-        tokio::time::timeout(FLOWING_WITHIN, flowing).await.context("the web server does not answer")
+        tokio::time::timeout(FLOWING_WITHIN, flowing).await.context("the web server is not responding")
     }
 
     fn stop(self) -> Tally {

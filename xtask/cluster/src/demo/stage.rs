@@ -1,5 +1,5 @@
-//! Where the demo plays: a cluster of its own, or one that the user named. Both are handled with the same real kubectl
-//! and Helm; they differ in where pods come from and how they are reached.
+//! The demo's cluster: a local control plane, or an existing cluster that the user specifies. Both use the real kubectl
+//! and Helm. They differ in how pods run and how requests reach them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,19 +21,19 @@ use tokio::runtime::Runtime;
 use super::requests::{Proxied, RATE, Requests};
 use super::{DemoArgs, WORKLOAD};
 
-/// Seconds that the demo's web server takes to become ready, as a small service does.
+/// Seconds until the demo's web server is ready. This is typical of a small service.
 const STARTS_IN: u32 = 4;
 
-/// Seconds that it goes on serving after it was asked to stop, until every client has seen that it leaves. Any rollout
-/// needs that, with Belay or without.
+/// Seconds that a terminating pod keeps serving, so that clients stop using it first. Every rollout needs this, with or
+/// without Belay.
 const PRE_STOP: u32 = 3;
 
-/// A foreign cluster may pull images first.
+/// Allows time for an existing cluster to pull images.
 const AVAILABLE_WITHIN: Duration = Duration::from_mins(5);
 
 const BELAY_NAMESPACE: &str = "belay-system";
 
-/// The stage.
+/// The cluster, namespace and tools that the demo uses.
 pub(super) struct Stage {
     namespace: String,
     client: Client,
@@ -54,7 +54,7 @@ struct Tools {
     kubeconfig: PathBuf,
 }
 
-/// What is seen of the stage at one moment.
+/// The state of the demo's workload at one moment.
 pub(super) struct Seen {
     pub(super) pods: Vec<PodInfo>,
     pub(super) holds: Vec<Value>,
@@ -62,7 +62,7 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    /// One pod, ready, and no hold that is still open.
+    /// Returns whether exactly one pod exists, it is ready, and all holds are completed.
     pub(super) fn is_whole(&self) -> bool {
         let completed = self.holds.iter().all(|hold| hold["status"]["phase"] == "Completed");
         completed && self.pods.len() == 1 && self.pods.iter().all(|pod| pod.ready && !pod.terminating)
@@ -70,7 +70,7 @@ impl Seen {
 }
 
 impl Stage {
-    /// Starts or finds the cluster, and makes the demo's namespace.
+    /// Starts or connects to the cluster, and creates the demo's namespace.
     pub(super) fn set(args: &DemoArgs) -> anyhow::Result<Self> {
         match &args.kubeconfig {
             None => Self::own(),
@@ -119,14 +119,14 @@ impl Stage {
             config.default_retry = false;
             let client = Client::try_from(config)?;
             let nodes: Api<Node> = Api::all(client.clone());
-            let all = nodes.list(&ListParams::default()).await.context("the cluster does not answer")?;
+            let all = nodes.list(&ListParams::default()).await.context("cannot list the cluster's nodes")?;
             let open = all.iter().filter(|node| {
                 node.spec.as_ref().is_some_and(|spec| {
                     spec.unschedulable != Some(true)
                         && spec.taints.iter().flatten().all(|taint| taint.effect != "NoSchedule")
                 })
             });
-            ensure!(open.count() >= 2, "the demo needs two nodes that take pods");
+            ensure!(open.count() >= 2, "the demo needs at least two schedulable nodes");
             anyhow::Ok(client)
         })?;
         let place = Place::Foreign {
@@ -164,9 +164,9 @@ impl Stage {
             .map(drop)
     }
 
-    /// The Deployment and its Service, available.
+    /// Creates the Deployment and its Service, and waits until the Deployment is available.
     pub(super) async fn workload(&self) -> anyhow::Result<()> {
-        println!("A Deployment of one replica: ready {STARTS_IN} s after it starts, preStop sleep of {PRE_STOP} s.");
+        println!("Creating a single-replica Deployment: ready after {STARTS_IN} s, preStop sleep of {PRE_STOP} s.");
         match &self.place {
             Place::Own { namespace, .. } => {
                 let starts = Duration::from_secs(u64::from(STARTS_IN));
@@ -178,7 +178,7 @@ impl Stage {
                 let deployments: Api<Deployment> = Api::namespaced(self.client.clone(), &self.namespace);
                 eventually("the web server to be available", AVAILABLE_WITHIN, async || {
                     let status = deployments.get(WORKLOAD).await?.status.unwrap_or_default();
-                    ensure!(status.available_replicas == Some(1), "it is {status:?}");
+                    ensure!(status.available_replicas == Some(1), "its status is {status:?}");
                     Ok(())
                 })
                 .await?;
@@ -193,7 +193,7 @@ impl Stage {
         match &self.place {
             Place::Own { cluster, .. } => {
                 println!(
-                    "Building Belay (minutes, the first time), then: helm install belay charts/belay -n {BELAY_NAMESPACE}"
+                    "Building Belay (slow the first time), then: helm install belay charts/belay -n {BELAY_NAMESPACE}"
                 );
                 cluster.belay().await?;
             }
@@ -204,12 +204,12 @@ impl Stage {
                     .output()
                     .await?;
                 if found.success() && image.is_none() {
-                    println!("Belay is installed in this cluster already.");
+                    println!("Belay is already installed in this cluster.");
                     return Ok(());
                 }
                 let Some(image) = image else {
                     bail!(
-                        "Belay is not installed in this cluster: name its image with --image, as the cluster can pull it"
+                        "Belay is not installed in this cluster; pass --image with an image that the cluster can pull"
                     )
                 };
                 let (values, chart) = (xtask::manifest::image_values(image)?, Belay::chart()?);
@@ -223,9 +223,9 @@ impl Stage {
         Ok(())
     }
 
-    /// Opts the Deployment in, and waits until Belay says that it protects it.
+    /// Creates a HandoverPolicy, and waits for its `Protected` condition.
     pub(super) async fn protect(&self) -> anyhow::Result<()> {
-        println!("Opting the Deployment in: a HandoverPolicy that names it.");
+        println!("Creating a HandoverPolicy to protect the Deployment.");
         self.apply(&json!({
             "apiVersion": "belay.dev/v1alpha1",
             "kind": "HandoverPolicy",
@@ -244,11 +244,11 @@ impl Stage {
         .await
     }
 
-    /// The pod that serves.
+    /// Returns the Deployment's ready pod.
     pub(super) async fn victim(&self) -> anyhow::Result<PodInfo> {
         let seen = self.seen().await?;
         let mut serving = seen.pods.into_iter().filter(|pod| pod.ready && !pod.terminating);
-        serving.next().context("no pod of the Deployment serves")
+        serving.next().context("the Deployment has no ready pod")
     }
 
     pub(super) async fn requests(&self) -> anyhow::Result<Requests> {
@@ -258,7 +258,7 @@ impl Stage {
         })
     }
 
-    /// A real drain of the node; on the user's cluster it evicts the demo's pods alone.
+    /// Starts `kubectl drain`. On an existing cluster, it evicts only the demo's pods.
     pub(super) async fn drain(&self, node: &str) -> anyhow::Result<Running> {
         let mut args = vec!["drain", node, "--ignore-daemonsets", "--delete-emptydir-data"];
         if matches!(self.place, Place::Foreign { .. }) {
@@ -271,7 +271,7 @@ impl Stage {
         self.kubectl(&["uncordon", node]).ok().await.map(drop)
     }
 
-    /// Looks at the stage.
+    /// Reads the current state of the workload.
     pub(super) async fn seen(&self) -> anyhow::Result<Seen> {
         let pods = match &self.place {
             Place::Own { namespace, .. } => Workload::of(namespace, WORKLOAD).pods().await?,
@@ -284,7 +284,7 @@ impl Stage {
         };
         let holds = match self.objects("EvictionHold", "evictionholds").list(&ListParams::default()).await {
             Ok(list) => list.items.iter().map(serde_json::to_value).collect::<Result<_, _>>()?,
-            // Before Belay is installed its kinds are not known.
+            // The CRD does not exist until Belay is installed.
             Err(kube::Error::Api(status)) if status.code == 404 => Vec::new(),
             Err(error) => return Err(error.into()),
         };
@@ -300,27 +300,27 @@ impl Stage {
         Api::namespaced_with(self.client.clone(), &self.namespace, &resource)
     }
 
-    /// Tells how to look around, and waits for Ctrl-C.
+    /// Prints commands to try, and waits for Ctrl-C.
     pub(super) fn invite(&self) {
         let kubectl =
             which("kubectl").map_or_else(|| self.tools.kubectl.display().to_string(), |_| "kubectl".to_owned());
         let node = self.block_on(self.victim()).map_or_else(|_| "NODE".to_owned(), |pod| pod.node);
         let namespace = &self.namespace;
-        println!("\nStill running. Drain the node again, and watch it from two other terminals:\n");
+        println!("\nThe cluster is still running. To drain the node again and watch, use two other terminals:\n");
         println!("  export KUBECONFIG={}", self.tools.kubeconfig.display());
         println!("  {kubectl} get evictionholds -A -o wide --watch\n");
         println!("  export KUBECONFIG={}", self.tools.kubeconfig.display());
         println!("  {kubectl} drain {node} --ignore-daemonsets --delete-emptydir-data");
-        println!("  {kubectl} uncordon {node}          # or the next replacement finds no node");
+        println!("  {kubectl} uncordon {node}          # so that the next replacement pod can be scheduled");
         println!("  {kubectl} describe handoverpolicy {WORKLOAD} -n {namespace}");
         println!("  {kubectl} get events -n {namespace}\n");
-        println!("Ctrl-C ends it.");
+        println!("Press Ctrl-C to stop.");
         if let Err(error) = self.block_on(tokio::signal::ctrl_c()) {
             println!("cannot wait for Ctrl-C: {error}");
         }
     }
 
-    /// Takes away what the demo made. A cluster of its own ends with the program.
+    /// Removes what the demo created. A local cluster stops when the process exits.
     pub(super) fn clear(self) {
         if let Place::Foreign { image, .. } = &self.place {
             let cleared = self.block_on(async {
@@ -332,7 +332,7 @@ impl Stage {
                 anyhow::Ok(())
             });
             if let Err(error) = cleared {
-                println!("not everything was cleared away: {error:#}");
+                println!("cleanup failed: {error:#}");
             }
         }
     }

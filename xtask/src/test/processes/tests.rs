@@ -8,7 +8,7 @@ fn a_process_is_found_by_its_mark() {
     let (name, value) = mark.split_once('=').unwrap();
     assert_eq!(marked_processes(&mark), [] as [String; 0]);
     let mut child = Command::new("sleep").arg("60").env(name, value).spawn().unwrap();
-    // A process has no environment to be read yet for a moment after its program was replaced.
+    // A process's environment is briefly unreadable after exec.
     let began = Instant::now();
     let mut found = marked_processes(&mark);
     while found.is_empty() && began.elapsed() < GONE_WITHIN {
