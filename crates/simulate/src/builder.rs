@@ -1,4 +1,4 @@
-//! Takes objects in, in any order, and makes a cluster of them.
+//! Builds a [`Cluster`](crate::cluster::Cluster) from Kubernetes objects that arrive in any order.
 
 mod admission;
 mod claims;
@@ -34,7 +34,7 @@ use admission::Admission;
 use pod::Entry;
 use volumes::Storage;
 
-/// Takes objects in, one after the other, in any order; the last one of a name counts.
+/// A builder that accepts objects in any order. If an object is added twice, the last version wins.
 #[derive(Debug, Default)]
 pub struct Builder {
     names: Names,
@@ -45,7 +45,7 @@ pub struct Builder {
     budgets: BTreeMap<(String, String), PodDisruptionBudget>,
     daemon_sets: BTreeMap<(String, String), DaemonSet>,
     namespaces: HashMap<Name, Labels>,
-    /// Those that do not exist as they are here, and that `fit` is asked about.
+    /// New or changed DaemonSets that `fit` evaluates, by namespace and name.
     asked_daemon_sets: Vec<(Name, Name)>,
     storage: Storage,
     admission: Admission,
@@ -57,12 +57,12 @@ pub struct Builder {
     shape_numbers: HashMap<Arc<Shape>, u32>,
     types: Vec<InstanceType>,
     metrics: KarpenterMetrics,
-    /// Kinds of which there was an object, or that were read and are empty.
+    /// Kinds that were read, including those with no objects.
     seen: std::collections::BTreeSet<Kind>,
 }
 
 impl Builder {
-    /// Takes an object in.
+    /// Adds an object and marks its kind as read.
     pub fn take(&mut self, object: Object) {
         self.seen.insert(object.kind());
         let name = object.metadata().name.clone();
@@ -100,7 +100,9 @@ impl Builder {
         }
     }
 
-    /// Takes in an object that is not in the cluster yet, after those that are. It says nothing of what was read.
+    /// Adds an object that does not exist in the cluster yet, without marking its kind as read.
+    ///
+    /// Call this after adding the existing objects.
     pub fn take_new(&mut self, mut object: Object) {
         if let Object::PersistentVolumeClaim(claim) = &mut object {
             self.storage.admit(claim);
@@ -110,28 +112,28 @@ impl Builder {
         self.seen = seen;
     }
 
-    /// There may be objects of this kind, and none was left out.
+    /// Records that all objects of this kind were read, even if there are none.
     pub fn has_read(&mut self, kind: Kind) {
         self.seen.insert(kind);
     }
 
-    /// What could be launched. Without it only the types of the nodes that exist are known.
+    /// Sets the instance types that can be launched. By default, only the types of existing nodes are known.
     pub fn instance_types(&mut self, types: Vec<InstanceType>) {
         self.types = types;
     }
 
-    /// What Karpenter says of itself. Its types and prices count where no [others](Self::instance_types) are given.
+    /// Sets Karpenter's metrics. Their types and prices are used unless [instance types](Self::instance_types) are set.
     pub fn karpenter_metrics(&mut self, metrics: KarpenterMetrics) {
         self.metrics = metrics;
     }
 
-    /// The number of a pod that has not ended.
+    /// Returns the index of a pod that has not finished.
     fn pod_number(&self, namespace: &str, name: &str) -> Option<usize> {
         let number = *self.pod_numbers.get(&self.names.find(namespace).zip(self.names.find(name))?)?;
         (!self.pods[number].is_gone).then_some(number)
     }
 
-    /// Absent for a pod that has ended for good.
+    /// Converts a pod to an entry. Returns `None` if the pod has finished and will not be recreated.
     fn entry(&mut self, pod: &Pod) -> Option<Entry> {
         let shape = self.shape(pod, &requests::of_pod(pod));
         Entry::new(&mut self.names, pod, shape)
@@ -168,7 +170,7 @@ impl Builder {
         number
     }
 
-    /// The number of a resource.
+    /// Returns the index of a resource, registering it on first use.
     fn resource(&mut self, name: &str) -> Resource {
         if self.resources.is_empty() {
             self.resources = WELL_KNOWN_RESOURCES.iter().map(|name| self.names.intern(name)).collect();
@@ -181,7 +183,7 @@ impl Builder {
         Resource(place as u16)
     }
 
-    /// What a pod asks for, itself among it.
+    /// Interns a pod's requests and adds one unit of the `pods` resource.
     fn requests(&mut self, requests: &Resources) -> Requests {
         let mut all = vec![(self.resource("pods"), 1000)];
         let asked = requests.iter().filter(|(name, amount)| amount.milli() > 0 && *name != "pods");

@@ -1,49 +1,49 @@
-//! What Karpenter's own metrics tell. A snapshot keeps it in this form.
+//! Data from Karpenter's metrics, in the form that snapshots store.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// What a plan reads of Karpenter's metrics.
+/// The Karpenter metrics that a plan uses.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct KarpenterMetrics {
-    /// Where its consolidation came to nothing.
+    /// Counts of failed consolidation attempts.
     pub failures: KarpenterFailures,
-    /// By name. Only its provider for AWS tells of them.
+    /// Instance types by name. Only the AWS provider reports them.
     pub instance_types: BTreeMap<String, ReportedType>,
 }
 
-/// Counts since Karpenter started.
+/// Consolidation failures since Karpenter started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct KarpenterFailures {
-    /// Searches for which time was up.
+    /// Searches that timed out.
     pub timeouts: u64,
-    /// Nodes of commands that were no longer valid when it looked again.
+    /// Nodes in commands that failed validation.
     pub failed_validations: u64,
-    /// Replacements that did not start.
+    /// Replacement nodes that failed to start.
     pub failed_launches: u64,
 }
 
-/// An instance type.
+/// An instance type as reported by the metrics.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ReportedType {
-    /// 0 where it is not told.
+    /// 0 if not reported.
     pub cpu_cores: u32,
-    /// As the provider advertises it, which is more than a node shows; 0 where it is not told.
+    /// The advertised memory, which exceeds a node's capacity. 0 if not reported.
     pub memory_bytes: u64,
     /// By zone, then by capacity type.
     pub offerings: BTreeMap<String, BTreeMap<String, ReportedOffering>>,
 }
 
-/// An instance type in one zone, of one capacity type.
+/// An instance type's offering for one zone and capacity type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReportedOffering {
-    /// For an hour; absent where it is not known.
+    /// The hourly price, if known.
     pub price: Option<f64>,
-    /// It can be had now.
+    /// The offering can currently be launched.
     pub available: bool,
 }

@@ -1,7 +1,8 @@
-//! Scheduling and consolidation of a cluster, in numbers.
+//! Simulates scheduling and consolidation for a cluster.
 //!
-//! A [`objects`] list goes in; what comes out says which nodes could go, and why not the others. Like `belay-decide` this is
-//! pure: no client, no runtime, no clock, no randomness, and the same input gives the same output.
+//! The input is a list of [`objects`]. The output reports which nodes can be removed, and what blocks the others. Like
+//! `belay-decide`, this crate is pure: it has no client, runtime, clock or randomness, so the same input gives the same
+//! output.
 //!
 //! # Layers
 //!

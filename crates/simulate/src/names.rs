@@ -1,23 +1,23 @@
-//! Texts as numbers: each name, label and value is kept once, and compared as a number from then on.
+//! String interning. Each name, label and value is stored once and compared as an integer.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// The number of a text.
+/// An interned string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Name(pub(crate) u32);
 
 impl Name {
-    /// Stands for no text.
+    /// The absence of a string.
     pub(crate) const NONE: Self = Self(u32::MAX);
 
-    /// It stands for a text.
+    /// Returns whether this is not [`Self::NONE`].
     pub(crate) fn is_some(self) -> bool {
         self != Self::NONE
     }
 }
 
-/// All texts of a cluster.
+/// The interned strings of a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     numbers: HashMap<Arc<str>, Name>,
@@ -25,7 +25,6 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    /// The number of a text, which is kept from now on.
     pub(crate) fn intern(&mut self, text: &str) -> Name {
         if let Some(known) = self.numbers.get(text) {
             return *known;
@@ -37,22 +36,22 @@ impl Names {
         name
     }
 
-    /// The same, but none for an empty text.
+    /// Interns a string, or returns [`Name::NONE`] if it is empty.
     pub(crate) fn intern_some(&mut self, text: &str) -> Name {
         if text.is_empty() { Name::NONE } else { self.intern(text) }
     }
 
-    /// The number of a text, if any object has it.
+    /// Looks up a string without interning it.
     pub(crate) fn find(&self, text: &str) -> Option<Name> {
         self.numbers.get(text).copied()
     }
 
-    /// All texts so far.
+    /// Returns all interned strings.
     pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
         self.texts.iter().map(|text| &**text)
     }
 
-    /// The text; empty for what is none.
+    /// Returns the string, which is empty for [`Name::NONE`].
     pub(crate) fn text(&self, name: Name) -> &str {
         self.texts.get(name.0 as usize).map_or("", |text| text)
     }

@@ -1,4 +1,4 @@
-//! Sets of nodes, a bit for each.
+//! Bit sets of nodes.
 
 use crate::ids::{Id, NodeId};
 
@@ -7,12 +7,12 @@ use crate::ids::{Id, NodeId};
 pub(crate) struct NodeSet(Vec<u64>);
 
 impl NodeSet {
-    /// None of so many nodes.
+    /// Creates an empty set for a cluster with `nodes` nodes.
     pub(crate) fn none(nodes: usize) -> Self {
         Self(vec![0; nodes.div_ceil(64)])
     }
 
-    /// All of so many nodes.
+    /// Creates the set of all `nodes` nodes.
     pub(crate) fn all(nodes: usize) -> Self {
         let mut words = vec![u64::MAX; nodes.div_ceil(64)];
         if let (Some(last), rest @ 1..) = (words.last_mut(), nodes % 64) {
@@ -21,7 +21,7 @@ impl NodeSet {
         Self(words)
     }
 
-    /// Those of so many nodes for which it is so.
+    /// Creates the set of nodes for which `is_in` returns true.
     pub(crate) fn of(nodes: usize, mut is_in: impl FnMut(NodeId) -> bool) -> Self {
         let mut set = Self::none(nodes);
         NodeId::all(nodes).filter(|&node| is_in(node)).for_each(|node| set.insert(node));
@@ -40,7 +40,7 @@ impl NodeSet {
         self.0.fill(0);
     }
 
-    /// Keeps one alone, if it is among them.
+    /// Removes all nodes except `node`.
     pub(crate) fn keep_only(&mut self, node: NodeId) {
         let is_in = self.contains(node);
         self.clear();
@@ -51,33 +51,31 @@ impl NodeSet {
         self.0[node.index() / 64] & (1 << (node.index() % 64)) != 0
     }
 
-    /// Keeps those that are in the other too.
     pub(crate) fn keep(&mut self, other: &Self) {
         self.0.iter_mut().zip(&other.0).for_each(|(one, other)| *one &= other);
     }
 
-    /// Adds those of the other.
     pub(crate) fn add(&mut self, other: &Self) {
         self.0.iter_mut().zip(&other.0).for_each(|(one, other)| *one |= other);
     }
 
-    /// Takes out those of the other.
+    /// Removes the nodes that are in `other`.
     pub(crate) fn subtract(&mut self, other: &Self) {
         self.0.iter_mut().zip(&other.0).for_each(|(one, other)| *one &= !other);
     }
 
-    /// Becomes the other, without a new allocation.
+    /// Replaces the contents with those of `other`, reusing the allocation.
     pub(crate) fn copy_from(&mut self, other: &Self) {
         self.0.clear();
         self.0.extend_from_slice(&other.0);
     }
 
-    /// A bit for each node, the first one lowest.
+    /// Returns the bits, with the first node in the lowest bit.
     pub(crate) fn words(&self) -> &[u64] {
         &self.0
     }
 
-    /// In ascending order.
+    /// Returns the nodes in ascending order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.0.iter().enumerate().flat_map(|(place, word)| {
             let mut rest = *word;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A name that was asked about stands for nothing; says so, and what to do.
+/// An error for an unknown name in a query. The message includes how to correct it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotFound(pub String);
 

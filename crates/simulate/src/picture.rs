@@ -1,4 +1,4 @@
-//! What stands on the nodes, for pictures of a plan.
+//! The pods and resources of each node, for drawing a plan.
 
 use crate::cluster::{Cluster, Resource};
 use crate::ids::PodId;
@@ -7,17 +7,13 @@ use crate::quantity::Quantity;
 /// A node with its pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodePicture {
-    /// Its name.
     pub name: String,
-    /// Its pool.
     pub pool: Option<String>,
-    /// Its zone.
     pub zone: Option<String>,
-    /// Its instance type.
     pub instance_type: Option<String>,
-    /// What pods can have of it.
+    /// The resources that are available to pods.
     pub has: Amounts,
-    /// The pods on it, the largest first.
+    /// Largest first.
     pub pods: Vec<PodPicture>,
 }
 
@@ -26,9 +22,9 @@ pub struct NodePicture {
 pub struct PodPicture {
     /// `NAMESPACE/NAME`.
     pub name: String,
-    /// What it takes.
+    /// The pod's resource requests.
     pub takes: Amounts,
-    /// It goes with the node: a pod of a DaemonSet, or a static one.
+    /// The pod is not rescheduled when its node is removed, such as a DaemonSet or static pod.
     pub stays: bool,
 }
 
@@ -42,7 +38,7 @@ pub struct Amounts {
 }
 
 impl Cluster {
-    /// All nodes with their pods, by name.
+    /// Returns all nodes with their pods, sorted by name.
     pub fn picture(&self) -> Vec<NodePicture> {
         let amounts = |of: &dyn Fn(Resource) -> i64| Amounts {
             cpu: Quantity::from_milli(of(Resource(0))),

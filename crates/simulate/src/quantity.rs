@@ -1,53 +1,51 @@
-//! Amounts of resources, as Kubernetes writes them (`k8s.io/apimachinery/pkg/api/resource`).
+//! Kubernetes resource quantities (`k8s.io/apimachinery/pkg/api/resource`).
 
 use std::fmt;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 
-/// An amount of a resource, in thousandths: a finer part is rounded up, as the scheduler does with CPU, and what is larger
-/// than any machine stays at the largest amount.
+/// A resource quantity in milli-units.
+///
+/// Finer fractions are rounded up, as the scheduler does for CPU. Values that are too large saturate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Quantity(i64);
 
-/// The text of an amount says none.
+/// An error for a string that is not a valid quantity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ParseQuantityError;
 
 impl fmt::Display for ParseQuantityError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("no amount of a resource; write one like 500m, 2 or 1Gi")
+        f.write_str("invalid resource quantity; expected a value such as 500m, 2 or 1Gi")
     }
 }
 
 impl std::error::Error for ParseQuantityError {}
 
 impl Quantity {
-    /// None.
     pub const ZERO: Self = Self(0);
 
-    /// So many thousandths.
     pub const fn from_milli(milli: i64) -> Self {
         Self(milli)
     }
 
-    /// So many whole ones.
     pub const fn from_units(units: i64) -> Self {
         Self(units.saturating_mul(1000))
     }
 
-    /// How many thousandths.
+    /// Returns the quantity in milli-units.
     pub const fn milli(self) -> i64 {
         self.0
     }
 
-    /// How many whole ones, a part of one rounded up.
+    /// Returns the quantity in whole units, rounded up.
     pub const fn units(self) -> i64 {
         self.0.div_euclid(1000) + if self.0.rem_euclid(1000) == 0 { 0 } else { 1 }
     }
 
-    /// Reads `500m`, `2`, `1.5Gi`, `1e3`.
+    /// Parses a quantity such as `500m`, `2`, `1.5Gi` or `1e3`.
     ///
     /// # Errors
-    /// Where Kubernetes reads no amount there either.
+    /// Returns an error if Kubernetes would also reject the string.
     pub fn parse(text: &str) -> Result<Self, ParseQuantityError> {
         let (negative, rest) = match text.as_bytes().first() {
             Some(b'-') => (true, &text[1..]),
@@ -66,7 +64,7 @@ impl Quantity {
     }
 }
 
-/// By what a number is multiplied.
+/// The multiplier that a suffix specifies.
 #[derive(Clone, Copy)]
 enum Scale {
     /// Two to this power.
@@ -98,9 +96,9 @@ impl Scale {
         })
     }
 
-    /// The number times this, in thousandths rounded up.
+    /// Multiplies a number by this scale, and returns milli-units, rounded up.
     fn milli(self, whole: &str, fraction: &str) -> i64 {
-        // More digits than these are beyond the largest machine, or below the smallest part.
+        // Further digits are beyond the supported precision.
         let fraction = &fraction[..fraction.len().min(18)];
         let digits = format!("{whole}{fraction}");
         let digits = digits.trim_start_matches('0');
@@ -125,13 +123,13 @@ impl Scale {
 }
 
 impl fmt::Display for Quantity {
-    /// As Kubernetes reads it back, in whole ones where it can be.
+    /// Formats a valid Kubernetes quantity, in whole units if possible.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0 % 1000 == 0 { write!(f, "{}", self.0 / 1000) } else { write!(f, "{}m", self.0) }
     }
 }
 
-/// An amount of a resource for a sentence: many bytes in whole Mi, so that two amounts can be compared.
+/// Formats a quantity for a message. Large byte amounts always use Mi, so that they are easy to compare.
 pub(crate) fn humanize(resource: &str, milli: i64) -> String {
     let quantity = Quantity::from_milli(milli);
     if is_in_bytes(resource) && quantity.units() >= 1 << 20 {
@@ -141,7 +139,7 @@ pub(crate) fn humanize(resource: &str, milli: i64) -> String {
     }
 }
 
-/// An amount of a resource as Kubernetes writes it: bytes in the largest unit that keeps them whole.
+/// Formats a quantity without rounding. Byte amounts use the largest unit that gives a whole number.
 pub(crate) fn exactly(resource: &str, milli: i64) -> String {
     let quantity = Quantity::from_milli(milli);
     let is_whole = |bits: u32| is_in_bytes(resource) && milli > 0 && milli % (1000 << bits) == 0;

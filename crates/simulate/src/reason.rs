@@ -1,26 +1,25 @@
-//! Why something does not go: single words that people and scripts look up.
+//! Machine-readable reasons why a pod cannot be scheduled or a node cannot be removed.
 
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 
 macro_rules! reasons {
     ($($(#[doc = $doc:literal])+ $name:ident,)*) => {
-        /// Why something does not go.
+        /// The reason why a pod cannot be scheduled, a node cannot be removed, or a result cannot be predicted.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum Reason {
             $($(#[doc = $doc])+ $name,)*
         }
 
         impl Reason {
-            /// All of them.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// It says what cannot be told of a fresh node, rather than why something does not go.
+            /// Returns whether the reason explains why a new node's devices cannot be predicted.
             pub fn is_unpredictable(self) -> bool {
                 self >= Self::NonLocalDevice
             }
 
-            /// The word.
+            /// Returns the reason's published name.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name),)* }
             }
@@ -31,104 +30,104 @@ macro_rules! reasons {
 reasons! {
     /// The node is cordoned.
     Unschedulable,
-    /// It has a taint that the pod does not tolerate.
+    /// The node has a taint that the pod does not tolerate.
     Taints,
-    /// The pod's node selector or node affinity.
+    /// The node does not match the pod's node selector or node affinity.
     NodeAffinity,
-    /// A port of the node that another pod has.
+    /// Another pod on the node uses a host port that the pod needs.
     HostPorts,
-    /// Too little is left of what the pod asks for.
+    /// The node has insufficient free resources for the pod's requests.
     Resources,
-    /// The node has as many volumes as it can.
+    /// The node has reached its volume attachment limit.
     VolumeLimits,
-    /// A volume that cannot be reached from there.
+    /// One of the pod's volumes is not available on the node.
     VolumeAffinity,
-    /// The pod's topology spread constraints.
+    /// The node would violate the pod's topology spread constraints.
     TopologySpread,
-    /// The pod wants to be with others.
+    /// The node does not satisfy the pod's pod affinity.
     PodAffinity,
-    /// The pod wants to be without others, or they without it.
+    /// The node would violate the pod anti-affinity of this pod or of another pod.
     PodAntiAffinity,
-    /// The devices that the pod claims are not there, or not free.
+    /// The devices that the pod requests do not exist on the node or are in use.
     Devices,
-    /// Somebody holds the pod back.
+    /// The pod has a scheduling gate.
     SchedulingGates,
-    /// A ResourceClaim is missing.
+    /// A ResourceClaim or ResourceClaimTemplate that the pod uses is missing or is being deleted.
     ClaimNotFound,
-    /// A volume or its claim is missing.
+    /// A PersistentVolumeClaim or PersistentVolume that the pod uses is missing or unusable.
     VolumeNotFound,
-    /// The NodePool's limits.
+    /// The NodePool's limits do not allow another node.
     PoolLimits,
-    /// No instance type is large enough, or offered.
+    /// No suitable instance type is known or available.
     NoInstanceType,
-    /// The node that would replace the others is not cheaper.
+    /// The replacement node is not cheaper than the nodes that it would replace.
     NotCheaper,
-    /// One new node is not enough.
+    /// The pods would need more than one replacement node.
     SeveralNewNodes,
     /// The node is being removed.
     Deleting,
-    /// It has not started yet.
+    /// The node is not initialized yet.
     Uninitialized,
-    /// Karpenter has promised it to a pending pod.
+    /// Karpenter has nominated the node for a pending pod.
     Nominated,
-    /// Nobody knows its pool.
+    /// The node does not belong to a known NodePool or node group.
     NoNodePool,
-    /// Its NodePool has a fixed number of nodes.
+    /// The node's NodePool has a fixed number of nodes.
     StaticPool,
-    /// Its labels do not tell its type, zone or capacity type.
+    /// The node's instance type, zone or capacity type is unknown.
     UnknownInstanceType,
-    /// It has no pods but those that every node has.
+    /// The node runs only DaemonSet and static pods.
     Empty,
-    /// Its NodePool's consolidation policy.
+    /// The NodePool's `consolidationPolicy` does not allow removing the node.
     Policy,
-    /// Pods came or went too recently, or its NodePool is never consolidated.
+    /// Pods were added to or removed from the node within `consolidateAfter`, or `consolidateAfter` is `Never`.
     ConsolidateAfter,
-    /// An annotation keeps the node or one of its pods.
+    /// An annotation on the node or on one of its pods blocks disruption.
     DoNotDisrupt,
-    /// A PodDisruptionBudget lets a pod of it not go.
+    /// A PodDisruptionBudget blocks the eviction of one of the node's pods.
     PodDisruptionBudget,
-    /// A claim needs a device that no node brings: whether a fresh node reaches it is not known.
+    /// A ResourceClaim needs a device that is not local to a node, so it is unknown whether a new node can access it.
     NonLocalDevice,
-    /// A selector names one very device, by what is different on each machine.
+    /// A device selector matches an attribute that is unique to each machine, such as a UUID.
     PinnedDevice,
-    /// Slices of a pool of devices are missing, or contradict each other.
+    /// The ResourceSlices of a resource pool are incomplete or inconsistent.
     IncompletePool,
-    /// A selector does not parse, or is beyond a limit.
+    /// A device selector cannot be parsed or exceeds a limit.
     InvalidSelector,
-    /// A static pod asks for claims, which it cannot have.
+    /// A static pod specifies ResourceClaims, which static pods cannot use.
     StaticPodClaim,
-    /// A claim that several pods share is not allocated yet, or has no reservation left for each fresh node.
+    /// A shared ResourceClaim is not allocated yet, or has too few reservations left for the new nodes.
     SharedClaim,
-    /// No node of the pool and no instance type tells which devices its machines bring.
+    /// Neither an existing node nor an instance type shows which devices the pool's nodes have.
     UnknownDevices,
-    /// There are more ways to give out the devices than are tried.
+    /// The search for a device allocation reached its limit before it tried all combinations.
     SearchLimit,
 }
 
-/// A reason, and the same for people.
+/// A reason with a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Why {
     pub(crate) reason: Reason,
     pub(crate) message: String,
 }
 
-/// What keeps a pod off some nodes, off the fresh nodes of a pool, or off all.
+/// A reason why a pod cannot be scheduled on some existing nodes, on a pool's new nodes, or on any node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Because {
-    /// The word for it.
+    /// Machine-readable reason, such as `Taints` or `Resources`.
     #[schemars(with = "String")]
     pub reason: Reason,
-    /// How many nodes refuse it for that first.
+    /// Number of existing nodes for which this is the first check that fails.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub nodes: Option<usize>,
-    /// The one of them of which the message speaks.
+    /// Name of the node that the message uses as an example.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub example: Option<String>,
-    /// The pool, where it is about a fresh node.
+    /// Name of the NodePool or node group, if the reason applies to a new node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_pool: Option<String>,
-    /// The same for people.
+    /// Human-readable explanation of the reason.
     pub message: String,
 }
 

@@ -1,13 +1,13 @@
-//! When a disruption budget is in force.
+//! Cron schedules of NodePool disruption budgets.
 //!
-//! Karpenter reads schedules with `robfig/cron/v3` (`ParseStandard`, in UTC), and a budget is closed or open by what that
-//! makes of them; so this is its reading, odd corners included, and not that of another cron.
+//! Karpenter parses schedules with `robfig/cron/v3` (`ParseStandard`, in UTC). This module reproduces that library's
+//! behavior, including its edge cases, because it determines when a budget is active.
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp, ToSpan as _};
 
-/// A schedule, each field as a set of the numbers that it allows.
+/// A cron schedule. Each field is a bit set of the allowed values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Schedule {
     minutes: u64,
@@ -17,11 +17,11 @@ pub(crate) struct Schedule {
     weekdays: u64,
 }
 
-/// Marks a field that restricts nothing (`*`, `?`): days of the month and of the week are alternatives only where both
-/// restrict.
+/// The flag for an unrestricted field (`*` or `?`). If both the day of month and the day of week are restricted, a date
+/// only needs to match one of them.
 const ANY: u64 = 1 << 63;
 
-/// How many years ahead a hit is looked for.
+/// How many years ahead to search for the next occurrence.
 const YEARS: i16 = 5;
 
 struct Bounds {
@@ -41,7 +41,7 @@ const MONTHS: Bounds = Bounds {
 const WEEKDAYS: Bounds = Bounds { lowest: 0, highest: 6, names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"] };
 
 impl Schedule {
-    /// Reads five fields or one of the words; absent for what Karpenter cannot read either.
+    /// Parses five fields or a descriptor such as `@daily`. Returns `None` if Karpenter would also reject the schedule.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let fields = match text.trim() {
             "@yearly" | "@annually" => "0 0 1 1 *",
@@ -62,17 +62,16 @@ impl Schedule {
         })
     }
 
-    /// A window that opens at each hit and stays open for this long is open now: from the hit on, and not any more when the
-    /// time is over.
+    /// Returns whether `now` is in a window that starts at an occurrence (inclusive) and lasts for `length` (exclusive).
     ///
-    /// A schedule that never hits (30 February) counts as always open: Karpenter asks whether the next hit is later than
-    /// now, and gets no time at all (`pkg/apis/v1/nodepool.go`, `IsActive`).
+    /// A schedule that never occurs, such as February 30, is always active. Karpenter checks whether the next occurrence
+    /// is later than now, and gets the zero time (`pkg/apis/v1/nodepool.go`, `IsActive`).
     pub(crate) fn is_open(&self, length: SignedDuration, now: Timestamp) -> bool {
         let since = now.checked_sub(length).unwrap_or(Timestamp::MIN);
         self.next_after(since).is_none_or(|hit| hit <= now)
     }
 
-    /// The first hit after that time; absent where none comes within five years.
+    /// Returns the first occurrence after `time`, or `None` if there is none within five years.
     pub(crate) fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
         let time = TimeZone::UTC.to_datetime(time);
         let last_year = time.year().saturating_add(YEARS);
@@ -88,7 +87,7 @@ impl Schedule {
         None
     }
 
-    /// The first hit of a day, after that time of it.
+    /// Returns the first occurrence on `date` that is later than `after`.
     fn first_of(&self, date: Date, after: Option<DateTime>) -> Option<DateTime> {
         if !has(self.months, date.month()) || !self.has_day(date) {
             return None;

@@ -1,8 +1,8 @@
-//! What would happen if some nodes went: where their pods would be placed, or which of them would find no place.
+//! Simulates removing nodes: finds a node for each of their pods, or the first pod that cannot be rescheduled.
 //!
-//! The pods are placed as Karpenter places them when it plans (`pkg/controllers/provisioning/scheduling/scheduler.go`): the
-//! largest first, each on the first node that takes it, else on a new one. And none goes where kube-scheduler would not have
-//! it. All state is one set of arrays; a simulation changes them and takes its changes back.
+//! Pods are placed as in Karpenter's simulation (`pkg/controllers/provisioning/scheduling/scheduler.go`): largest first, each
+//! on the first node that accepts it, or otherwise on a new node. A placement must also be valid for kube-scheduler. Each
+//! simulation modifies one shared set of arrays and then undoes its changes.
 
 mod claims;
 mod explain;
@@ -37,104 +37,105 @@ use crate::names::Name;
 use crate::node_set::NodeSet;
 use crate::reason::{Reason, Why};
 
-/// Where a pod goes.
+/// The destination of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place {
-    /// To this node.
+    /// An existing node.
     Node(NodeId),
-    /// To the one new node.
+    /// The single new node.
     NewNode,
 }
 
-/// All pods have a place.
+/// The result of a simulation in which all pods were placed.
 #[derive(Clone, Debug)]
 pub(crate) struct Fit {
-    /// The pods of the nodes that go, in the order in which they were placed.
+    /// The pods of the removed nodes, in placement order.
     pub(crate) moves: Vec<(PodId, Place)>,
     pub(crate) new_node: Option<NewNode>,
-    /// Pods on it that needed a place anyway.
+    /// Other pods on the new node, which needed a node regardless of the removal.
     also_on_new_node: Vec<PodId>,
-    /// The devices of the pods that move.
+    /// The devices allocated to the moved pods.
     grants: Vec<(PodId, Grant)>,
 }
 
-/// Not all pods have a place.
+/// The result of a simulation in which a pod could not be placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
-    /// The first pod that has none.
+    /// The first pod that could not be placed.
     pub(crate) pod: PodId,
     pub(crate) cause: Cause,
 }
 
-/// Why a pod has no place.
+/// The reason why a pod could not be placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// No node takes it, and none can be launched that would.
+    /// The pod fits on no existing or new node.
     NoPlace,
-    /// It would take a second new node.
+    /// The pod needs a second new node.
     SecondNode,
-    /// Only this one takes it, which has not started yet.
+    /// The pod only fits on this node, which is not initialized yet.
     NotStarted(NodeId),
 }
 
-/// Where pods may go, for whoever wants pools kept apart.
+/// [`PlacementLimits`] resolved for one cluster.
 #[derive(Clone, Debug, Default)]
 struct Bounds {
-    /// The nodes of each pool, where pods stay in theirs.
+    /// The nodes of each pool, if pods must remain in their pool.
     pools: Option<IdVec<PoolId, NodeSet>>,
     isolation: Isolation,
-    /// Pods that claim devices go nowhere, as with Karpenter by default (`--ignore-dra-requests`).
+    /// Pods with ResourceClaims are not moved, which is Karpenter's default (`--ignore-dra-requests`).
     keeps_claims: bool,
-    /// Empty nodes that take no pods, where there are such.
+    /// Empty nodes that must not receive pods.
     avoided: Option<NodeSet>,
     only_deletes: bool,
 }
 
-/// Simulates, again and again, on one cluster.
+/// Reusable state for running many simulations on one cluster.
 #[derive(Debug)]
 pub(crate) struct Simulator<'a> {
     pub(crate) cluster: &'a Cluster,
     free: Free,
     counts: Vec<Counts>,
-    /// By the shapes' numbers, for node groups and for Karpenter, each once it is needed.
+    /// A lazily filled cache, indexed by shape and then by `uses_karpenter_rules`.
     levels: Vec<[Option<Rc<[Level]>>; 2]>,
-    /// Nodes that take pods of nodes that would go, and those that take only pods that have to move anyway.
+    /// Nodes that accept any pod, including the pods of candidate nodes.
     takes_all: NodeSet,
+    /// Nodes that accept pending pods and pods of nodes already being removed. A superset of `accepts_any_pod`.
     takes_some: NodeSet,
-    /// Pods that look for a place whatever is decided.
+    /// Pods that need a node regardless of which nodes are removed.
     always: Vec<PodId>,
-    /// Those of them that find one on the nodes that exist, once that is needed. The others keep no node of a node group.
+    /// The `unplaced_pods` that fit on existing nodes, computed lazily. The others do not block removal in a node group.
     placeable: Option<Vec<PodId>>,
-    /// Volumes that came to nodes.
+    /// Volumes attached by simulated placements.
     attached: HashMap<(NodeId, Name), Vec<Name>>,
-    /// Pods with host ports that came to nodes.
+    /// Placed pods that use host ports.
     with_ports: HashMap<NodeId, Vec<PodId>>,
     claims: Claims,
-    /// Where nothing is ever taken back: for the number of what pods claim, the nodes that were found to lack it.
+    /// For each set of pod claims, the nodes known to lack the devices. Only used if placements are never undone.
     lacks_devices: Option<HashMap<u32, NodeSet>>,
-    /// A selector of the pod failed for which a node was looked for last: no new node helps it.
+    /// A device selector of the most recently tried pod failed to evaluate, so a new node would not help.
     is_given_up: bool,
-    /// Nodes that were removed for good.
+    /// Nodes removed by committed commands.
     gone: Vec<NodeId>,
-    /// How many new nodes came for them.
+    /// The number of nodes launched by committed commands.
     launched: u32,
-    /// What is allowed beyond what the scheduler allows.
+    /// Restrictions in addition to the scheduler's rules.
     bounds: Bounds,
-    /// Of this simulation: the nodes that go,
+    /// The nodes that the current simulation removes.
     removed: Vec<NodeId>,
-    /// whether they are Karpenter's, whose rules and new nodes count only then,
+    /// The removed nodes include a Karpenter node. Only then do Karpenter's rules apply and can a node be launched.
     is_karpenters: bool,
-    /// what was placed,
+    /// The placements of the current simulation.
     placed: Vec<(PodId, Place)>,
-    /// with which devices,
+    /// The devices allocated in the current simulation.
     grants: Vec<(PodId, Grant)>,
-    /// what was counted,
+    /// The undo log for `counts`, as (group, value, change).
     counted: Vec<(u32, Name, i32)>,
-    /// volumes that were attached,
+    /// The undo log for `attached`.
     attachments: Vec<(NodeId, Name)>,
-    /// the new node,
+    /// The new node of the current simulation.
     new_node: Option<NewNode>,
-    /// and room for sets that are made for each pod.
+    /// A scratch set that is reused for each pod.
     open: NodeSet,
 }
 
@@ -175,11 +176,11 @@ impl<'a> Simulator<'a> {
         }
     }
 
-    /// Keeps pods where a plan wants them kept.
+    /// Restricts where pods can be placed.
     pub(crate) fn limit(&mut self, limits: PlacementLimits) {
         let PlacementLimits { destinations, isolation, keeps_claims, avoids_empty_nodes, only_deletes } = limits;
         let (cluster, nodes) = (self.cluster, &self.cluster.nodes);
-        // A replacement takes the pods that it was launched for, as it did while it was only planned.
+        // A replacement node accepts the pods that it was launched for, as it did in the plan.
         let of_pool = |pool: PoolId| {
             NodeSet::of(nodes.len(), |node| nodes[node].pool == Some(pool) || nodes[node].is_replacement)
         };
@@ -191,7 +192,7 @@ impl<'a> Simulator<'a> {
         self.bounds = Bounds { pools, isolation, keeps_claims, avoided, only_deletes };
     }
 
-    /// These nodes are gone from now on, and their pods are where they fit. Nodes that got pods stay as they are.
+    /// Makes a simulation's result permanent: removes `nodes` and places their pods for all later simulations.
     pub(crate) fn carry_out(&mut self, nodes: &[NodeId], fit: &Fit) {
         for node in nodes {
             self.takes_some.remove(*node);
@@ -218,14 +219,14 @@ impl<'a> Simulator<'a> {
         }
         self.placeable = None;
         self.gone.extend_from_slice(nodes);
-        // What was done stays done.
+        // Discard the undo logs.
         self.claims.keep();
         self.counted.clear();
         self.attachments.clear();
         self.placed.clear();
     }
 
-    /// What happens if these nodes go.
+    /// Simulates removing these nodes, and then restores the previous state.
     pub(crate) fn remove(&mut self, nodes: &[NodeId]) -> Result<Fit, Failure> {
         let outcome = self.run(nodes);
         let fit = outcome.map(|()| {
@@ -242,7 +243,7 @@ impl<'a> Simulator<'a> {
         fit
     }
 
-    /// Why a pod had no place when these nodes went.
+    /// Explains why a pod cannot be placed if these nodes are removed.
     pub(crate) fn explain(&mut self, nodes: &[NodeId], pod: PodId) -> Why {
         let _ = self.run(nodes);
         let why = self.why(pod);
@@ -250,7 +251,7 @@ impl<'a> Simulator<'a> {
         why
     }
 
-    /// The first pod that needs a new node when these nodes go, and what keeps it off all others.
+    /// Returns the first pod that needs a new node if these nodes are removed, and why no existing node accepts it.
     pub(crate) fn first_on_new_node(&mut self, nodes: &[NodeId]) -> Option<(PodId, Why)> {
         let _ = self.run(nodes);
         let first = self.placed.iter().find(|(_, place)| *place == Place::NewNode).map(|(pod, _)| *pod);
@@ -259,7 +260,7 @@ impl<'a> Simulator<'a> {
         found
     }
 
-    /// Nothing was carried out.
+    /// Discards all committed commands.
     pub(crate) fn reset(&mut self) {
         let (bounds, levels) = (std::mem::take(&mut self.bounds), std::mem::take(&mut self.levels));
         *self = Self { levels, bounds, ..Self::new(self.cluster) };
@@ -299,12 +300,12 @@ impl<'a> Simulator<'a> {
         self.placeable.insert(pods).clone()
     }
 
-    /// Places pod after pod, and those that found no place again, as long as that helps.
+    /// Places the pods in order, and retries those that failed until no more progress is made.
     fn place_all(&mut self, pods: Vec<PodId>) -> Result<(), Failure> {
         let mut queue: VecDeque<(PodId, usize)> = pods.into_iter().map(|pod| (pod, 0)).collect();
         let mut failed = Vec::new();
         while let Some((pod, length)) = queue.pop_front() {
-            // All that are left have been tried since one was placed.
+            // Every remaining pod has been tried since the last successful placement.
             if length == queue.len() + 1 {
                 failed.push((pod, Cause::NoPlace));
                 failed.extend(queue.drain(..).map(|(pod, _)| (pod, Cause::NoPlace)));
@@ -321,12 +322,12 @@ impl<'a> Simulator<'a> {
         stranded.map_or(Ok(()), |(pod, cause)| Err(Failure { pod, cause }))
     }
 
-    /// It has waited before.
+    /// Returns whether the pod was already unschedulable, and so can remain pending.
     fn may_wait(&self, pod: PodId) -> bool {
         self.cluster.pods[pod].is_waiting
     }
 
-    /// Others that are placed later could make a place for it: those that it wants to be with, or that fill up other zones.
+    /// Returns whether later placements could satisfy the pod's affinity or topology spread constraints.
     fn may_fit_later(&self, pod: PodId) -> bool {
         let rules = &self.cluster.topology.rules[self.cluster.pods[pod].shape as usize];
         !(rules.affinity.is_empty() && rules.preferred_affinity.is_empty() && rules.spread.is_empty())
@@ -337,12 +338,12 @@ impl<'a> Simulator<'a> {
         if (self.has_claims(pod) && self.bounds.keeps_claims) || self.lacks_an_object(pod).is_some() {
             return Err(Cause::NoPlace);
         }
-        // For a pending pod that claims devices Karpenter launches nothing by default.
+        // By default, Karpenter launches no node for a pending pod with ResourceClaims.
         let may_launch = self.is_karpenters && !self.bounds.only_deletes && !(of.is_waiting && self.has_claims(pod));
         let levels = self.levels_of(of.shape);
         for level in &*levels {
             if let Some(node) = self.find(pod, level) {
-                // One that is pending may wait for it.
+                // A pod that is pending or already being evicted can wait for the node to initialize.
                 if !self.cluster.nodes[node].is_initialized && !self.moves_anyway(of) && !of.is_waiting {
                     return Err(Cause::NotStarted(node));
                 }
@@ -357,7 +358,7 @@ impl<'a> Simulator<'a> {
         Err(Cause::NoPlace)
     }
 
-    /// Why a pod can be nowhere, if a claim or a volume of it is not there.
+    /// Returns why a pod cannot be scheduled on any node, if one of its ResourceClaims or volumes is unusable.
     fn lacks_an_object(&self, pod: PodId) -> Option<Why> {
         let volumes = self.cluster.pods[pod].volumes;
         let problem = volumes.and_then(|of| self.cluster.volumes.of_pods[of as usize].problem.as_ref());
@@ -370,7 +371,7 @@ impl<'a> Simulator<'a> {
         Rc::clone(levels.get_or_insert_with(|| level::levels(self.cluster, shape, self.is_karpenters).into()))
     }
 
-    /// It is on a node that is being removed already.
+    /// Returns whether the pod's node is already being removed.
     fn moves_anyway(&self, pod: &Pod) -> bool {
         pod.node.is_some_and(|node| self.cluster.nodes[node].is_deleting)
     }

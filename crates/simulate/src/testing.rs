@@ -17,21 +17,21 @@ use crate::objects::{Kind, Object};
 use crate::plan::{Plan, PlanOptions, plan};
 use crate::template::{TemplateReport, templates};
 
-/// How properties are tried: the same cases every time. Those who look for more ask for other ones, as
+/// Returns a proptest configuration with a fixed seed. To try other cases, run
 /// `PROPTEST_CASES=100000 PROPTEST_RNG_SEED=7 cargo test -p belay-simulate`.
 pub(crate) fn runner(cases: u32) -> Config {
     Config { failure_persistence: None, rng_seed: RngSeed::Fixed(1), ..Config::with_cases(cases) }
 }
 
-/// The tests' moment.
+/// The current time in tests.
 pub(crate) const NOW: &str = "2026-12-24T12:00:00Z";
 
-/// The same as a time.
+/// Returns [`NOW`] as a timestamp.
 pub(crate) fn now() -> Timestamp {
     NOW.parse().unwrap()
 }
 
-/// A cluster of Karpenter's nodes with four cores each, in one zone, unless it is said otherwise.
+/// A test cluster. By default, its nodes are four-core Karpenter nodes in one zone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Scene {
     pub(crate) objects: Vec<Value>,
@@ -40,7 +40,7 @@ pub(crate) struct Scene {
     pub(crate) types: Vec<InstanceType>,
 }
 
-/// Puts the fields of one value over those of another.
+/// Recursively merges `over` into `base`.
 pub(crate) fn merge(base: &mut Value, over: &Value) {
     match (base, over) {
         (Value::Object(base), Value::Object(over)) => {
@@ -53,25 +53,25 @@ pub(crate) fn merge(base: &mut Value, over: &Value) {
 }
 
 impl Scene {
-    /// With this object.
+    /// Adds an object.
     pub(crate) fn with(mut self, object: Value) -> Self {
         self.objects.push(object);
         self
     }
 
-    /// Without the objects of these kinds.
+    /// Removes all objects of these kinds.
     pub(crate) fn without(mut self, kinds: &[&str]) -> Self {
         self.objects.retain(|object| !kinds.iter().any(|kind| object["kind"] == *kind));
         self
     }
 
-    /// With these fields over those of an object.
+    /// Merges `over` into the last object with this name.
     pub(crate) fn change(mut self, name: &str, over: &Value) -> Self {
         merge(self.objects.iter_mut().rfind(|object| object["metadata"]["name"] == name).unwrap(), over);
         self
     }
 
-    /// With a NodePool whose budgets allow all of it.
+    /// Adds a NodePool with a disruption budget of 100%.
     pub(crate) fn pool(self, name: &str, over: &Value) -> Self {
         let mut pool = json!({
             "kind": "NodePool", "metadata": {"name": name},
@@ -82,7 +82,7 @@ impl Scene {
         self.with(pool)
     }
 
-    /// With a node of a pool.
+    /// Adds a Karpenter node and its NodeClaim.
     pub(crate) fn node(self, name: &str, pool: &str, over: &Value) -> Self {
         let mut node = json!({
             "kind": "Node",
@@ -110,7 +110,7 @@ impl Scene {
         self.with(node).with(claim)
     }
 
-    /// With a node of a node group.
+    /// Adds a node in a node group.
     pub(crate) fn group_node(self, name: &str, group: &str, over: &Value) -> Self {
         let mut scene = self.node(name, "", over);
         scene.objects.pop();
@@ -120,7 +120,7 @@ impl Scene {
         scene
     }
 
-    /// With a pod of a ReplicaSet on a node.
+    /// Adds a running ReplicaSet pod.
     pub(crate) fn pod(self, name: &str, node: &str, cpu: &str, over: &Value) -> Self {
         let mut pod = json!({
             "kind": "Pod",
@@ -135,7 +135,7 @@ impl Scene {
         self.with(pod)
     }
 
-    /// With so many pending pods, `NAME-1` and so on.
+    /// Adds `count` pending pods, named `NAME-1` and so on.
     pub(crate) fn pending(self, name: &str, count: usize, cpu: &str, over: &Value) -> Self {
         let unscheduled = json!({"status": {"phase": "Pending", "startTime": null,
             "conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}]}});
@@ -145,7 +145,7 @@ impl Scene {
         })
     }
 
-    /// With a DaemonSet whose pods have this over their spec.
+    /// Adds a DaemonSet, and merges `over` into its pod spec.
     pub(crate) fn daemon_set(self, name: &str, cpu: &str, over: &Value) -> Self {
         let mut spec = json!({"containers": [{"name": "main", "resources": {"requests": {"cpu": cpu}}}]});
         merge(&mut spec, over);
@@ -153,14 +153,14 @@ impl Scene {
             "spec": {"template": {"metadata": {"labels": {"app": name}}, "spec": spec}}}))
     }
 
-    /// With the pod of a DaemonSet on a node, `SET-NODE`.
+    /// Adds a running DaemonSet pod named `SET-NODE`.
     pub(crate) fn daemon_pod(self, set: &str, node: &str, cpu: &str, over: &Value) -> Self {
         let (name, owner) =
             (format!("{set}-{node}"), json!([{"apiVersion": "apps/v1", "kind": "DaemonSet", "name": set}]));
         self.pod(&name, node, cpu, over).change(&name, &json!({"metadata": {"ownerReferences": owner}}))
     }
 
-    /// With a type that can be launched on demand in the zones.
+    /// Adds an instance type with on-demand offerings in these zones.
     pub(crate) fn offer(mut self, name: &str, cpu: i64, price: f64, zones: &[&str]) -> Self {
         let is = |key: &str, values: &[&str]| crate::objects::Requirement::one_of(key, values.iter().copied());
         let amounts = |cpu: i64| {
@@ -195,7 +195,7 @@ impl Scene {
         self
     }
 
-    /// The same objects in another order.
+    /// Returns the same objects in another order.
     pub(crate) fn shuffled(&self, mut seed: u64) -> Self {
         let mut shuffled = self.clone();
         for place in (1..shuffled.objects.len()).rev() {
@@ -219,7 +219,7 @@ impl Scene {
         self.builder().finish(now(), self.options.clone())
     }
 
-    /// Of all pending pods.
+    /// Runs `fit` for all pending pods.
     pub(crate) fn fit(&self) -> FitReport {
         self.ask(FitQuery::default())
     }
@@ -228,7 +228,7 @@ impl Scene {
         fit(self.builder(), now(), self.options.clone(), question).unwrap()
     }
 
-    /// Of all pools.
+    /// Returns the node templates of all pools.
     pub(crate) fn templates(&self) -> TemplateReport {
         templates(self.builder(), now(), self.options.clone(), &[]).unwrap()
     }
@@ -238,7 +238,7 @@ impl Scene {
     }
 }
 
-/// An object by its kind.
+/// Deserializes an object according to its `kind`.
 pub(crate) fn object_of(value: &Value) -> Object {
     let kind = Kind::ALL.iter().find(|kind| value["kind"] == kind.name()).unwrap();
     kind.deserialize(value).unwrap()

@@ -1,4 +1,4 @@
-//! What cannot be told, since the input lacks a kind.
+//! Reports the kinds that are missing from the input, and how that limits the result.
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -7,16 +7,16 @@ use crate::cluster::claims::ClaimName;
 use crate::cluster::{Cluster, PoolKind};
 use crate::objects::Kind;
 
-/// A kind that was not read.
+/// A kind of object that is missing from the input.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Unread {
-    /// The kind.
+    /// Name of the missing kind, such as `StorageClass`.
     pub kind: String,
-    /// What cannot be told without it.
+    /// Effect of the missing kind on the result.
     pub message: String,
 }
 
-/// What is asked of a cluster.
+/// The query that is run on a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Needs {
     Plan,
@@ -24,15 +24,15 @@ pub(crate) enum Needs {
     Template,
 }
 
-/// A kind, whether the answer hangs on it, and what cannot be told without it.
+/// A kind, whether the result depends on it, and the effect if it is missing.
 type Row = (Kind, bool, &'static str);
 
-/// Kinds without which something cannot be told.
+/// Returns the missing kinds that affect the result.
 pub(crate) fn unread(cluster: &Cluster, needs: Needs) -> Vec<Unread> {
     let own = if needs == Needs::Plan { of_plans(cluster) } else { of_fresh_nodes(cluster) };
     let rows = own.into_iter().chain(of_placements(cluster, needs)).chain(of_devices(cluster, needs));
     let mut rows: Vec<Row> = rows.filter(|(kind, matters, _)| *matters && !cluster.seen.contains(kind)).collect();
-    // Those that say least come last.
+    // List the least important kinds last.
     rows.sort_by_key(|(kind, ..)| match kind {
         Kind::Event => 1,
         Kind::Namespace => 2,
@@ -43,9 +43,9 @@ pub(crate) fn unread(cluster: &Cluster, needs: Needs) -> Vec<Unread> {
         .collect()
 }
 
-/// That nothing says which machines a NodePool launches.
+/// Returns the entry for missing instance type information.
 pub(crate) fn instance_types() -> Unread {
-    let message = "of a NodePool without nodes neither room nor devices are known; --instance-types tells them";
+    let message = "the capacity and devices of NodePools without nodes are unknown; pass --instance-types FILE";
     Unread { kind: "InstanceType".to_owned(), message: message.to_owned() }
 }
 
@@ -56,17 +56,17 @@ fn has_karpenter(cluster: &Cluster) -> bool {
 fn of_plans(cluster: &Cluster) -> Vec<Row> {
     let has_karpenter = has_karpenter(cluster);
     vec![
-        (Kind::Node, true, "there is nothing to plan without nodes"),
-        (Kind::Pod, true, "without pods every node looks empty"),
+        (Kind::Node, true, "there are no nodes to consolidate"),
+        (Kind::Pod, true, "every node is treated as empty"),
         (
             Kind::NodePool,
             has_karpenter,
-            "the NodePools' budgets, policies and limits are not known, nor what they could launch: only nodes that need no replacement go",
+            "NodePool budgets, policies, limits and requirements are unknown, so no replacement nodes are considered",
         ),
-        (Kind::NodeClaim, has_karpenter, "whether a node is inside its pool's consolidateAfter is not known"),
-        (Kind::PodDisruptionBudget, true, "whether pods may be evicted is not known"),
-        (Kind::DaemonSet, true, "room for DaemonSet pods that are still missing is not kept"),
-        (Kind::Event, has_karpenter, "which nodes Karpenter has just promised to pending pods is not known"),
+        (Kind::NodeClaim, has_karpenter, "consolidateAfter is not checked"),
+        (Kind::PodDisruptionBudget, true, "evictions are not checked against PodDisruptionBudgets"),
+        (Kind::DaemonSet, true, "no capacity is reserved for DaemonSet pods that are not running yet"),
+        (Kind::Event, has_karpenter, "nodes that Karpenter recently nominated for pending pods are not detected"),
     ]
 }
 
@@ -74,22 +74,22 @@ fn of_fresh_nodes(cluster: &Cluster) -> Vec<Row> {
     let has_karpenter = has_karpenter(cluster);
     let admitted = |kind, message| (kind, cluster.admitted_by.contains(&kind), message);
     vec![
-        (Kind::Node, true, "without nodes only NodePools tell what a fresh one is like"),
-        (Kind::Pod, true, "without pods every node looks empty"),
+        (Kind::Node, true, "new nodes are predicted from NodePools only"),
+        (Kind::Pod, true, "every node is treated as empty"),
         (
             Kind::NodePool,
             has_karpenter,
-            "the next node of a NodePool is taken to be like its newest, and to have no limits",
+            "new nodes are assumed to match the newest node of their NodePool, and NodePool limits are not checked",
         ),
-        (Kind::NodeClaim, has_karpenter, "which nodes have drifted, and which are on their way, is not known"),
+        (Kind::NodeClaim, has_karpenter, "drifted nodes and nodes that are still launching are not detected"),
         (
             Kind::DaemonSet,
             true,
-            "a fresh node gets the DaemonSet pods that its model has, and none that is still missing",
+            "new nodes are assumed to run only the same DaemonSet pods as their pool's reference node",
         ),
-        admitted(Kind::LimitRange, "what new pods ask for by default is not known"),
-        admitted(Kind::RuntimeClass, "the overhead of new pods is not known, nor on which nodes their runtime is"),
-        admitted(Kind::PriorityClass, "the priority of new pods is not known"),
+        admitted(Kind::LimitRange, "default resource requests are not applied to new pods"),
+        admitted(Kind::RuntimeClass, "RuntimeClass overhead and scheduling constraints are not applied to new pods"),
+        admitted(Kind::PriorityClass, "the priority of new pods is unknown"),
     ]
 }
 
@@ -106,18 +106,19 @@ fn of_placements(cluster: &Cluster, needs: Needs) -> Vec<Row> {
             terms.into_iter().any(|term| term.selector.namespace_selector.is_some())
         });
     let without_volumes = match needs {
-        Needs::Plan => "pods with volumes stay, since nobody knows where these can be had",
-        _ => "pods with volumes have no place, since nobody knows where these can be had",
+        Needs::Plan => "volume topology is unknown, so pods with PersistentVolumeClaims are not moved",
+        _ => "volume topology is unknown, so pods with PersistentVolumeClaims may be reported as unschedulable",
     };
     vec![
         (Kind::PersistentVolumeClaim, has_volumes, without_volumes),
         (Kind::PersistentVolume, has_volumes, without_volumes),
-        (Kind::StorageClass, has_volumes, "where a volume can be had that is not bound yet is not known"),
-        (Kind::CsiNode, has_volumes, "how many volumes a node can have is not known"),
+        (Kind::StorageClass, has_volumes, "pods with unbound PersistentVolumeClaims are treated as unschedulable"),
+        (Kind::CsiNode, has_volumes, "volume attachment limits are not checked"),
         (
             Kind::Namespace,
             has_selectors,
-            "of namespaces only the names are known: by other labels anti-affinities select all of them, affinities none",
+            "namespace labels are unknown, so selectors on them match all namespaces for anti-affinity and none for \
+             affinity",
         ),
     ]
 }
@@ -131,19 +132,20 @@ fn of_devices(cluster: &Cluster, needs: Needs) -> Vec<Row> {
         (
             Kind::ResourceSlice,
             has_claims || (needs == Needs::Template && has_classes),
-            "no node is known to have any device",
+            "nodes are assumed to have no devices",
         ),
-        (Kind::DeviceClass, has_claims, "no claim can be allocated without its classes"),
-        (Kind::ResourceClaim, named.iter().any(|one| one.claim.is_some()), "which devices are taken is not known"),
+        (Kind::DeviceClass, has_claims, "no ResourceClaim can be allocated"),
+        (Kind::ResourceClaim, named.iter().any(|one| one.claim.is_some()), "it is unknown which devices are in use"),
         (
             Kind::ResourceClaimTemplate,
             named.iter().any(|one| one.template.is_some()),
-            "the claim of a live pod stands in for its template; where there is none, what a new pod claims is not known",
+            "templates are inferred from the ResourceClaims of existing pods; without such a pod, a new pod's device \
+             requests are unknown",
         ),
         (
             Kind::DeviceTaintRule,
             has_claims && cluster.options.features().device_taint_rules,
-            "only the taints that drivers give their devices are known",
+            "only device taints set by drivers are checked",
         ),
     ]
 }

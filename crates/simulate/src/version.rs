@@ -1,27 +1,27 @@
-//! Releases of Kubernetes.
+//! Kubernetes versions.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// A minor release, like 1.36.
+/// A Kubernetes minor version, such as 1.36.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KubernetesVersion {
     minor: u16,
 }
 
 impl KubernetesVersion {
-    /// That of the kube-scheduler against which placements are tested (`tests/go/oracles/go.mod`).
+    /// The version of kube-scheduler that placements are tested against (`tests/go/oracles/go.mod`).
     pub const NEWEST_KNOWN: Self = Self { minor: 37 };
 }
 
 impl FromStr for KubernetesVersion {
     type Err = &'static str;
 
-    /// As people write it, and as servers and kubelets do: `v1.36.1-eks-a1b2c3`.
+    /// Parses `1.36`, or a full version such as `v1.36.1-eks-a1b2c3`.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let rest = text.trim().trim_start_matches('v').strip_prefix("1.");
         let minor = rest.and_then(|rest| rest.split(['.', '-', '+']).next()?.parse().ok());
-        minor.map(|minor| Self { minor }).ok_or("write a version of Kubernetes, like 1.36")
+        minor.map(|minor| Self { minor }).ok_or("expected a Kubernetes version such as 1.36")
     }
 }
 

@@ -1,26 +1,26 @@
-//! What the API server adds to a new pod before kube-scheduler sees it.
+//! Simulates the defaulting and admission plugins that the API server applies to a new pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::objects::{Container, Kind, LimitRange, PodSpec, PriorityClass, Resources, RuntimeClass};
 
-/// Every cluster has these (`pkg/apis/scheduling/v1/helpers.go`).
+/// Built-in PriorityClasses (`pkg/apis/scheduling/v1/helpers.go`).
 const SYSTEM_PRIORITIES: [(&str, i32); 2] =
     [("system-node-critical", 2_000_001_000), ("system-cluster-critical", 2_000_000_000)];
 
-/// What admission reads.
+/// The objects that admission plugins read.
 #[derive(Debug, Default)]
 pub(super) struct Admission {
     /// By namespace, then by name.
     pub(super) limit_ranges: BTreeMap<String, BTreeMap<String, LimitRange>>,
     pub(super) runtime_classes: BTreeMap<String, RuntimeClass>,
     pub(super) priority_classes: BTreeMap<String, PriorityClass>,
-    /// The kinds on which a pod hung that was admitted.
+    /// Kinds that could affect at least one admitted pod.
     pub(super) needed: BTreeSet<Kind>,
 }
 
 impl Admission {
-    /// Completes the spec of a pod that is created in this namespace.
+    /// Applies defaults and admission plugins to a pod that is created in `namespace`.
     pub(super) fn admit(&mut self, namespace: &str, spec: &mut PodSpec) {
         default(spec);
         self.limit(namespace, spec);
@@ -28,7 +28,7 @@ impl Admission {
         self.add_priority(spec);
     }
 
-    /// `plugin/pkg/admission/limitranger`: the first range that says something of a resource counts.
+    /// Applies LimitRange defaults. For each resource, the first range wins (`plugin/pkg/admission/limitranger`).
     fn limit(&mut self, namespace: &str, spec: &mut PodSpec) {
         let lacks = |container: &mut Container| {
             ["cpu", "memory"].iter().any(|name| !container.resources.requests.contains_key(*name))
@@ -38,14 +38,15 @@ impl Admission {
         }
         let ranges = self.limit_ranges.get(namespace).into_iter().flat_map(BTreeMap::values);
         for item in ranges.flat_map(|range| &range.spec.limits).filter(|item| item.type_ == "Container") {
-            // Each stands in for the one before it (`pkg/apis/core/v1/defaults.go`, `SetDefaults_LimitRangeItem`).
+            // Each field is the fallback for the previous one
+            // (`pkg/apis/core/v1/defaults.go`, `SetDefaults_LimitRangeItem`).
             for amounts in [&item.default_request, &item.default, &item.max, &item.min] {
                 containers(spec).for_each(|container| fill(&mut container.resources.requests, amounts));
             }
         }
     }
 
-    /// `plugin/pkg/admission/runtimeclass`.
+    /// Applies the RuntimeClass's overhead and scheduling constraints (`plugin/pkg/admission/runtimeclass`).
     fn add_runtime_class(&mut self, spec: &mut PodSpec) {
         if spec.runtime_class_name.is_empty() {
             return;
@@ -59,7 +60,8 @@ impl Admission {
         spec.tolerations.extend(class.scheduling.tolerations.iter().cloned());
     }
 
-    /// `plugin/pkg/admission/priority`: of several default classes the lowest counts.
+    /// Resolves the pod's priority. If several classes are the default, the lowest wins
+    /// (`plugin/pkg/admission/priority`).
     fn add_priority(&mut self, spec: &mut PodSpec) {
         let name = &*spec.priority_class_name;
         let of_system = SYSTEM_PRIORITIES.iter().find(|(other, _)| *other == name).map(|(_, value)| *value);
@@ -77,7 +79,7 @@ impl Admission {
     }
 }
 
-/// `pkg/apis/core/v1/defaults.go`, `SetDefaults_Pod`.
+/// Applies API defaults for requests and host ports (`pkg/apis/core/v1/defaults.go`, `SetDefaults_Pod`).
 fn default(spec: &mut PodSpec) {
     let is_on_host = spec.host_network;
     for container in containers(spec) {

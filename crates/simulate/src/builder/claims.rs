@@ -1,4 +1,4 @@
-//! Makes [`Devices`] of the objects of `resource.k8s.io`.
+//! Builds [`Devices`] from `resource.k8s.io` objects.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -17,7 +17,7 @@ use crate::ids::{IdVec, NodeId, PodId};
 use crate::names::{Name, Names};
 use crate::objects::{self, DeviceClass, DeviceTaintRule, Kind, ResourceClaim, ResourceClaimSpec};
 
-/// Makes [`Devices`].
+/// The inputs for building [`Devices`].
 pub(super) struct Maker<'a> {
     pub(super) objects: &'a DeviceObjects,
     pub(super) names: &'a mut Names,
@@ -27,32 +27,32 @@ pub(super) struct Maker<'a> {
     pub(super) resources: &'a [Name],
 }
 
-/// What is looked up while the claims of pods are found.
+/// Lookup tables for resolving the ResourceClaims of pods.
 #[derive(Default)]
 struct Lookups<'a> {
-    /// By namespace and name, with their numbers.
+    /// ResourceClaims and their indexes, by namespace and name.
     claims: HashMap<(Name, Name), (u32, &'a ResourceClaim)>,
     templates: HashMap<(Name, Name), &'a ResourceClaimSpec>,
-    /// The newest claim that was made of each template.
+    /// The newest ResourceClaim created from each template.
     made_of: HashMap<(Name, Name), &'a ResourceClaim>,
-    /// The specs that were asked for, by where they stand.
+    /// Compiled specs, by the address of their source.
     specs: HashMap<*const ResourceClaimSpec, Spec>,
     numbers: HashMap<PodClaims, u32>,
-    /// The claims of which it is known from where they can be had.
+    /// Shared ResourceClaims whose reachable nodes are already computed.
     shared: BTreeSet<u32>,
 }
 
-/// Whether a claim of a pod that lives may stand in for a template that is not there.
+/// When an existing pod's ResourceClaim can substitute for a missing ResourceClaimTemplate.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum TemplateFallback {
-    /// For a pod that takes room from others it errs on the safe side.
+    /// For DaemonSet pods, which take capacity from other pods, so substituting is the conservative choice.
     Always,
-    /// A pod whose template is known to be gone would stay pending.
+    /// Only if templates were not read. A pod whose template is known to be deleted would remain pending.
     IfUnread,
 }
 
 impl<'a> Maker<'a> {
-    /// Also gives each pod and daemon the number of its claims.
+    /// Builds the devices, and sets each pod's and daemon's index into `Devices::pod_claims`.
     pub(super) fn make(
         mut self,
         options: &Options,
@@ -83,7 +83,7 @@ impl<'a> Maker<'a> {
         devices
     }
 
-    /// Which pods have which claims.
+    /// Records which pods hold which ResourceClaims.
     fn index_holders(&self, devices: &mut Devices, known: &mut Lookups<'a>, pods: &mut IdVec<PodId, Pod>) {
         let mut holders = vec![0; devices.claims.len()];
         for pod in pods.iter_mut() {
@@ -114,7 +114,7 @@ impl<'a> Maker<'a> {
         }
     }
 
-    /// The devices that there are, while nobody has any.
+    /// Indexes the published devices, with none allocated.
     fn published(&mut self, options: &Options, sources: &[Source]) -> Devices {
         let classes: Vec<DeviceClass> = self.objects.classes.values().cloned().collect();
         let rules: Vec<DeviceTaintRule> = self.objects.taint_rules.values().cloned().collect();
@@ -180,7 +180,7 @@ impl<'a> Maker<'a> {
         known
     }
 
-    /// The number of what a pod claims; absent where that is nothing.
+    /// Interns a pod's claims and returns their index, or `None` if the pod has no claims.
     fn of_pod(
         &mut self,
         devices: &mut Devices,
@@ -232,7 +232,7 @@ impl<'a> Maker<'a> {
         let is_own = named.template.is_some();
         match known.claims.get(&(namespace, named.claim)).copied() {
             Some((_, claim)) if claim.metadata.deletion_timestamp.is_some() => {
-                Err(format!("the ResourceClaim {} is being deleted", claim.metadata.name))
+                Err(format!("ResourceClaim {} is being deleted", claim.metadata.name))
             }
             Some((_, claim)) if is_own && claim.status.allocation.is_none() => Ok((&claim.spec, ClaimKind::Own)),
             Some((number, claim)) => {
@@ -250,13 +250,13 @@ impl<'a> Maker<'a> {
                 Ok((spec.ok_or_else(|| self.missing(Kind::ResourceClaimTemplate, named.template))?, ClaimKind::Own))
             }
             None if named.claim.is_some() => Err(self.missing(Kind::ResourceClaim, named.claim)),
-            None => Err("it names neither a ResourceClaim nor a ResourceClaimTemplate".to_owned()),
+            None => Err("neither resourceClaimName nor resourceClaimTemplateName is set".to_owned()),
         }
     }
 
     fn missing(&self, kind: Kind, name: Name) -> String {
-        let is = if self.seen.contains(&kind) { "is not there" } else { "was not read" };
-        format!("the {} {} {is}", kind.name(), self.names.text(name))
+        let is = if self.seen.contains(&kind) { "does not exist" } else { "is missing from the input" };
+        format!("{} {} {is}", kind.name(), self.names.text(name))
     }
 
     fn compute_reach(&mut self, state: &mut ClaimState, claim: &ResourceClaim) {
@@ -269,8 +269,9 @@ impl<'a> Maker<'a> {
     }
 }
 
-/// What kube-scheduler has begun to give a pod that is still pending is not in its own way: its reservation, and the claim for its
-/// extended resources, which is made anew for each attempt.
+/// Releases what kube-scheduler already reserved for a pending pod, so that the pod does not block itself.
+///
+/// This covers the pod's reservation and its extended resource claim, which is recreated on each scheduling attempt.
 fn release_pending_reservation(
     devices: &mut Devices,
     number: u32,
@@ -288,8 +289,10 @@ fn release_pending_reservation(
     }
 }
 
-/// The claim that kube-scheduler makes for an extended resource. It has a request for each container, which come to the
-/// same devices as one for all (`pkg/scheduler/framework/plugins/dynamicresources/extendeddynamicresources.go`).
+/// Builds the ResourceClaim that kube-scheduler creates for an extended resource.
+///
+/// kube-scheduler uses one request per container, which allocates the same devices as the single request used here
+/// (`pkg/scheduler/framework/plugins/dynamicresources/extendeddynamicresources.go`).
 fn extended(catalog: &Catalog, resource: &str, milli: i64) -> ResourceClaimSpec {
     let exactly = objects::ExactDeviceRequest {
         device_class_name: catalog.extended_resource(resource).unwrap_or_default().to_owned(),

@@ -15,10 +15,10 @@ use crate::cluster::shape::{NodeTerm, Shape};
 use crate::names::Name;
 use crate::objects::{self, Annotations, DaemonSet, PodSpec, Toleration};
 
-/// The label of a DaemonSet's pod that says of which generation of the template it was made.
+/// The pod label that records the generation of the DaemonSet's template.
 const TEMPLATE_GENERATION: &str = "pod-template-generation";
 
-/// What the controller lets each of its pods tolerate (`pkg/controller/daemon/util/daemonset_util.go`).
+/// Tolerations that the DaemonSet controller adds to every pod (`pkg/controller/daemon/util/daemonset_util.go`).
 const TOLERATED: [(&str, &str); 6] = [
     ("node.kubernetes.io/not-ready", "NoExecute"),
     ("node.kubernetes.io/unreachable", "NoExecute"),
@@ -28,11 +28,11 @@ const TOLERATED: [(&str, &str); 6] = [
     ("node.kubernetes.io/unschedulable", "NoSchedule"),
 ];
 
-/// And those that use the node's network.
+/// The additional toleration for `hostNetwork` pods.
 const TOLERATED_ON_HOST: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
 
 impl Builder {
-    /// The next pod of each DaemonSet, in the order in which kube-scheduler takes them.
+    /// Returns the next pod of each DaemonSet, in kube-scheduler's queue order.
     pub(super) fn daemons(&mut self, sources: &[Source]) -> Vec<Daemon> {
         let mut live: BTreeMap<(Name, Name), Vec<usize>> = BTreeMap::new();
         for (number, pod) in self.pods.iter().enumerate().filter(|(_, pod)| pod.kind == Kind::Daemon && !pod.is_gone) {
@@ -54,7 +54,10 @@ impl Builder {
         daemons
     }
 
-    /// A pod's node affinity names just its node, so that all NodePools get one but those whose nodes have none.
+    /// Infers DaemonSets from their pods.
+    ///
+    /// A DaemonSet pod's affinity only specifies its own node. So the DaemonSet is assumed to run in every NodePool,
+    /// except those that have nodes but none of its pods.
     fn daemons_by_their_pods(&mut self, sources: &[Source], live: &BTreeMap<(Name, Name), Vec<usize>>) -> Vec<Daemon> {
         let nodes = sources.iter().filter(|source| source.is_initialized(false)).map(|source| &source.node.metadata);
         let pools: HashMap<&str, &str> = nodes.filter_map(|node| Some((&*node.name, node.label(KARPENTER)?))).collect();
@@ -94,7 +97,7 @@ impl Builder {
         };
         let current = self.newest(pods.iter().copied().filter(is_current)).map(|pod| (pod.shape, pod.priority));
         let mut spec = template.spec;
-        // The controller asks the template, so that what admission lets the pod tolerate brings it to no more nodes.
+        // The DaemonSet controller selects nodes by the template, so tolerations added by admission do not apply.
         let tolerations = with_those_of_the_controller(&spec);
         let needed = self.admission.needed.clone();
         self.admission.admit(&meta.namespace, &mut spec);
@@ -103,7 +106,7 @@ impl Builder {
         let requests = self.requests(&requests::of_spec(&spec));
         let mut shape = Shape::new(&mut self.names, &meta.namespace, &template.metadata.labels, &spec, requests);
         if let Some((live, priority)) = current {
-            // What was changed on the way (by webhooks, by an updater of requests) the next one has too.
+            // The next pod gets the same mutations as the running one, such as from webhooks or an autoscaler.
             let live = &self.shapes[live as usize];
             shape.requests.clone_from(&live.requests);
             shape.node_selector.clone_from(&live.node_selector);

@@ -1,4 +1,4 @@
-//! Makes numbers of everything that was taken in.
+//! Converts the collected objects into the integer-based cluster model.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -29,17 +29,17 @@ use crate::names::Name;
 use crate::node_set::NodeSet;
 use crate::objects::{self, Condition, NodeClaim};
 
-/// For whom a cluster is made.
+/// The use that a cluster model is built for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// For plans, in which nodes have room as Karpenter reckons it.
+    /// `plan`: free capacity is computed as Karpenter does.
     Plan,
-    /// For `fit` and `template`: nodes have room as kube-scheduler reckons it, and node groups grow too.
+    /// `fit` and `template`: free capacity is computed as kube-scheduler does, and node groups can also add nodes.
     Fit,
 }
 
 impl Builder {
-    /// The cluster as it is at that time.
+    /// Builds the cluster model for planning, as of `now`.
     pub fn finish(self, now: Timestamp, options: Options) -> Cluster {
         self.finish_for(Purpose::Plan, now, options).0
     }
@@ -125,12 +125,12 @@ impl Builder {
         (cluster, rest)
     }
 
-    /// The nodes with their NodeClaims, in the order in which pods are tried on them.
+    /// Pairs nodes with their NodeClaims, in the order in which nodes are tried for a pod.
     fn sources(&mut self) -> Vec<Source> {
         let claims = std::mem::take(&mut self.claims);
         let mut of_provider: HashMap<String, NodeClaim> = HashMap::new();
         for claim in claims.into_values() {
-            // One that was not launched yet has no room for anybody.
+            // A NodeClaim that is not launched yet provides no capacity.
             if !claim.status.provider_id.is_empty() {
                 of_provider.insert(claim.status.provider_id.clone(), claim);
             }
@@ -139,7 +139,7 @@ impl Builder {
             .into_values()
             .map(|node| Source { claim: of_provider.remove(&node.spec.provider_id), node, is_there: true })
             .collect();
-        // Karpenter counts on a node that was launched before there is a Node for it.
+        // Karpenter counts a launched NodeClaim as capacity before its Node exists.
         sources.extend(of_provider.into_values().map(|claim| Source {
             node: objects::Node {
                 metadata: claim.metadata.clone(),
@@ -158,7 +158,7 @@ impl Builder {
         sources
     }
 
-    /// All pools, by name.
+    /// Returns all pools, sorted by name.
     fn all_pools(&mut self, sources: &[Source], options: &Options) -> IdVec<PoolId, Pool> {
         let mut pools: BTreeSet<(String, PoolKind)> =
             self.pools.keys().map(|name| (name.clone(), PoolKind::NodePool)).collect();
@@ -172,7 +172,7 @@ impl Builder {
         pools.collect()
     }
 
-    /// Gives every resource that anything has or asks for a number.
+    /// Assigns an index to every resource of the nodes and instance types.
     fn register_resources(&mut self, sources: &[Source]) {
         let of_types = self.types.iter().flat_map(|one| {
             one.capacity.keys().chain(one.allocatable.iter().flat_map(|allocatable| allocatable.keys()))
@@ -214,7 +214,8 @@ impl Builder {
             let after = pool.and_then(|pool| pools[pool].consolidate_after()).filter(SignedDuration::is_positive);
             let settled = claim.and_then(node::settled_since);
             let has_settled = after.zip(settled).map(|(after, since)| now.duration_since(since) >= after);
-            // Of other pools Karpenter does not look it up (`scheduler.go`, `nodeToNodePool`).
+            // Karpenter only checks `consolidateAfter` for NodePools that can launch nodes
+            // (`scheduler.go`, `nodeToNodePool`).
             let is_settling = has_settled == Some(false) && pool.is_some_and(|pool| pools[pool].can_grow());
             let mut label = |key: &str| meta.label(key).map(|value| self.names.intern(value));
             let place = [INSTANCE_TYPE, ZONE, CAPACITY_TYPE];
@@ -249,7 +250,7 @@ impl Builder {
                 created: meta.creation_timestamp,
                 is_settling: is_settling && !source.is_replacement(),
                 settles_at: after.zip(settled).and_then(|(after, since)| since.checked_add(after).ok()),
-                // The condition is of the input's moment, which may not be the plan's.
+                // Prefer the computed value: the condition dates from when the input was read, not from `now`.
                 is_consolidatable: has_settled.unwrap_or(claim.is_none() || is_true("Consolidatable")),
                 kept_by: [DO_NOT_DISRUPT, SCALE_DOWN_DISABLED]
                     .into_iter()
@@ -265,7 +266,7 @@ impl Builder {
         nodes.into()
     }
 
-    /// What each type costs in a zone as a capacity type.
+    /// Returns the prices by instance type, zone and capacity type.
     fn prices(&mut self) -> HashMap<(Name, Name, Name), Option<f64>> {
         let mut prices = HashMap::new();
         for one in std::mem::take(&mut self.types) {
@@ -286,12 +287,12 @@ impl Builder {
         prices
     }
 
-    /// The pods that have not ended, in the order in which Karpenter places them (`queue.go`): the largest first.
+    /// Returns the unfinished pods in Karpenter's scheduling order, largest first (`queue.go`).
     fn all_pods(&mut self, nodes: &IdVec<NodeId, Node>, now: Timestamp) -> IdVec<PodId, Pod> {
         let numbers: HashMap<Name, NodeId> = nodes.iter_enumerated().map(|(id, node)| (node.name, id)).collect();
         let budgets = PodBudgets::new(&mut self.names, self.budgets.values());
         let mut entries = std::mem::take(&mut self.pods);
-        // One whose node is gone is gone as well, or will be.
+        // A pod whose node no longer exists is about to be deleted.
         entries.retain(|pod| !pod.is_gone && (!pod.node.is_some() || numbers.contains_key(&pod.node)));
         let amount = |pod: &Entry, resource: u16| {
             let requests = &self.shapes[pod.shape as usize].requests;
@@ -321,7 +322,8 @@ impl Builder {
         let value = self.names.text(pod.do_not_disrupt);
         let annotation = DoNotDisrupt::read(value, pod.started, now);
         let is_kept = !pod.is_terminating && annotation.is_active();
-        // These nobody evicts, and no budget is asked about them (`pkg/utils/pod/scheduling.go`, `IsEvictable`).
+        // Other pods are never evicted, so PodDisruptionBudgets do not apply to them
+        // (`pkg/utils/pod/scheduling.go`, `IsEvictable`).
         let is_evicted =
             !pod.is_terminating && pod.kind != Kind::Static && !disrupted.is_tolerated(&self.names, &shape.tolerations);
         let blocking =
@@ -373,7 +375,8 @@ impl Builder {
         let mut all: Vec<PodVolumes> = Vec::new();
         for pod in pods.iter_mut().filter(|pod| !pod.claims.is_empty()) {
             if pod.moves_anyway && pod.node.is_some_and(|node| nodes[node].is_deleting) {
-                // No plan saves a volume that is gone, or goes with the node. Karpenter keeps room for such a pod all the same.
+                // No plan can preserve a volume that is lost or is deleted with the node. Karpenter still reserves
+                // capacity for the pod, so ignore those volumes.
                 let namespace = self.names.text(pod.namespace).to_owned();
                 let lasts = |claim: &Name| {
                     let volume = finder.find(&mut self.names, &namespace, &[*claim], |_| false);

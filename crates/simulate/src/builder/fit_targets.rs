@@ -1,4 +1,4 @@
-//! The pods that `fit` is asked about, and those of DaemonSets that come before them.
+//! Selects the pods that `fit` evaluates, and adds the missing DaemonSet pods that are scheduled before them.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,24 +13,24 @@ use crate::names::Name;
 use crate::not_found::NotFound;
 use crate::objects::{self, DaemonSet, Expression, NodeTerm, Pod, PodSpec};
 
-/// The one field of a node by which it is selected.
+/// The only node field that `matchFields` supports.
 const NODE_NAME: &str = "metadata.name";
 
-/// Which pods are asked about; where none is, all that are pending.
+/// The pods that `fit` evaluates. An empty query selects all pending pods.
 #[derive(Clone, Debug, Default)]
 pub struct FitQuery {
-    /// Pods of the cluster, by namespace and name.
+    /// Existing pods, by namespace and name.
     pub named: Vec<(String, String)>,
-    /// Pods that do not exist yet, as their controllers would make them, before admission.
+    /// New pods as their controllers would create them, before admission.
     pub pods: Vec<Pod>,
-    /// DaemonSets that do not exist yet, or would be replaced.
+    /// DaemonSets that are new or replace existing ones.
     pub daemon_sets: Vec<DaemonSet>,
-    /// Manifests were given: pending pods are not asked about, even if these make no pod.
+    /// Whether manifests were given. If so, pending pods are not selected, even if the manifests create no pods.
     pub has_manifests: bool,
 }
 
 impl Builder {
-    /// Marks the pods that are asked about, and adds those that do not exist.
+    /// Marks the existing pods that the query selects, and adds its new pods.
     pub(crate) fn ask(&mut self, question: FitQuery) -> Result<(), NotFound> {
         let FitQuery { named, pods, daemon_sets, has_manifests } = question;
         if named.is_empty() && pods.is_empty() && daemon_sets.is_empty() && !has_manifests {
@@ -40,7 +40,8 @@ impl Builder {
         for (namespace, name) in &named {
             let number = self.pod_number(namespace, name).ok_or_else(|| {
                 NotFound(format!(
-                    "there is no pod {namespace}/{name} that is pending or runs; name one as NAMESPACE/POD, a manifest with -f"
+                    "no pending or running pod {namespace}/{name} found; specify a pod as NAMESPACE/POD, or a manifest \
+                     with -f"
                 ))
             })?;
             self.pods[number].asked = FitTarget::Yes;
@@ -52,7 +53,7 @@ impl Builder {
             let meta = &mut set.metadata;
             meta.deletion_timestamp = None;
             let key = (self.names.intern(&meta.namespace), self.names.intern(&meta.name));
-            // Its pods take the places of those that it has now.
+            // The new DaemonSet's pods replace the existing ones.
             let old = self.pods.iter_mut().filter(|pod| pod.kind == Kind::Daemon && (pod.namespace, pod.owner) == key);
             for pod in old {
                 pod.is_gone = true;
@@ -67,7 +68,7 @@ impl Builder {
     }
 
     fn add_new_target(&mut self, mut pod: Pod) {
-        // A manifest may be what kubectl printed of a pod that runs.
+        // The manifest may be `kubectl get` output for a running pod.
         let meta = &mut pod.metadata;
         (meta.creation_timestamp, meta.deletion_timestamp) = (None, None);
         pod.status = objects::PodStatus::default();
@@ -77,7 +78,7 @@ impl Builder {
         self.pods.extend(entry.map(|entry| Entry { asked: FitTarget::Yes, is_pending: true, ..entry }));
     }
 
-    /// Adds a pod for each node on which a DaemonSet should have one and has none.
+    /// Adds a pending pod for each node that should run a DaemonSet pod but does not.
     pub(super) fn add_missing_daemon_pods(
         &mut self,
         daemons: &[Daemon],
@@ -86,7 +87,7 @@ impl Builder {
     ) {
         let mut has = HashSet::new();
         for pod in self.pods.iter_mut().filter(|pod| pod.kind == Kind::Daemon && !pod.is_gone) {
-            // Until it is bound, its affinity names its node.
+            // Until a DaemonSet pod is bound, only its node affinity identifies its node.
             let terms = self.shapes[pod.shape as usize].required_terms.iter().flatten();
             let named = terms.flat_map(|term| &term.fields).flat_map(|field| &field.values).next();
             has.insert((pod.namespace, pod.owner, if pod.node.is_some() { Some(pod.node) } else { named.copied() }));
@@ -117,14 +118,15 @@ impl Builder {
         }
     }
 
-    /// The pod is there, and has no node yet.
+    /// Returns whether the pod exists and is not bound to a node.
     pub(super) fn is_unbound(&self, namespace: &str, name: &str) -> bool {
         self.pod_number(namespace, name).is_some_and(|number| self.pods[number].node == Name::NONE)
     }
 }
 
 impl Cluster {
-    /// Gives pods one shape that differ only in labels which no rule reads, as those of a StatefulSet or an indexed Job do.
+    /// Merges the shapes of target pods that differ only in labels that no scheduling rule reads, such as the pods of a
+    /// StatefulSet or an indexed Job.
     pub(super) fn merge_target_shapes(&mut self) {
         let mut known = HashMap::new();
         for pod in self.pods.iter_mut().filter(|pod| pod.asked != FitTarget::No && pod.only_on.is_none()) {
@@ -135,7 +137,7 @@ impl Cluster {
     }
 }
 
-/// A pod that names its node can be on no other, as if its affinity said so.
+/// Converts `spec.nodeName` into an equivalent required node affinity.
 pub(super) fn pin_to_node_name(spec: &mut PodSpec) {
     if spec.node_name.is_empty() {
         return;

@@ -1,4 +1,4 @@
-//! What the nodes have left for more pods.
+//! Computes the free resources of each node.
 
 use std::collections::HashSet;
 
@@ -11,8 +11,10 @@ use crate::ids::NodeId;
 use crate::node_set::NodeSet;
 
 impl Cluster {
-    /// For a plan also what DaemonSet pods take that have yet to come, and nodes that are too full take nothing. `fit` places
-    /// those pods itself, and kube-scheduler looks only at what a pod asks for.
+    /// Computes each node's free resources.
+    ///
+    /// A plan also reserves resources for missing DaemonSet pods, and places nothing on overcommitted nodes. `fit` places
+    /// the missing pods itself, and like kube-scheduler checks only the resources that a pod requests.
     pub(super) fn compute_free_resources(&mut self, purpose: Purpose) {
         if purpose == Purpose::Fit {
             self.free = self.free_after_daemons(&[]);
@@ -30,8 +32,10 @@ impl Cluster {
         }
     }
 
-    /// What is left of each node, in one array. As Karpenter has it, what is missing is what all DaemonSets want less what their
-    /// pods have (`existingnode.go`, `NewExistingNode`).
+    /// Returns the free resources of all nodes as a flat array.
+    ///
+    /// As in Karpenter, the DaemonSet reservation is the total request of the expected DaemonSets minus that of the
+    /// DaemonSet pods already on the node (`existingnode.go`, `NewExistingNode`).
     fn free_after_daemons(&self, expected: &[(NodeSet, &Daemon)]) -> Vec<i64> {
         let mut free = Vec::with_capacity(self.nodes.len() * self.resources.len());
         let add = |amounts: &mut [i64], shape: &Shape, times: i64| {
@@ -56,7 +60,7 @@ impl Cluster {
         free
     }
 
-    /// Takes the devices that a DaemonSet's pods will have on these nodes, where they have yet to come.
+    /// Reserves devices for a DaemonSet's pods on those of `nodes` that do not run one yet.
     fn keep_devices(&mut self, nodes: &NodeSet, daemon: &Daemon) {
         let Some(claims) = daemon.claims else { return };
         let has: HashSet<NodeId> = self.pods.iter().filter(|pod| daemon.owns(pod)).filter_map(|pod| pod.node).collect();

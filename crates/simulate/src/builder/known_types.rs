@@ -1,4 +1,4 @@
-//! Which instance types are known: those that were given, else those of the nodes that exist and of Karpenter's metrics.
+//! Determines the known instance types: the configured list, or otherwise those from nodes and Karpenter's metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,14 +13,16 @@ use crate::karpenter_metrics::ReportedOffering;
 use crate::objects::{Meta, Node, Requirement, Resources};
 use crate::quantity::Quantity;
 
-/// By this label Karpenter's kwok provider and eks-node-viewer tell what a node costs an hour.
+/// The label for a node's hourly price, used by Karpenter's kwok provider and eks-node-viewer.
 const PRICE: &str = "eks-node-viewer/instance-price";
 
-/// Other labels that are the same on all nodes of a type.
+/// Well-known labels that have the same value on all nodes of an instance type.
 const OF_TYPES: [&str; 3] = [INSTANCE_TYPE, "kubernetes.io/arch", "kubernetes.io/os"];
 
 impl Builder {
-    /// Adds to the types what nodes, metrics and their names tell. The answer names those whose room is estimated.
+    /// Completes the instance types with data from nodes, metrics and type names.
+    ///
+    /// Returns the names of the types whose allocatable resources are estimated.
     pub(super) fn complete_types(&mut self, sources: &[Source], pools: &IdVec<PoolId, Pool>) -> BTreeSet<String> {
         let live = of_nodes(sources.iter().filter(|source| source.is_there).map(|source| &source.node));
         let are_given = !self.types.is_empty();
@@ -29,14 +31,14 @@ impl Builder {
             infer_allocatable(&mut self.types, &live);
         } else {
             let zones: BTreeSet<&str> = sources.iter().filter_map(|source| source.node.metadata.label(ZONE)).collect();
-            // Metrics of another region offer nothing here.
+            // Ignore metrics from another region.
             self.metrics.instance_types.retain(|_, one| one.offerings.keys().any(|zone| zones.contains(&**zone)));
             self.types = reported_types::siblings(&live, &self.metrics);
             estimated.extend(self.types.iter().map(|one| one.name.clone()));
             self.types.extend_from_slice(&live);
             reported_types::offer(&mut self.types, &self.metrics);
         }
-        // Each label costs time in every simulation, so types get those alone that a pool or a pod names.
+        // Each label slows down every simulation, so keep only the labels that a pool or pod refers to.
         let of_pools =
             pools.iter().flat_map(|pool| &pool.object).flat_map(|pool| &pool.spec.template.spec.requirements);
         let named = of_pools.map(|one| &*one.key).chain(self.names.texts());
@@ -51,7 +53,8 @@ impl Builder {
                 }
                 let value = shown.and_then(|shown| shown.label(key)?.values.first().cloned());
                 let value = value.or_else(|| provider_labels::by_name_and_size(key, &one.name, &one.capacity));
-                // What a node does not show, its type lacks. A list of types has no place for most labels.
+                // A label that a node lacks is known to be absent from its type. A configured list cannot express most
+                // labels, so there the value is unknown.
                 if value.is_some() || !are_given {
                     one.requirements.push(Requirement::one_of(key, value));
                 }
@@ -61,15 +64,16 @@ impl Builder {
     }
 }
 
-/// What a node costs by its label.
+/// Returns the node's hourly price from its label.
 pub(super) fn price(meta: &Meta) -> Option<f64> {
     meta.label(PRICE)?.parse().ok().filter(|price: &f64| price.is_finite() && *price >= 0.0)
 }
 
-/// What Karpenter's kwok provider keeps back of each machine (`kwok/cloudprovider/helpers.go`).
+/// The resources that Karpenter's kwok provider reserves on each node (`kwok/cloudprovider/helpers.go`).
 const OVERHEAD: [(&str, i64); 2] = [("cpu", 100), ("memory", 10 * (1 << 20) * 1000)];
 
-/// What pods can have of a machine: what a node of its type shows, else what is said of the type, else all but a little.
+/// Sets each type's allocatable resources. Prefers those of an existing node, then the configured value, then the
+/// capacity minus [`OVERHEAD`].
 fn infer_allocatable(types: &mut [InstanceType], live: &[InstanceType]) {
     for one in types {
         let shown = live.iter().find(|other| other.name == one.name).and_then(|other| other.allocatable.clone());
@@ -86,7 +90,7 @@ fn infer_allocatable(types: &mut [InstanceType], live: &[InstanceType]) {
     }
 }
 
-/// The types of the nodes that exist, each offered where and as there is one.
+/// Returns the instance types of existing nodes, offered only in the zones and capacity types of those nodes.
 fn of_nodes<'a>(nodes: impl Iterator<Item = &'a Node>) -> Vec<InstanceType> {
     let mut types: BTreeMap<&str, Vec<&Node>> = BTreeMap::new();
     for node in nodes {
@@ -106,7 +110,7 @@ fn of_one(name: &str, nodes: &[&Node]) -> InstanceType {
             *known = known.or(price(meta));
         }
     }
-    // Karpenter's nodes that have started show best what its next one is like.
+    // Initialized Karpenter nodes are the best reference for a new node.
     let started: Vec<&Node> = nodes.iter().copied().filter(|node| super::node::is_initialized(node, true)).collect();
     let models = if started.is_empty() { nodes } else { &started };
     let mut labels: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -127,7 +131,7 @@ fn of_one(name: &str, nodes: &[&Node]) -> InstanceType {
     one
 }
 
-/// What all of these have: pools give machines of one type different disks and numbers of pods.
+/// Returns the minimum of each resource. Disk size and pod limit can differ between pools for one instance type.
 fn least<'a>(mut all: impl Iterator<Item = &'a Resources>) -> Resources {
     let mut least = all.next().cloned().unwrap_or_default();
     for other in all {

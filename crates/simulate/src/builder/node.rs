@@ -6,7 +6,7 @@ use crate::cluster::{Taint, UNSCHEDULABLE};
 use crate::names::Names;
 use crate::objects::{self, Condition, NodeClaim};
 
-/// Taints that a node has only while it starts (Karpenter, `pkg/scheduling/taints.go`, `KnownEphemeralTaints`).
+/// Taints that a node only has during startup (Karpenter, `pkg/scheduling/taints.go`, `KnownEphemeralTaints`).
 const WHILE_STARTING: [&str; 4] = [
     "node.kubernetes.io/not-ready",
     "node.kubernetes.io/unreachable",
@@ -14,15 +14,15 @@ const WHILE_STARTING: [&str; 4] = [
     "karpenter.sh/unregistered",
 ];
 
-/// Others of that kind, by what their keys begin with.
+/// The key prefix of further startup taints.
 const WHILE_STARTING_PREFIX: &str = "readiness.k8s.io/";
 
-/// The node has started, as Karpenter tells: it puts a label on it then. One that Karpenter did not make always has.
+/// Returns whether Karpenter has labeled the node as initialized. Unmanaged nodes are always initialized.
 pub(super) fn is_initialized(node: &objects::Node, is_managed: bool) -> bool {
     !is_managed || node.metadata.label("karpenter.sh/initialized") == Some("true")
 }
 
-/// The taints that count for pods that would come: while a node of Karpenter's starts, not those that will be gone then
+/// Returns the taints that apply to new pods. Startup taints are ignored until a Karpenter node is initialized
 /// (`pkg/controllers/state/statenode.go`, `Taints`).
 pub(super) fn taints(
     names: &mut Names,
@@ -49,14 +49,15 @@ pub(super) fn taints(
     taints.into()
 }
 
-/// The time since which nothing has come to a node or gone from it, as Karpenter reckons `consolidateAfter`
-/// (`pkg/utils/disruption/disruption.go`, `IsUnderConsolidateAfter`); absent where it does not reckon it.
+/// Returns the time from which Karpenter measures `consolidateAfter`, or `None` if the node is not initialized
+/// (`pkg/utils/disruption/disruption.go`, `IsUnderConsolidateAfter`).
 pub(super) fn settled_since(claim: &NodeClaim) -> Option<Timestamp> {
     let initialized = Condition::true_one(&claim.status.conditions, "Initialized")?;
     claim.status.last_pod_event_time.or(initialized.last_transition_time)
 }
 
-/// How a node of a node group is paid for, by the labels that EKS, GKE and AKS give it. Karpenter's say it themselves.
+/// Derives a node's capacity type from EKS, GKE and AKS labels. Returns `None` for Karpenter nodes, which have
+/// their own label.
 pub(super) fn capacity_type(meta: &objects::Meta) -> Option<&'static str> {
     const SPOT: [(&str, &str); 4] = [
         ("eks.amazonaws.com/capacityType", "SPOT"),

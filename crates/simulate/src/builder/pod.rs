@@ -11,8 +11,8 @@ use crate::ids::NodeId;
 use crate::names::{Name, Names};
 use crate::objects;
 
-/// What is kept of a pod until everything else is known too.
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own, and most of them occur together")]
+/// The fields of a pod that the builder stores until all objects are read.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent, and most combinations occur")]
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) namespace: Name,
@@ -23,7 +23,7 @@ pub(super) struct Entry {
     pub(super) created: Option<Timestamp>,
     pub(super) started: Option<Timestamp>,
     pub(super) kind: Kind,
-    /// The DaemonSet, for its pods.
+    /// The name of the owning DaemonSet, if any.
     pub(super) owner: Name,
     pub(super) is_terminating: bool,
     pub(super) is_pending: bool,
@@ -38,12 +38,12 @@ pub(super) struct Entry {
     pub(super) only_on: Option<NodeId>,
     pub(super) claim_names: Box<[ClaimName]>,
     pub(super) claims: Box<[Name]>,
-    /// It has ended since.
+    /// The pod finished or was replaced after it was added.
     pub(super) is_gone: bool,
 }
 
 impl Entry {
-    /// A pod of which nothing else is known.
+    /// Creates a pending pod with defaults for all other fields.
     pub(super) fn pending(namespace: Name, name: Name, shape: u32, kind: Kind) -> Self {
         Self {
             namespace,
@@ -72,12 +72,12 @@ impl Entry {
         }
     }
 
-    /// Absent for a pod that has ended for good.
+    /// Creates an entry. Returns `None` if the pod has finished and will not be recreated.
     pub(super) fn new(names: &mut Names, pod: &objects::Pod, shape: u32) -> Option<Self> {
         let (meta, spec, status) = (&pod.metadata, &pod.spec, &pod.status);
         let phase = PodPhase::parse(Some(&status.phase));
         let kind = kind(meta);
-        // A StatefulSet makes the next one as soon as this one is gone (`pkg/utils/pod/scheduling.go`, `IsReschedulable`).
+        // A StatefulSet recreates the pod as soon as it is deleted (`pkg/utils/pod/scheduling.go`, `IsReschedulable`).
         let comes_again = kind == Kind::Stateful && meta.deletion_timestamp.is_some();
         if phase.is_finished() && !comes_again {
             return None;
@@ -90,7 +90,7 @@ impl Entry {
         let claims =
             spec.volumes.iter().filter_map(|volume| match (&volume.persistent_volume_claim, &volume.ephemeral) {
                 (Some(claim), _) => Some(claim.claim_name.clone()),
-                // The controller that makes the claim calls it so.
+                // The name that the ephemeral volume controller gives the PersistentVolumeClaim.
                 (None, Some(_)) => Some(format!("{}-{}", meta.name, volume.name)),
                 (None, None) => None,
             });

@@ -1,4 +1,4 @@
-//! PodDisruptionBudgets in numbers, as Karpenter reads them (`pkg/utils/pdb/pdb.go`).
+//! Evaluates PodDisruptionBudgets as Karpenter does (`pkg/utils/pdb/pdb.go`).
 
 use std::collections::HashMap;
 
@@ -9,23 +9,23 @@ use crate::cluster::shape::Shape;
 use crate::names::{Name, Names};
 use crate::objects::{IntOrText, PodDisruptionBudget};
 
-/// By namespace.
+/// PodDisruptionBudgets by namespace.
 pub(super) struct PodBudgets(HashMap<Name, Vec<Budget>>);
 
 struct Budget {
     name: Name,
     selector: LabelSelector,
     now: BudgetStatus,
-    /// When all of its pods are healthy.
+    /// The status if all selected pods were healthy.
     at_best: BudgetStatus,
 }
 
-/// How budgets stand in the way of a pod's eviction.
+/// The PodDisruptionBudgets that block a pod's eviction.
 #[derive(Default)]
 pub(super) struct Blocking {
-    /// The names of those that do now.
+    /// The names of the budgets that currently block it.
     pub(super) now: Option<Box<[Name]>>,
-    /// Waiting would not help.
+    /// The eviction would be blocked even if all pods were healthy.
     pub(super) is_for_good: bool,
 }
 

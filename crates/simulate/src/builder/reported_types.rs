@@ -1,7 +1,7 @@
-//! Instance types out of Karpenter's metrics.
+//! Derives instance types from Karpenter's metrics.
 //!
-//! These tell prices, cores and memory, but neither the architecture nor what pods can have of a machine. So only the other
-//! sizes of families are taken of which there is a node, and their room is estimated from that node, rather too small.
+//! The metrics report prices, cores and memory, but not the architecture or allocatable resources. So a type is only used
+//! if a node of the same family exists. Its allocatable resources are estimated conservatively from that node.
 
 use belay_core::labels::INSTANCE_TYPE;
 
@@ -11,14 +11,14 @@ use crate::karpenter_metrics::{KarpenterMetrics, ReportedType};
 use crate::objects::{Requirement, Resources};
 use crate::quantity::Quantity;
 
-/// What a node shows of the advertised memory, as Karpenter assumes it (`VM_MEMORY_OVERHEAD_PERCENT` is 0.075).
+/// The share of advertised memory that Karpenter assumes a node reports (`VM_MEMORY_OVERHEAD_PERCENT` is 0.075).
 const VISIBLE_MEMORY: f64 = 0.925;
 
-/// How many pods a node can have falls in steps, by its network interfaces, to as little as this part of what the size alone
-/// would leave: 234 on an m5.4xlarge, 58 on an m5.2xlarge (`zz_generated.vpclimits.go` of aws/karpenter-provider-aws).
+/// A safety factor for the pod limit of smaller sizes. The limit depends on network interfaces, so it drops in steps:
+/// 234 on an m5.4xlarge, 58 on an m5.2xlarge (`zz_generated.vpclimits.go` in aws/karpenter-provider-aws).
 const PODS_STEP: f64 = 0.5;
 
-/// Gives types the offerings that are reported for them.
+/// Sets each type's offerings from the metrics, if any are reported.
 pub(super) fn offer(types: &mut [InstanceType], metrics: &KarpenterMetrics) {
     for one in types {
         let zones = metrics.instance_types.get(&one.name).into_iter().flat_map(|reported| &reported.offerings);
@@ -30,7 +30,7 @@ pub(super) fn offer(types: &mut [InstanceType], metrics: &KarpenterMetrics) {
     }
 }
 
-/// The reported types that no node has, but another size of which some node has.
+/// Estimates the reported types that have no node, if a node of another size in the same family exists.
 pub(super) fn siblings(live: &[InstanceType], metrics: &KarpenterMetrics) -> Vec<InstanceType> {
     let has_size = |reported: &ReportedType| reported.cpu_cores > 0 && reported.memory_bytes > 0;
     let estimated = |(name, reported): (&String, &ReportedType)| {
@@ -45,12 +45,12 @@ pub(super) fn siblings(live: &[InstanceType], metrics: &KarpenterMetrics) -> Vec
     metrics.instance_types.iter().filter_map(estimated).collect()
 }
 
-/// Bare metal is no size like the others: it has no hypervisor.
+/// Returns an instance type's family, or `None` for bare metal, which has no hypervisor and so is not comparable.
 fn family(name: &str) -> Option<&str> {
     name.split_once('.').filter(|(_, size)| !size.starts_with("metal")).map(|(family, _)| family)
 }
 
-/// A type that is `ratio` times as large as its model. Of devices nothing is assumed.
+/// Estimates a type that is `ratio` times as large as the reference type `model`. Assumes no devices.
 fn estimate(name: &str, reported: &ReportedType, model: &InstanceType, ratio: f64) -> Option<InstanceType> {
     let room = model.allocatable.as_ref()?;
     let times = |amount: Quantity, factor: f64| Quantity::from_milli((amount.milli() as f64 * factor) as i64);

@@ -1,11 +1,11 @@
-//! What a pod takes of a node's resources (`k8s.io/component-helpers/resource`, `PodRequests`).
+//! Computes a pod's effective resource requests (`k8s.io/component-helpers/resource`, `PodRequests`).
 
 use std::borrow::Borrow;
 
 use crate::objects::{Container, Pod, PodSpec, Resources};
 use crate::quantity::Quantity;
 
-/// What a pod takes of its node now: while it is resized, the most of what it asks for, was granted and has.
+/// Returns a pod's effective requests. During a resize, this is the maximum of the desired, allocated and actual values.
 pub(crate) fn of_pod(pod: &Pod) -> Resources {
     let status = &pod.status;
     let statuses = || status.container_statuses.iter().chain(&status.init_container_statuses);
@@ -14,7 +14,7 @@ pub(crate) fn of_pod(pod: &Pod) -> Resources {
         return with_pod_level(spec, &pod.spec);
     }
     let resize = status.conditions.iter().find(|condition| condition.type_ == "PodResizePending");
-    // What can never be granted does not count.
+    // An infeasible resize is never applied, so ignore the desired requests.
     let is_infeasible = resize.is_some_and(|condition| condition.reason == "Infeasible");
     let amounts = |container: &Container| {
         let own = statuses().find(|one| one.name == container.name);
@@ -31,13 +31,13 @@ pub(crate) fn of_pod(pod: &Pod) -> Resources {
     with_pod_level(most, &pod.spec)
 }
 
-/// What a new pod of this spec takes, once it is admitted.
+/// Returns the effective requests of a new pod, given its spec after admission.
 pub(crate) fn of_spec(spec: &PodSpec) -> Resources {
     with_pod_level(of_containers(spec, |container| Some(container.resources.requests.clone())), spec)
 }
 
 fn with_pod_level(mut requests: Resources, spec: &PodSpec) -> Resources {
-    // Of the whole pod there are no others.
+    // Pod-level requests support only these resources.
     let of_pods = |name: &str| matches!(name, "cpu" | "memory") || name.starts_with("hugepages-");
     for (name, amount) in spec.resources.requests.iter().filter(|(name, _)| of_pods(name)) {
         requests.insert(name.clone(), *amount);
@@ -51,7 +51,7 @@ fn of_containers<R: Borrow<Resources>>(spec: &PodSpec, of: impl Fn(&Container) -
     for needed in spec.containers.iter().filter_map(&of) {
         add(&mut total, needed.borrow());
     }
-    // An init container runs beside the sidecars before it; the pod needs the most that it ever needs.
+    // An init container runs alongside the sidecars that precede it. The pod's request is the peak over all stages.
     let (mut sidecars, mut most) = (Resources::new(), Resources::new());
     for container in &spec.init_containers {
         let needed = of(container).map(|needed| needed.borrow().clone()).unwrap_or_default();

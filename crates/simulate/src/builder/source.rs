@@ -1,4 +1,4 @@
-//! A node as its Node object and Karpenter's NodeClaim tell of it together.
+//! A combined view of a Node and its Karpenter NodeClaim.
 
 use belay_core::node_pool;
 use belay_core::taints::REMOVING;
@@ -11,7 +11,7 @@ use crate::objects::{self, Condition, NodeClaim};
 pub(super) struct Source {
     pub(super) node: objects::Node,
     pub(super) claim: Option<NodeClaim>,
-    /// There is a Node already.
+    /// The Node object exists.
     pub(super) is_there: bool,
 }
 
@@ -24,14 +24,14 @@ impl Source {
         self.is_there && node::is_initialized(&self.node, self.is_managed(knows_claims))
     }
 
-    /// It was launched for the pods of a command: it takes them without waiting for `consolidateAfter`, and after all other
-    /// nodes, as it did in the plan.
+    /// Returns whether the node was launched as a command's replacement. As in the plan, it accepts pods regardless of
+    /// `consolidateAfter`, and is tried after all other nodes.
     pub(super) fn is_replacement(&self) -> bool {
         self.node.metadata.label(belay_core::labels::REPLACEMENT).is_some()
     }
 
     pub(super) fn is_deleting(&self) -> bool {
-        // Karpenter and Cluster Autoscaler say so before they delete anything.
+        // Karpenter and Cluster Autoscaler taint a node before they delete it.
         self.node.spec.taints.iter().any(|taint| REMOVING.contains(&&*taint.key))
             || self.node.metadata.deletion_timestamp.is_some()
             || self.is_deleted()
@@ -62,7 +62,7 @@ impl Source {
         group.map(|name| (name.to_owned(), PoolKind::NodeGroup))
     }
 
-    /// While a node of Karpenter's starts, what it does not tell yet stands in its NodeClaim.
+    /// Returns the node's status. Until a Karpenter node is initialized, missing resources come from its NodeClaim.
     pub(super) fn status(&self) -> objects::NodeStatus {
         let mut status = self.node.status.clone();
         if let Some(claim) = &self.claim

@@ -1,4 +1,4 @@
-//! The devices of nodes that Karpenter has launched, and whose drivers have published nothing yet.
+//! Predicts the devices of launched Karpenter nodes whose drivers have not published ResourceSlices yet.
 
 use belay_core::labels::INSTANCE_TYPE;
 
@@ -9,8 +9,8 @@ use crate::fresh::published::Published;
 use crate::objects::{Meta, ResourceSlice, ResourceSliceSpec};
 
 impl Builder {
-    /// Gives such a node the slices of one of its type that has started, else those that are said of the type. Else a pod that
-    /// waits for it would be given one more.
+    /// Gives each starting node the ResourceSlices of an initialized node of its type, or otherwise those configured for
+    /// the type. Without them, a pod that waits for the node would get a second new node.
     pub(super) fn expect_devices(&mut self, sources: &[Source]) {
         let has_started = |source: &&Source| source.is_initialized(false);
         if sources.iter().all(|source| has_started(&source)) {

@@ -15,7 +15,7 @@ use crate::objects::{
 };
 use crate::quantity::Quantity;
 
-/// Labels of a volume that say where it is (`volumezone/volume_zone.go`), with the names that they have today.
+/// Topology labels of a volume, each with its current name (`volumezone/volume_zone.go`).
 const ZONE_LABELS: [(&str, &str); 4] = [
     ("failure-domain.beta.kubernetes.io/zone", ZONE),
     ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
@@ -23,16 +23,16 @@ const ZONE_LABELS: [(&str, &str); 4] = [
     ("topology.kubernetes.io/region", "topology.kubernetes.io/region"),
 ];
 
-/// Between the zones of one label (`k8s.io/component-helpers/storage/volume`, `LabelZonesToSet`).
+/// The separator of zones in a label value (`k8s.io/component-helpers/storage/volume`, `LabelZonesToSet`).
 const BETWEEN_ZONES: &str = "__";
 
-/// The storage class of volumes that nobody provisions.
+/// The provisioner of a StorageClass for statically provisioned volumes.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
-/// Marks the class of claims that name none.
+/// The annotation that marks the default StorageClass.
 const IS_DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 
-/// Drivers that serve what older provisioners did (`k8s.io/csi-translation-lib`).
+/// In-tree provisioners and the CSI drivers that replace them (`k8s.io/csi-translation-lib`).
 const DRIVERS: [(&str, &str); 6] = [
     ("kubernetes.io/aws-ebs", "ebs.csi.aws.com"),
     ("kubernetes.io/gce-pd", "pd.csi.storage.gke.io"),
@@ -42,7 +42,7 @@ const DRIVERS: [(&str, &str); 6] = [
     ("kubernetes.io/cinder", "cinder.csi.openstack.org"),
 ];
 
-/// What is known of storage.
+/// The storage objects that were read.
 #[derive(Debug, Default)]
 pub(super) struct Storage {
     /// By `NAMESPACE/NAME`.
@@ -52,12 +52,13 @@ pub(super) struct Storage {
     pub(super) csi_nodes: HashMap<String, CsiNode>,
     pub(super) csi_drivers: HashMap<String, CsiDriver>,
     pub(super) attachments: Vec<VolumeAttachment>,
-    /// Claims that do not exist yet, by `NAMESPACE/NAME`.
+    /// PersistentVolumeClaims that do not exist yet, as `NAMESPACE/NAME`.
     new: BTreeSet<String>,
 }
 
 impl Storage {
-    /// A new claim without a class gets the newest default one (`plugin/pkg/admission/storage/storageclass/setdefault`).
+    /// Registers a new PersistentVolumeClaim. If it has no StorageClass, assigns the newest default class
+    /// (`plugin/pkg/admission/storage/storageclass/setdefault`).
     pub(super) fn admit(&mut self, claim: &mut PersistentVolumeClaim) {
         let is_default = |class: &&StorageClass| class.metadata.annotation(IS_DEFAULT_CLASS) == Some("true");
         let defaults = self.classes.values().filter(is_default).map(|class| &class.metadata);
@@ -69,17 +70,16 @@ impl Storage {
     }
 }
 
-/// Finds out about the volumes of pods.
+/// A resolver for the volumes of pods.
 pub(super) struct Finder<'a> {
     pub(super) storage: &'a Storage,
-    /// The kinds that were read.
     pub(super) seen: &'a BTreeSet<objects::Kind>,
     pub(super) selection: &'a Selection,
     pub(super) nodes: &'a IdVec<NodeId, Node>,
 }
 
 impl Finder<'_> {
-    /// The volumes behind a pod's claims; `is_shared` tells that another pod has a claim too.
+    /// Resolves a pod's PersistentVolumeClaims. `is_shared` returns whether another pod also uses a claim.
     pub(super) fn find(
         &self,
         names: &mut Names,
@@ -98,15 +98,15 @@ impl Finder<'_> {
             let problem = match self.storage.claims.get(&format!("{namespace}/{name}")) {
                 None => Some(self.missing(objects::Kind::PersistentVolumeClaim, &name)),
                 Some(object) if object.metadata.deletion_timestamp.is_some() => {
-                    Some(format!("the PersistentVolumeClaim {name} is being deleted"))
+                    Some(format!("PersistentVolumeClaim {name} is being deleted"))
                 }
                 Some(object) if object.status.phase == "Lost" => {
-                    Some(format!("the volume of the PersistentVolumeClaim {name} is gone"))
+                    Some(format!("PersistentVolumeClaim {name} is Lost: its PersistentVolume no longer exists"))
                 }
                 Some(object)
                     if is_shared(*claim) && object.spec.access_modes.iter().any(|mode| mode == "ReadWriteOncePod") =>
                 {
-                    Some(format!("the PersistentVolumeClaim {name} is for one pod alone, and another one has it too"))
+                    Some(format!("PersistentVolumeClaim {name} is ReadWriteOncePod and another pod also uses it"))
                 }
                 Some(object) => self.claim(names, object, &mut found).err(),
             };
@@ -117,9 +117,9 @@ impl Finder<'_> {
 
     fn missing(&self, kind: objects::Kind, name: &str) -> String {
         format!(
-            "the {} {name} {}",
+            "{} {name} {}",
             kind.name(),
-            if self.seen.contains(&kind) { "is not there" } else { "was not read" }
+            if self.seen.contains(&kind) { "does not exist" } else { "is missing from the input" }
         )
     }
 
@@ -134,12 +134,12 @@ impl Finder<'_> {
         let class =
             claim.metadata.annotation("volume.beta.kubernetes.io/storage-class").unwrap_or(&spec.storage_class_name);
         let Some(class) = self.storage.classes.get(class) else {
-            return Err(format!("the PersistentVolumeClaim {name} has no volume, and its StorageClass is not there"));
+            return Err(format!("PersistentVolumeClaim {name} is unbound and its StorageClass was not found"));
         };
-        // A new one gets its volume at once, in a zone that its class allows.
+        // With `Immediate` binding, a new claim is provisioned in a zone that its class allows.
         let is_new = || self.storage.new.contains(&format!("{}/{name}", claim.metadata.namespace));
         if class.volume_binding_mode != "WaitForFirstConsumer" && !is_new() {
-            return Err(format!("the PersistentVolumeClaim {name} has no volume yet"));
+            return Err(format!("PersistentVolumeClaim {name} is not bound yet (volumeBindingMode: Immediate)"));
         }
         if class.provisioner == NO_PROVISIONER {
             let fitting = self.storage.volumes.values().filter(|volume| fits(volume, claim, &class.metadata.name));
@@ -192,7 +192,7 @@ impl Finder<'_> {
         }
     }
 
-    /// The nodes from which a volume can be reached: those that its node affinity allows, in its zone.
+    /// Returns the nodes that match a volume's node affinity and zone labels.
     fn reach(&self, names: &mut Names, volume: &PersistentVolume) -> NodeSet {
         let mut set = match &volume.spec.node_affinity.required {
             Some(required) => self.of_terms(names, &required.node_selector_terms),
@@ -206,7 +206,7 @@ impl Finder<'_> {
             set.keep(&NodeSet::of(self.nodes.len(), |node| {
                 let node = &self.nodes[node];
                 let value = keys.iter().find_map(|key| node.label(*key));
-                // Where no node says its zone there is only one.
+                // A node without zone labels is assumed to be in a single-zone cluster.
                 any.iter().all(|key| node.label(*key).is_none()) || value.is_some_and(|value| zones.contains(&value))
             }));
         }
@@ -222,7 +222,7 @@ impl Finder<'_> {
         any
     }
 
-    /// A volume is attached by a driver, which has to be there if it says so.
+    /// Records a volume attachment. With `preventPodSchedulingIfMissing`, only nodes that run the CSI driver qualify.
     fn attach(&self, names: &mut Names, volume: &str, driver: &str, found: &mut PodVolumes) {
         let is_needed = self.storage.csi_drivers.get(driver);
         if is_needed.is_some_and(|driver| driver.spec.prevent_pod_scheduling_if_missing) {
@@ -234,7 +234,7 @@ impl Finder<'_> {
         found.attached.push((names.intern(driver), names.intern(volume)));
     }
 
-    /// What the nodes have, and how much they can have.
+    /// Computes the attached volumes and attachment limits of each node.
     pub(super) fn on_nodes(&self, names: &mut Names, of_pods: Vec<PodVolumes>, pods: &IdVec<PodId, Pod>) -> Volumes {
         let mut all = Volumes { of_pods, ..Volumes::default() };
         for (number, node) in self.nodes.iter_enumerated() {
@@ -276,7 +276,7 @@ impl Finder<'_> {
     }
 }
 
-/// The terms that a node which does not exist yet can match: it has no name that any of them could name.
+/// Returns the terms that a new node can match. It has no name yet, so terms that select by name are dropped.
 fn for_new_nodes(names: &mut Names, terms: &[objects::NodeTerm]) -> Vec<Box<[Expression]>> {
     let can_match = |term: &&objects::NodeTerm| {
         let is_host = |one: &objects::Expression| one.key == HOSTNAME && one.operator == "In";
@@ -288,7 +288,7 @@ fn for_new_nodes(names: &mut Names, terms: &[objects::NodeTerm]) -> Vec<Box<[Exp
     terms.map(|term| term.match_expressions.iter().map(|one| Expression::of(names, one)).collect()).collect()
 }
 
-/// A volume that nobody has could be bound to the claim.
+/// Returns whether the volume is available and can be bound to the claim.
 fn fits(volume: &PersistentVolume, claim: &PersistentVolumeClaim, class: &str) -> bool {
     let spec = &volume.spec;
     let storage = |resources: &objects::Resources| resources.get("storage").copied().unwrap_or(Quantity::ZERO);

@@ -1,4 +1,4 @@
-//! The devices that pods claim, and those that live claims hold.
+//! The devices that pods request, and those allocated to existing ResourceClaims.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -13,14 +13,15 @@ use crate::node_set::NodeSet;
 use crate::objects;
 use crate::reason::{Reason, Why};
 
-/// So many pods can share a claim (`k8s.io/api/resource/v1`, `ResourceClaimReservedForMaxSize`).
+/// The maximum number of pods that can share a ResourceClaim (`k8s.io/api/resource/v1`,
+/// `ResourceClaimReservedForMaxSize`).
 pub(crate) const MOST_RESERVATIONS: u32 = 256;
 
-/// Stands for what a node has of an extended resource that a DeviceClass backs: there its devices count, not this amount.
-/// More than any pod asks for, and little enough to be added up.
+/// The placeholder amount of an extended resource that a DeviceClass backs. The node's devices set the real limit.
+/// The value exceeds any request, and is small enough to sum without overflow.
 const BY_CLASS: i64 = 1 << 48;
 
-/// Lets a node have by their classes those resources that a class backs and that it has not itself.
+/// Marks each DeviceClass-backed resource that the node does not advertise itself.
 pub(crate) fn back_by_class(allocatable: &mut [i64], devices: &Devices) {
     for resource in &devices.by_class {
         let has = &mut allocatable[resource.0 as usize];
@@ -28,19 +29,19 @@ pub(crate) fn back_by_class(allocatable: &mut [i64], devices: &Devices) {
     }
 }
 
-/// A node of which pods can have this much has the resource by its class.
+/// Returns whether a node provides the resource through a DeviceClass.
 pub(crate) fn is_by_class(allocatable: &[i64], resource: Resource) -> bool {
     allocatable[resource.0 as usize] == BY_CLASS
 }
 
-/// A claim as a pod names it. What is not said is [`Name::NONE`].
+/// A pod's reference to a ResourceClaim. Unset fields are [`Name::NONE`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ClaimName {
-    /// What the pod calls it; none for that of its extended resources.
+    /// The name in `spec.resourceClaims`. Unset for the extended resource claim.
     pub(crate) name: Name,
-    /// The ResourceClaim, where there is one.
+    /// The ResourceClaim, if it exists.
     pub(crate) claim: Name,
-    /// Its ResourceClaimTemplate, where it is the pod's own.
+    /// The ResourceClaimTemplate, if the claim is generated for this pod.
     pub(crate) template: Name,
 }
 
@@ -53,13 +54,13 @@ impl ClaimName {
         }
     }
 
-    /// All of a pod.
+    /// Returns all claim references of a pod.
     pub(crate) fn all(names: &mut Names, pod: &objects::Pod) -> Box<[Self]> {
         let mut all = Vec::new();
         for claim in &pod.spec.resource_claims {
             let mut one = Self::of(names, claim);
             match pod.status.resource_claim_statuses.iter().find(|status| status.name == claim.name) {
-                // Its controller has found that none is needed.
+                // The ResourceClaim controller determined that no claim is needed.
                 Some(status) if status.resource_claim_name.is_empty() => continue,
                 Some(status) => one.claim = names.intern(&status.resource_claim_name),
                 None => {}
@@ -71,77 +72,77 @@ impl ClaimName {
         all.into()
     }
 
-    /// As the pod names it that takes this one's place.
+    /// Returns the reference that a replacement pod would have, without generated claims.
     pub(crate) fn of_next_pod(&self) -> Option<Self> {
         let claim = if self.template.is_some() { Name::NONE } else { self.claim };
         self.name.is_some().then_some(Self { claim, ..*self })
     }
 }
 
-/// What a pod claims, wherever it is placed.
+/// The claims of a pod, independent of its node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct PodClaims {
     pub(crate) all: Box<[PodClaim]>,
-    /// A claim that is not there, as the pod calls it, and the same in words.
+    /// The pod's name for a claim that cannot be resolved, and the message that explains why.
     pub(crate) missing: Option<(Name, Box<str>)>,
 }
 
 /// One claim of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PodClaim {
-    /// What the pod calls it.
+    /// The name in `spec.resourceClaims`, or the name of the extended resource.
     pub(crate) name: Name,
     pub(crate) spec: Spec,
     pub(crate) kind: ClaimKind,
 }
 
-/// Whose a claim is.
+/// The ownership of a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ClaimKind {
-    /// The pod's alone, and not allocated.
+    /// Used only by this pod, and not allocated.
     Own,
-    /// The ResourceClaim of this number, which others may have too.
+    /// The index of a ResourceClaim that other pods can also use.
     Shared(u32),
-    /// kube-scheduler makes it for this resource, on nodes that have none of it themselves.
+    /// Created by kube-scheduler for an extended resource that the node does not advertise.
     Extended(Resource),
 }
 
-/// How a ResourceClaim stands.
+/// The allocation state of a ResourceClaim.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClaimState {
-    /// Absent while it is not allocated.
+    /// `None` until the claim is allocated.
     pub(crate) held: Option<Arc<Held>>,
-    /// For how many it is reserved.
+    /// The number of consumers that the claim is reserved for.
     pub(crate) reservations: u32,
 }
 
-/// The devices of a claim that is allocated.
+/// The devices of an allocated ResourceClaim.
 #[derive(Clone, Debug)]
 pub(crate) struct Held {
     pub(crate) devices: HeldDevices,
-    /// From where they can be had; absent for everywhere, and where no other pod could ask.
+    /// The nodes that can access the devices. `None` if all nodes can, or if no other pod uses the claim.
     pub(crate) reach: Option<Reachable>,
 }
 
-/// Whose devices a claim holds.
+/// The source of an allocated claim's devices.
 #[derive(Clone, Debug)]
 pub(crate) enum HeldDevices {
-    /// Those that are published.
+    /// Devices from published ResourceSlices.
     Live(Allocation),
-    /// Those of the fresh node of this pod, as its claim at this place. Which ones hangs on the type that the node will have.
+    /// Devices of the new node for `pod`, for its claim at index `place`. They depend on the node's final instance type.
     Fresh { pod: PodId, place: usize },
 }
 
-/// The nodes that a claim's devices can be had from.
+/// The nodes that can access a claim's devices.
 #[derive(Clone, Debug)]
 pub(crate) struct Reachable {
     pub(crate) nodes: NodeSet,
-    /// One of these a fresh node has to match.
+    /// A new node must match one of these terms.
     pub(crate) terms: Vec<Box<[Expression]>>,
 }
 
 impl Reachable {
-    /// The nodes that match one of these terms.
+    /// Selects the nodes that match any of the terms.
     pub(crate) fn of(names: &Names, selection: &Selection, terms: &[NodeTerm]) -> Self {
         let mut nodes = selection.none();
         for term in terms {
@@ -152,45 +153,45 @@ impl Reachable {
     }
 }
 
-/// What a request selects of the devices that are published.
+/// A summary of the published devices that a request selects.
 #[derive(Debug)]
 pub(crate) struct Selects {
     pub(crate) drivers: BTreeSet<String>,
-    /// The first one that is no node's own.
+    /// The first device that is not local to a node.
     pub(crate) non_local: Option<DeviceId>,
-    /// The nodes that have one of their own.
+    /// The nodes that have a matching local device.
     pub(crate) nodes: NodeSet,
 }
 
-/// All devices, and all claims for them.
+/// All devices and ResourceClaims of a cluster.
 #[derive(Debug)]
 pub(crate) struct Devices {
     pub(crate) catalog: Catalog,
     pub(crate) inventory: Inventory,
-    /// What live claims hold.
+    /// The devices allocated to existing ResourceClaims.
     pub(crate) usage: Usage,
-    /// The same if nobody had any.
+    /// The usage with no devices allocated.
     pub(crate) unused: Usage,
-    /// The nodes that have devices of their own.
+    /// The nodes that have local devices.
     pub(crate) nodes: NodeSet,
-    /// By the ResourceClaims' numbers.
+    /// Indexed by ResourceClaim.
     pub(crate) claims: Vec<ClaimState>,
     pub(crate) claim_names: Vec<Name>,
-    /// What pods claim, each once.
+    /// The distinct sets of claims that pods have.
     pub(crate) of_pods: Vec<PodClaims>,
-    /// For each of these the nodes on which a selector may fail, once that is asked.
+    /// For each entry of `pod_claims`, the nodes on which a device selector may fail to evaluate. Computed lazily.
     pub(crate) failing: Vec<OnceLock<NodeSet>>,
-    /// And those that would have the devices if nobody had any.
+    /// For each entry of `pod_claims`, the nodes that could satisfy it with no devices allocated. Computed lazily.
     pub(crate) capable: Vec<OnceLock<NodeSet>>,
-    /// For each spec that was asked about, by its requests.
+    /// A cache of the devices that each request of a spec selects.
     pub(crate) selects: Mutex<HashMap<Spec, Arc<[Selects]>>>,
-    /// The nodes on which pods have claims that were not read: nobody knows which of their devices are free.
+    /// Nodes whose free devices are unknown, because the ResourceClaims of their pods were not read.
     pub(crate) unknown: NodeSet,
-    /// The kinds without which no claim can be judged, where they were not read.
+    /// Kinds that are required to evaluate claims but were not read.
     pub(crate) unread: Vec<objects::Kind>,
-    /// Extended resources that a class backs.
+    /// Extended resources that a DeviceClass backs.
     pub(crate) by_class: Vec<Resource>,
-    /// The expressions of the slices' node selectors, of which that of an allocation is made.
+    /// The interned expressions of the ResourceSlices' node selectors, which allocations reuse.
     pub(crate) expressions: HashMap<objects::Expression, Expression>,
 }
 
@@ -198,12 +199,12 @@ pub(crate) struct Devices {
 #[derive(Debug, Default)]
 pub(crate) struct Unallocated {
     pub(crate) specs: Vec<Spec>,
-    /// The place of each among the pod's claims.
+    /// The index of each spec in the pod's claims.
     pub(crate) places: Vec<usize>,
 }
 
 impl Unallocated {
-    /// Becomes those of a pod, on a node of which pods can have this much.
+    /// Replaces the contents with the claims that need devices on a node with these allocatable resources.
     pub(crate) fn collect(&mut self, claims: &PodClaims, states: &[ClaimState], allocatable: &[i64]) {
         self.specs.clear();
         self.places.clear();
@@ -222,12 +223,12 @@ impl Unallocated {
 }
 
 impl PodClaims {
-    /// The pod names some itself, rather than asking for extended resources alone.
+    /// Returns whether the pod has `spec.resourceClaims`, and not only extended resources.
     pub(crate) fn are_named(&self) -> bool {
         self.missing.is_some() || self.all.iter().any(|claim| !matches!(claim.kind, ClaimKind::Extended(_)))
     }
 
-    /// Those that others may have too, each with its ResourceClaim's number.
+    /// Returns the shared claims, each with the index of its ResourceClaim.
     pub(crate) fn shared(&self) -> impl Iterator<Item = (&PodClaim, usize)> {
         self.all.iter().filter_map(|claim| match claim.kind {
             ClaimKind::Shared(number) => Some((claim, number as usize)),
@@ -235,7 +236,7 @@ impl PodClaims {
         })
     }
 
-    /// Why the pod can be nowhere, if a claim is not there.
+    /// Returns why the pod is unschedulable if one of its claims cannot be resolved.
     pub(crate) fn not_found(&self) -> Option<(Name, Why)> {
         let (claim, message) = self.missing.as_ref()?;
         Some((*claim, Why { reason: Reason::ClaimNotFound, message: message.to_string() }))
@@ -243,7 +244,7 @@ impl PodClaims {
 }
 
 impl PodClaim {
-    /// A sentence about it.
+    /// Prefixes a message with the claim's name.
     pub(crate) fn describe(&self, names: &Names, what: impl std::fmt::Display) -> String {
         let kind = if matches!(self.kind, ClaimKind::Extended(_)) { "extended resource" } else { "claim" };
         format!("{kind} {}: {what}", names.text(self.name))
@@ -251,7 +252,7 @@ impl PodClaim {
 }
 
 impl Devices {
-    /// What each request of a claim selects.
+    /// Returns the devices that each request of a claim selects.
     pub(crate) fn selects(&self, spec: Spec) -> Arc<[Selects]> {
         let sum_up = |selected: &[DeviceId]| {
             let mut selects = Selects { drivers: BTreeSet::new(), non_local: None, nodes: self.nodes.clone() };
@@ -272,7 +273,7 @@ impl Devices {
         Arc::clone(known.entry(spec).or_insert_with(all))
     }
 
-    /// The nodes that would have devices of their own for the claims of this number, if nobody had any.
+    /// Returns the nodes whose local devices could satisfy `pod_claims[claims]` with no devices allocated.
     pub(crate) fn capable(&self, claims: u32) -> &NodeSet {
         self.capable[claims as usize].get_or_init(|| {
             let specs: Vec<Spec> = self.of_pods[claims as usize].all.iter().map(|claim| claim.spec).collect();
@@ -284,7 +285,7 @@ impl Devices {
         })
     }
 
-    /// The nodes on which a selector of the claims of this number may fail.
+    /// Returns the nodes on which a selector of `pod_claims[claims]` may fail to evaluate.
     pub(crate) fn failing(&self, claims: u32, selection: &Selection) -> &NodeSet {
         self.failing[claims as usize].get_or_init(|| {
             let mut nodes = selection.none();
@@ -297,7 +298,7 @@ impl Devices {
         })
     }
 
-    /// Why a claim that is allocated keeps a pod off a node, where it does.
+    /// Returns why an allocated ResourceClaim prevents a pod from running on a node, if one does.
     pub(crate) fn allocation_conflict(
         &self,
         names: &Names,
@@ -308,9 +309,9 @@ impl Devices {
         claims.shared().find_map(|(claim, number)| {
             let (state, name) = (&states[number], names.text(self.claim_names[number]));
             let what = if state.reservations >= MOST_RESERVATIONS {
-                format!("the ResourceClaim {name} is reserved for {MOST_RESERVATIONS} pods, and can be for no more")
+                format!("ResourceClaim {name} is already reserved for the maximum of {MOST_RESERVATIONS} pods")
             } else if state.held.as_ref()?.reach.as_ref().is_some_and(|reach| !reaches(reach)) {
-                format!("the ResourceClaim {name} is allocated, and its devices cannot be had from there")
+                format!("ResourceClaim {name} is already allocated to devices that the node cannot access")
             } else {
                 return None;
             };
@@ -318,7 +319,7 @@ impl Devices {
         })
     }
 
-    /// A refusal of the allocator's in words.
+    /// Formats the allocator's refusal as a message.
     pub(crate) fn explain(
         &self,
         names: &Names,
@@ -333,7 +334,7 @@ impl Devices {
         }
     }
 
-    /// The term of an allocation that was made here.
+    /// Converts the node selector term of a simulated allocation.
     pub(crate) fn term(&self, term: &objects::NodeTerm) -> NodeTerm {
         let known =
             |all: &[objects::Expression]| all.iter().filter_map(|one| self.expressions.get(one)).cloned().collect();

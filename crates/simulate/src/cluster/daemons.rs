@@ -1,4 +1,4 @@
-//! Pods that come with a node: those of DaemonSets, and static ones.
+//! Pods that start with a node: DaemonSet pods and static pods.
 
 use std::sync::Arc;
 
@@ -11,12 +11,12 @@ use super::shape::Shape;
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 
-/// Who puts a pod on every node.
+/// The component that creates the pod on each node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 pub enum PodSource {
-    /// The kubelet.
+    /// A static pod, created by the kubelet.
     Static,
-    /// A DaemonSet.
+    /// A pod created by a DaemonSet.
     DaemonSet,
 }
 
@@ -24,25 +24,25 @@ pub enum PodSource {
 #[derive(Clone, Debug)]
 pub(crate) struct Daemon {
     pub(crate) namespace: Name,
-    /// That of the DaemonSet, or of the static pod without its node's.
+    /// The DaemonSet's name, or the static pod's name without the node suffix.
     pub(crate) name: Name,
     pub(crate) source: PodSource,
     pub(crate) shape: u32,
     pub(crate) priority: i32,
-    /// The DaemonSet was not read: only its pods tell of it.
+    /// The DaemonSet was not read, and is inferred from its pods.
     pub(crate) is_inferred: bool,
-    /// Its claims, until they are known by their number.
+    /// The claim references, which are resolved into `claims`.
     pub(crate) claim_names: Box<[ClaimName]>,
     pub(crate) claims: Option<u32>,
 }
 
 impl Daemon {
-    /// `NAMESPACE/NAME`.
+    /// Returns `NAMESPACE/NAME`.
     pub(crate) fn full_name(&self, names: &Names) -> String {
         format!("{}/{}", names.text(self.namespace), names.text(self.name))
     }
 
-    /// The nodes on which its DaemonSet wants a pod (`pkg/controller/daemon`, `NodeShouldRunDaemonPod`).
+    /// Returns the nodes that should run this DaemonSet (`pkg/controller/daemon`, `NodeShouldRunDaemonPod`).
     pub(crate) fn nodes(&self, names: &Names, shapes: &[Arc<Shape>], selection: &Selection) -> NodeSet {
         let shape = &shapes[self.shape as usize];
         let mut nodes = selection.by_affinity(names, shape);
@@ -50,7 +50,7 @@ impl Daemon {
         nodes
     }
 
-    /// The pod is one of its DaemonSet.
+    /// Returns whether the pod belongs to this DaemonSet.
     pub(crate) fn owns(&self, pod: &super::Pod) -> bool {
         pod.is_daemon() && (pod.namespace, pod.owner) == (self.namespace, self.name)
     }

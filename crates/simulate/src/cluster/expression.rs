@@ -1,4 +1,4 @@
-//! Expressions about labels, as numbers.
+//! Label selectors and expressions with interned names.
 
 use crate::names::{Name, Names};
 use crate::objects;
@@ -10,15 +10,13 @@ pub(crate) enum Operator {
     NotIn,
     Exists,
     DoesNotExist,
-    /// Larger than the number.
     Gt,
-    /// Smaller than the number.
     Lt,
-    /// As large as the number, or larger: only NodePools have it.
+    /// Only valid in NodePools.
     Gte,
-    /// As small as the number, or smaller: only NodePools have it.
+    /// Only valid in NodePools.
     Lte,
-    /// Nothing that anybody knows: it never matches.
+    /// An unrecognized operator, which never matches.
     Unknown,
 }
 
@@ -45,7 +43,7 @@ pub(crate) struct Expression {
     pub(crate) operator: Operator,
     /// In ascending order.
     pub(crate) values: Box<[Name]>,
-    /// The first value as a number, for those operators that compare numbers.
+    /// The first value as an integer, for the numeric operators.
     pub(crate) number: Option<i64>,
 }
 
@@ -58,12 +56,12 @@ impl Expression {
         Self { key: names.intern(key), operator: Operator::parse(operator), values: values.into(), number }
     }
 
-    /// The label has exactly this value.
+    /// Creates an expression that matches exactly this value.
     pub(crate) fn is(names: &mut Names, key: &str, value: &str) -> Self {
         Self::new(names, key, "In", &[value.to_owned()])
     }
 
-    /// The same of a label and a value that are known.
+    /// Like [`Self::equals`], for a key and value that are already interned.
     pub(crate) fn one_of(key: Name, value: Name) -> Self {
         Self { key, operator: Operator::In, values: [value].into(), number: None }
     }
@@ -72,7 +70,7 @@ impl Expression {
         Self::new(names, &expression.key, &expression.operator, &expression.values)
     }
 
-    /// It is so for a label of this value, or for none.
+    /// Returns whether the expression matches a label's value. `None` means that the label is absent.
     pub(crate) fn matches(&self, names: &Names, value: Option<Name>) -> bool {
         let number = || names.text(value?).parse::<i64>().ok().zip(self.number);
         match self.operator {
@@ -89,23 +87,23 @@ impl Expression {
     }
 }
 
-/// Labels in ascending order of their keys' numbers.
+/// Interned labels, sorted by key.
 pub(crate) type Labels = Box<[(Name, Name)]>;
 
-/// The value of a label.
+/// Returns the value of a label.
 pub(crate) fn value_of(labels: &[(Name, Name)], key: Name) -> Option<Name> {
     let place = labels.binary_search_by_key(&key, |(key, _)| *key).ok()?;
     Some(labels[place].1)
 }
 
-/// Labels as numbers.
+/// Interns and sorts labels.
 pub(crate) fn labels<'a>(names: &mut Names, labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> Labels {
     let mut labels: Vec<_> = labels.into_iter().map(|(key, value)| (names.intern(key), names.intern(value))).collect();
     labels.sort_unstable();
     labels.into()
 }
 
-/// A selector of labels: all expressions have to match.
+/// A label selector. All expressions must match.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LabelSelector(pub(crate) Box<[Expression]>);
 
@@ -117,7 +115,7 @@ impl LabelSelector {
         Self::all_of(all)
     }
 
-    /// In an order of its own, so that selectors that say the same are the same.
+    /// Creates a selector in canonical order, so that equivalent selectors compare equal.
     pub(crate) fn all_of(mut expressions: Vec<Expression>) -> Self {
         expressions.sort_unstable();
         expressions.dedup();

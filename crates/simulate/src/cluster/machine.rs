@@ -1,4 +1,4 @@
-//! The devices that a fresh node brings.
+//! Predicts the devices of a new node.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -6,45 +6,46 @@ use crate::devices::{Catalog, Inventory};
 use crate::ids::NodeId;
 use crate::objects::{Device, DeviceAttribute, ResourceSliceSpec};
 
-/// Follows the names of a fresh node's pools, and what names its devices. No name of a real pool has a space, so that no
-/// DeviceTaintRule is meant for these; and as a space comes before all that such a name can have, their order stays, by which
-/// devices are given out.
+/// The suffix of a new node's resource pool names, and the name of the node itself.
+///
+/// Real pool names cannot contain a space, so no DeviceTaintRule selects these pools. A space also sorts before every
+/// valid character, which preserves the pool order that allocation depends on.
 const FRESH: &str = " (new)";
 
-/// Attributes with one of these in their names are different on each machine, however few there are to compare.
+/// Attributes whose names contain one of these words are always treated as unique to a machine.
 const IDENTIFYING: [&str; 6] = ["uuid", "guid", "serial", "macaddress", "hwaddr", "wwn"];
 
-/// Of an attribute that says nothing by its name so many devices have to have a value of their own before it counts as
-/// theirs alone: two may as well be an old model and a new one.
+/// The minimum number of devices that must all differ in any other attribute before it is treated as unique. Two
+/// different values could just be two hardware models.
 const ENOUGH_TO_COMPARE: usize = 3;
 
-/// The devices of a fresh node, while nobody has any.
+/// The devices of a new node, with none allocated.
 #[derive(Debug)]
 pub(crate) struct Machine {
-    /// Its one node has the number [`Machine::NODE`].
+    /// Contains a single node, [`Machine::NODE`].
     pub(crate) inventory: Inventory,
     pub(crate) slices: Vec<ResourceSliceSpec>,
     pub(crate) origin: Origin,
-    /// Attributes that will have values of their own, without their domains.
+    /// Attributes that have unique values on each machine, without their domain prefix.
     pub(crate) identifying: BTreeSet<String>,
 }
 
-/// From where it is known which devices a machine brings.
+/// The source of a machine's predicted devices.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// From the node of this name, beside the others of these numbers.
+    /// The name of the reference node, and the peers that it was compared with.
     Node(String, Vec<NodeId>),
-    /// From the list of instance types.
+    /// The configured instance type.
     InstanceType,
-    /// From nowhere: it is taken to have none.
+    /// No source. The machine is assumed to have no devices.
     Unknown,
 }
 
 impl Machine {
-    /// The number of the fresh node in its inventory.
+    /// The index of the new node in its inventory.
     pub(crate) const NODE: u32 = 0;
 
-    /// Like a live node, which has the first slices; the others are those of its peers.
+    /// Copies the devices of a reference node. `nodes[0]` has its slices, and the other entries have those of its peers.
     pub(crate) fn like(catalog: &mut Catalog, origin: Origin, nodes: &[Vec<ResourceSliceSpec>]) -> Self {
         let (mut slices, peers) =
             nodes.split_first().map_or((Vec::new(), &[][..]), |(own, peers)| (own.clone(), peers));
@@ -59,7 +60,7 @@ impl Machine {
                 if let Some(shown) = shown.filter(|_| device.inferred_by.is_some()) {
                     *device = Device { inferred_by: device.inferred_by.take(), ..(*shown).clone() };
                 }
-                // What only some have tells of their health.
+                // A taint that only some peers have indicates a fault in that device, so a new node does not get it.
                 let is_of_all = |taint: &_| others.iter().all(|one| one.is_some_and(|one| one.taints.contains(taint)));
                 device.taints.retain(|taint| !others.is_empty() && is_of_all(taint));
             }
@@ -67,7 +68,7 @@ impl Machine {
         Self::new(catalog, origin, slices, identifying(nodes))
     }
 
-    /// With the slices that somebody has written down for its type.
+    /// Creates a machine from the ResourceSlices configured for an instance type.
     pub(crate) fn of_type(catalog: &mut Catalog, given: &[ResourceSliceSpec]) -> Self {
         let slices = with_counts(given);
         let identifying = identifying(std::slice::from_ref(&slices));
@@ -94,7 +95,7 @@ impl Machine {
         Self { inventory, slices, origin, identifying }
     }
 
-    /// What one of its pools is called on the fresh node of this name. Drivers name them after their nodes.
+    /// Returns the name of a resource pool on the new node `node`. Drivers name pools after their node.
     pub(crate) fn pool_on(&self, pool: &str, node: &str) -> String {
         let pool = pool.strip_suffix(FRESH).unwrap_or(pool);
         match &self.origin {
@@ -105,7 +106,7 @@ impl Machine {
     }
 }
 
-/// Slices that somebody has written down, with the count of their pool where that is left out.
+/// Returns configured ResourceSlices with `resourceSliceCount` computed where it is unset.
 pub(crate) fn with_counts(given: &[ResourceSliceSpec]) -> Vec<ResourceSliceSpec> {
     let mut slices = given.to_vec();
     for slice in &mut slices {
@@ -116,24 +117,24 @@ pub(crate) fn with_counts(given: &[ResourceSliceSpec]) -> Vec<ResourceSliceSpec>
     slices
 }
 
-/// A pool as it is called on the model.
+/// Returns a resource pool's name on the reference node.
 pub(crate) fn pool_of_model(pool: &str) -> &str {
     pool.strip_suffix(FRESH).unwrap_or(pool)
 }
 
-/// The device of another node that has the same name, or else stands at the same place among those of its driver.
+/// Finds a peer's device with the same name, or otherwise the one at the same position for the driver.
 fn counterpart<'a>(slices: &'a [ResourceSliceSpec], driver: &str, name: &str, place: usize) -> Option<&'a Device> {
     let devices = || slices.iter().filter(|slice| slice.driver == driver).flat_map(|slice| &slice.devices);
     let there = devices().nth(place);
     there.filter(|device| device.name == name).or_else(|| devices().find(|device| device.name == name)).or(there)
 }
 
-/// An attribute's name without its domain.
+/// Returns an attribute's name without its domain.
 pub(crate) fn id(name: &str) -> &str {
     name.rsplit('/').next().unwrap_or(name)
 }
 
-/// The attributes that tell the devices of these nodes from all others.
+/// Returns the attributes that uniquely identify the devices of these nodes.
 fn identifying(nodes: &[Vec<ResourceSliceSpec>]) -> BTreeSet<String> {
     let mut seen: BTreeMap<&str, (usize, HashSet<&DeviceAttribute>)> = BTreeMap::new();
     let devices = nodes.iter().flatten().flat_map(|slice| &slice.devices);
@@ -152,10 +153,11 @@ fn identifying(nodes: &[Vec<ResourceSliceSpec>]) -> BTreeSet<String> {
     own.map(|(name, _)| name.to_owned()).collect()
 }
 
-/// Gives it a value that no live device has. Those that were equal stay so, as the parts of one device have its UUID.
+/// Replaces a value with one that no existing device has. Equal values remain equal, because the partitions of a device
+/// share its UUID.
 fn renew(value: &mut DeviceAttribute) {
     for text in value.string.iter_mut().chain(&mut value.strings) {
-        // What says its kind stays, as `GPU-` or `MIG-`. The rest is spelt in letters that no hexadecimal number has.
+        // Keep a type prefix such as `GPU-` or `MIG-`. Encode the rest in letters that are not hexadecimal digits.
         let kind = text
             .find('-')
             .filter(|end| text[..*end].bytes().all(|byte| byte.is_ascii_uppercase()))

@@ -1,4 +1,4 @@
-//! A node in numbers.
+//! A node in the cluster model.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -7,58 +7,55 @@ use super::taint::Taint;
 use crate::ids::{PodId, PoolId};
 use crate::names::Name;
 
-/// A cordoned node also has this taint, a moment later.
+/// The taint that Kubernetes adds shortly after a node is cordoned.
 pub(crate) const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
-/// How long Karpenter keeps a node for a pod that it has promised it to: twice the longest time for which it gathers pods
+/// How long Karpenter protects a node that it nominated for a pod: twice the maximum batch duration
 /// (`pkg/controllers/state/statenode.go`, `nominationWindow`).
 pub(crate) const NOMINATED_FOR: SignedDuration = SignedDuration::from_secs(20);
 
-/// A node.
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own, and most of them occur together")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent, and most combinations occur")]
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
     pub(crate) name: Name,
     pub(crate) labels: Labels,
-    /// Those that will be there when it has started.
+    /// The taints that remain after startup.
     pub(crate) taints: Box<[Taint]>,
     pub(crate) is_cordoned: bool,
-    /// There is a Node; else only Karpenter's NodeClaim.
+    /// The Node object exists. Otherwise there is only a NodeClaim.
     pub(crate) is_there: bool,
-    /// The number of its pool.
     pub(crate) pool: Option<PoolId>,
-    /// Karpenter made it.
+    /// Karpenter manages the node.
     pub(crate) is_managed: bool,
-    /// It has started.
     pub(crate) is_initialized: bool,
-    /// It is being removed.
+    /// The node is being removed.
     pub(crate) is_deleting: bool,
-    /// It has Belay's taint, and nobody has deleted it.
+    /// The node has Belay's consolidation taint and is not deleted yet.
     pub(crate) is_consolidating: bool,
-    /// Belay has launched it for the pods of a command that is under way.
+    /// Belay launched the node as the replacement for a command in progress.
     pub(crate) is_replacement: bool,
-    /// Karpenter's node is gone at its provider, and only the object is left.
+    /// The NodeClaim has the `InstanceTerminating` condition.
     pub(crate) is_terminated: bool,
     pub(crate) is_ready: bool,
-    /// Karpenter has found that its pool would not make it so today.
+    /// The NodeClaim has the `Drifted` condition.
     pub(crate) is_drifted: bool,
     pub(crate) created: Option<Timestamp>,
-    /// Pods came or went too recently: it neither goes nor takes pods from nodes that might go.
+    /// The node is within `consolidateAfter`. It is not a candidate, and does not accept pods from candidates.
     pub(crate) is_settling: bool,
-    /// When its `consolidateAfter` is over, or was.
+    /// When `consolidateAfter` expires or expired.
     pub(crate) settles_at: Option<Timestamp>,
-    /// Its `consolidateAfter` is over.
+    /// `consolidateAfter` has expired.
     pub(crate) is_consolidatable: bool,
-    /// Its annotation `karpenter.sh/do-not-disrupt` or Cluster Autoscaler's `scale-down-disabled` keeps it.
+    /// The annotation that blocks removal: `karpenter.sh/do-not-disrupt` or Cluster Autoscaler's `scale-down-disabled`.
     pub(crate) kept_by: Option<&'static str>,
-    /// Karpenter has promised it to a pod that is still pending.
+    /// The pending pod that Karpenter nominated the node for.
     pub(crate) nominated_for: Option<Name>,
     pub(crate) instance_type: Option<Name>,
     pub(crate) zone: Option<Name>,
     pub(crate) capacity_type: Option<Name>,
-    /// What it costs an hour, where that is known.
+    /// The hourly price, if known.
     pub(crate) price: Option<f64>,
-    /// All pods on it, as numbers, in their order.
+    /// The node's pods, in ascending order.
     pub(crate) pods: Vec<PodId>,
 }
 

@@ -10,58 +10,58 @@ use super::{Resource, Taint};
 use crate::ids::PoolId;
 use crate::names::{Name, Names};
 
-/// Everything that could be launched.
+/// The nodes that can be launched.
 #[derive(Debug, Default)]
 pub(crate) struct Offers {
     pub(crate) types: Vec<Type>,
-    /// In the order in which Karpenter tries them: the heaviest first. Node groups come after them, for those who ask.
+    /// In Karpenter's order, highest weight first. For `fit` and `template`, node groups follow the NodePools.
     pub(crate) templates: Vec<Template>,
-    /// NodePools for which no type is known, or offered.
+    /// NodePools with no known or available instance type.
     pub(crate) without_types: Vec<Template>,
-    /// NodePools were read, and Karpenter could launch nodes for none of them.
+    /// NodePools were read, but Karpenter cannot launch nodes in any of them.
     pub(crate) is_no_pool_ready: bool,
-    /// Labels that a new node has, whatever they will be.
+    /// Labels that every new node has, even if their values are not known yet.
     pub(crate) well_known: HashSet<Name>,
-    /// Today's names of labels.
+    /// The current name of each deprecated label.
     pub(crate) normalized: HashMap<Name, Name>,
     pub(crate) capacity_type: Option<Name>,
-    /// A pool gives its nodes a taint that is a wish.
+    /// Some pool has a `PreferNoSchedule` taint.
     pub(crate) has_prefer_no_schedule_taints: bool,
 }
 
-/// An instance type in numbers.
+/// An instance type with interned names.
 #[derive(Clone, Debug)]
 pub(crate) struct Type {
     pub(crate) name: Name,
     pub(crate) requirements: Requirements,
-    /// By the resources' numbers.
+    /// Indexed by [`Resource`].
     pub(crate) capacity: Box<[i64]>,
     pub(crate) allocatable: Box<[i64]>,
-    /// Those that can be had now.
+    /// The offerings that are currently available.
     pub(crate) offers: Vec<Offer>,
 }
 
-/// An offering in numbers.
+/// An offering with interned names.
 #[derive(Clone, Debug)]
 pub(crate) struct Offer {
     pub(crate) requirements: Requirements,
     pub(crate) price: Option<f64>,
 }
 
-/// The next node of a pool.
+/// The template for a pool's next node.
 #[derive(Clone, Debug)]
 pub(crate) struct Template {
     pub(crate) pool: PoolId,
     pub(crate) requirements: Requirements,
     pub(crate) taints: Box<[Taint]>,
-    /// The numbers of the types that it could be, each with the number of what it carries then.
+    /// The possible instance types, as an index into `Offers::types` and an index into `overheads`.
     pub(crate) types: Vec<(u32, u32)>,
     pub(crate) carried: Vec<DaemonOverhead>,
-    /// Only its live nodes tell of it, and whoever launches it heeds no wishes of pods.
+    /// The template is inferred from existing nodes, and the pool's autoscaler ignores pod preferences.
     pub(crate) is_of_group: bool,
-    /// The labels that hold a node's own name, beside the usual one.
+    /// Labels other than the hostname label whose value is the node's name.
     pub(crate) named_by: Vec<Name>,
-    /// What is left of the pool's limits, and how many nodes.
+    /// The resources that remain under the pool's limits.
     pub(crate) limits: Vec<(Resource, i64)>,
     pub(crate) nodes_left: Option<i64>,
 }
@@ -88,12 +88,12 @@ impl Template {
 }
 
 impl Offers {
-    /// Labels and requirements use today's names.
+    /// Maps a deprecated label to its current name.
     pub(crate) fn normalize(&self, key: Name) -> Name {
         self.normalized.get(&key).copied().unwrap_or(key)
     }
 
-    /// What a pod's expressions ask of a new node.
+    /// Converts a pod's expressions into requirements for a new node.
     pub(crate) fn requirements(&self, names: &Names, expressions: &[Expression]) -> Requirements {
         let mut all = Requirements::default();
         for expression in expressions {
@@ -102,14 +102,14 @@ impl Offers {
         all
     }
 
-    /// A node of this pool and type can have labels that match all of these.
+    /// Returns whether a node of this template and type can match all of the expressions.
     pub(crate) fn can_match(&self, names: &Names, template: &Template, one: &Type, term: &[Expression]) -> bool {
         let asked = self.requirements(names, term);
         template.requirements.allow(names, &asked, |key| self.well_known.contains(&key))
             && one.requirements.meet(names, &asked)
     }
 
-    /// The values that a label can have on new nodes, of those pools whose taints are tolerated.
+    /// Returns the values that a label can have on new nodes, in the pools whose taints are tolerated.
     pub(crate) fn values_of(&self, names: &Names, key: Name, tolerations: Option<&[Toleration]>) -> Vec<Name> {
         let is_open = |template: &&Template| {
             tolerations

@@ -3,23 +3,23 @@
 use crate::devices::Features;
 use crate::version::KubernetesVersion;
 
-/// By whose rules a cluster is judged.
+/// Settings that determine how a cluster is simulated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
-    /// What wishes count for.
+    /// How scheduling preferences are treated.
     pub preferences: Preferences,
     /// Karpenter's feature gate `SpotToSpotConsolidation`.
     pub spot_to_spot: bool,
-    /// A label that names the group of a node, before all others.
+    /// A label that identifies a node's group. It takes precedence over the built-in node group labels.
     pub group_label: Option<String>,
-    /// The release that the cluster runs; absent for that of its newest kubelet.
+    /// The cluster's Kubernetes version. Defaults to the version of the newest kubelet.
     pub kubernetes_version: Option<KubernetesVersion>,
-    /// Kubernetes' feature gates, where they are not as that release has them; of one name the last counts.
+    /// Overrides of that version's default feature gates. If a gate is repeated, the last value wins.
     pub feature_gates: Vec<(String, bool)>,
 }
 
 impl Options {
-    /// What kube-scheduler does with devices.
+    /// Returns the enabled dynamic resource allocation features.
     pub(crate) fn features(&self) -> Features {
         let mut features = Features::of(self.kubernetes_version.unwrap_or(KubernetesVersion::NEWEST_KNOWN));
         for (gate, is_on) in &self.feature_gates {
@@ -32,9 +32,9 @@ impl Options {
 /// Karpenter's `PREFERENCE_POLICY`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Preferences {
-    /// A wish counts as a rule as long as a new node could fulfil it.
+    /// Preferences are treated as required if a new node could satisfy them.
     #[default]
     Respect,
-    /// Wishes count for nothing.
+    /// Preferences are ignored.
     Ignore,
 }

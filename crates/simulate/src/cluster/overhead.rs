@@ -9,33 +9,33 @@ use crate::devices::{Allocation, Usage};
 use crate::names::Name;
 use crate::reason::{Reason, Why};
 
-/// What the pods that come with a fresh node take of it.
+/// What DaemonSet and static pods use on a new node.
 #[derive(Clone, Debug)]
 pub(crate) struct DaemonOverhead {
-    /// By the resources' numbers.
+    /// Indexed by resource.
     pub(crate) requests: Box<[i64]>,
     pub(crate) ports: Vec<HostPort>,
-    /// In the order in which they are placed.
+    /// In scheduling order.
     pub(crate) pods: Vec<(Arc<Daemon>, Outcome)>,
     pub(crate) machine: Arc<Machine>,
     pub(crate) usage: Usage,
 }
 
-/// What becomes of a pod that comes with a node.
+/// The result of placing a DaemonSet or static pod on a new node.
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
-    /// It runs; its own claims, by their places, have these devices.
+    /// The pod runs. Lists the allocations of its own claims, by claim index.
     Runs(Vec<(usize, Allocation)>),
-    /// It takes its CPU, memory and ports; of its devices nothing can be said.
+    /// The pod uses its CPU, memory and ports, but its devices cannot be predicted.
     Unpredictable(Uncertainty),
-    /// It stays pending, and takes nothing.
+    /// The pod remains pending and uses nothing.
     NoRoom(Why),
 }
 
-/// What cannot be told of a claim.
+/// The reason why a claim's allocation cannot be predicted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Uncertainty {
-    /// What the pod calls it.
+    /// The pod's name for the claim.
     pub(crate) claim: Name,
     pub(crate) why: Why,
 }
@@ -47,13 +47,13 @@ impl Outcome {
 }
 
 impl DaemonOverhead {
-    /// One of its pods takes devices of which nobody can tell which.
+    /// Returns whether any pod uses devices that cannot be predicted.
     pub(crate) fn has_unknown_claims(&self) -> bool {
         let is_unknown = |outcome: &Outcome| matches!(outcome, Outcome::Unpredictable(uncertainty) if uncertainty.why.reason != Reason::StaticPodClaim);
         self.pods.iter().any(|(_, outcome)| is_unknown(outcome))
     }
 
-    /// A node of which pods can have this much has room for it.
+    /// Returns whether the overhead fits within these allocatable resources.
     pub(crate) fn fits_into(&self, allocatable: &[i64]) -> bool {
         self.requests.iter().zip(allocatable).all(|(taken, has)| taken <= has)
     }

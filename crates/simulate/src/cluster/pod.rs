@@ -1,4 +1,4 @@
-//! A pod in numbers.
+//! A pod in the cluster model.
 
 use belay_core::annotations::SafeToEvict;
 use jiff::Timestamp;
@@ -7,97 +7,93 @@ use super::claims::ClaimName;
 use crate::ids::NodeId;
 use crate::names::Name;
 
-/// A pod that has not ended.
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own, and most of them occur together")]
+/// A pod that has not finished.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent, and most combinations occur")]
 #[derive(Clone, Debug)]
 pub(crate) struct Pod {
     pub(crate) namespace: Name,
     pub(crate) name: Name,
     pub(crate) shape: u32,
-    /// Absent until it is bound.
+    /// `None` until the pod is bound.
     pub(crate) node: Option<NodeId>,
     pub(crate) kind: Kind,
-    /// It is being deleted.
     pub(crate) is_terminating: bool,
     /// `status.phase` is `Pending`.
     pub(crate) is_pending: bool,
-    /// It would have to run elsewhere if its node went.
+    /// The pod must be rescheduled if its node is removed.
     pub(crate) is_movable: bool,
-    /// It moves once its node is being removed: nothing keeps it for good.
+    /// The pod is movable, and nothing permanently blocks its eviction once its node is being removed.
     pub(crate) moves_anyway: bool,
-    /// Karpenter would make room for it: the scheduler found none.
+    /// The scheduler marked the pod unschedulable, so Karpenter would provision capacity for it.
     pub(crate) is_waiting: bool,
-    /// The value of its annotation `karpenter.sh/do-not-disrupt`, while that is in force.
+    /// The value of `karpenter.sh/do-not-disrupt`, while the annotation is in effect.
     pub(crate) do_not_disrupt: Option<Name>,
-    /// When that ends by itself.
+    /// When that annotation expires.
     pub(crate) kept_until: Option<Timestamp>,
-    /// The PodDisruptionBudgets that keep it: one that allows nothing, or several, which no eviction can have.
+    /// The PodDisruptionBudgets that block eviction: one that allows no disruption, or several that overlap.
     pub(crate) blocked_by: Option<Box<[Name]>>,
-    /// Cluster Autoscaler's annotation keeps it, with this value.
+    /// The value of Cluster Autoscaler's `safe-to-evict` annotation, if it blocks eviction.
     pub(crate) not_safe_to_evict: Option<SafeToEvict>,
-    /// What Karpenter takes its eviction to cost (`pkg/utils/disruption/disruption.go`, `EvictionCost`).
+    /// Karpenter's eviction cost (`pkg/utils/disruption/disruption.go`, `EvictionCost`).
     pub(crate) cost: f64,
-    /// The DaemonSet, for its pods.
+    /// The name of the owning DaemonSet, if any.
     pub(crate) owner: Name,
     pub(crate) priority: i32,
     pub(crate) created: Option<Timestamp>,
-    /// The first of its scheduling gates.
+    /// The first scheduling gate.
     pub(crate) gate: Name,
     pub(crate) asked: FitTarget,
-    /// The node for which its DaemonSet would make it, where it does not exist.
+    /// The only node that the pod can run on, for a DaemonSet pod that does not exist yet.
     pub(crate) only_on: Option<NodeId>,
-    /// Its ResourceClaims, as it names them.
+    /// References to ResourceClaims.
     pub(crate) claim_names: Box<[ClaimName]>,
-    /// The number of what it claims where it is placed; if it is bound, what the pod claims that takes its place.
+    /// An index into `Devices::pod_claims`. For a bound pod, these are the claims of its replacement pod.
     pub(crate) devices: Option<u32>,
-    /// The numbers of the ResourceClaims that are reserved for it.
+    /// The indexes of the ResourceClaims that are reserved for the pod.
     pub(crate) holds: Box<[u32]>,
-    /// Its PersistentVolumeClaims, until its volumes are known.
+    /// The PersistentVolumeClaims, until they are resolved into `volumes`.
     pub(crate) claims: Box<[Name]>,
-    /// The number of its volumes.
+    /// An index into `Volumes::pod_volumes`.
     pub(crate) volumes: Option<u32>,
 }
 
 impl Pod {
-    /// Nobody makes it anew when its node goes.
+    /// Returns whether the pod would be lost with its node, because no controller recreates it.
     pub(crate) fn is_unmanaged_and_movable(&self) -> bool {
         self.kind == Kind::Nobody && self.is_movable
     }
 
-    /// There is one like it on each node.
     pub(crate) fn is_daemon(&self) -> bool {
         self.kind == Kind::Daemon
     }
 
-    /// The kubelet runs it by itself.
     pub(crate) fn is_static(&self) -> bool {
         self.kind == Kind::Static
     }
 }
 
-/// Who makes a pod.
+/// The kind of controller that creates a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// A DaemonSet: there is one on each node.
+    /// A DaemonSet.
     Daemon,
-    /// The kubelet.
+    /// The kubelet, for a static pod.
     Static,
-    /// A StatefulSet, which makes the next pod only when this one is gone.
+    /// A StatefulSet, which recreates a pod only after it is deleted.
     Stateful,
-    /// Nobody: it is lost with its node.
+    /// No controller. The pod is lost with its node.
     Nobody,
-    /// Anybody else.
+    /// Any other controller.
     Other,
 }
 
-/// Whether `fit` looks for a pod's place.
+/// Whether `fit` schedules a pod.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum FitTarget {
-    /// No.
     #[default]
     No,
-    /// Yes, and tells it.
+    /// Scheduled and reported.
     Yes,
-    /// Yes, to keep its room: it is a DaemonSet's that is still missing.
+    /// A missing DaemonSet pod, which is scheduled to reserve its capacity but is not reported.
     Silently,
 }

@@ -1,39 +1,39 @@
-//! Pools of nodes.
+//! NodePools and node groups.
 
 use jiff::SignedDuration;
 
 use crate::names::Name;
 use crate::objects::{self, Condition};
 
-/// A NodePool of Karpenter's, or a node group.
+/// A Karpenter NodePool or a node group.
 #[derive(Clone, Debug)]
 pub(crate) struct Pool {
     pub(crate) name: Name,
     pub(crate) kind: PoolKind,
-    /// Absent where it was not read, and for node groups.
+    /// `None` for node groups and for NodePools that were not read.
     pub(crate) object: Option<Box<objects::NodePool>>,
 }
 
-/// Who keeps a pool.
+/// The kind of autoscaler that manages a pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum PoolKind {
     /// Karpenter.
     NodePool,
-    /// Somebody else.
+    /// Any other autoscaler, or none.
     NodeGroup,
 }
 
-/// Which nodes of a pool Karpenter consolidates.
+/// A NodePool's `consolidationPolicy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Policy {
     WhenEmpty,
     WhenEmptyOrUnderutilized,
-    /// Those that save more than the unrest is worth.
+    /// Nodes are consolidated if the savings outweigh the disruption.
     Balanced,
 }
 
 impl Pool {
-    /// `consolidationPolicy`.
+    /// Returns `consolidationPolicy`.
     pub(crate) fn policy(&self) -> Policy {
         match self.object.as_ref().map(|pool| &*pool.spec.disruption.consolidation_policy) {
             Some("WhenEmpty") => Policy::WhenEmpty,
@@ -42,7 +42,7 @@ impl Pool {
         }
     }
 
-    /// `consolidateAfter`; absent for `Never`.
+    /// Returns `consolidateAfter`, or `None` for `Never`.
     pub(crate) fn consolidate_after(&self) -> Option<SignedDuration> {
         let Some(pool) = &self.object else { return Some(SignedDuration::ZERO) };
         match &*pool.spec.disruption.consolidate_after {
@@ -52,7 +52,7 @@ impl Pool {
         }
     }
 
-    /// Karpenter launches nodes for it (`provisioner.go`, `NewScheduler`).
+    /// Returns whether Karpenter launches nodes in this pool (`provisioner.go`, `NewScheduler`).
     pub(crate) fn can_grow(&self) -> bool {
         self.object.as_ref().is_some_and(|pool| {
             let conditions = &pool.status.conditions;
@@ -62,7 +62,7 @@ impl Pool {
         })
     }
 
-    /// It has a fixed number of nodes.
+    /// Returns whether the pool has a fixed number of nodes.
     pub(crate) fn is_static(&self) -> bool {
         self.object.as_ref().is_some_and(|pool| pool.spec.replicas.is_some())
     }

@@ -1,17 +1,17 @@
-//! Labels that Karpenter's providers give a node for its instance type, by which NodePools choose types.
+//! Instance type labels that Karpenter's providers set on nodes, and that NodePools use to select types.
 //!
 //! Sources: `pkg/providers/instancetype/types.go` of aws/karpenter-provider-aws (`computeRequirements`), and
 //! `kwok/cloudprovider/helpers.go` of Karpenter.
 
 use crate::objects::Resources;
 
-/// Of AWS: the advertised memory in MiB.
+/// The AWS label for advertised memory, in MiB.
 pub(crate) const AWS_MEMORY: &str = "karpenter.k8s.aws/instance-memory";
 
-/// EKS Auto Mode has the labels of the provider for AWS under a domain of its own.
+/// The prefix under which EKS Auto Mode sets the AWS provider's labels.
 const AUTO_MODE: &str = "eks.amazonaws.com/instance-";
 
-/// What all sizes of a family have in common, of the labels that its name does not tell.
+/// Labels that are the same for all sizes of a family and cannot be derived from its name.
 const OF_FAMILIES: [&str; 10] = [
     "kubernetes.io/arch",
     "kubernetes.io/os",
@@ -25,7 +25,7 @@ const OF_FAMILIES: [&str; 10] = [
     "karpenter.k8s.aws/instance-hypervisor",
 ];
 
-/// The label is a provider's and hangs on the type: `instance-…`, on Azure `sku-…`.
+/// Returns whether this is a provider label that depends on the instance type: `instance-*`, or `sku-*` on Azure.
 pub(crate) fn is_instance_type_label(key: &str) -> bool {
     let name = key.strip_prefix("karpenter.").and_then(|rest| rest.split_once('/'));
     key.starts_with(AUTO_MODE)
@@ -36,7 +36,7 @@ pub(crate) fn is_of_families(key: &str) -> bool {
     OF_FAMILIES.contains(&key)
 }
 
-/// The value of a label, where the name of a type or its capacity tell it.
+/// Derives a label's value from an instance type's name or capacity, if possible.
 pub(crate) fn by_name_and_size(key: &str, name: &str, capacity: &Resources) -> Option<String> {
     let cpu = || capacity.get("cpu").map(ToString::to_string);
     let mebibytes = capacity.get("memory").map(|memory| memory.units() >> 20);

@@ -1,30 +1,30 @@
-//! What the labels of a node that does not exist yet may be.
+//! The possible labels of a node that does not exist yet.
 //!
-//! Karpenter narrows a new node down pod by pod: each label has a set of values that are still possible, or of values that
-//! are not (`pkg/scheduling/requirement.go`, `requirements.go`). These are its rules, since they decide which pods it would
-//! put together on one new node.
+//! Karpenter narrows a new node's requirements with each pod that it adds. Each label has a set of allowed or excluded
+//! values (`pkg/scheduling/requirement.go`, `requirements.go`). This module follows the same rules, because they determine
+//! which pods can share a new node.
 
 use std::borrow::Cow;
 
 use crate::cluster::expression::{Expression, Operator};
 use crate::names::{Name, Names};
 
-/// The values that a label may still have.
+/// The allowed values of a label.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Requirement {
-    /// `values` are those that it may not have, rather than those that it may.
+    /// `values` lists the excluded values instead of the allowed ones.
     is_complement: bool,
     /// In ascending order.
     values: Vec<Name>,
-    /// The smallest number that it may be.
+    /// The inclusive lower bound.
     from: Option<i64>,
-    /// The largest number that it may be.
+    /// The inclusive upper bound.
     to: Option<i64>,
-    /// Among so many values there has to be a choice of instance types.
+    /// Karpenter's `minValues`: the minimum number of distinct values among the remaining instance types.
     pub(crate) min_values: Option<u32>,
 }
 
-/// What a requirement comes to.
+/// The operator that is equivalent to a requirement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     In,
@@ -34,15 +34,15 @@ enum Kind {
 }
 
 impl Requirement {
-    /// Any value, but one.
+    /// Allows any value, but the label must be present.
     pub(crate) const EXISTS: Self =
         Self { is_complement: true, values: Vec::new(), from: None, to: None, min_values: None };
 
-    /// None.
+    /// Allows no value.
     pub(crate) const NOTHING: Self =
         Self { is_complement: false, values: Vec::new(), from: None, to: None, min_values: None };
 
-    /// One of these.
+    /// Creates a requirement that allows only these values.
     pub(crate) fn one_of(mut values: Vec<Name>) -> Self {
         values.sort_unstable();
         values.dedup();
@@ -66,7 +66,7 @@ impl Requirement {
         }
     }
 
-    /// As a NodeClaim has it: operators with their values, all of which hold.
+    /// Returns the requirement in NodeClaim form: a list of operators and values that must all match.
     pub(crate) fn written(&self, names: &Names) -> Vec<(&'static str, Vec<String>)> {
         let mut values: Vec<String> = self.values.iter().map(|value| names.text(*value).to_owned()).collect();
         values.sort_unstable();
@@ -76,13 +76,13 @@ impl Requirement {
             Kind::Exists => "Exists",
             Kind::DoesNotExist => "DoesNotExist",
         };
-        // Every release of Karpenter knows `Gt` and `Lt`, and takes no negative number for them.
+        // Every Karpenter version supports `Gt` and `Lt`, but rejects negative values for them.
         let from = self.from.filter(|from| *from > 0).map(|from| ("Gt", vec![(from - 1).to_string()]));
         let to = self.to.map(|to| ("Lt", vec![to.saturating_add(1).to_string()]));
         [(operator, values)].into_iter().chain(from).chain(to).collect()
     }
 
-    /// A value that the label may have: the first that is listed, else a number, as Karpenter takes one (`Any`).
+    /// Returns an allowed value: the first listed one, or otherwise a number, like Karpenter's `Any`.
     pub(crate) fn any(&self, names: &Names) -> Option<String> {
         let listed = || self.values.iter().map(|value| names.text(*value));
         if !self.is_complement {
@@ -101,27 +101,27 @@ impl Requirement {
         }
     }
 
-    /// The label has to have one of finitely many values.
+    /// Returns whether the label must have one of the listed values.
     pub(crate) fn is_listed(&self) -> bool {
         self.kind() == Kind::In
     }
 
-    /// It may also be missing.
+    /// Returns whether the label can be absent.
     fn allows_missing(&self) -> bool {
         matches!(self.kind(), Kind::NotIn | Kind::DoesNotExist)
     }
 
-    /// The values that are listed: those that it may have, or those that it may not.
+    /// Returns the listed values, which are either allowed or excluded.
     pub(crate) fn values(&self) -> &[Name] {
         &self.values
     }
 
-    /// The label may have this value.
+    /// Returns whether the label can have this value.
     pub(crate) fn has(&self, names: &Names, value: Name) -> bool {
         (self.values.binary_search(&value).is_ok() != self.is_complement) && within(names, value, self.from, self.to)
     }
 
-    /// What both allow.
+    /// Returns the requirement that allows only what both allow.
     pub(crate) fn and(&self, names: &Names, other: &Self) -> Self {
         let (from, to) = (self.from.max(other.from), least(self.to, other.to));
         let min_values = self.min_values.max(other.min_values);
@@ -145,7 +145,7 @@ impl Requirement {
         Self { is_complement, values, from, to, min_values }
     }
 
-    /// Both allow one value at least.
+    /// Returns whether both requirements allow at least one common value.
     pub(crate) fn meets(&self, names: &Names, other: &Self) -> bool {
         let (from, to) = (self.from.max(other.from), least(self.to, other.to));
         if from.zip(to).is_some_and(|(from, to)| from > to) {
@@ -182,7 +182,7 @@ fn within(names: &Names, value: Name, from: Option<i64>, to: Option<i64>) -> boo
     number.is_ok_and(|number| from.is_none_or(|from| number >= from) && to.is_none_or(|to| number <= to))
 }
 
-/// What all labels of a new node may be; one that is not named may be anything, or missing.
+/// The requirements on all labels of a new node. An unlisted label can have any value or be absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Requirements(Vec<(Name, Requirement)>);
 
@@ -192,7 +192,7 @@ impl Requirements {
         Some(&self.0[place].1)
     }
 
-    /// What a label may be, anything where nothing is said of it.
+    /// Returns a label's requirement, or [`Requirement::EXISTS`] if it has none.
     pub(crate) fn of(&self, key: Name) -> Cow<'_, Requirement> {
         self.get(key).map_or(Cow::Owned(Requirement::EXISTS), Cow::Borrowed)
     }
@@ -201,7 +201,7 @@ impl Requirements {
         self.0.iter().map(|(key, requirement)| (*key, requirement))
     }
 
-    /// Narrows a label down.
+    /// Intersects a label's requirement with another.
     pub(crate) fn add(&mut self, names: &Names, key: Name, requirement: &Requirement) {
         match self.0.binary_search_by_key(&key, |(key, _)| *key) {
             Ok(place) => self.0[place].1 = requirement.and(names, &self.0[place].1),
@@ -213,15 +213,16 @@ impl Requirements {
         other.iter().for_each(|(key, requirement)| self.add(names, key, requirement));
     }
 
-    /// A node of these can fulfil the others. Of a label that is not `well_known` more has to be known than that it may be
-    /// anything: nobody would put it there.
+    /// Returns whether a node with these requirements can satisfy `others`.
+    ///
+    /// A label that `others` requires must be `well_known` or defined here, because nothing else would set it.
     pub(crate) fn allow(&self, names: &Names, others: &Self, well_known: impl Fn(Name) -> bool) -> bool {
         let is_known =
             |(key, other): (Name, &Requirement)| well_known(key) || self.get(key).is_some() || other.allows_missing();
         others.iter().all(is_known) && self.meet(names, others)
     }
 
-    /// No label is narrowed down to nothing by both together.
+    /// Returns whether both sets of requirements can be satisfied for every label that they share.
     pub(crate) fn meet(&self, names: &Names, others: &Self) -> bool {
         let (few, many) = if self.0.len() <= others.0.len() { (self, others) } else { (others, self) };
         few.iter().all(|(key, one)| {

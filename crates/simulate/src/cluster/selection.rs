@@ -1,6 +1,6 @@
-//! Which nodes a pod's own words allow: its node selector, its node affinity, its tolerations.
+//! Selects the nodes that a pod's node selector, node affinity and tolerations allow.
 //!
-//! Answered for all nodes at once, from an index of their labels and taints, since it is asked for every workload.
+//! This runs for every workload, so it evaluates all nodes together from an index of their labels and taints.
 
 use std::collections::HashMap;
 
@@ -11,21 +11,20 @@ use crate::ids::{Id, IdVec, NodeId};
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 
-/// The nodes that have a label, by its values in ascending order.
+/// The nodes that have a label, grouped and sorted by value.
 type ByValue = Vec<(Name, Vec<NodeId>)>;
 
-/// Labels and taints with the nodes that have them.
+/// An index of nodes by label and taint.
 #[derive(Debug, Default)]
 pub(crate) struct Selection {
     nodes: usize,
     labels: HashMap<Name, ByValue>,
-    /// In the order of the nodes.
     names: IdVec<NodeId, Name>,
     taints: Vec<(Taint, NodeSet)>,
 }
 
 impl Selection {
-    /// Of nodes with these names, labels and taints.
+    /// Indexes nodes, each given as its name, labels and taints.
     pub(crate) fn new<'a>(nodes: impl ExactSizeIterator<Item = (Name, &'a [(Name, Name)], &'a [Taint])>) -> Self {
         let (count, mut names) = (nodes.len(), Vec::new());
         let mut pairs: Vec<(Name, Name, NodeId)> = Vec::new();
@@ -49,17 +48,17 @@ impl Selection {
         Self { nodes: count, labels, names: names.into(), taints }
     }
 
-    /// All of the nodes.
+    /// Returns the set of all nodes.
     pub(crate) fn all(&self) -> NodeSet {
         NodeSet::all(self.nodes)
     }
 
-    /// None of the nodes.
+    /// Returns an empty set of nodes.
     pub(crate) fn none(&self) -> NodeSet {
         NodeSet::none(self.nodes)
     }
 
-    /// The nodes for whose label it is so.
+    /// Returns the nodes that match an expression.
     pub(crate) fn matching(&self, names: &Names, expression: &Expression) -> NodeSet {
         let by_value = self.labels.get(&expression.key).map_or(&[][..], |by_value| by_value);
         let mut set = NodeSet::none(self.nodes);
@@ -77,7 +76,7 @@ impl Selection {
         set
     }
 
-    /// The nodes that match a term.
+    /// Returns the nodes that match a term.
     pub(crate) fn of_term(&self, names: &Names, term: &NodeTerm) -> NodeSet {
         if term.is_empty() {
             return NodeSet::none(self.nodes);
@@ -85,13 +84,13 @@ impl Selection {
         let mut set = NodeSet::all(self.nodes);
         term.expressions.iter().for_each(|expression| set.keep(&self.matching(names, expression)));
         for field in &term.fields {
-            // A node has one field, its name.
+            // The only selectable field is the node's name.
             set.keep(&NodeSet::of(self.nodes, |node| field.matches(names, Some(self.names[node]))));
         }
         set
     }
 
-    /// The nodes that kube-scheduler's node affinity allows: all of the node selector, and one of the terms.
+    /// Returns the nodes that match the node selector and at least one required node affinity term.
     pub(crate) fn by_affinity(&self, names: &Names, shape: &Shape) -> NodeSet {
         let mut set = NodeSet::all(self.nodes);
         shape.node_selector.iter().for_each(|expression| set.keep(&self.matching(names, expression)));
@@ -103,12 +102,13 @@ impl Selection {
         set
     }
 
-    /// Some node has a taint that is a wish.
+    /// Returns whether any node has a `PreferNoSchedule` taint.
     pub(crate) fn has_preferences(&self, names: &Names) -> bool {
         self.taints.iter().any(|(taint, _)| taint.is_preference(names))
     }
 
-    /// The nodes all of whose taints are tolerated; wishes among them count where it is said.
+    /// Returns the nodes whose taints are all tolerated. `PreferNoSchedule` taints are ignored unless
+    /// `with_prefer_no_schedule` is set.
     pub(crate) fn by_taints(
         &self,
         names: &Names,

@@ -1,4 +1,4 @@
-//! What the scheduler reads of a pod. Pods of one workload are of one shape, and each shape is thought through once.
+//! The scheduling-relevant fields of a pod. The pods of a workload share one shape, which is evaluated once.
 
 use belay_core::labels::HOSTNAME;
 
@@ -7,38 +7,37 @@ use super::expression::{Expression, LabelSelector, Labels, Operator, labels};
 use crate::names::{Name, Names};
 use crate::objects::{self, PodSpec};
 
-/// What the scheduler reads of a pod, but for its volumes.
+/// The scheduling-relevant fields of a pod, except its volumes and ResourceClaims.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Shape {
     pub(crate) namespace: Name,
     pub(crate) labels: Labels,
     pub(crate) requests: Requests,
-    /// `nodeSelector`, all of which has to match.
+    /// `nodeSelector`. All expressions must match.
     pub(crate) node_selector: Box<[Expression]>,
-    /// Terms of which one has to match; absent where there are none.
+    /// Required node affinity terms, of which one must match. `None` if the pod has no required node affinity.
     pub(crate) required_terms: Option<Box<[NodeTerm]>>,
-    /// Terms that are wishes, the heaviest first.
+    /// Preferred node affinity terms, highest weight first.
     pub(crate) preferred_terms: Box<[NodeTerm]>,
     pub(crate) tolerations: Box<[Toleration]>,
     pub(crate) spread: Box<[Spread]>,
     pub(crate) affinity: Box<[PodTerm]>,
-    /// The heaviest first.
+    /// Highest weight first.
     pub(crate) preferred_affinity: Box<[PodTerm]>,
     pub(crate) anti_affinity: Box<[PodTerm]>,
-    /// The heaviest first.
+    /// Highest weight first.
     pub(crate) preferred_anti_affinity: Box<[PodTerm]>,
     pub(crate) ports: Box<[HostPort]>,
 }
 
-/// Amounts of resources, in thousandths, in the order of the resources' numbers and without those of which nothing is
-/// asked for.
+/// Nonzero resource requests in milli-units, sorted by resource.
 pub(crate) type Requests = Box<[(Resource, i64)]>;
 
-/// A term of a node affinity: all of it has to match, and an empty one matches nothing.
+/// A node selector term. All expressions must match, and an empty term matches nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct NodeTerm {
     pub(crate) expressions: Box<[Expression]>,
-    /// About the node's name.
+    /// `matchFields`, which apply to the node's name.
     pub(crate) fields: Box<[Expression]>,
 }
 
@@ -54,21 +53,20 @@ impl NodeTerm {
         self.expressions.is_empty() && self.fields.is_empty()
     }
 
-    /// A node that does not exist yet could match it: it has no name that the term could name.
+    /// Returns whether a new node could match, which is not the case if the term selects nodes by name.
     pub(crate) fn allows_fresh_nodes(&self, names: &Names) -> bool {
         let of_name = self.expressions.iter().filter(|one| names.text(one.key) == HOSTNAME).chain(&self.fields);
         !self.is_empty() && of_name.into_iter().all(|one| one.operator != Operator::In)
     }
 }
 
-/// A toleration.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Toleration {
-    /// None for all.
+    /// [`Name::NONE`] matches all keys.
     pub(crate) key: Name,
     pub(crate) operator: TolerationOperator,
     pub(crate) value: Name,
-    /// None for all.
+    /// [`Name::NONE`] matches all effects.
     pub(crate) effect: Name,
 }
 
@@ -77,9 +75,9 @@ pub(crate) struct Toleration {
 pub(crate) enum TolerationOperator {
     Equal,
     Exists,
-    /// The taint's number is smaller.
+    /// The taint's value is less than the toleration's.
     Lt,
-    /// The taint's number is larger.
+    /// The taint's value is greater than the toleration's.
     Gt,
     Unknown,
 }
@@ -104,13 +102,13 @@ pub(crate) struct Spread {
     pub(crate) key: Name,
     pub(crate) max_skew: i32,
     pub(crate) min_domains: Option<i32>,
-    /// `DoNotSchedule`, rather than a wish.
+    /// `whenUnsatisfiable` is `DoNotSchedule`.
     pub(crate) is_required: bool,
-    /// Absent where no pod is selected.
+    /// `None` selects no pods.
     pub(crate) selector: Option<LabelSelector>,
-    /// Only nodes count that the pod's node selector and affinity allow.
+    /// `nodeAffinityPolicy` is `Honor`.
     pub(crate) honours_affinity: bool,
-    /// Only nodes count whose taints the pod tolerates.
+    /// `nodeTaintsPolicy` is `Honor`.
     pub(crate) honours_taints: bool,
 }
 
@@ -121,28 +119,27 @@ pub(crate) struct PodTerm {
     pub(crate) selector: PodSelector,
 }
 
-/// Which pods of which namespaces.
+/// A selector of pods by namespace and labels.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PodSelector {
-    /// These namespaces, and
+    /// Namespaces selected by name.
     pub(crate) namespaces: Box<[Name]>,
-    /// those whose labels match.
+    /// Additional namespaces selected by label.
     pub(crate) namespace_selector: Option<LabelSelector>,
-    /// Absent where no pod is selected.
+    /// `None` selects no pods.
     pub(crate) labels: Option<LabelSelector>,
 }
 
-/// A port of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct HostPort {
     pub(crate) port: i32,
     pub(crate) protocol: Name,
-    /// None for all addresses.
+    /// [`Name::NONE`] means all addresses.
     pub(crate) address: Name,
 }
 
 impl HostPort {
-    /// Two pods cannot have both on one node.
+    /// Returns whether the two ports cannot be used on the same node.
     pub(crate) fn conflicts_with(&self, other: &Self) -> bool {
         self.port == other.port
             && self.protocol == other.protocol
@@ -201,8 +198,8 @@ fn soft_terms(
     labels: &PodLabels,
 ) -> Box<[PodTerm]> {
     let mut soft_terms: Vec<_> = soft_terms.iter().collect();
-    soft_terms.sort_by_key(|wish| std::cmp::Reverse(wish.weight));
-    soft_terms.iter().map(|wish| PodTerm::of(names, &wish.pod_affinity_term, namespace, labels)).collect()
+    soft_terms.sort_by_key(|term| std::cmp::Reverse(term.weight));
+    soft_terms.iter().map(|term| PodTerm::of(names, &term.pod_affinity_term, namespace, labels)).collect()
 }
 
 fn ports(names: &mut Names, spec: &PodSpec) -> Box<[HostPort]> {
@@ -221,7 +218,7 @@ fn ports(names: &mut Names, spec: &PodSpec) -> Box<[HostPort]> {
         .collect()
 }
 
-/// A selector with the pod's own values of the keys that it names.
+/// Merges `matchLabelKeys` (`same`) and `mismatchLabelKeys` (`other`) into a selector, using the pod's label values.
 fn selector(
     names: &mut Names,
     selector: Option<&objects::LabelSelector>,

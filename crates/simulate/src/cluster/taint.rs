@@ -4,7 +4,6 @@ use super::shape::{Toleration, TolerationOperator};
 use crate::names::{Name, Names};
 use crate::objects;
 
-/// A taint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Taint {
     pub(crate) key: Name,
@@ -21,18 +20,18 @@ impl Taint {
         Self { key: names.intern(key), value: names.intern(value), effect: names.intern(effect) }
     }
 
-    /// As kubectl writes it.
+    /// Formats the taint as kubectl does.
     pub(crate) fn text(self, names: &Names) -> String {
         let [key, value, effect] = [self.key, self.value, self.effect].map(|name| names.text(name));
         if value.is_empty() { format!("{key}:{effect}") } else { format!("{key}={value}:{effect}") }
     }
 
-    /// It is a wish: kube-scheduler puts pods there all the same.
+    /// Returns whether the effect is `PreferNoSchedule`, which does not prevent scheduling.
     pub(crate) fn is_preference(self, names: &Names) -> bool {
         names.text(self.effect) == "PreferNoSchedule"
     }
 
-    /// One of these tolerates it (`k8s.io/api/core/v1/toleration.go`, `ToleratesTaint`).
+    /// Returns whether any toleration matches (`k8s.io/api/core/v1/toleration.go`, `ToleratesTaint`).
     pub(crate) fn is_tolerated(self, names: &Names, tolerations: &[Toleration]) -> bool {
         tolerations.iter().any(|toleration| {
             let is_for = |asked: Name, has: Name| !asked.is_some() || asked == has;

@@ -1,7 +1,7 @@
-//! Rules about how pods stand to each other: spread, affinity, anti-affinity.
+//! Inter-pod scheduling rules: topology spread, affinity and anti-affinity.
 //!
-//! Every rule comes down to a count of pods for each value of a node label. Rules that count the same pods by the same label
-//! are one [`Group`], so that a workload of a thousand pods has one count and not a thousand.
+//! Every rule reduces to a count of pods for each value of a node label. Rules that count the same pods by the same label
+//! share one [`Group`], so a workload needs one count regardless of its number of pods.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -15,7 +15,7 @@ use crate::ids::{IdBox, IdVec, NodeId, PodId};
 use crate::names::{Name, Names};
 use crate::node_set::NodeSet;
 
-/// Pods for each value of a label, in ascending order of the values; values without pods are left out.
+/// The nonzero pod counts for each value of a label, sorted by value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts(Vec<(Name, i32)>);
 
@@ -45,75 +45,74 @@ impl Counts {
     }
 }
 
-/// What a group is for.
+/// The kind of rule that a group implements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum GroupKind {
-    /// Its pods are to be spread.
+    /// A topology spread constraint.
     Spread { max_skew: i32, min_domains: Option<i32> },
-    /// A pod wants to be where there is one of them.
+    /// The pod must share a domain with a counted pod.
     Affinity,
-    /// A pod wants to be where there is none of them.
+    /// The pod must not share a domain with a counted pod.
     AntiAffinity { is_preference: bool },
-    /// Pods that want none of those that it selects beside them: it counts who wants it.
+    /// Inverse anti-affinity. Counts the pods that have the term, and excludes the pods that it selects.
     Repelling,
 }
 
 impl GroupKind {
-    /// Its pods keep another one away.
+    /// Returns whether the counted pods exclude other pods from their domain.
     pub(crate) fn is_anti_affinity(self) -> bool {
         matches!(self, Self::AntiAffinity { .. } | Self::Repelling)
     }
 
-    /// A pod that is going still keeps others away; but nobody can count on it, and no wish is given up for it.
+    /// Returns whether terminating pods are counted. They still enforce required anti-affinity, but no other rule.
     pub(crate) fn counts_leaving(self) -> bool {
         matches!(self, Self::AntiAffinity { is_preference: false } | Self::Repelling)
     }
 }
 
-/// Pods that are counted together.
+/// A set of pods that are counted together.
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
     pub(crate) kind: GroupKind,
-    /// The number of the label, and of the nodes that count.
+    /// An index into `Topology::domains`.
     pub(crate) domains: u32,
-    /// All of these select a pod that counts.
+    /// A pod is counted if it matches all of these.
     selectors: Box<[PodSelector]>,
 }
 
-/// The values of a label on the nodes that count for a rule.
+/// The values of a topology key on the nodes that are eligible for a rule.
 #[derive(Clone, Debug)]
 pub(crate) struct Domains {
     pub(crate) key: Name,
-    /// Each node has a value of its own.
+    /// The key is the hostname label, so each node is its own domain.
     pub(crate) is_host: bool,
-    /// The value of each node, also of those that do not count.
+    /// The value on each node, including ineligible nodes.
     pub(crate) of_node: IdBox<NodeId, Name>,
-    /// Which nodes count.
+    /// The eligible nodes.
     pub(crate) counted: NodeSet,
     /// The nodes that have the label.
     pub(crate) labelled: NodeSet,
-    /// Each value with the nodes that count and have it, in ascending order of the values. One that only a new node could
-    /// have has none.
+    /// The domains, sorted by value. A value that only a new node could have has no nodes.
     pub(crate) values: Vec<Domain>,
-    /// The same nodes as sets, where there are few values.
+    /// The nodes of each domain as a set. Empty if there are more than [`MAX_DOMAIN_SETS`] domains.
     sets: Vec<NodeSet>,
 }
 
-/// A value of a label.
+/// One value of a topology key.
 #[derive(Clone, Debug)]
 pub(crate) struct Domain {
     pub(crate) value: Name,
-    /// The nodes that have it and count.
+    /// The eligible nodes with this value.
     pub(crate) nodes: Box<[NodeId]>,
-    /// A new node could have it.
+    /// A new node could have this value.
     pub(crate) is_offered: bool,
 }
 
-/// Up to so many values have their nodes as sets: a node more in a set costs nothing, but a set for each value does.
+/// The maximum number of domains to store as sets. A set has a fixed size, so sets only pay off for a few large domains.
 const FEW_VALUES: usize = 32;
 
 impl Domains {
-    /// Takes the nodes that have this value out of a set.
+    /// Removes the nodes that have this value from a set.
     pub(crate) fn subtract(&self, set: &mut NodeSet, value: Name) {
         let Ok(place) = self.values.binary_search_by_key(&value, |domain| domain.value) else { return };
         match self.sets.get(place) {
@@ -129,35 +128,35 @@ impl Domains {
     }
 }
 
-/// The groups that a shape is concerned by.
+/// The groups that apply to a shape, as indexes into `Topology::groups`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rules {
-    /// In the order of the pod's constraints, and whether each is required.
+    /// One group for each spread constraint, in order, and whether the constraint is required.
     pub(crate) spread: Vec<(u32, bool)>,
     pub(crate) affinity: Vec<u32>,
     pub(crate) preferred_affinity: Vec<u32>,
     pub(crate) anti_affinity: Vec<u32>,
     pub(crate) preferred_anti_affinity: Vec<u32>,
-    /// In these it repels others.
+    /// The inverse anti-affinity groups of this shape's own terms.
     pub(crate) repels: Vec<u32>,
-    /// In these it is counted.
+    /// The groups that count this shape.
     pub(crate) counted_in: Vec<u32>,
-    /// These repel it.
+    /// The inverse anti-affinity groups that select this shape.
     pub(crate) repelled_by: Vec<u32>,
 }
 
-/// All rules about how pods stand to each other.
+/// All inter-pod rules of a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Topology {
     pub(crate) groups: Vec<Group>,
-    /// Counts of each group with all pods where they are, but for those that have to move whatever is decided.
+    /// The initial counts of each group, without the pods that must move regardless of the plan.
     pub(crate) counts: Vec<Counts>,
     pub(crate) domains: Vec<Domains>,
-    /// By the shapes' numbers.
+    /// Indexed by shape.
     pub(crate) rules: Vec<Rules>,
 }
 
-/// Makes [`Topology`] of the shapes.
+/// The inputs for building a [`Topology`].
 pub(crate) struct Maker<'a> {
     pub(crate) names: &'a Names,
     pub(crate) nodes: &'a IdVec<NodeId, Node>,
@@ -167,20 +166,20 @@ pub(crate) struct Maker<'a> {
     pub(crate) offers: &'a Offers,
 }
 
-/// What tells groups apart.
+/// The identity of a group.
 type GroupKey = (GroupKind, u32, Box<[PodSelector]>);
 
-/// What tells apart which nodes count: a pod's node selector and affinity, and its tolerations, as far as they matter.
+/// The identity of a node filter: the node selector, node affinity and tolerations that a constraint honors.
 type FilterKey = (Box<[Expression]>, Option<Box<[NodeTerm]>>, Option<Box<[Toleration]>>);
 
 #[derive(Default)]
 struct Lookups {
     groups: HashMap<GroupKey, u32>,
-    /// By the label and the number of the filter.
+    /// By topology key and filter index.
     domains: HashMap<(Name, u32), u32>,
     filters: HashMap<FilterKey, u32>,
     counted: Vec<NodeSet>,
-    /// The tolerations that matter, by the numbers of the filters.
+    /// The tolerations that each filter honors.
     tolerations: Vec<Option<Box<[Toleration]>>>,
 }
 
@@ -205,7 +204,7 @@ impl Maker<'_> {
     ) -> Topology {
         let mut topology = Topology::default();
         let mut known = Lookups::default();
-        // All nodes count for rules that say nothing of them.
+        // Filter 0 accepts all nodes.
         known.filters.insert((Box::default(), None, None), 0);
         known.counted.push(NodeSet::all(self.nodes.len()));
         known.tolerations.push(None);
@@ -261,7 +260,7 @@ impl Maker<'_> {
             ..Rules::default()
         };
         if let [_, _, ..] = &*shape.affinity {
-            // To kube-scheduler one and the same pod has to match all terms (`interpodaffinity/filtering.go`).
+            // kube-scheduler requires a single pod to match all terms (`interpodaffinity/filtering.go`).
             let all: Box<[PodSelector]> = shape.affinity.iter().map(|term| term.selector.clone()).collect();
             rules
                 .affinity
@@ -279,7 +278,7 @@ impl Maker<'_> {
         rules
     }
 
-    /// The number of the nodes that count for a constraint.
+    /// Returns the index of the filter that selects a constraint's eligible nodes.
     fn filter(&self, known: &mut Lookups, shape: &Shape, constraint: &Spread) -> u32 {
         let (selector, terms) = if constraint.honours_affinity {
             (shape.node_selector.clone(), shape.required_terms.clone())
@@ -309,7 +308,7 @@ impl Maker<'_> {
     fn domains(&self, key: Name, counted: &NodeSet, tolerations: Option<&[Toleration]>) -> Domains {
         let is_host = key == self.host;
         let value = |node: &Node| {
-            // The kubelet may not have put the label there yet.
+            // The kubelet may not have set the hostname label yet.
             node.label(key).unwrap_or(if is_host { node.name } else { Name::NONE })
         };
         let of_node: IdBox<NodeId, Name> = self.nodes.iter().map(value).collect();
@@ -343,7 +342,7 @@ impl Maker<'_> {
 
     /// Finds for each shape the groups that select it.
     fn select(&self, topology: &mut Topology, shapes: &[std::sync::Arc<Shape>]) {
-        // Most rules are about pods of one namespace.
+        // Most rules apply to a single namespace.
         let mut of_namespace: HashMap<Name, Vec<u32>> = HashMap::new();
         let mut of_any = Vec::new();
         for (number, group) in topology.groups.iter().enumerate() {
@@ -372,7 +371,8 @@ impl Maker<'_> {
     fn selects(&self, kind: GroupKind, selector: &PodSelector, shape: &Shape) -> bool {
         let of_labels = |selector: &LabelSelector| match self.namespaces.get(&shape.namespace) {
             Some(labels) => selector.matches(self.names, labels),
-            // Of a namespace that was not read only the name is known. In doubt pods are kept apart, and nobody is counted on.
+            // If the Namespace was not read, only its name is known. To be conservative, assume that other labels match
+            // for anti-affinity but not for affinity.
             None => selector.0.iter().all(|one| match self.names.text(one.key) {
                 "kubernetes.io/metadata.name" => one.matches(self.names, Some(shape.namespace)),
                 _ => kind != GroupKind::Affinity,

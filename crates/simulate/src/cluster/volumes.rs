@@ -1,4 +1,4 @@
-//! Where the volumes of pods can be had, and how many a node can have.
+//! Volume topology and attachment limits.
 
 use std::collections::HashMap;
 
@@ -10,25 +10,24 @@ use crate::node_set::NodeSet;
 /// The volumes of a pod.
 #[derive(Clone, Debug)]
 pub(crate) struct PodVolumes {
-    /// Why it can be nowhere, if so.
+    /// Why the pod cannot be scheduled on any node, if a volume prevents it.
     pub(crate) problem: Option<Box<str>>,
-    /// The nodes from which all of them can be reached.
+    /// The nodes that can access all of the volumes.
     pub(crate) reachable_from: NodeSet,
-    /// What one of the volumes asks of a new node's labels: one of each volume's terms has to match. A volume that is on a
-    /// node's own disk has none.
+    /// For each volume, the terms of which a new node must match one. A node-local volume has no terms.
     pub(crate) terms: Vec<Vec<Box<[Expression]>>>,
-    /// Those that are attached, each with its driver.
+    /// The volumes that need attaching, as (driver, volume).
     pub(crate) attached: Vec<(Name, Name)>,
 }
 
-/// All volumes.
+/// The volumes of a cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Volumes {
     pub(crate) of_pods: Vec<PodVolumes>,
-    /// How many volumes of a driver a node can have.
+    /// The attachment limit for each node and driver.
     pub(crate) limits: HashMap<(NodeId, Name), i32>,
-    /// Those that a node has, by driver.
+    /// The attached volumes for each node and driver.
     pub(crate) on_nodes: HashMap<(NodeId, Name), Vec<Name>>,
-    /// Nodes that already have more than they can: Karpenter puts nothing there.
+    /// Nodes that already exceed an attachment limit. Karpenter schedules no pods on them.
     pub(crate) overfull: NodeSet,
 }

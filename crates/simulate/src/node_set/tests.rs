@@ -7,7 +7,11 @@ proptest! {
     #![proptest_config(crate::testing::runner(256))]
 
     #[test]
-    fn a_set_is_what_was_put_into_it(nodes in 1_usize..200, one in btree_set(0_usize..200, 0..50), other in btree_set(0_usize..200, 0..50)) {
+    fn operations_match_btree_set(
+        nodes in 1_usize..200,
+        one in btree_set(0_usize..200, 0..50),
+        other in btree_set(0_usize..200, 0..50),
+    ) {
         let cut = |set: &std::collections::BTreeSet<usize>| set.iter().copied().filter(|node| *node < nodes).collect::<std::collections::BTreeSet<_>>();
         let (one, other) = (cut(&one), cut(&other));
         let set = |of: &std::collections::BTreeSet<usize>| NodeSet::of(nodes, |node| of.contains(&node.index()));

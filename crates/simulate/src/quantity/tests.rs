@@ -53,15 +53,15 @@ proptest! {
     #![proptest_config(crate::testing::runner(256))]
 
     #[test]
-    fn what_is_written_is_read_back(milli in any::<i64>()) {
+    fn display_and_parse_round_trip(milli in any::<i64>()) {
         let quantity = Quantity::from_milli(milli);
-        // The largest amounts stand for all that are larger.
+        // Parsing saturates at `i64::MAX` before it applies the sign.
         prop_assume!(milli != i64::MIN);
         prop_assert_eq!(Quantity::parse(&quantity.to_string()), Ok(quantity));
     }
 
     #[test]
-    fn no_text_is_too_odd_to_be_read(text in ".{0,40}") {
+    fn parse_never_panics(text in ".{0,40}") {
         let _ = Quantity::parse(&text);
     }
 }

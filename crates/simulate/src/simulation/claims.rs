@@ -1,4 +1,4 @@
-//! The devices that placed pods get, and how they are taken back.
+//! Allocates devices to placed pods, with an undo log.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use crate::fresh::NewNode;
 use crate::ids::{NodeId, PodId};
 use crate::node_set::NodeSet;
 
-/// What a placed pod has of each of its claims, by their places. One for a resource that the node has itself has nothing.
+/// A placed pod's allocation for each of its claims. `None` for an extended resource that the node advertises itself.
 pub(crate) type Grant = Box<[Option<Arc<Held>>]>;
 
-/// Who has which devices.
+/// The current device allocations.
 #[derive(Debug)]
 pub(super) struct Claims {
     pub(super) usage: Usage,
@@ -24,12 +24,12 @@ pub(super) struct Claims {
     changes: Vec<Change>,
 }
 
-/// One change, for taking it back.
+/// An entry in the undo log.
 #[derive(Debug)]
 enum Change {
     Took(Arc<Held>),
     Released(Arc<Held>),
-    /// The claim of this number stood so.
+    /// The previous state of the claim at this index.
     Was(usize, ClaimState),
 }
 
@@ -38,8 +38,10 @@ impl Claims {
         Self { usage: cluster.devices.usage.clone(), states: cluster.devices.claims.clone(), changes: Vec::new() }
     }
 
-    /// A pod goes: a claim that nobody else has gives its devices back (`pkg/controller/resourceclaim`, `syncClaim`).
-    /// One that several have stays where it is even if all of them go: they may go one by one, each waiting for the one before.
+    /// Releases a pod's claims, and frees the devices of those that no other pod uses (`pkg/controller/resourceclaim`,
+    /// `syncClaim`).
+    ///
+    /// A shared claim remains allocated even if all of its pods move, because they may be replaced one at a time.
     pub(super) fn release(&mut self, cluster: &Cluster, pod: PodId) {
         for number in cluster.pods[pod].holds.iter().map(|number| *number as usize) {
             let is_alone = cluster.devices.claims[number].reservations == 1;
@@ -52,7 +54,7 @@ impl Claims {
         }
     }
 
-    /// A pod has this from now on.
+    /// Records a pod's allocations.
     pub(super) fn grant(&mut self, cluster: &Cluster, claims: &PodClaims, grant: &Grant) {
         for (claim, held) in claims.all.iter().zip(grant).filter_map(|(claim, held)| Some((claim, held.as_ref()?))) {
             if let ClaimKind::Shared(number) = claim.kind {
@@ -67,7 +69,7 @@ impl Claims {
         }
     }
 
-    /// One more pod shares a claim.
+    /// Adds a reservation to a shared claim.
     pub(super) fn reserve(&mut self, number: usize) {
         self.change(number).reservations += 1;
     }
@@ -81,7 +83,7 @@ impl Claims {
         match &held.devices {
             HeldDevices::Live(allocation) if is_taken => self.usage.take(&cluster.devices.inventory, allocation),
             HeldDevices::Live(allocation) => self.usage.release(&cluster.devices.inventory, allocation),
-            // They come and go with their node.
+            // A new node's devices are tracked with that node.
             HeldDevices::Fresh { .. } => {}
         }
     }
@@ -96,12 +98,12 @@ impl Claims {
         }
     }
 
-    /// What was done stays done.
+    /// Discards the undo log, which makes the changes permanent.
     pub(super) fn keep(&mut self) {
         self.changes.clear();
     }
 
-    /// Keeps the nodes from which those claims can be had that are allocated already, and of whose devices it is known who has them.
+    /// Retains the nodes that can access the pod's allocated claims and whose device usage is known.
     pub(super) fn keep_reachable(&self, cluster: &Cluster, open: &mut NodeSet, claims: &PodClaims) {
         open.subtract(&cluster.devices.unknown);
         for state in claims.shared().map(|(_, number)| &self.states[number]) {
@@ -112,7 +114,7 @@ impl Claims {
         }
     }
 
-    /// Devices of a node for those claims that have none yet, which `unallocated` lists afterwards.
+    /// Finds devices on a node for the unallocated claims, and lists those claims in `unallocated`.
     pub(super) fn allocate(
         &self,
         cluster: &Cluster,
@@ -124,7 +126,7 @@ impl Claims {
         cluster.devices.inventory.allocate(&cluster.devices.catalog, &self.usage, node.raw(), &unallocated.specs)
     }
 
-    /// What a pod has before anything is allocated for it.
+    /// Returns the existing allocations of a pod's shared claims.
     fn allocated(&self, claims: &PodClaims) -> Grant {
         let held =
             |kind| if let ClaimKind::Shared(number) = kind { self.states[number as usize].held.clone() } else { None };
@@ -133,17 +135,17 @@ impl Claims {
 }
 
 impl<'a> Simulator<'a> {
-    /// What a pod claims, if anything.
+    /// Returns a pod's claims, if it has any.
     pub(crate) fn claims_of(&self, pod: PodId) -> Option<&'a PodClaims> {
         self.cluster.pods[pod].devices.map(|number| &self.cluster.devices.of_pods[number as usize])
     }
 
-    /// It has ResourceClaims, rather than the resources of a device plugin that a class could back too.
+    /// Returns whether the pod has ResourceClaims, and not only extended resources that a DeviceClass could back.
     pub(super) fn has_claims(&self, pod: PodId) -> bool {
         !self.cluster.pods[pod].holds.is_empty() || self.claims_of(pod).is_some_and(PodClaims::are_named)
     }
 
-    /// Gives a pod its devices on a node that was found to have them.
+    /// Allocates a pod's devices on a node that is known to have them.
     pub(super) fn claim_on(&mut self, pod: PodId, node: NodeId) {
         let (cluster, Some(claims)) = (self.cluster, self.claims_of(pod)) else { return };
         let mut unallocated = Unallocated::default();
@@ -158,7 +160,7 @@ impl<'a> Simulator<'a> {
         self.grants.push((pod, grant));
     }
 
-    /// Notes that a new node has given a pod its devices.
+    /// Records a pod's devices on a new node.
     pub(super) fn claim_on_new(&mut self, pod: PodId, node: &NewNode) {
         let (cluster, Some(claims)) = (self.cluster, self.claims_of(pod)) else { return };
         let mut grant = self.claims.allocated(claims);
@@ -175,7 +177,7 @@ impl<'a> Simulator<'a> {
     }
 }
 
-/// From where the devices can be had that were just allocated; absent for everywhere.
+/// Returns the nodes that can access an allocation, or `None` if all nodes can.
 fn reachable(cluster: &Cluster, allocation: &Allocation) -> Option<Reachable> {
     match cluster.devices.inventory.reach(allocation) {
         Reach::Everywhere => None,

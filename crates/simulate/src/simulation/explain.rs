@@ -1,4 +1,4 @@
-//! Why a pod finds no place in a plan, in one sentence.
+//! Explains in one sentence why a plan cannot place a pod.
 
 use super::refusals::ORDER;
 use super::{Level, Place, Simulator};
@@ -9,17 +9,18 @@ use crate::node_set::NodeSet;
 use crate::reason::{Reason, Why};
 
 impl Simulator<'_> {
-    /// Why a pod has no place as things stand now. What alone keeps it off a node says more than what keeps it off most.
+    /// Explains why a pod cannot be placed in the current state. A reason that is the only obstacle on some node is
+    /// preferred to the most common reason.
     pub(super) fn why(&mut self, pod: PodId) -> Why {
         let of = &self.cluster.pods[pod];
         if self.has_claims(pod) && self.bounds.keeps_claims {
-            let message = "it claims devices, and Karpenter leaves such a pod where it is (search: Prefixes)".into();
+            let message = "the pod has ResourceClaims, and Karpenter does not move such pods (search: Prefixes)".into();
             return Why { reason: Reason::Devices, message };
         }
         if let Some(why) = self.lacks_an_object(pod) {
             return why;
         }
-        // A pod that needs a new node was not asked to give up its wishes.
+        // A pod on the new node did not have to relax its preferences.
         let is_on_new_node = self.placed.iter().any(|(other, place)| *other == pod && *place == Place::NewNode);
         let levels = self.levels_of(of.shape);
         let Some(level) = (if is_on_new_node { levels.first() } else { levels.last() }) else {
@@ -31,7 +32,7 @@ impl Simulator<'_> {
             return why;
         }
         let mut nodes: Vec<NodeId> = self.takes_all.iter().collect();
-        // Where it is meant for some nodes, what these lack is the news, however many others there are.
+        // If the pod selects specific nodes, explain only those, however many other nodes exist.
         if nodes.iter().any(|node| level.open.contains(*node)) {
             nodes.retain(|node| {
                 level.open.contains(*node) || (level.selected.contains(*node) && self.cluster.nodes[*node].is_cordoned)
@@ -64,12 +65,12 @@ impl Simulator<'_> {
             return Why { reason, message: format!("{message}, and {pools}") };
         }
         if is_preference && !self.is_rule(pod, reason, &among) {
-            message.push_str(" (a wish, which counts while a new node could fulfil it)");
+            message.push_str(" (a preference, which is treated as required because a new node can satisfy it)");
         }
         Why { reason, message }
     }
 
-    /// Where kube-scheduler would have the pod on some node, the rule of plans that keeps it off.
+    /// Returns the planning rule that excludes a node on which kube-scheduler would accept the pod.
     fn held_back(&self, pod: &Pod, refusals: &[(Reason, NodeSet)]) -> Option<Why> {
         let mut open = self.takes_some.clone();
         for (_, left) in refusals {
@@ -77,49 +78,53 @@ impl Simulator<'_> {
         }
         open.iter().find_map(|node| {
             let (reason, but) = if self.own_pool(pod).is_some_and(|own| !own.contains(node)) {
-                (Reason::NodeAffinity, "of another pool (destinations: NodePool)")
+                (Reason::NodeAffinity, "in another pool (destinations: NodePool)")
             } else if !self.takes_all.contains(node) {
-                (Reason::Unschedulable, "inside its consolidateAfter")
+                (Reason::Unschedulable, "still within its consolidateAfter period")
             } else if self.bounds.avoided.as_ref().is_some_and(|avoided| avoided.contains(node)) {
                 (Reason::Unschedulable, "empty, and Karpenter may be about to remove it")
             } else {
                 return None;
             };
-            Some(Why { reason, message: format!("{} would take it, but is {but}", self.cluster.node_name(node)) })
+            let node = self.cluster.node_name(node);
+            Some(Why { reason, message: format!("the pod fits on {node}, but that node is {but}") })
         })
     }
 
-    /// Why no pool has a node for a pod, where that says more than what the nodes that stay lack.
+    /// Explains why no pool can launch a node for a pod, if that adds to the explanation for the existing nodes.
     fn why_no_pool(&self, pod: PodId, level: &Level, is_alone: bool) -> Option<(Reason, String)> {
         let (refusal, template) = self.refused_by_pools(pod, level)?;
         let pool = self.cluster.offers.templates[template as usize].pool;
         let pool = self.cluster.text(self.cluster.pools[pool].name);
         Some(match refusal {
             Refusal::PoolLimits => {
-                (Reason::PoolLimits, format!("the limits of the NodePool {pool} leave no room for a new one"))
+                (Reason::PoolLimits, format!("a new node would exceed the limits of NodePool {pool}"))
             }
             Refusal::NoInstanceType | Refusal::HostPorts => {
-                (Reason::NoInstanceType, format!("the NodePool {pool} has no type for it that can be had"))
+                (Reason::NoInstanceType, format!("NodePool {pool} has no available instance type that fits the pod"))
             }
-            Refusal::Isolation => (Reason::NoInstanceType, format!("isolation allows no new node of {pool}")),
+            Refusal::Isolation => {
+                (Reason::NoInstanceType, format!("the isolation setting does not allow a new node in NodePool {pool}"))
+            }
             _ if !is_alone => return None,
             Refusal::Devices | Refusal::SharedClaim => {
-                (Reason::Devices, format!("a new node of the NodePool {pool} is not known to have its devices"))
+                (Reason::Devices, format!("a new node in NodePool {pool} is not known to have the pod's devices"))
             }
-            Refusal::Taints => (Reason::Taints, format!("it does not tolerate the taints of the NodePool {pool}")),
+            Refusal::Taints => (Reason::Taints, format!("the pod does not tolerate the taints of NodePool {pool}")),
             Refusal::NodeAffinity => {
-                (Reason::NodeAffinity, format!("its node selector or affinity does not allow the NodePool {pool}"))
+                (Reason::NodeAffinity, format!("the pod's node selector or affinity does not match NodePool {pool}"))
             }
             Refusal::VolumeAffinity => {
-                (Reason::VolumeAffinity, "its volume cannot be reached from a new one".to_owned())
+                (Reason::VolumeAffinity, "a volume of the pod is not available on a new node".to_owned())
             }
             Refusal::Topology => {
-                (Reason::TopologySpread, "on a new one it would not stand as it should to other pods".to_owned())
+                let message = "a new node would violate a topology spread, pod affinity or pod anti-affinity rule";
+                (Reason::TopologySpread, message.to_owned())
             }
         })
     }
 
-    /// It would be so without the pod's wishes, too.
+    /// Returns whether the reason still applies after the pod's preferences are relaxed.
     fn is_rule(&mut self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> bool {
         let levels = self.levels_of(self.cluster.pods[pod].shape);
         let Some(last) = levels.last() else { return true };

@@ -1,4 +1,4 @@
-//! The first node that exists and takes a pod.
+//! Finds the first existing node that accepts a pod.
 
 use std::cell::OnceCell;
 
@@ -12,12 +12,12 @@ use crate::names::Name;
 use crate::node_set::NodeSet;
 
 impl Simulator<'_> {
-    /// The nodes of a pod's pool, where it may move to no others.
+    /// Returns the nodes of a pod's pool, if the pod must remain in that pool.
     pub(super) fn own_pool(&self, pod: &Pod) -> Option<&NodeSet> {
         self.bounds.pools.as_ref()?.get(self.cluster.nodes[pod.node?].pool?)
     }
 
-    /// The first node that takes a pod.
+    /// Returns the first node that accepts a pod.
     pub(super) fn find(&mut self, pod: PodId, level: &Level) -> Option<NodeId> {
         let of = &self.cluster.pods[pod];
         let mut open = std::mem::take(&mut self.open);
@@ -51,11 +51,11 @@ impl Simulator<'_> {
         let mut refusal = |node| self.claims.allocate(self.cluster, claims?, node, &mut unallocated).err();
         let required = OnceCell::new();
         let is_asked = |node| {
-            // What keeps a plan's pods off a node is nothing to kube-scheduler.
+            // kube-scheduler also evaluates nodes that only the planning rules exclude.
             let required = required.get_or_init(|| level::required(self.cluster, of.shape));
             self.takes_some.contains(node) && required.open.contains(node) && of.only_on.is_none_or(|own| own == node)
         };
-        // Where a selector fails on one node that kube-scheduler asks, it gives the pod up on all.
+        // If a device selector fails on any node that kube-scheduler evaluates, scheduling fails for all nodes.
         let mut asked = failing.into_iter().flat_map(NodeSet::iter).filter(|node| is_asked(*node));
         let is_given_up = asked.any(|node| {
             free.has(node, &shape.requests) && takes(node) && refusal(node).is_some_and(Refusal::is_for_all_nodes)
@@ -78,7 +78,8 @@ impl Simulator<'_> {
         found
     }
 
-    /// The nodes that are known to lack a pod's devices, where that stays so. A claim that is shared may be allocated meanwhile.
+    /// Takes the cached set of nodes that lack a pod's devices. Pods with shared claims are not cached, because such a
+    /// claim can be allocated later.
     pub(super) fn take_lacking(&mut self, pod: &Pod) -> Option<NodeSet> {
         let own =
             pod.devices.filter(|number| self.cluster.devices.of_pods[*number as usize].shared().next().is_none())?;
@@ -101,7 +102,7 @@ impl Simulator<'_> {
         !taken.into_iter().any(|taken| shape.ports.iter().any(|port| port.conflicts_with(taken)))
     }
 
-    /// The node can have the pod's volumes beside those that it has.
+    /// Returns whether the pod's volumes fit within the node's attachment limits.
     pub(super) fn can_attach(&self, node: NodeId, pod: &Pod) -> bool {
         let Some(volumes) = pod.volumes else { return true };
         let wanted = &self.cluster.volumes.of_pods[volumes as usize].attached;

@@ -1,19 +1,19 @@
-//! What nodes have left, so that a pod's node is found without asking each.
+//! An index of free resources that finds a node for a pod without checking every node.
 
 use crate::cluster::Resource;
 use crate::ids::{Id, NodeId};
 
-/// Nodes that are looked at together: as many as a word of a [`NodeSet`](crate::node_set::NodeSet) has bits.
+/// The number of nodes in a block, which equals the bits in a word of a [`NodeSet`](crate::node_set::NodeSet).
 const BLOCK: usize = 64;
 
-/// What each node has left of each resource.
+/// The free resources of each node.
 #[derive(Debug, Default)]
 pub(super) struct Free {
     width: usize,
     of_nodes: Vec<i64>,
-    /// The most that any node of a block has left of each resource, or more.
+    /// For each block and resource, an upper bound on the free amount of any node.
     peaks: Vec<i64>,
-    /// It is no more.
+    /// Whether a block's bounds are exact.
     is_exact: Vec<bool>,
 }
 
@@ -25,18 +25,18 @@ impl Free {
         free
     }
 
-    /// What is left of one resource on a node.
+    /// Returns the free amount of a resource on a node.
     pub(super) fn of(&self, node: NodeId, resource: Resource) -> i64 {
         self.of_nodes[node.index() * self.width + resource.0 as usize]
     }
 
-    /// A node has what is asked for.
+    /// Returns whether the requests fit on the node.
     pub(super) fn has(&self, node: NodeId, requests: &[(Resource, i64)]) -> bool {
         let free = &self.of_nodes[node.index() * self.width..][..self.width];
         requests.iter().all(|(resource, amount)| *amount <= free[resource.0 as usize])
     }
 
-    /// Takes what such a pod asks for from a node, so many times.
+    /// Subtracts the requests from a node `times` times. A negative count adds them back.
     pub(super) fn take(&mut self, node: NodeId, requests: &[(Resource, i64)], times: i64) {
         let block = node.index() / BLOCK;
         let free = &mut self.of_nodes[node.index() * self.width..][..self.width];
@@ -49,7 +49,7 @@ impl Free {
         self.is_exact[block] = false;
     }
 
-    /// The first of these nodes that has what is asked for, and of which the rest is true. Each block of nodes has a word.
+    /// Returns the first node in the bit set `open` that fits the requests and satisfies `is_good`.
     pub(super) fn first(
         &mut self,
         open: &[u64],

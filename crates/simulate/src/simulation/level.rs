@@ -1,8 +1,7 @@
-//! What a pod insists on, less and less of it.
+//! Progressive relaxation of a pod's scheduling constraints.
 //!
-//! Karpenter takes wishes for rules, and gives them up one after the other while a pod finds no place
-//! (`pkg/controllers/provisioning/scheduling/preferences.go`). Each stage of that is a [`Level`], thought through once for
-//! all pods of a shape.
+//! Karpenter treats preferences as required, and drops them one at a time until the pod can be placed
+//! (`pkg/controllers/provisioning/scheduling/preferences.go`). Each stage is a [`Level`], which is computed once per shape.
 
 use crate::cluster::expression::Expression;
 use crate::cluster::requirement::Requirements;
@@ -10,26 +9,25 @@ use crate::cluster::shape::{NodeTerm, Shape};
 use crate::cluster::{Cluster, Preferences};
 use crate::node_set::NodeSet;
 
-/// What a pod insists on at one stage.
+/// A pod's constraints at one stage of relaxation.
 #[derive(Debug)]
 pub(crate) struct Level {
-    /// Nodes that its own words allow, whatever they have left.
+    /// The nodes that the constraints and tolerations allow, regardless of the pod's requests.
     pub(crate) open: NodeSet,
-    /// Those that its node selector and affinity alone allow.
+    /// The nodes that match the node selector and node affinity.
     pub(crate) selected: NodeSet,
-    /// The numbers of the groups that say how it has to stand to other pods.
+    /// The topology groups that apply.
     pub(crate) rules: Vec<u32>,
-    /// What it asks of a new node.
+    /// The requirements for a new node.
     pub(crate) requirements: Requirements,
-    /// The same without wishes: the values among which it has to be spread.
+    /// The requirements without preferences, which define the domains for topology spread.
     pub(crate) strict: Requirements,
-    /// Taints that are wishes do not count any more.
     pub(crate) tolerates_prefer_no_schedule: bool,
-    /// It asks for no node by its name.
+    /// The pod does not select nodes by name.
     pub(crate) allows_new_nodes: bool,
 }
 
-/// What is left of a pod's words.
+/// The constraints that are not relaxed yet.
 #[derive(Clone)]
 struct Constraints<'a> {
     required: &'a [NodeTerm],
@@ -41,9 +39,9 @@ struct Constraints<'a> {
 }
 
 impl Constraints<'_> {
-    /// Gives one thing up; false where nothing is left to give up.
-    fn relax(&mut self, are_taints_wishes: bool) -> bool {
-        // Of the terms one has to match, so the last one stays.
+    /// Drops one constraint. Returns false if none can be dropped.
+    fn relax(&mut self, can_relax_taints: bool) -> bool {
+        // One required term must match, so the last one is never dropped.
         if self.required.len() > 1 {
             self.required = &self.required[1..];
         } else if let [_, rest @ ..] = self.preferred_affinity {
@@ -52,9 +50,9 @@ impl Constraints<'_> {
             self.preferred_anti_affinity = rest;
         } else if let [_, rest @ ..] = self.preferred {
             self.preferred = rest;
-        } else if let Some(wish) = self.spread.iter().position(|(_, is_required)| !is_required) {
-            self.spread.swap_remove(wish);
-        } else if are_taints_wishes && !self.tolerates_prefer_no_schedule {
+        } else if let Some(index) = self.spread.iter().position(|(_, is_required)| !is_required) {
+            self.spread.swap_remove(index);
+        } else if can_relax_taints && !self.tolerates_prefer_no_schedule {
             self.tolerates_prefer_no_schedule = true;
         } else {
             return false;
@@ -64,7 +62,7 @@ impl Constraints<'_> {
 }
 
 impl<'a> Constraints<'a> {
-    /// All that a pod says, or all but its wishes.
+    /// Returns a shape's constraints, including its preferences if `respects` is set.
     fn of(cluster: &'a Cluster, shape: u32, respects: bool) -> Self {
         let (rules, shape) = (&cluster.topology.rules[shape as usize], &*cluster.shapes[shape as usize]);
         let soft_terms = |groups: &'a [u32]| if respects { groups } else { &[] };
@@ -79,17 +77,17 @@ impl<'a> Constraints<'a> {
     }
 }
 
-/// What kube-scheduler insists on: any of the terms, and no wish.
+/// Returns the level that kube-scheduler enforces: any required term, and no preferences.
 pub(super) fn required(cluster: &Cluster, number: u32) -> Level {
     let (shape, rules) = (&*cluster.shapes[number as usize], &cluster.topology.rules[number as usize]);
     let words =
         Constraints { required: &[], tolerates_prefer_no_schedule: true, ..Constraints::of(cluster, number, false) };
-    // It knows no other names of labels, so that the node selector counts as it is written, and only so.
+    // kube-scheduler does not normalize deprecated labels, so the node selector applies only as written.
     let allowed = cluster.selection.by_affinity(&cluster.names, shape);
     level(cluster, &Shape { node_selector: Box::default(), ..shape.clone() }, &allowed, &words, rules)
 }
 
-/// The same for a new node, which is made for one of the terms.
+/// Returns one level without preferences for each required term, because a new node is launched for a single term.
 pub(super) fn by_terms(cluster: &Cluster, shape: u32) -> Vec<Level> {
     relaxed(
         cluster,
@@ -99,7 +97,7 @@ pub(super) fn by_terms(cluster: &Cluster, shape: u32) -> Vec<Level> {
     )
 }
 
-/// The levels of a shape that hold a wish, the strictest first.
+/// Returns a shape's levels, strictest first, or none if no preferences apply.
 pub(super) fn with_preferences(cluster: &Cluster, shape: u32) -> Vec<Level> {
     let words = Constraints::of(cluster, shape, cluster.options.preferences == Preferences::Respect);
     let has_preferences = !(words.preferred.is_empty()
@@ -111,10 +109,10 @@ pub(super) fn with_preferences(cluster: &Cluster, shape: u32) -> Vec<Level> {
     if has_preferences { relaxed(cluster, shape, words, false) } else { Vec::new() }
 }
 
-/// All levels of a shape, the strictest first.
+/// Returns all levels of a shape, strictest first.
 pub(crate) fn levels(cluster: &Cluster, shape: u32, is_karpenters: bool) -> Vec<Level> {
-    // Karpenter takes such taints for rules unless a NodePool has one; kube-scheduler never does.
-    let are_taints_wishes = if is_karpenters && !cluster.offers.templates.is_empty() {
+    // Karpenter treats `PreferNoSchedule` taints as required unless a NodePool has one. kube-scheduler never does.
+    let can_relax_taints = if is_karpenters && !cluster.offers.templates.is_empty() {
         cluster.offers.has_prefer_no_schedule_taints
     } else {
         cluster.selection.has_preferences(&cluster.names)
@@ -123,15 +121,15 @@ pub(crate) fn levels(cluster: &Cluster, shape: u32, is_karpenters: bool) -> Vec<
         cluster,
         shape,
         Constraints::of(cluster, shape, cluster.options.preferences == Preferences::Respect),
-        are_taints_wishes,
+        can_relax_taints,
     )
 }
 
-fn relaxed(cluster: &Cluster, shape: u32, mut words: Constraints<'_>, are_taints_wishes: bool) -> Vec<Level> {
+fn relaxed(cluster: &Cluster, shape: u32, mut words: Constraints<'_>, can_relax_taints: bool) -> Vec<Level> {
     let (rules, shape) = (&cluster.topology.rules[shape as usize], &*cluster.shapes[shape as usize]);
     let allowed = cluster.selection.by_affinity(&cluster.names, shape);
     let mut levels = vec![level(cluster, shape, &allowed, &words, rules)];
-    while words.relax(are_taints_wishes) {
+    while words.relax(can_relax_taints) {
         levels.push(level(cluster, shape, &allowed, &words, rules));
     }
     levels
@@ -151,7 +149,7 @@ fn level(
     let all = [&*strict, &*wish].concat();
     let mut open = allowed.clone();
     for expression in &all {
-        // Nodes have today's labels, whatever the pod calls them.
+        // Nodes have the current labels, even if the pod uses deprecated names.
         let expression = Expression { key: cluster.offers.normalize(expression.key), ..expression.clone() };
         open.keep(&cluster.selection.matching(names, &expression));
     }

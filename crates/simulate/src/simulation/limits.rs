@@ -13,24 +13,24 @@ pub(crate) struct PlacementLimits {
     pub(crate) only_deletes: bool,
 }
 
-/// Where a replacement may come from.
+/// The pools and zones in which a replacement node can be launched.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
-    /// From any pool.
+    /// Any pool.
     #[default]
     None,
-    /// From a pool of which a node goes.
+    /// The pool of a removed node.
     NodePoolStrict,
-    /// From such a pool, in the zone of a node of it that goes.
+    /// The pool and zone of a removed node.
     NodePoolAzStrict,
 }
 
-/// Where pods may move to.
+/// The nodes that pods can move to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Destinations {
-    /// Any node that takes them.
+    /// Any node in the cluster.
     #[default]
     Cluster,
-    /// Nodes of their own pool.
+    /// Only nodes in the pod's current pool.
     NodePool,
 }

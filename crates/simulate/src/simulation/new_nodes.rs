@@ -1,4 +1,4 @@
-//! Putting pods on the one new node that a plan may add.
+//! Places pods on the single new node that a command can add.
 
 use belay_core::labels::ZONE;
 
@@ -11,7 +11,7 @@ use crate::ids::PodId;
 use crate::names::Name;
 
 impl Simulator<'_> {
-    /// Puts the pod on the new node, launching it where there is none yet. False where no pool has a node for it.
+    /// Places the pod on the new node, and launches that node if needed. Returns false if no pool has a suitable node.
     pub(super) fn put_on_new_node(&mut self, pod: PodId, level: &Level) -> Result<bool, Cause> {
         if let Some(node) = &self.new_node
             && let Ok(node) = self.with(node, pod, level)
@@ -29,7 +29,7 @@ impl Simulator<'_> {
         Ok(true)
     }
 
-    /// Why no pool has a node for a pod; absent where there is no pool. What somebody can change comes first.
+    /// Returns why no pool can launch a node for a pod, or `None` if no pool refuses it. Prefers actionable reasons.
     pub(super) fn refused_by_pools(&self, pod: PodId, level: &Level) -> Option<(Refusal, u32)> {
         let templates = 0..self.cluster.offers.templates.len() as u32;
         let refusals = templates.filter_map(|template| Some((self.on_fresh(template, pod, level).err()?, template)));
@@ -44,7 +44,7 @@ impl Simulator<'_> {
         })
     }
 
-    /// The next node of a pool with the pod on it.
+    /// Returns a pool's next node with the pod on it.
     pub(super) fn on_fresh(&self, template: u32, pod: PodId, level: &Level) -> Result<NewNode, Refusal> {
         let name = host_name(self.launched + u32::from(self.new_node.is_some()));
         let mut node =
@@ -66,11 +66,11 @@ impl Simulator<'_> {
         self.with(&node, pod, level)
     }
 
-    /// A new node with one more pod on it.
+    /// Returns a copy of a new node with the pod added.
     pub(super) fn with(&self, node: &NewNode, pod: PodId, level: &Level) -> Result<NewNode, Refusal> {
         let mut node = self.without_claims(node, pod, level)?;
         let Some(claiming) = self.claiming(pod) else { return Ok(node) };
-        // `fit` says what it cannot tell; a plan gives no node up for one whose devices may be taken.
+        // `fit` reports unpredictable devices. A plan must not rely on a replacement whose devices may be in use.
         if !self.removed.is_empty() && self.has_claims(pod) {
             let carried = &self.cluster.offers.templates[node.template as usize].carried;
             node.types.retain(|(_, number)| !carried[*number as usize].has_unknown_claims());
@@ -85,7 +85,7 @@ impl Simulator<'_> {
         Some(ClaimingPod { pod, claims: self.claims_of(pod)?, states: &self.claims.states })
     }
 
-    /// Why a claim that is allocated keeps a pod off a new node, where it does.
+    /// Returns why an allocated ResourceClaim prevents a pod from running on a new node, if one does.
     pub(super) fn allocation_conflict_on_fresh(&self, node: &NewNode, pod: PodId) -> Option<String> {
         let reaches = |reach: &Reachable| reach.terms.iter().any(|term| node.matching(self.cluster, term).is_some());
         self.cluster.devices.allocation_conflict(
@@ -96,7 +96,7 @@ impl Simulator<'_> {
         )
     }
 
-    /// The node where the devices of the pod's allocated claims can be had.
+    /// Narrows a new node's requirements so that it can access the pod's allocated claims.
     fn within_reach(&self, node: NewNode, claiming: ClaimingPod<'_>) -> Result<NewNode, Refusal> {
         let held = claiming.claims.shared().filter_map(|(_, number)| claiming.states[number].held.as_ref());
         held.filter_map(|held| held.reach.as_ref()).try_fold(node, |node, reach| {
@@ -104,7 +104,7 @@ impl Simulator<'_> {
         })
     }
 
-    /// The same, whatever devices the pod claims.
+    /// Like [`Self::with_pod`], but ignores the pod's devices.
     pub(super) fn without_claims(&self, node: &NewNode, pod: PodId, level: &Level) -> Result<NewNode, Refusal> {
         if !level.allows_new_nodes {
             return Err(Refusal::NodeAffinity);
@@ -127,7 +127,7 @@ impl Simulator<'_> {
         self.placed.push((pod, Place::NewNode));
     }
 
-    /// Counts a pod on a new node in all groups that it concerns.
+    /// Counts a pod on a new node in all of its topology groups.
     pub(super) fn count_on(&mut self, node: &NewNode, pod: PodId) {
         let topology = &self.cluster.topology;
         let rules = &topology.rules[self.cluster.pods[pod].shape as usize];
@@ -135,7 +135,7 @@ impl Simulator<'_> {
             let group = &topology.groups[*number as usize];
             let of = node.requirements.of(topology.domains[group.domains as usize].key);
             let values: Vec<Name> = if of.is_listed() { of.values().to_vec() } else { Vec::new() };
-            // Nobody can count on a pod whose place is still open, but it may be anywhere that is open.
+            // If the node's domain is undecided, the pod blocks every possible domain but satisfies no other rule.
             if group.kind.is_anti_affinity() || values.len() == 1 {
                 for value in values {
                     self.add_count(*number, value, 1);

@@ -1,4 +1,4 @@
-//! What a placed pod changes of the shared state, and how it is taken back.
+//! Applies placements to the shared state, and undoes them.
 
 use super::{Place, Simulator};
 use crate::ids::{NodeId, PodId};
@@ -25,19 +25,19 @@ impl Simulator<'_> {
         self.placed.push((pod, Place::Node(node)));
     }
 
-    /// Takes what such a pod asks for from a node, so many times.
+    /// Subtracts a shape's requests from a node `times` times.
     fn take(&mut self, shape: u32, node: NodeId, times: i64) {
         self.free.take(node, &self.cluster.shapes[shape as usize].requests, times);
     }
 
-    /// Counts a pod on a node in all groups that it concerns, or not any more.
+    /// Adds `more` to the counts of a pod's topology groups for a node.
     pub(super) fn count(&mut self, pod: PodId, node: NodeId, more: i32) {
         let topology = &self.cluster.topology;
         let of = &self.cluster.pods[pod];
         let rules = &topology.rules[of.shape as usize];
         for group in rules.counted_in.iter().chain(&rules.repels) {
             let kind = topology.groups[*group as usize].kind;
-            // One that is going may not have been counted.
+            // Some groups do not count terminating pods.
             let was_counted = !of.is_terminating || kind.counts_leaving();
             let domains = &topology.domains[topology.groups[*group as usize].domains as usize];
             let value = domains.of_node[node];

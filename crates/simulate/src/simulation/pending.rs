@@ -1,4 +1,4 @@
-//! Pending pods placed one after the other, as kube-scheduler takes them, and on as many fresh nodes as they need.
+//! Places pending pods one at a time, as kube-scheduler does, and adds as many new nodes as they need.
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -16,16 +16,16 @@ use crate::ids::{NodeId, PodId};
 use crate::names::Name;
 use crate::reason::{Reason, Why};
 
-/// Where a pending pod goes.
+/// The destination of a pending pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Placement {
-    /// To the node of this number.
+    /// An existing node.
     Node(NodeId),
-    /// To the fresh node of this number.
+    /// An index into `Scheduler::new_nodes`.
     Fresh(usize),
 }
 
-/// What tells apart pods that are refused by different nodes: their shape, their volumes, their claims.
+/// A pod's shape, volumes and claims. Pods with the same key are rejected by the same nodes.
 pub(crate) type PlacementKey = (u32, Option<u32>, Option<u32>);
 
 impl Pod {
@@ -34,41 +34,41 @@ impl Pod {
     }
 }
 
-/// What a pod asks of a fresh node: its shape, the number of its level, where its volumes are, its claims.
+/// A pod's requirements for a new node: its shape, level index, volume terms and claims.
 type Asking<'a> = (u32, usize, Option<&'a [Vec<Box<[Expression]>>]>, Option<u32>);
 
-/// Places pending pods. Nothing is ever taken back.
+/// A scheduler for pending pods. Placements are never undone.
 #[derive(Debug)]
 pub(crate) struct Scheduler<'a> {
     pub(super) simulator: Simulator<'a>,
-    /// In the order in which they are launched.
+    /// In launch order.
     pub(crate) fresh: Vec<NewNode>,
-    /// The most that each has left, in one array.
+    /// The maximum free resources of each new node, as a flat array.
     left: Vec<i64>,
-    /// By the templates' numbers.
+    /// Indexed by template.
     pub(super) launched: Vec<Launched>,
-    /// How many of the first fresh nodes have refused such a pod for good.
+    /// For each key, the number of leading new nodes that permanently reject such pods.
     refused: HashMap<Asking<'a>, usize>,
-    /// For the number of what pods claim, which fresh nodes were found to lack it.
+    /// For each set of pod claims, whether each new node is known to lack the devices.
     lacks_devices: HashMap<u32, Vec<bool>>,
-    /// The levels of each shape, by its number.
+    /// The levels of each shape.
     levels: HashMap<u32, Rc<Levels>>,
-    /// Pods of DaemonSets that have no reservation left of a claim that they share, by the templates' numbers.
+    /// DaemonSet pods whose shared ResourceClaim has no reservations left, as (template, daemon, claim).
     pub(crate) unreserved: Vec<(u32, &'a Daemon, Name)>,
 }
 
-/// What a pod insists on.
+/// The relaxation levels of a pod.
 #[derive(Debug)]
 pub(super) struct Levels {
-    /// To kube-scheduler.
+    /// The level that kube-scheduler enforces.
     pub(super) required: Level,
-    /// To Karpenter, which gives its wishes up one by one; then, from `without_wishes` on, to whoever grows a node group.
+    /// Karpenter's levels with preferences, followed by the levels without them, which also apply to node groups.
     pub(super) fresh: Vec<Level>,
     without_wishes: usize,
 }
 
 impl Levels {
-    /// One for each term of its node affinity, without wishes.
+    /// Returns one level without preferences for each node affinity term.
     pub(super) fn by_terms(&self) -> &[Level] {
         &self.fresh[self.without_wishes..]
     }
@@ -91,21 +91,21 @@ impl<'a> Scheduler<'a> {
         }
     }
 
-    /// What each pod that was placed has of its claims.
+    /// Returns the allocations of the placed pods.
     pub(crate) fn grants(&self) -> &[(PodId, Grant)] {
         &self.simulator.grants
     }
 
-    /// Why a pod can be nowhere yet, if so.
+    /// Returns why a pod cannot be scheduled on any node yet, if anything prevents it.
     pub(crate) fn held_back(&self, pod: PodId) -> Option<Why> {
         let cluster = self.simulator.cluster;
         let gate = cluster.pods[pod].gate;
-        let message = || format!("it waits for the scheduling gate {} to be removed", cluster.text(gate));
+        let message = || format!("the pod is waiting for scheduling gate {} to be removed", cluster.text(gate));
         let gated = gate.is_some().then(|| Why { reason: Reason::SchedulingGates, message: message() });
         gated.or_else(|| self.simulator.lacks_an_object(pod))
     }
 
-    /// Others that are placed later could make a place for it.
+    /// Returns whether later placements could make the pod schedulable.
     pub(crate) fn may_fit_later(&self, pod: PodId) -> bool {
         self.simulator.may_fit_later(pod)
     }
@@ -120,7 +120,7 @@ impl<'a> Scheduler<'a> {
         }))
     }
 
-    /// Puts a pod on the first node that exists and takes it, one that fulfils its wishes before the others.
+    /// Places a pod on the first existing node that accepts it, preferring nodes that satisfy its preferences.
     pub(crate) fn place_on_node(&mut self, pod: PodId) -> Option<Placement> {
         let levels = self.levels(pod);
         let any = self.simulator.find(pod, &levels.required)?;
@@ -131,7 +131,8 @@ impl<'a> Scheduler<'a> {
         Some(Placement::Node(node))
     }
 
-    /// Puts a pod on the first fresh node that takes it, else on one more; but none for which kube-scheduler has just given up.
+    /// Places a pod on the first new node that accepts it, or launches another. Returns `None` if one of the pod's device
+    /// selectors just failed to evaluate.
     pub(crate) fn place_on_fresh(&mut self, pod: PodId) -> Option<Placement> {
         if std::mem::take(&mut self.simulator.is_given_up) {
             return None;
@@ -158,7 +159,7 @@ impl<'a> Scheduler<'a> {
         Some(Placement::Fresh(number))
     }
 
-    /// While a node is being chosen that could be anywhere, the places count for a spread in which there is none yet.
+    /// Runs `what` with Karpenter's rules, under which topology spread also counts domains that have no nodes yet.
     pub(super) fn as_autoscaler<T>(&mut self, what: impl FnOnce(&mut Self) -> T) -> T {
         self.simulator.is_karpenters = true;
         let result = what(self);
@@ -183,7 +184,7 @@ impl<'a> Scheduler<'a> {
             .filter(|group| is_of_hosts(group) && kind(group).is_anti_affinity())
             .map(|group| &simulator.counts[*group as usize])
             .collect();
-        // Nodes only fill up; but where a pod has to be with others, or evenly spread, these may have come meanwhile.
+        // Nodes only fill up, so most rejections are permanent. Later placements can still satisfy affinity or spread.
         let stays_so = rules()
             .all(|group| kind(group).is_anti_affinity() || (is_of_hosts(group) && kind(group) != GroupKind::Affinity));
         let own = simulator.claiming(pod).filter(|claiming| claiming.claims.shared().next().is_none());
@@ -198,7 +199,7 @@ impl<'a> Scheduler<'a> {
         let refused = self.refused.entry((of.shape, number, volumes, of.devices)).or_default();
         for (place, node) in self.fresh.iter().enumerate().skip(*refused) {
             let left = &self.left[place * width..][..width];
-            // What is quickly told comes first: there may be thousands of nodes for each of thousands of pods.
+            // Run the cheap checks first, because there can be thousands of nodes for each of thousands of pods.
             let is_open = requests.iter().all(|(resource, amount)| *amount <= left[resource.0 as usize])
                 && has_devices(place, node)
                 && (takes_groups || !cluster.offers.templates[node.template as usize].is_of_group)
@@ -225,7 +226,7 @@ impl<'a> Scheduler<'a> {
         Some((self.fresh.len(), node))
     }
 
-    /// Asks something of the next node of a pool, on which there are only the pods that come with it.
+    /// Calls `what` with a pool's next node, which has only its DaemonSet and static pods.
     pub(super) fn on_next<T>(
         &mut self,
         template: u32,
@@ -239,8 +240,8 @@ impl<'a> Scheduler<'a> {
         result
     }
 
-    /// Counts the pods that come with a node for the rules about its very name. One that only some of its types carry keeps
-    /// others away, and nobody can count on it.
+    /// Counts a new node's DaemonSet and static pods in the hostname topology groups. A pod that runs on only some of the
+    /// possible instance types is not counted for affinity.
     fn count_daemons(&mut self, template: u32, name: Name, more: i32) {
         let (topology, counts) = (&self.simulator.cluster.topology, &mut self.simulator.counts);
         if topology.groups.is_empty() {

@@ -1,4 +1,4 @@
-//! What keeps a pending pod off each node that exists, and off the fresh nodes of each pool.
+//! Explains why a pending pod does not fit on each existing node, or on a new node in each pool.
 
 use super::Simulator;
 use super::level::Level;
@@ -12,7 +12,7 @@ use crate::ids::{NodeId, PodId, PoolId};
 use crate::quantity::humanize;
 use crate::reason::{Because, Reason, Why};
 
-/// What keeps a pod off the fresh nodes of a pool.
+/// The reason why a pod does not fit on a pool's new nodes.
 #[derive(Clone, Debug)]
 pub(crate) enum PoolRefusal {
     Sure(Why),
@@ -20,13 +20,14 @@ pub(crate) enum PoolRefusal {
 }
 
 impl Scheduler<'_> {
-    /// One entry for each reason, the commonest first. A node counts for the first of kube-scheduler's plugins that refuses.
+    /// Returns one entry per reason, most common first. Each node is attributed to the first kube-scheduler plugin that
+    /// rejects it.
     pub(crate) fn node_refusals(&mut self, pod: PodId) -> Vec<Because> {
         let (levels, cluster) = (self.levels(pod), self.simulator.cluster);
         let mut left = cluster.selection.all();
         let mut because = Vec::new();
         let mut refusals = self.simulator.refusals(pod, &levels.required);
-        // kube-scheduler itself would bind it to one that is being removed and has no taint yet.
+        // Unlike kube-scheduler, exclude nodes that are being removed but are not tainted yet.
         refusals.push((Reason::Deleting, self.simulator.takes_some.clone()));
         for (reason, open) in refusals {
             let mut refusing = left.clone();
@@ -50,7 +51,7 @@ impl Scheduler<'_> {
         because
     }
 
-    /// For each pool, by name, why it brings no node for the pod.
+    /// Returns why each pool cannot launch a node for the pod, sorted by pool name.
     pub(crate) fn pool_refusals(&mut self, pod: PodId) -> Vec<(PoolId, PoolRefusal)> {
         let (levels, cluster) = (self.levels(pod), self.simulator.cluster);
         let mut all = Vec::new();
@@ -60,7 +61,7 @@ impl Scheduler<'_> {
                 all.push((number, PoolRefusal::Sure(without_template(cluster, pod, number, pool))));
                 continue;
             };
-            // Of the terms of its node affinity the one says most with which it gets farthest.
+            // Report the node affinity term that passes the most checks.
             let tried = self.as_autoscaler(|this| {
                 let tried = levels.by_terms().iter().map(|level| {
                     let why = this
@@ -75,7 +76,7 @@ impl Scheduler<'_> {
                 })
             });
             let tried = match tried {
-                // The limits are the news only where they are all that is in the way.
+                // Report the pool's limits only if they are the only obstacle.
                 Some(PoolRefusal::Sure(why))
                     if matches!(why.reason, Reason::PoolLimits | Reason::NoInstanceType | Reason::Devices) =>
                 {
@@ -103,35 +104,34 @@ impl Scheduler<'_> {
 }
 
 fn over_limits() -> Why {
-    Why { reason: Reason::PoolLimits, message: "its limits leave no room for a node that would do".to_owned() }
+    Why { reason: Reason::PoolLimits, message: "a suitable new node would exceed the NodePool's limits".to_owned() }
 }
 
-/// Why a pool has no next node at all.
+/// Explains why a pool cannot launch any node.
 fn without_template(cluster: &Cluster, pod: PodId, number: PoolId, pool: &Pool) -> Why {
     let without_types = cluster.offers.without_types.iter().find(|template| template.pool == number);
     if let Some(why) = without_types.and_then(|template| untolerated(cluster, template, pod)) {
         return why;
     }
     let (reason, message) = match pool.kind {
-        _ if without_types.is_some() => {
-            (Reason::NoInstanceType, "no type is known that it allows and that can be had; --instance-types names them")
-        }
-        _ if pool.is_static() => (Reason::PoolLimits, "it has a fixed number of nodes (replicas)"),
-        PoolKind::NodePool if pool.object.is_none() => (Reason::NoInstanceType, "the NodePool is gone"),
-        _ => {
-            (Reason::NoInstanceType, "Karpenter launches nothing for a NodePool that is not Ready or is being deleted")
-        }
+        _ if without_types.is_some() => (
+            Reason::NoInstanceType,
+            "no known, available instance type matches the NodePool's requirements; pass --instance-types FILE",
+        ),
+        _ if pool.is_static() => (Reason::PoolLimits, "the NodePool has a fixed number of nodes (spec.replicas)"),
+        PoolKind::NodePool if pool.object.is_none() => (Reason::NoInstanceType, "the NodePool no longer exists"),
+        _ => (Reason::NoInstanceType, "the NodePool is not Ready or is being deleted, so Karpenter launches no nodes"),
     };
     Why { reason, message: message.to_owned() }
 }
 
 fn untolerated(cluster: &Cluster, template: &Template, pod: PodId) -> Option<Why> {
     let taint = cluster.untolerated(&template.taints, pod)?;
-    Some(Why { reason: Reason::Taints, message: format!("it does not tolerate the taint {taint}") })
+    Some(Why { reason: Reason::Taints, message: format!("the pod does not tolerate taint {taint}") })
 }
 
 impl Simulator<'_> {
-    /// What keeps a pod off a fresh node, if anything does.
+    /// Returns why a pod does not fit on a new node, or `None` if it fits.
     fn fresh_node_refusal(&self, node: &NewNode, pod: PodId, level: &Level) -> Option<PoolRefusal> {
         let cluster = self.cluster;
         let (reason, message) = match self.with(node, pod, level).err()? {
@@ -140,12 +140,14 @@ impl Simulator<'_> {
                     .map(PoolRefusal::Sure);
             }
             Refusal::NodeAffinity => {
-                (Reason::NodeAffinity, "its node selector or affinity allows no fresh node".to_owned())
+                (Reason::NodeAffinity, "the pod's node selector or affinity does not match a new node".to_owned())
             }
             Refusal::VolumeAffinity => {
-                (Reason::VolumeAffinity, "its volume cannot be reached from a fresh node".to_owned())
+                (Reason::VolumeAffinity, "a volume of the pod is not available on a new node".to_owned())
             }
-            Refusal::HostPorts => (Reason::HostPorts, "a pod that comes with each node has its host port".to_owned()),
+            Refusal::HostPorts => {
+                (Reason::HostPorts, "a DaemonSet or static pod on a new node uses the same host port".to_owned())
+            }
             Refusal::Topology => self.broken_rule(node, pod, level),
             Refusal::PoolLimits | Refusal::Isolation => return Some(PoolRefusal::Sure(over_limits())),
             Refusal::NoInstanceType => self.no_type(node, pod, level),
@@ -166,11 +168,11 @@ impl Simulator<'_> {
         requirements.add_all(&self.cluster.names, &level.requirements);
         let broken = self.narrowed(&self.cluster.pods[pod], level, &requirements).err();
         let (reason, message) = match broken.map(|group| self.cluster.topology.groups[group as usize].kind) {
-            Some(GroupKind::Affinity) => (Reason::PodAffinity, "it has to be with pods that a fresh node is not near"),
+            Some(GroupKind::Affinity) => (Reason::PodAffinity, "a new node would not satisfy pod affinity"),
             Some(GroupKind::AntiAffinity { .. } | GroupKind::Repelling) => {
-                (Reason::PodAntiAffinity, "it cannot be near pods that a fresh node is near")
+                (Reason::PodAntiAffinity, "a new node would violate pod anti-affinity")
             }
-            _ => (Reason::TopologySpread, "its topology spread constraints allow no fresh node"),
+            _ => (Reason::TopologySpread, "a new node would violate the pod's topology spread constraints"),
         };
         (reason, message.to_owned())
     }
@@ -182,7 +184,8 @@ impl Simulator<'_> {
             cluster.offers.types[*number as usize].requirements.meet(&cluster.names, &level.requirements)
         });
         if allowed.types.is_empty() {
-            return (Reason::NodeAffinity, "its node selector or affinity allows none of the pool's types".to_owned());
+            let message = "the pod's node selector or affinity matches none of the pool's instance types";
+            return (Reason::NodeAffinity, message.to_owned());
         }
         let left = allowed.most_left(cluster);
         let mut requests = cluster.shape(&cluster.pods[pod]).requests.iter();
@@ -190,9 +193,9 @@ impl Simulator<'_> {
             Some((resource, amount)) => {
                 let name = cluster.text(cluster.resources[resource.0 as usize]);
                 let [asked, left] = [*amount, left[resource.0 as usize]].map(|amount| humanize(name, amount));
-                format!("it asks for {asked} {name}, and the most that a fresh node has left is {left}")
+                format!("the pod requests {asked} {name}, but a new node would have at most {left} free")
             }
-            None => "no type that is large enough can be had where it has to be".to_owned(),
+            None => "no instance type that is large enough has an offering that the pod can use".to_owned(),
         };
         (Reason::NoInstanceType, message)
     }

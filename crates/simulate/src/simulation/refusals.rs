@@ -1,4 +1,4 @@
-//! Which nodes refuse a pod for which reason, and the same in words.
+//! Determines which nodes reject a pod for each reason, and formats the messages.
 
 use super::{Level, Simulator};
 use crate::cluster::claims::Unallocated;
@@ -10,7 +10,7 @@ use crate::node_set::NodeSet;
 use crate::quantity::humanize;
 use crate::reason::Reason;
 
-/// In the order in which kube-scheduler asks its plugins.
+/// The order of kube-scheduler's filter plugins.
 pub(super) const ORDER: [Reason; 11] = [
     Reason::Unschedulable,
     Reason::Taints,
@@ -26,7 +26,7 @@ pub(super) const ORDER: [Reason; 11] = [
 ];
 
 impl Simulator<'_> {
-    /// For each reason the nodes that it leaves open.
+    /// Returns, for each reason, the nodes that pass its check.
     pub(super) fn refusals(&mut self, pod: PodId, level: &Level) -> Vec<(Reason, NodeSet)> {
         let cluster = self.cluster;
         let of = &cluster.pods[pod];
@@ -43,7 +43,7 @@ impl Simulator<'_> {
                 continue;
             }
             cordoned.remove(node);
-            // A cordon is a taint too, and counts once.
+            // A cordon also adds a taint. Report it only once.
             let taints = cluster.nodes[node].taints.iter();
             if taints.filter(|taint| !taint.is_tolerated(&cluster.names, &shape.tolerations)).count() == 1 {
                 tolerated.insert(node);
@@ -95,7 +95,7 @@ impl Simulator<'_> {
         refusals
     }
 
-    /// All nodes but those of these that lack a pod's devices.
+    /// Returns all nodes except those in `asked` that lack the pod's devices.
     fn with_devices(&mut self, pod: PodId, asked: &NodeSet) -> NodeSet {
         let (cluster, mut open) = (self.cluster, self.cluster.selection.all());
         let Some(claims) = self.claims_of(pod) else { return open };
@@ -116,7 +116,7 @@ impl Simulator<'_> {
         open
     }
 
-    /// The one of these nodes that says most of why they refuse a pod.
+    /// Chooses the node that best illustrates a reason.
     pub(super) fn example(&self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> Option<NodeId> {
         let shape = self.cluster.shape(&self.cluster.pods[pod]);
         let telling = match reason {
@@ -127,7 +127,7 @@ impl Simulator<'_> {
         telling.or(nodes.first().copied())
     }
 
-    /// A node on which a selector fails, else one that has such devices at all.
+    /// Returns a node on which a device selector fails, or otherwise the node that comes closest to having the devices.
     fn nearest_to_devices(&self, pod: PodId, nodes: &[NodeId]) -> Option<NodeId> {
         let (cluster, number, claims) = (self.cluster, self.cluster.pods[pod].devices?, self.claims_of(pod)?);
         let among = |set: &'_ NodeSet| nodes.iter().copied().find(|node| set.contains(*node));
@@ -139,11 +139,11 @@ impl Simulator<'_> {
         failing.or_else(|| among(cluster.devices.capable(number))).or_else(|| among(&cluster.devices.nodes))
     }
 
-    /// Why a node has no devices for a pod.
+    /// Explains why a node cannot provide a pod's devices.
     fn no_devices(&self, pod: PodId, node: NodeId) -> Option<String> {
         let (names, devices, claims) = (&self.cluster.names, &self.cluster.devices, self.claims_of(pod)?);
         if devices.unknown.contains(node) {
-            return Some("the ResourceClaims were not read, so nobody knows which devices its pods have".to_owned());
+            return Some("ResourceClaims are missing from the input, so the node's free devices are unknown".to_owned());
         }
         devices.allocation_conflict(names, claims, &self.claims.states, |reach| reach.nodes.contains(node)).or_else(
             || {
@@ -162,35 +162,69 @@ impl Simulator<'_> {
     pub(super) fn words(&self, pod: PodId, reason: Reason, nodes: &[NodeId]) -> String {
         let cluster = self.cluster;
         let shape = cluster.shape(&cluster.pods[pod]);
-        let Some(node) = self.example(pod, reason, nodes) else { return "no other node is open to it".to_owned() };
+        let Some(node) = self.example(pod, reason, nodes) else {
+            return "no other node is available for the pod".to_owned();
+        };
         let example = cluster.node_name(node);
         let such =
-            if nodes.len() == 1 { example.to_owned() } else { format!("{} nodes, {example} among them", nodes.len()) };
+            if nodes.len() == 1 { example.to_owned() } else { format!("{} nodes (including {example})", nodes.len()) };
         match reason {
-            Reason::Resources => {
-                self.missing(shape, nodes).map_or_else(|| format!("there is no room on {such}"), |(_, words)| words)
+            Reason::Resources => self
+                .missing(shape, nodes)
+                .map_or_else(|| format!("there are not enough free resources on {such}"), |(_, message)| message),
+            Reason::Devices => {
+                self.no_devices(pod, node).unwrap_or_else(|| format!("the pod's devices are not available on {such}"))
             }
-            Reason::Devices => self.no_devices(pod, node).unwrap_or_else(|| format!("its devices are not on {such}")),
-            Reason::Unschedulable => format!("a cordon keeps it off {such}"),
+            Reason::Unschedulable => format!("{such} {} cordoned", if nodes.len() == 1 { "is" } else { "are" }),
             Reason::Taints => {
                 let taint = cluster.untolerated(&cluster.nodes[node].taints, pod).unwrap_or_default();
-                format!("it does not tolerate the taint {taint} of {such}")
+                format!("the pod does not tolerate taint {taint} on {such}")
             }
-            Reason::NodeAffinity => format!("its node selector or affinity does not allow {such}"),
+            Reason::NodeAffinity => {
+                let detail = self.node_selector_mismatch(pod, node).map(|detail| format!(": {detail}"));
+                format!("the pod's node selector or affinity does not match {such}{}", detail.unwrap_or_default())
+            }
             Reason::HostPorts => {
                 let ports: Vec<String> = shape.ports.iter().map(|port| port.port.to_string()).collect();
-                format!("its host port {} is taken on {such}", ports.join(" or "))
+                format!("host port {} is in use on {such}", ports.join(" or "))
             }
-            Reason::VolumeLimits => format!("{such} cannot have another volume"),
-            Reason::VolumeAffinity => format!("its volume cannot be reached from {such}"),
-            Reason::TopologySpread => format!("its topology spread constraints do not allow {such}"),
-            Reason::PodAffinity => format!("it has to be with pods that are not on {such}"),
-            Reason::PodAntiAffinity => format!("it cannot be beside pods on {such}"),
+            Reason::VolumeLimits => format!("the volume attachment limit is reached on {such}"),
+            Reason::VolumeAffinity => format!("a volume of the pod is not available on {such}"),
+            Reason::TopologySpread => format!("the pod's topology spread constraints exclude {such}"),
+            Reason::PodAffinity => format!("pod affinity is not satisfied on {such}"),
+            Reason::PodAntiAffinity => {
+                let key = self.anti_affinity_key(pod, node).map(|key| format!(" (topologyKey {key})"));
+                format!("pod anti-affinity{} excludes {such}", key.unwrap_or_default())
+            }
             other => other.as_str().to_owned(),
         }
     }
 
-    /// What the pod asks for, and how much of it is left on the node where most is.
+    /// Describes the first `nodeSelector` entry that the node does not match.
+    fn node_selector_mismatch(&self, pod: PodId, node: NodeId) -> Option<String> {
+        let cluster = self.cluster;
+        let mut selector = cluster.shape(&cluster.pods[pod]).node_selector.iter();
+        let required = selector.find(|entry| !entry.matches(&cluster.names, cluster.nodes[node].label(entry.key)))?;
+        let (key, value) = (cluster.text(required.key), cluster.text(*required.values.first()?));
+        let actual = match cluster.nodes[node].label(required.key) {
+            Some(actual) => format!("{key}={}", cluster.text(actual)),
+            None => "no such label".to_owned(),
+        };
+        Some(format!("nodeSelector requires {key}={value}, but {} has {actual}", cluster.node_name(node)))
+    }
+
+    /// Returns the topology key of the first anti-affinity rule that has a conflicting pod in the node's domain.
+    fn anti_affinity_key(&self, pod: PodId, node: NodeId) -> Option<&str> {
+        let topology = &self.cluster.topology;
+        let rules = &topology.rules[self.cluster.pods[pod].shape as usize];
+        let mut groups = rules.anti_affinity.iter().chain(&rules.repelled_by).chain(&rules.preferred_anti_affinity);
+        groups.find_map(|group| {
+            let domains = &topology.domains[topology.groups[*group as usize].domains as usize];
+            (self.counts[*group as usize].of(domains.of_node[node]) > 0).then(|| self.cluster.text(domains.key))
+        })
+    }
+
+    /// Finds a resource that all of `nodes` lack. Returns the node with the most of it, and a message.
     fn missing(&self, shape: &crate::cluster::shape::Shape, nodes: &[NodeId]) -> Option<(NodeId, String)> {
         let left = |node: NodeId, resource: Resource| self.free.of(node, resource);
         let lacks = |resource: Resource, amount: i64| nodes.iter().all(|node| left(*node, resource) < amount);
@@ -200,8 +234,11 @@ impl Simulator<'_> {
         let (asked, left) = (humanize(name, amount), humanize(name, left(roomiest, resource).max(0)));
         let node = self.cluster.node_name(roomiest);
         if resource == Resource::PODS {
-            return Some((roomiest, format!("{node} has as many pods as it can, and the others too")));
+            let limit = humanize(name, self.cluster.allocatables[roomiest][resource.0 as usize]);
+            let others = if nodes.len() == 1 { "" } else { ", and the other nodes are also full" };
+            return Some((roomiest, format!("{node} has reached its limit of {limit} pods{others}")));
         }
-        Some((roomiest, format!("it asks for {asked} {name}, and the most that is left on a node is {left} ({node})")))
+        let others = if nodes.len() == 1 { String::new() } else { format!(" (the most among {} nodes)", nodes.len()) };
+        Some((roomiest, format!("the pod requests {asked} {name}, but {node} has only {left} free{others}")))
     }
 }

@@ -1,4 +1,4 @@
-//! How pods stand to each other: which nodes, and which values of a new node's labels, the rules leave.
+//! Applies inter-pod rules to existing nodes and to the label values of new nodes.
 
 use super::{Level, Simulator};
 use crate::cluster::Pod;
@@ -7,7 +7,7 @@ use crate::cluster::topology::{Domains, Group, GroupKind};
 use crate::names::Name;
 use crate::node_set::NodeSet;
 
-/// How many pods there are where there are fewest, and in how many places.
+/// The minimum pod count over a set of domains, and the number of domains.
 struct Fewest {
     least: i32,
     places: i32,
@@ -25,14 +25,14 @@ impl Fewest {
         self.places += 1;
     }
 
-    /// Where there are too few places, another one could come, without any.
+    /// Returns the global minimum, which is zero if there are fewer domains than `minDomains`.
     fn of(&self, min_domains: Option<i32>) -> i32 {
         if min_domains.is_some_and(|domains| self.places < domains) { 0 } else { self.least }
     }
 }
 
 impl Simulator<'_> {
-    /// Keeps those nodes on which the pod would stand as it should to all others.
+    /// Retains the nodes that satisfy all inter-pod rules for the pod.
     pub(super) fn keep_by_rules(&self, open: &mut NodeSet, pod: &Pod, level: &Level) {
         let rules = &self.cluster.topology.rules[pod.shape as usize];
         for group in level.rules.iter().chain(&rules.repelled_by) {
@@ -61,7 +61,7 @@ impl Simulator<'_> {
                 open.keep(&near);
             }
             GroupKind::AntiAffinity { .. } | GroupKind::Repelling => {
-                // To Karpenter a node without the label is in no domain that is known to be free.
+                // Karpenter only accepts domains that are known to be empty, so it rejects nodes without the label.
                 if self.is_karpenters {
                     open.keep(&domains.labelled);
                 }
@@ -80,12 +80,12 @@ impl Simulator<'_> {
         self.cluster.topology.rules[pod.shape as usize].counted_in.contains(&group)
     }
 
-    /// How many pods there are where there are fewest: of the values that nodes have, as kube-scheduler reckons, and of those
-    /// that they could have, as Karpenter does.
+    /// Returns the minimum pod count over a spread group's domains. kube-scheduler considers the domains of existing
+    /// nodes. Karpenter also considers those that a new node could have.
     fn least(&self, level: &Level, number: u32) -> i32 {
         let (group, domains) = self.group(number);
         let GroupKind::Spread { min_domains, .. } = group.kind else { return 0 };
-        // Another node can always be launched, with a name of its own.
+        // Karpenter can always launch another node, which is an empty hostname domain.
         if domains.is_host && self.is_karpenters {
             return 0;
         }
@@ -112,14 +112,13 @@ impl Simulator<'_> {
         if self.is_karpenters { least.min(possible.of(min_domains)) } else { least }
     }
 
-    /// What the labels of a new node can be for the pod to stand as it should to all others; else the first rule that they
-    /// cannot keep.
+    /// Narrows a new node's requirements to satisfy the pod's inter-pod rules, or returns the first group that fails.
     pub(super) fn narrowed(&self, pod: &Pod, level: &Level, node: &Requirements) -> Result<Requirements, u32> {
         let rules = &self.cluster.topology.rules[pod.shape as usize];
         let mut narrowed = node.clone();
         for number in level.rules.iter().chain(&rules.repelled_by) {
             let (group, &Domains { key, .. }) = self.group(*number);
-            // To kube-scheduler a node that is known to lack the label is near nobody.
+            // For kube-scheduler, a node without the label has no anti-affinity conflicts.
             if group.kind.is_anti_affinity() && *node.of(key) == Requirement::NOTHING {
                 continue;
             }
@@ -136,7 +135,7 @@ impl Simulator<'_> {
         Ok(narrowed)
     }
 
-    /// The values of one label that one rule leaves to a new node.
+    /// Returns the values of a rule's topology key that a new node can have.
     fn values(&self, pod: &Pod, level: &Level, number: u32, node: &Requirements) -> Vec<Name> {
         let names = &self.cluster.names;
         let (group, domains) = self.group(number);
@@ -157,7 +156,7 @@ impl Simulator<'_> {
                 let least = self.least(level, number);
                 let skew = |value: &Name| counts.of(*value) + i32::from(counts_itself) - least;
                 known.retain(|value| skew(value) <= max_skew);
-                // The emptiest one, so that the next pod finds it even.
+                // Choose the domain with the fewest pods to keep the spread even.
                 let best = known.into_iter().min_by_key(|value| (counts.of(*value), names.text(*value)));
                 best.into_iter().collect()
             }

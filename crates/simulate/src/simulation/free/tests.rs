@@ -8,7 +8,7 @@ proptest! {
     #![proptest_config(crate::testing::runner(256))]
 
     #[test]
-    fn the_first_node_is_the_one_that_asking_each_would_find(
+    fn first_fit_matches_linear_search(
         free in vec((0_i64..20, 0_i64..20), 1..200),
         pods in vec((0_i64..20, 0_i64..20, 0_usize..200, any::<bool>()), 1..60),
     ) {
