@@ -1,7 +1,7 @@
-//! What `consolidation.mode: Advise` costs a cluster of 500 nodes in 9 pools, on the real control plane: writes at rest, and the
-//! time in which an eviction is held. `cargo xtask bench advise` runs it.
+//! Measures the overhead of `consolidation.mode: Advise` on a real control plane with 500 nodes in 9 pools: writes while
+//! idle, and the latency of a held eviction. Run it with `cargo xtask bench advise`.
 
-#![allow(dead_code, reason = "the table is that of all benchmarks, and not every word is needed here")]
+#![allow(dead_code, reason = "the table module is shared with the other benchmarks")]
 
 #[path = "../../benches/figures/table.rs"]
 mod table;
@@ -24,24 +24,25 @@ const POOLS: usize = 9;
 const PODS_PER_NODE: usize = 6;
 const SOON: Duration = Duration::from_mins(3);
 
-/// Longer than the pause between two plans is by default.
+/// Longer than the default interval between plans.
 const REST: Duration = Duration::from_secs(70);
 
-/// Each mode has so many turns, in alternation, so that a drift of the machine meets both.
+/// Rounds per mode. The modes alternate, so that a change in machine speed affects both.
 const TURNS: usize = 3;
 
-/// Evictions in a turn, and the time between two.
+/// The number of evictions per round, and the interval between them.
 const EVICTIONS: (u32, Duration) = (1000, Duration::from_millis(15));
 
-/// What two measurements of the same mode differ by.
+/// The ratio by which two measurements of the same mode can differ.
 const NOISE: f64 = 1.1;
 
-/// A plan each second, sixty times as often as by default. No standby entry: its wait would hide any difference.
+/// Plans every second, 60 times as often as the default. Disables the standby webhook entry, whose delay would hide any
+/// difference.
 fn values(mode: &str) -> Value {
     json!({"consolidation": {"mode": mode, "interval": "1s"}, "admission": {"eviction": {"standby": "Never"}}})
 }
 
-/// Nodes that are half full.
+/// Creates half-full nodes.
 async fn fill(ns: &Namespace) -> anyhow::Result<()> {
     let (nodes, pods) = (&Api::<Node>::all(ns.client()), &ns.api::<Pod>());
     let make = async |number: usize| {
@@ -64,7 +65,7 @@ async fn fill(ns: &Namespace) -> anyhow::Result<()> {
     ns.eventually("all pods run", 3 * SOON, async || {
         let waiting =
             pods.list_metadata(&kube::api::ListParams::default().fields("status.phase!=Running").limit(1)).await?;
-        ensure!(waiting.items.is_empty(), "some do not");
+        ensure!(waiting.items.is_empty(), "some pods are not running");
         Ok(())
     })
     .await
@@ -74,7 +75,7 @@ async fn plans(belay: &Belay) -> anyhow::Result<f64> {
     metrics::sum(&belay.metrics(&belay.leader().await?).await?, "belay_plans_total", "")
 }
 
-/// Milliseconds until the API server has answered, while a node changes twice a second.
+/// Measures the latency of held evictions in milliseconds, while a node changes twice per second.
 async fn held(ns: &Namespace, victim: &str) -> anyhow::Result<Vec<f64>> {
     let (pods, nodes) = (ns.api::<Pod>(), Api::<Node>::all(ns.client()));
     let (mut times, mut ticks) = (Vec::new(), tokio::time::interval(EVICTIONS.1));
@@ -102,10 +103,10 @@ async fn measure(ns: &Namespace) -> anyhow::Result<Table> {
     web.available(SOON).await?;
     let victim = web.only_pod().await?;
     ns.apply(&policy("web", "readinessDeadlineSeconds: 3600")).await?;
-    // Its replacement has no node, so it is held to the end.
+    // The replacement pod cannot be scheduled, so the hold lasts for the whole benchmark.
     ns.cordon(&victim.node).await?;
     fill(ns).await?;
-    ns.eventually("the plan is that of all nodes", SOON, async || {
+    ns.eventually("the plan covers all nodes", SOON, async || {
         let status = &ns.get("consolidationplan", "cluster").await?["status"];
         ensure!(status["exhausted"] == true && status["total"]["nodes"].as_u64() > Some(100), "{}", status["total"]);
         Ok(())
@@ -124,7 +125,7 @@ async fn measure(ns: &Namespace) -> anyhow::Result<Table> {
     let before = writes()?;
     tokio::time::sleep(REST).await;
     let what =
-        format!("Advise on {NODES} nodes in {POOLS} pools at rest, writes in {} s but for the Lease", REST.as_secs());
+        format!("Advise on {NODES} idle nodes in {POOLS} pools: writes in {} s, excluding the Lease", REST.as_secs());
     table.at_most(&what, (writes()? - before) as f64, 0.0, "writes");
 
     let (mut off, mut advise, mut planned) = (Vec::new(), Vec::new(), 0.0);
@@ -133,7 +134,7 @@ async fn measure(ns: &Namespace) -> anyhow::Result<Table> {
             belay.upgrade(values(mode)).await?;
             belay.whole(SOON).await?;
             belay.held_by_all(ns, &victim.name, SOON).await?;
-            ns.eventually("the first plan is made", SOON, async || {
+            ns.eventually("the first plan is computed", SOON, async || {
                 ensure!(mode == "Off" || plans(&belay).await? > 0.0);
                 Ok(())
             })
@@ -144,10 +145,10 @@ async fn measure(ns: &Namespace) -> anyhow::Result<Table> {
         }
     }
     let (off, advise) = (Times::from(off), Times::from(advise));
-    for (percentile, name) in [(50, "median"), (99, "99 of 100")] {
+    for (percentile, name) in [(50, "median"), (99, "p99")] {
         let (without, with) = (off.percentile(percentile), advise.percentile(percentile));
         let what = format!(
-            "an eviction is held, through the API server, {name}: {with:.2} ms beside {planned} plans, {without:.2} ms with the mode Off"
+            "hold an eviction via the API server, {name}: {with:.2} ms during {planned} plans; mode Off: {without:.2} ms"
         );
         table.at_most(&what, with / without, NOISE, "times as long");
     }

@@ -1,4 +1,4 @@
-//! Asking the program `removal-order`.
+//! A client for the Go oracle `removal-order`.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::Stdio;
@@ -9,7 +9,7 @@ use belay_test_programs::{self as programs, process};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// A pod, as the program reads it.
+/// A pod in the oracle's input format.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Pod {
@@ -26,7 +26,7 @@ pub(crate) struct Pod {
 }
 
 impl Pod {
-    /// The pod with this text as its annotation.
+    /// Converts a pod, with `cost` as its deletion cost annotation.
     pub(crate) fn of(pod: &CostPod, cost: Option<String>) -> Self {
         let (ready, ready_since) = match pod.readiness {
             Readiness::Ready(since) => (true, since),
@@ -67,16 +67,16 @@ impl Question {
     }
 }
 
-/// What Kubernetes says.
+/// The ReplicaSet controller's removal order.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Answer {
-    /// The active pods in the order in which its sort puts them, as places.
+    /// The indexes of the active pods, in removal order.
     pub(crate) order: Vec<usize>,
     before: Vec<String>,
 }
 
 impl Answer {
-    /// Whether its sort takes one active pod before another, where `active` are their places in ascending order.
+    /// Returns whether pod `one` is removed before pod `other`. `active` has the active pods' indexes in ascending order.
     pub(crate) fn goes_before(&self, active: &[usize], one: usize, other: usize) -> bool {
         let number = |place: usize| active.binary_search(&place).expect("only active pods are compared");
         self.before[number(one)].as_bytes()[number(other)] == b'1'
@@ -87,7 +87,7 @@ fn nanoseconds(at: Timestamp) -> i64 {
     i64::try_from(at.as_nanosecond()).expect("the time is within three centuries of 1970")
 }
 
-/// Asks all questions in one run of the program.
+/// Sends all questions to one run of the oracle.
 pub(crate) fn kubernetes(questions: &[Question]) -> Vec<Answer> {
     let program = programs::removal_order().expect("the oracle can be built");
     let mut child = process::guarded(&program)
@@ -95,10 +95,10 @@ pub(crate) fn kubernetes(questions: &[Question]) -> Vec<Answer> {
         .stdout(Stdio::piped())
         .spawn()
         .expect("the oracle can be started");
-    let mut input = child.stdin.take().expect("its input is ours");
-    let output = BufReader::new(child.stdout.take().expect("its output is ours"));
+    let mut input = child.stdin.take().expect("stdin is piped");
+    let output = BufReader::new(child.stdout.take().expect("stdout is piped"));
     let answers: Vec<Answer> = std::thread::scope(|scope| {
-        // From a thread of its own, or both would wait for the other to read.
+        // Write from a separate thread, or both processes could block on full pipes.
         scope.spawn(move || {
             for question in questions {
                 let mut line = serde_json::to_vec(question).expect("a question is JSON");
@@ -108,7 +108,7 @@ pub(crate) fn kubernetes(questions: &[Question]) -> Vec<Answer> {
         });
         output.lines().map(|line| serde_json::from_str(&line.expect("an answer")).expect("an answer is JSON")).collect()
     });
-    assert!(child.wait().expect("the oracle ends").success(), "the oracle failed");
+    assert!(child.wait().expect("the oracle exits").success(), "the oracle failed");
     assert_eq!(answers.len(), questions.len());
     answers
 }

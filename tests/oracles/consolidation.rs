@@ -1,4 +1,4 @@
-//! Whether the program `consolidation` answers as Karpenter's own tests say that Karpenter does
+//! Checks that the Go oracle `consolidation` behaves as Karpenter's own tests expect
 //! (`pkg/controllers/disruption/consolidation_test.go` of Karpenter 1.15).
 
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use crate::chance::chance;
 use belay_oracles::karpenter::{Answer, Candidate, Command, Karpenter, Measured};
 use belay_oracles::snapshots::{Recipe, Snapshot, grid};
 
-/// Two equal nodes with little on them. As one may go at a time, it is the one with fewer pods, and the other takes them.
+/// Returns two identical, lightly loaded nodes. Only one can be removed at a time, so the one with fewer pods is chosen.
 fn pair() -> Snapshot {
     let mut snapshot = Snapshot::empty();
     snapshot.add_pool("general")["spec"]["disruption"]["budgets"] = json!([{"nodes": "1"}]);
@@ -29,7 +29,7 @@ fn pool(snapshot: &mut Snapshot) -> &mut Value {
     snapshot.the("NodePool", "general")
 }
 
-/// A budget that lets no pod go.
+/// Returns a PodDisruptionBudget that allows no disruptions.
 fn budget(name: &str, namespace: &str) -> Value {
     json!({
         "apiVersion": "policy/v1",
@@ -51,7 +51,7 @@ fn do_not_disrupt(snapshot: &mut Snapshot, value: &str) {
     pod(snapshot)["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] = value.into();
 }
 
-/// That no two pods of the Deployment are on one node.
+/// Returns an anti-affinity term that keeps the Deployment's pods on different nodes.
 pub(crate) fn apart() -> Value {
     json!({"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": "kubernetes.io/hostname"})
 }
@@ -69,15 +69,15 @@ pub(crate) fn in_words(command: Option<&Command>) -> String {
     if by.is_empty() { format!("delete {nodes}") } else { format!("replace {nodes} by {by}") }
 }
 
-/// What changes about the [`pair`], and what Karpenter does then.
+/// A label, a change to [`pair`], and Karpenter's expected decision.
 type Case = (&'static str, fn(&mut Snapshot), &'static str);
 
 const CASES: &[Case] = &[
-    ("nothing", |_| {}, "delete node-a"),
-    ("a budget without disruptions", |s| protect(s, &[budget("web", "shop")]), "delete node-b"),
-    ("one of another namespace", |s| protect(s, &[budget("web", "other")]), "delete node-a"),
+    ("no change", |_| {}, "delete node-a"),
+    ("a PDB with no disruptions allowed", |s| protect(s, &[budget("web", "shop")]), "delete node-b"),
+    ("a PDB in another namespace", |s| protect(s, &[budget("web", "other")]), "delete node-a"),
     (
-        "one that lets unready pods go",
+        "a PDB that allows evicting unready pods",
         |s| {
             let mut budget = budget("web", "shop");
             budget["spec"]["unhealthyPodEvictionPolicy"] = "AlwaysAllow".into();
@@ -87,7 +87,7 @@ const CASES: &[Case] = &[
         "delete node-a",
     ),
     (
-        "two budgets with disruptions left",
+        "two PDBs that allow disruptions",
         |s| {
             let [mut one, mut other] = [budget("one", "shop"), budget("other", "shop")];
             one["status"]["disruptionsAllowed"] = 1.into();
@@ -96,12 +96,12 @@ const CASES: &[Case] = &[
         },
         "delete node-b",
     ),
-    ("a pod that must not be disrupted", |s| do_not_disrupt(s, "true"), "delete node-b"),
-    ("one that must not for longer than it runs", |s| do_not_disrupt(s, "11h"), "delete node-b"),
-    ("one that must not for as long as it runs", |s| do_not_disrupt(s, "10h"), "delete node-a"),
-    ("one whose annotation means nothing", |s| do_not_disrupt(s, "yes"), "delete node-a"),
+    ("a do-not-disrupt pod", |s| do_not_disrupt(s, "true"), "delete node-b"),
+    ("do-not-disrupt for longer than the pod's age", |s| do_not_disrupt(s, "11h"), "delete node-b"),
+    ("do-not-disrupt for exactly the pod's age", |s| do_not_disrupt(s, "10h"), "delete node-a"),
+    ("an invalid do-not-disrupt value", |s| do_not_disrupt(s, "yes"), "delete node-a"),
     (
-        "a node that must not be disrupted",
+        "a do-not-disrupt node",
         |s| s.the("Node", "node-a")["metadata"]["annotations"]["karpenter.sh/do-not-disrupt"] = "true".into(),
         "delete node-b",
     ),
@@ -111,7 +111,7 @@ const CASES: &[Case] = &[
         "nothing",
     ),
     (
-        "a destination to which pods came a moment ago",
+        "a destination with a recent pod event",
         |s| {
             pool(s)["spec"]["disruption"]["consolidateAfter"] = "1m".into();
             s.the("NodeClaim", "general-node-b")["status"]["lastPodEventTime"] = "2026-12-24T11:59:30Z".into();
@@ -124,18 +124,18 @@ const CASES: &[Case] = &[
         "nothing",
     ),
     (
-        "one of which only empty nodes may go",
+        "a pool with the WhenEmpty policy",
         |s| pool(s)["spec"]["disruption"]["consolidationPolicy"] = "WhenEmpty".into(),
         "nothing",
     ),
     ("a static pool", |s| pool(s)["spec"]["replicas"] = 2.into(), "nothing"),
     (
-        "a pool of which no node may go",
+        "a pool with a disruption budget of 0",
         |s| pool(s)["spec"]["disruption"]["budgets"][0]["nodes"] = "0".into(),
         "nothing",
     ),
     (
-        "a pod that is pending and stays so",
+        "an unschedulable pending pod",
         |s| {
             let pending = s.add_pod("large", 0, "", 900_000);
             pending["status"] = json!({"phase": "Pending", "conditions": [
@@ -145,16 +145,16 @@ const CASES: &[Case] = &[
         "delete node-a",
     ),
     (
-        "a pod that must not be with others",
+        "required pod anti-affinity",
         |s| {
             pod(s)["spec"]["affinity"] =
                 json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [apart()]}});
         },
         "replace node-a by c.2 m.2 r.2 c.4",
     ),
-    ("a pod that would rather not be with others", prefer_apart, "replace node-a by c.2 m.2 r.2 c.4"),
+    ("preferred pod anti-affinity", prefer_apart, "replace node-a by c.2 m.2 r.2 c.4"),
     (
-        "the same, where nobody asks for preferences",
+        "preferred pod anti-affinity, with preferences ignored",
         |s| {
             prefer_apart(s);
             s.preferences = "Ignore";
@@ -162,7 +162,7 @@ const CASES: &[Case] = &[
         "delete node-a",
     ),
     (
-        "a machine that could replace it, but is not to be had",
+        "an unavailable instance type",
         |s| {
             prefer_apart(s);
             for offering in s.instance_types[0]["offerings"].as_array_mut().expect("a list") {
@@ -172,7 +172,7 @@ const CASES: &[Case] = &[
         "replace node-a by m.2 r.2 c.4",
     ),
     (
-        "spot machines",
+        "spot instances",
         |s| {
             prefer_apart(s);
             pool(s)["spec"]["template"]["spec"]["requirements"][0]["values"] = json!(["spot"]);
@@ -182,18 +182,18 @@ const CASES: &[Case] = &[
                 }
             }
         },
-        // Spot is not replaced by spot. The other node goes, whose pods have no wish.
+        // Spot-to-spot replacement is disabled. The other node is removed, because its pods have no preferences.
         "delete node-b",
     ),
     (
-        "more than one may go",
+        "a disruption budget of 2",
         |s| pool(s)["spec"]["disruption"]["budgets"][0]["nodes"] = "2".into(),
-        // Not by one as large as they are: then one of them might as well stay.
+        // The nodes' own instance type is excluded, because keeping one of them would be equivalent.
         "replace node-a node-b by c.2 m.2 r.2 c.4",
     ),
     (
         "a local volume",
-        // Karpenter takes no notice of where it is.
+        // Karpenter ignores a local volume's hostname affinity.
         |s| {
             pod(s)["spec"]["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
             s.add(json!({
@@ -244,7 +244,7 @@ fn candidates_with_the_same_ratio_are_told_in_the_order_of_their_names() {
     let Answer { candidates, .. } = Karpenter::start().decide(&snapshot, 1);
     assert_eq!(candidates.len(), 40);
     assert!(candidates.is_sorted_by(|one, next| one.name < next.name), "{candidates:?}");
-    // A node costs as much as a pod.
+    // The node adds as much disruption cost as one pod.
     let told = |one: &Candidate| (one.price, one.disruption_cost, one.savings_ratio);
     assert!(candidates.iter().all(|one| told(one) == (0.2484, 2.0, 0.1242)), "{candidates:?}");
 }
@@ -252,7 +252,7 @@ fn candidates_with_the_same_ratio_are_told_in_the_order_of_their_names() {
 #[test]
 fn a_decision_on_a_grid_is_measured() {
     let Measured { multi, single, command } = Karpenter::start().measure(&grid(10, 10, 3), 3);
-    println!("10 nodes: {multi:?} for several nodes, {single:?} for one");
+    println!("10 nodes: multi-node {multi:?}, single-node {single:?}");
     assert!(command.is_some() && !multi.is_zero() && !single.is_zero());
 }
 

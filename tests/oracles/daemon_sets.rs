@@ -1,4 +1,4 @@
-//! Which nodes get a DaemonSet's pod, held against its controller: the program `daemon-placement`.
+//! Compares Belay's DaemonSet pod placement with the DaemonSet controller, through the Go oracle `daemon-placement`.
 
 use belay_simulate::fit::{FitQuery, fit};
 use belay_simulate::objects::{DaemonSet, Node};
@@ -95,14 +95,14 @@ fn builder(nodes: &[Value]) -> Builder {
     builder
 }
 
-/// Asks about generated cases until both disagree; each answer has to occur often.
+/// Runs `compare` on generated cases, and checks that both outcomes (pod and no pod) are frequent.
 fn agree(mut compare: impl FnMut(&mut Upstream, &Value, &[Value]) -> usize) {
     let (mut chance, mut controller) =
         (chance(), Upstream::start(&programs::daemon_placement().expect("it can be built")));
     let wanted = (0..CASES)
         .map(|_| compare(&mut controller, &daemon_set(&mut chance), &NODES.map(|name| node(&mut chance, name))));
     let share = wanted.sum::<usize>() as f64 / (CASES * NODES.len()) as f64;
-    assert!((0.2..0.8).contains(&share), "the controller wants a pod on a share of {share} of the nodes");
+    assert!((0.2..0.8).contains(&share), "unbalanced cases: the share of nodes that get a pod is {share}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Belay's allocator of devices against kube-scheduler's (`k8s.io/dynamic-resource-allocation`).
+//! Compares Belay's device allocator with kube-scheduler's (`k8s.io/dynamic-resource-allocation`).
 
 mod cases;
 mod expressions;
@@ -10,13 +10,13 @@ use serde_json::{Value, json};
 use crate::chance::chance;
 use belay_oracles::allocators::{Case, Kubernetes, Outcome, Placement};
 
-/// How many clusters are generated, unless `BELAY_ORACLE_DEVICES` says it. Each has some ten pods.
+/// The number of generated clusters, unless `BELAY_ORACLE_DEVICES` is set. Each has about ten pods.
 const CASES: usize = 300;
 
-/// How often each feature has to occur in a pod that gets its devices, and in one that does not.
+/// How often each feature must occur, both in pods that get their devices and in pods that do not.
 const ENOUGH: usize = 10;
 
-/// What a claim asks for, by a text in its JSON.
+/// ResourceClaim features, each identified by a substring of the claim's JSON.
 const OF_CLAIMS: [&str; 8] = [
     "\"All\"",
     "adminAccess",
@@ -28,7 +28,7 @@ const OF_CLAIMS: [&str; 8] = [
     "tolerations",
 ];
 
-/// What a cluster has, likewise.
+/// Cluster features, identified in the same way.
 const OF_CLUSTERS: [&str; 16] = [
     "allNodes",
     "allowMultipleAllocations",
@@ -81,16 +81,16 @@ fn pods_get_the_very_devices_that_kube_scheduler_gives_them() {
             }
         }
     }
-    println!("{cases} clusters, their pods: {outcomes:?}; ours of those given up: {outcomes_of_hard:?}");
-    println!("allocated and not: {met:?}");
+    println!("{cases} clusters, pod outcomes: {outcomes:?}; Belay's outcomes if upstream gave up: {outcomes_of_hard:?}");
+    println!("pods per feature [allocated, not allocated]: {met:?}");
     assert_eq!(met.len(), OF_CLAIMS.len() + OF_CLUSTERS.len() + 2 * belay_simulate::devices::Features::GATES.len() + 1);
     for (feature, times) in met {
-        assert!(times.iter().all(|times| *times >= ENOUGH), "{feature} is met too seldom: {times:?}");
+        assert!(times.iter().all(|times| *times >= ENOUGH), "{feature} occurs too rarely: {times:?}");
     }
     assert!(outcomes.get(&Outcome::GivenUp).is_none_or(|pods| pods * 10 < cases), "{outcomes:?}");
 }
 
-/// One node, whose two partitions each take all of one counter, and a pod with these claims.
+/// Returns one node with two partitions that each consume the same whole counter, and a pod with these requests.
 fn partitions(requests: &[Value]) -> Value {
     let all = json!({"memory": {"value": "8"}});
     let devices =
@@ -111,11 +111,12 @@ fn partitions(requests: &[Value]) -> Value {
     })
 }
 
+// Belay differs on purpose: upstream consumes counters for admin access (kubernetes/kubernetes#140729).
 #[test]
 fn admin_access_takes_no_counters_which_it_does_in_kubernetes_140729() {
     let monitor = json!({"deviceClassName": "any", "allocationMode": "All", "adminAccess": true});
     let case = partitions(&[monitor]);
     let outcome = |placements: &[Placement]| (placements[0].outcome, placements[0].devices().count());
     assert_eq!(outcome(&Case::of(&case).place()), (Outcome::Allocated, 2));
-    assert_eq!(outcome(&Kubernetes::start().place(&case).0), (Outcome::Refused, 0), "upstream has mended it");
+    assert_eq!(outcome(&Kubernetes::start().place(&case).0), (Outcome::Refused, 0), "upstream has fixed this");
 }

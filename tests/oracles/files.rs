@@ -1,4 +1,4 @@
-//! Generated clusters on their way through `belay snapshot`.
+//! Checks that generated clusters keep their plans when they pass through `belay snapshot`.
 
 use belay_simulate::plan::{Coverage, PlanOptions, plan};
 use belay_snapshot::Cluster;
@@ -12,17 +12,17 @@ fn status(cluster: &belay_simulate::Cluster) -> Value {
     json!(plan(cluster, &PlanOptions { coverage: Coverage::NodePool, ..PlanOptions::default() }, &mut || true))
 }
 
-/// The plan for what is read of the file that is written of a cluster.
+/// Writes a cluster as a snapshot, reads it back, and returns its plan.
 fn through_a_file(cluster: &Cluster, snapshot: &Snapshot) -> Value {
     let mut file = Vec::new();
-    cluster.write(&mut file).expect("room in memory");
+    cluster.write(&mut file).expect("writing to memory succeeds");
     let mut builder = planned::builder(snapshot);
     let read = Cluster::of_text("snapshot", &*file).expect("a snapshot");
     read.give(&mut |object| builder.take(object)).expect("objects");
     status(&planned::finish(builder, snapshot))
 }
 
-/// Takes sentences out, and puts for each name the number of its first appearance.
+/// Removes messages, and replaces each name with the index of its first appearance.
 fn without_names(value: &mut Value, key: &str, seen: &mut Vec<String>) {
     match (key, value) {
         ("message" | "diagnosis", value) => *value = Value::Null,

@@ -1,4 +1,4 @@
-//! Whether the program `scheduler-filters` answers as the tests of kube-scheduler's plugins say that they do
+//! Checks that the Go oracle `scheduler-filters` behaves as the tests of kube-scheduler's plugins expect
 //! (`pkg/scheduler/framework/plugins/*/*_test.go` of Kubernetes 1.37).
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::scheduler::{Scheduler, Step, Verdict};
 use belay_oracles::snapshots::Snapshot;
 
-/// Two nodes in two zones with a pod each; `web-0` of `node-a` looks for a new one.
+/// Returns two nodes in two zones with one pod each. The tests reschedule `web-0`, which runs on `node-a`.
 fn cluster() -> Snapshot {
     let mut snapshot = Snapshot::empty();
     for (number, node, zone) in [(0, "node-a", "zone-a"), (1, "node-b", "zone-b")] {
@@ -26,7 +26,7 @@ fn node(snapshot: &mut Snapshot) -> &mut Value {
     snapshot.the("Node", "node-b")
 }
 
-/// Puts a volume under each of these pods: the same one.
+/// Mounts the same volume in each of these pods.
 fn volume(snapshot: &mut Snapshot, pods: &[&str], mode: &str, source: &Value) {
     for pod in pods {
         snapshot.the("Pod", pod)["spec"]["volumes"] =
@@ -56,11 +56,12 @@ fn together(topology_key: &str) -> Value {
     json!([{"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": topology_key}])
 }
 
-/// What changes about the cluster, and which plugins refuse `node-a` and `node-b` then, or both before they are looked at.
+/// A label, a change to the cluster, and the plugins that reject `node-a` and `node-b`. `Err` is a plugin that rejects
+/// the pod before any node is checked.
 type Case = (&'static str, fn(&mut Snapshot), Result<[&'static str; 2], &'static str>);
 
 const CASES: &[Case] = &[
-    ("nothing", |_| {}, Ok(["", ""])),
+    ("no change", |_| {}, Ok(["", ""])),
     ("a cordon", |s| node(s)["spec"]["unschedulable"] = true.into(), Ok(["", "NodeUnschedulable"])),
     (
         "a taint",
@@ -68,7 +69,7 @@ const CASES: &[Case] = &[
         Ok(["", "TaintToleration"]),
     ),
     (
-        "a taint that is no more than a wish",
+        "a PreferNoSchedule taint",
         |s| node(s)["spec"]["taints"] = json!([{"key": "team", "effect": "PreferNoSchedule"}]),
         Ok(["", ""]),
     ),
@@ -78,7 +79,7 @@ const CASES: &[Case] = &[
         Ok(["NodeAffinity", ""]),
     ),
     (
-        "a pod of a DaemonSet, which belongs to a node by its name",
+        "a DaemonSet pod that selects its node by name",
         |s| {
             let field = json!({"key": "metadata.name", "operator": "In", "values": ["node-b"]});
             web(s)["spec"]["affinity"] = json!({"nodeAffinity": {
@@ -88,7 +89,7 @@ const CASES: &[Case] = &[
         Ok(["NodeAffinity", ""]),
     ),
     (
-        "a port of the node that is taken",
+        "a host port conflict",
         |s| {
             for pod in s.of_mut("Pod") {
                 pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80, "hostPort": 80}]);
@@ -97,12 +98,12 @@ const CASES: &[Case] = &[
         Ok(["", "NodePorts"]),
     ),
     (
-        "more than what is left",
+        "insufficient CPU",
         |s| web(s)["spec"]["containers"][0]["resources"]["requests"]["cpu"] = "3500m".into(),
         Ok(["", "NodeResourcesFit"]),
     ),
     (
-        "a taint, and more than what is left",
+        "a taint and insufficient CPU",
         |s| {
             web(s)["spec"]["containers"][0]["resources"]["requests"]["cpu"] = "5".into();
             node(s)["spec"]["taints"] = json!([{"key": "team", "effect": "NoExecute"}]);
@@ -110,7 +111,7 @@ const CASES: &[Case] = &[
         Ok(["NodeResourcesFit", "TaintToleration"]),
     ),
     (
-        "another pod with which it must not be",
+        "the pod's anti-affinity",
         |s| {
             web(s)["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
                 together("kubernetes.io/hostname");
@@ -118,7 +119,7 @@ const CASES: &[Case] = &[
         Ok(["", "InterPodAffinity"]),
     ),
     (
-        "another pod that must not be with it",
+        "another pod's anti-affinity",
         |s| {
             s.the("Pod", "web-1")["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
                 together("kubernetes.io/hostname");
@@ -126,7 +127,7 @@ const CASES: &[Case] = &[
         Ok(["", "InterPodAffinity"]),
     ),
     (
-        "another pod with which it must be",
+        "pod affinity",
         |s| {
             web(s)["spec"]["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
                 together("topology.kubernetes.io/zone");
@@ -134,7 +135,7 @@ const CASES: &[Case] = &[
         Ok(["InterPodAffinity", ""]),
     ),
     (
-        "pods that are to be spread",
+        "a topology spread constraint",
         |s| {
             web(s)["spec"]["topologySpreadConstraints"] = json!([{
                 "topologyKey": "topology.kubernetes.io/zone",
@@ -146,7 +147,7 @@ const CASES: &[Case] = &[
         Ok(["", "PodTopologySpread"]),
     ),
     (
-        "a volume of one node",
+        "a local volume",
         |s| {
             let reachable = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-a"]});
             let affinity = json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [reachable]}]}});
@@ -155,7 +156,7 @@ const CASES: &[Case] = &[
         Ok(["", "VolumeBinding"]),
     ),
     (
-        "a node that takes no further volume",
+        "a node at its volume limit",
         |s| {
             volume(s, &["web-0"], "ReadWriteOnce", &json!({"csi": {"driver": "disk", "volumeHandle": "data"}}));
             s.add(json!({
@@ -168,7 +169,7 @@ const CASES: &[Case] = &[
         Ok(["", "NodeVolumeLimits"]),
     ),
     (
-        "a volume that another pod has for itself",
+        "a ReadWriteOncePod volume in use",
         |s| {
             let disk = json!({"csi": {"driver": "disk", "volumeHandle": "data"}});
             volume(s, &["web-0", "web-1"], "ReadWriteOncePod", &disk);
@@ -176,11 +177,11 @@ const CASES: &[Case] = &[
         Ok(["VolumeRestrictions", "VolumeRestrictions"]),
     ),
     (
-        "a claim that is not there",
+        "a missing PersistentVolumeClaim",
         |s| {
             web(s)["spec"]["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
         },
-        // By the first plugin that looks claims up, not by the one that binds them.
+        // The first plugin that reads the claim rejects the pod, before VolumeBinding runs.
         Err("VolumeRestrictions"),
     ),
     ("a gate", |s| web(s)["spec"]["schedulingGates"] = json!([{"name": "quota"}]), Err("SchedulingGates")),

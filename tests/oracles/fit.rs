@@ -1,4 +1,4 @@
-//! What `fit` says of the nodes that exist, held against kube-scheduler's filters on generated clusters.
+//! Compares `fit` results for existing nodes with kube-scheduler's filters, on generated clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +11,13 @@ use crate::scheduler::{Scheduler, Step, Verdict};
 use belay_oracles::planned;
 use belay_oracles::snapshots::{Recipe, Snapshot, name};
 
-/// As many as are quick; `BELAY_ORACLE_SNAPSHOTS` asks for more.
+/// Limited to keep the test short. `BELAY_ORACLE_SNAPSHOTS` overrides it.
 const SNAPSHOTS: usize = 150;
 
-/// Where Belay counts on what is yet to come, which the filters know nothing of.
+/// Features for which Belay predicts a future state that the filters do not see.
 const OF_THE_FUTURE: [&str; 3] = ["uninitialized node", "deleting node", "daemon sets"];
 
-/// The plugin behind a reason.
+/// Returns the kube-scheduler plugin that corresponds to a reason.
 fn plugin(reason: Reason) -> &'static str {
     match reason {
         Reason::Unschedulable => "NodeUnschedulable",
@@ -33,7 +33,7 @@ fn plugin(reason: Reason) -> &'static str {
     }
 }
 
-/// The cluster without a node, whose pods are pending again and ask for so much CPU, if that is said.
+/// Removes a node and makes its pods pending. If `cpu` is set, it replaces their CPU request.
 fn without_node(snapshot: &Snapshot, node: &str, cpu: Option<&str>) -> (Snapshot, Vec<String>) {
     let (mut snapshot, mut pending) = (snapshot.clone(), Vec::new());
     snapshot
@@ -57,10 +57,10 @@ fn ask(snapshot: &Snapshot, pod: &str) -> PodFit {
     let (namespace, name) = pod.split_once('/').expect("a pod");
     let question = FitQuery { named: vec![(namespace.to_owned(), name.to_owned())], ..FitQuery::default() };
     let report = fit(planned::filled(snapshot), snapshot.now.parse().expect("a time"), Options::default(), question);
-    report.expect("it is there").pods.remove(0)
+    report.expect("the pod exists").pods.remove(0)
 }
 
-/// How both differ, if they do.
+/// Describes how Belay's result differs from kube-scheduler's, if it does.
 fn difference(answer: &PodFit, verdict: &Verdict, nodes: &[String]) -> Option<String> {
     let on = answer.on.as_ref().filter(|node| nodes.contains(node));
     let agree = match (on, &verdict.unschedulable) {
@@ -74,7 +74,7 @@ fn difference(answer: &PodFit, verdict: &Verdict, nodes: &[String]) -> Option<St
             for plugin in verdict.refused.values() {
                 *theirs.entry(if plugin == "VolumeZone" { "VolumeBinding" } else { plugin }).or_insert(0) += 1;
             }
-            // One that can be nowhere yet has no nodes counted.
+            // If the pod cannot be scheduled on any node yet, Belay reports no node counts.
             verdict.refused.len() == nodes.len() && (ours.is_empty() || ours == theirs)
         }
     };
@@ -110,5 +110,5 @@ fn a_pod_is_put_where_no_filter_refuses_it_and_else_each_node_is_counted_for_the
             );
         }
     }
-    assert!(met.len() >= 5, "only {met:?} kept pods off nodes");
+    assert!(met.len() >= 5, "too few rejection reasons occurred: {met:?}");
 }

@@ -1,9 +1,9 @@
-//! What Belay predicts of Kubernetes, held against Kubernetes' own code: small Go programs around its packages.
+//! Compares Belay's predictions with upstream code. The oracles are small Go programs that call upstream packages.
 //!
-//! No cluster runs here. The cases are made by a generator of our own rather than a property test, since all of them
-//! are asked in one run of the program; they are the same every time, and `BELAY_ORACLE_SEED` makes others.
+//! No cluster is needed. Cases come from a custom generator instead of a property test, because all of them are sent
+//! to one run of the oracle. They are deterministic, and `BELAY_ORACLE_SEED` selects other cases.
 
-#![expect(clippy::expect_used, reason = "a helper that cannot go on fails the test that called it")]
+#![expect(clippy::expect_used, reason = "a helper fails its test by panicking")]
 
 mod ask;
 mod chance;

@@ -1,5 +1,5 @@
-//! The situations of Karpenter's own tests of several nodes (`pkg/controllers/disruption/consolidation_test.go` of 1.15),
-//! restated as data and put to both Karpenter and Belay. Those about its 15 seconds of waiting have no place in a plan.
+//! Runs Karpenter's multi-node test cases (`pkg/controllers/disruption/consolidation_test.go` in 1.15) against both
+//! Karpenter and Belay. Cases about the 15-second validation delay are omitted, because they do not apply to a plan.
 
 use belay_simulate::plan::Search;
 use serde_json::json;
@@ -10,23 +10,23 @@ use crate::simulation::status;
 use belay_oracles::karpenter::Karpenter;
 use belay_oracles::snapshots::{Snapshot, ZONE};
 
-/// What it is; type of the nodes, their number, millicores of each one's pod; what else; and what is done.
+/// A label, the nodes (instance type, count, millicores of each node's pod), a change, and the expected decision.
 type Case = (&'static str, (&'static str, usize, usize), fn(&mut Snapshot), &'static str);
 
 const CASES: &[Case] = &[
-    ("three merge into one", ("r.8", 3, 2_000), |_| {}, "replace n0 n1 n2 by c.8 m.8"),
-    ("three spot nodes do", ("r.8", 3, 2_000), |s| spot(s, 3, true), "replace n0 n1 n2 by c.8 m.8"),
-    ("but not without the gate", ("r.8", 3, 2_000), |s| spot(s, 3, false), "delete n0 n1"),
-    ("spot and on demand merge without it", ("r.8", 3, 2_000), |s| spot(s, 1, false), "replace n0 n1 n2 by c.8 m.8"),
-    ("two do not merge into one of their type", ("c.2", 2, 500), |_| {}, "delete n0"),
-    ("nor do two spot nodes", ("c.2", 2, 500), |s| spot(s, 2, true), "delete n0"),
-    ("a budget lets three of ten go", ("r.8", 10, 100), |s| budget(s, "30%"), "delete n0 n1 n2"),
-    ("a budget lets none go", ("r.8", 10, 100), |s| budget(s, "0%"), "nothing"),
-    ("pods keep each other off their nodes", ("c.2", 3, 100), anti_affinity, "nothing"),
+    ("three nodes merge into one", ("r.8", 3, 2_000), |_| {}, "replace n0 n1 n2 by c.8 m.8"),
+    ("three spot nodes merge", ("r.8", 3, 2_000), |s| spot(s, 3, true), "replace n0 n1 n2 by c.8 m.8"),
+    ("spot nodes need the feature gate", ("r.8", 3, 2_000), |s| spot(s, 3, false), "delete n0 n1"),
+    ("mixed capacity types need no gate", ("r.8", 3, 2_000), |s| spot(s, 1, false), "replace n0 n1 n2 by c.8 m.8"),
+    ("two nodes do not merge into the same type", ("c.2", 2, 500), |_| {}, "delete n0"),
+    ("two spot nodes do not merge into the same type", ("c.2", 2, 500), |s| spot(s, 2, true), "delete n0"),
+    ("a disruption budget of 30%", ("r.8", 10, 100), |s| budget(s, "30%"), "delete n0 n1 n2"),
+    ("a disruption budget of 0%", ("r.8", 10, 100), |s| budget(s, "0%"), "nothing"),
+    ("pod anti-affinity", ("c.2", 3, 100), anti_affinity, "nothing"),
     ("pods are spread over zones", ("m.2", 3, 100), spread, "replace n0 by c.2"),
 ];
 
-/// So many of the nodes are spot nodes, and new ones may be.
+/// Makes `count` nodes spot nodes, and allows new spot nodes. `gate` enables spot-to-spot consolidation.
 fn spot(snapshot: &mut Snapshot, count: usize, gate: bool) {
     snapshot.spot_to_spot = gate;
     snapshot.the("NodePool", "general")["spec"]["template"]["spec"]["requirements"][0]["values"] =

@@ -1,4 +1,4 @@
-//! What a plan says, in the words in which Karpenter's decisions are told here.
+//! Converts between a ConsolidationPlan's status and the Karpenter oracle's commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 use belay_oracles::karpenter::{Answer, Command, NEW};
 use belay_oracles::snapshots::{Snapshot, name};
 
-/// Texts of a list.
+/// Returns the strings in a JSON array.
 fn texts(list: &Value) -> Vec<String> {
     list.as_array().into_iter().flatten().filter_map(|text| Some(text.as_str()?.to_owned())).collect()
 }
 
-/// The command of a plan. `savings` is not a number where a price is unknown.
+/// Returns a plan's command. `savings` is NaN if a price is unknown.
 pub(crate) fn command(status: &Value) -> Option<Command> {
     let command = status.get("command").filter(|command| !command.is_null())?;
     let replacement = &command["replacement"];
@@ -33,12 +33,12 @@ pub(crate) fn command(status: &Value) -> Option<Command> {
     })
 }
 
-/// What tells two commands apart: not how equally cheap instance types follow each other.
+/// Describes the first difference between two commands. The order of instance types is ignored.
 pub(crate) fn difference(ours: Option<&Command>, theirs: Option<&Command>) -> Option<String> {
     let (ours, theirs) = match (ours, theirs) {
         (None, None) => return None,
         (Some(ours), Some(theirs)) => (ours, theirs),
-        _ => return Some("only one of them does anything".to_owned()),
+        _ => return Some("only one side has a command".to_owned()),
     };
     let set = |list: &[String]| list.iter().cloned().collect::<BTreeSet<String>>();
     let of = |command: &Command| {
@@ -58,12 +58,12 @@ pub(crate) fn difference(ours: Option<&Command>, theirs: Option<&Command>) -> Op
             return Some(format!("{field}: {value}, not {}", other[field]));
         }
     }
-    // A plan has four decimals.
+    // A plan rounds savings to four decimals.
     let apart = (ours.savings - theirs.savings).abs() > 0.000_051;
     apart.then(|| format!("savings: {}, not {}", ours.savings, theirs.savings))
 }
 
-/// The nodes that a plan does not exclude, of those that Karpenter made.
+/// Returns the Karpenter-managed nodes that a plan does not exclude.
 pub(crate) fn candidates(snapshot: &Snapshot, status: &Value) -> BTreeSet<String> {
     let excluded: BTreeSet<&str> = entries(status, "excluded").filter_map(|entry| entry["node"].as_str()).collect();
     let made: BTreeSet<&str> =
@@ -72,12 +72,12 @@ pub(crate) fn candidates(snapshot: &Snapshot, status: &Value) -> BTreeSet<String
     nodes.filter(|node| made.contains(node) && !excluded.contains(node)).map(str::to_owned).collect()
 }
 
-/// The entries of a list of a plan.
+/// Returns the entries of a list field.
 fn entries<'a>(status: &'a Value, list: &str) -> impl Iterator<Item = &'a Value> {
     status[list].as_array().into_iter().flatten()
 }
 
-/// Counts the reasons that a plan names.
+/// Counts the reasons that a plan reports.
 pub(crate) fn count_reasons(status: &Value, counts: &mut BTreeMap<String, usize>) {
     let obstacles = entries(status, "lanes").flat_map(|lane| entries(lane, "obstacles"));
     for reason in entries(status, "excluded").chain(obstacles).filter_map(|entry| entry["reason"].as_str()) {
@@ -85,7 +85,7 @@ pub(crate) fn count_reasons(status: &Value, counts: &mut BTreeMap<String, usize>
     }
 }
 
-/// The plan of a planner that is Karpenter itself.
+/// Converts Karpenter's decision to a plan status.
 pub(crate) fn of_karpenter(snapshot: &Snapshot, answer: &Answer) -> Value {
     let is_candidate = |node: &str| answer.candidates.iter().any(|candidate| candidate.name == node);
     let excluded: Vec<Value> = snapshot

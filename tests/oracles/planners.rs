@@ -1,4 +1,4 @@
-//! Planners whose faults are known, to see that the referee finds them and nothing else.
+//! Runs planners with known bugs, to check that the referee finds those bugs and reports nothing else.
 
 use std::cell::RefCell;
 
@@ -25,19 +25,19 @@ fn karpenter_itself_is_right_but_for_volumes_that_are_local_or_gone() {
         let has = |name| recipe.features.iter().any(|feature| feature.name == name);
         match referee.judge(&snapshot, &plan::of_karpenter(&snapshot, &answer)) {
             Verdict::Right => {}
-            // It takes no notice of where such a volume is (volumetopology.go of Karpenter 1.15).
+            // Karpenter ignores the location of a local volume (volumetopology.go in Karpenter 1.15).
             Verdict::Refused(why) if why.contains("VolumeBinding") => refused += 1,
-            // Nor of a claim that is gone.
+            // It also ignores a missing PersistentVolumeClaim.
             Verdict::Refused(why) if why.contains("VolumeRestrictions") && has("missing volumes") => refused += 1,
             other => panic!("{other:?}\n{recipe:?}\n{snapshot}"),
         }
     }
-    println!("something could go in {commands} of {SNAPSHOTS}, {refused} times a pod would have stayed pending");
+    println!("{commands} of {SNAPSHOTS} snapshots had a command; {refused} would have left a pod pending");
     assert!(commands * 3 > SNAPSHOTS, "{commands} commands");
     assert!((1..SNAPSHOTS / 10).contains(&refused), "{refused} refused");
 }
 
-/// A feature, and what a planner does to a cluster before it looks that way.
+/// A feature, and a change that hides it from the planner.
 type Fault = (&'static str, fn(&mut Snapshot));
 
 const FAULTS: &[Fault] = &[
@@ -76,15 +76,15 @@ fn a_planner_that_overlooks_something_is_told_by_a_small_cluster_with_it() {
             features.extend(FEATURES.iter().filter(|one| one.name == feature));
             Recipe { seed: chance.number(), features }
         });
-        let found = referee.hold(&planner, recipes.take(200), 1).1.pop().expect("it overlooks something");
+        let found = referee.hold(&planner, recipes.take(200), 1).1.pop().expect("the bug is found");
         let features: Vec<&str> = found.recipe.features.iter().map(|feature| feature.name).collect();
         assert_eq!(features, [feature]);
         assert!(found.snapshot.of("Node").count() <= 5, "{found}");
     }
 }
 
-/// Features that change nothing on their own: Karpenter sees no more in a volume of one node, of one pod or that is gone than in
-/// any other, there are no preferences to be ignored, and pods of StatefulSets that are about to go count like others.
+/// Features that have no effect alone. Karpenter treats local, missing and single-pod volumes like any other volume,
+/// there are no preferences to ignore, and terminating StatefulSet pods count like other pods.
 const QUIET: [&str; 5] =
     ["local volumes", "missing volumes", "preferences ignored", "stateful sets", "volumes of one pod"];
 
@@ -104,5 +104,5 @@ fn each_feature_changes_what_karpenter_does() {
             quiet.push(feature.name);
         }
     }
-    assert!(quiet.is_empty(), "{quiet:?} change nothing");
+    assert!(quiet.is_empty(), "these features have no effect: {quiet:?}");
 }

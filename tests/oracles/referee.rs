@@ -1,8 +1,8 @@
-//! Holding a planner against upstream's own code, snapshot after snapshot.
+//! Checks a planner against upstream code, on many snapshots.
 //!
-//! The planner is asked for the `status` of a ConsolidationPlan, with the coverage `Cluster` and the search `Prefixes`: so it
-//! tries what Karpenter tries. It has to find what Karpenter finds, and kube-scheduler has to take the pods where it moves
-//! them. Where Karpenter would itself leave a pod pending, there is nothing to be held against.
+//! The planner returns the `status` of a ConsolidationPlan with coverage `Cluster` and search `Prefixes`, so it tries the
+//! same node sets as Karpenter. It must find the same command, and kube-scheduler must accept every pod move. If
+//! Karpenter's own command would leave a pod pending, the result is inconclusive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,43 +14,43 @@ use crate::scheduler::{Scheduler, Step};
 use belay_oracles::karpenter::{Answer, Command, Karpenter, NEW};
 use belay_oracles::snapshots::{Recipe, Snapshot, ZONE, name};
 
-/// How often Karpenter decides at first, and where it has not done what the planner would.
+/// How many times Karpenter decides initially, and how many times if none of those decisions match the plan.
 const TRIES: [usize; 2] = [3, 60];
 
 /// A planner: from a snapshot to the `status` of its plan.
 pub(crate) type Planner<'a> = &'a dyn Fn(&Snapshot) -> Value;
 
-/// What came of many snapshots.
+/// Statistics over many snapshots.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) snapshots: usize,
-    /// In how many something could go.
+    /// Snapshots whose plan has a command.
     pub(crate) commands: usize,
-    /// In how many upstream was no measure: Karpenter would have left a pod pending, say.
+    /// Snapshots for which upstream is not a valid reference, for example because Karpenter would leave a pod pending.
     pub(crate) open: usize,
-    /// How often the planner named each reason.
+    /// How often the planner reported each reason.
     pub(crate) reasons: BTreeMap<String, usize>,
     /// How many snapshots had each feature.
     pub(crate) features: BTreeMap<&'static str, usize>,
 }
 
-/// Who knows what is right.
+/// The upstream oracles that judge a plan.
 #[derive(Debug)]
 pub(crate) struct Referee {
     karpenter: Karpenter,
     scheduler: Scheduler,
 }
 
-/// What a plan was found to be.
+/// The result of judging a plan.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Verdict {
-    /// As upstream has it.
+    /// The plan matches upstream.
     Right,
-    /// Upstream is no measure here.
+    /// Upstream is not a valid reference for this snapshot.
     Open,
-    /// kube-scheduler would not put a pod where the plan moves it, and why.
+    /// kube-scheduler rejects one of the plan's moves, for this reason.
     Refused(String),
-    /// Not what Karpenter would do, and why.
+    /// The plan differs from Karpenter's decision, in this way.
     Wrong(String),
 }
 
@@ -100,8 +100,7 @@ impl Referee {
         ))
     }
 
-    /// A move of a command that kube-scheduler would not make, whichever pods come first: neither at once, nor when those
-    /// that are about to stop have stopped.
+    /// Returns a move that kube-scheduler rejects in any pod order, both now and after terminating pods have exited.
     pub(crate) fn refusal(&mut self, snapshot: &Snapshot, command: &Command) -> Option<String> {
         self.refusal_now(snapshot, command)?;
         let is_stopping = |object: &Value| {
@@ -111,11 +110,11 @@ impl Referee {
         self.refusal_now(&snapshot.without(is_stopping), command)
     }
 
-    /// The same at once: a pod that is stopping still keeps others away, which Karpenter overlooks.
+    /// Returns a move that kube-scheduler rejects now. A terminating pod still blocks other pods, which Karpenter ignores.
     pub(crate) fn refusal_now(&mut self, snapshot: &Snapshot, command: &Command) -> Option<String> {
         let mut objects = snapshot.objects.clone();
         objects.extend(snapshot.new_node(NEW, &command.node_pool, &command.instance_types, &command.zones));
-        // What is on nodes that are on their way out moves as well, and counts nowhere.
+        // Pods on deleting nodes also move, and are not counted on any node.
         let leaving = snapshot.of("NodeClaim").filter(|claim| claim["metadata"].get("deletionTimestamp").is_some());
         let leaving = leaving.filter_map(|claim| Some(claim["status"]["nodeName"].as_str()?.to_owned()));
         let gone: Vec<String> = command.nodes.iter().cloned().chain(leaving).collect();
@@ -131,8 +130,8 @@ impl Referee {
             let refused: Vec<Option<&String>> =
                 verdicts.iter().zip(&steps).map(|(one, step)| one.refuses(step)).collect();
             let first = refused.iter().position(Option::is_some)?;
-            refusal = Some(format!("{} refuses {:?}", refused[first].map_or("nobody", |plugin| plugin), steps[first]));
-            // A spread, say, lets pods come by turns: whoever may come now goes first.
+            refusal = Some(format!("{} rejects {:?}", refused[first].map_or("no plugin", |plugin| plugin), steps[first]));
+            // Constraints such as topology spread depend on the order, so move a pod that is schedulable now to the front.
             if let Some(good) = (first..steps.len()).rfind(|&at| refused[at].is_none()) {
                 steps[first..=good].rotate_right(1);
             } else if let Some((other, step)) = self.way(&objects, &gone, &steps[..=first], &others) {
@@ -145,7 +144,8 @@ impl Referee {
         refusal
     }
 
-    /// One of the others of the last step's workload, and where kube-scheduler would rather have it: where fewest of them are.
+    /// Picks a pod in `others` from the last step's workload, and places it as kube-scheduler would prefer: in the zone and
+    /// on the node with the fewest pods of that workload.
     fn way(&mut self, objects: &[Value], gone: &[String], steps: &[Step], others: &[String]) -> Option<(usize, Step)> {
         let (last, before) = steps.split_last()?;
         let pod = |full: &str| objects.iter().find(|object| object["kind"] == "Pod" && path(object) == full);
@@ -170,8 +170,8 @@ impl Referee {
         Some((number, Step { pod: others[number].clone(), to: Some(to.to_owned()) }))
     }
 
-    /// Asks a planner about these snapshots, until it was wrong so often. For each time the smallest cluster is printed for
-    /// which it still is.
+    /// Checks a planner on these recipes, and stops after `patience` disagreements. For each disagreement, prints the
+    /// smallest cluster that reproduces it.
     pub(crate) fn hold(
         &mut self,
         planner: Planner<'_>,
@@ -211,13 +211,13 @@ impl Referee {
             Verdict::Right | Verdict::Open => None,
         };
         let (recipe, snapshot) = recipe.shrink(&mut |snapshot| wrong(snapshot).is_some());
-        let why = wrong(&snapshot).unwrap_or_else(|| "not always: something is left to chance".to_owned());
+        let why = wrong(&snapshot).unwrap_or_else(|| "not reproducible: the result is nondeterministic".to_owned());
         Disagreement { recipe, snapshot, why }
     }
 }
 
-/// Karpenter knows of no node in a zone that no NodePool offers when it looks where a pod is away from those that want
-/// nothing to do with it (`updateInverseAntiAffinity` of `topology.go`), and makes a new one.
+/// Returns whether a Karpenter limitation applies. When it checks inverse anti-affinity, it ignores nodes in zones that
+/// no NodePool offers (`updateInverseAntiAffinity` in `topology.go`), and creates a new node instead.
 fn overlooks_zones(snapshot: &Snapshot) -> bool {
     let keeps_zone = |pod: &Value| {
         let terms = &pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
@@ -239,7 +239,7 @@ fn overlooks_zones(snapshot: &Snapshot) -> bool {
     snapshot.of("Pod").any(keeps_zone) && zones.any(|zone| !snapshot.of("NodePool").any(|pool| offers(pool, zone)))
 }
 
-/// `namespace/name`.
+/// Returns `namespace/name`.
 fn path(object: &Value) -> String {
     format!("{}/{}", object["metadata"]["namespace"].as_str().unwrap_or_default(), name(object))
 }

@@ -1,4 +1,4 @@
-//! The order in which a scale-down takes pods, whatever they look like.
+//! Compares the predicted scale-down order with the ReplicaSet controller's, for arbitrary pods.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,10 +14,10 @@ use crate::chance::chance;
 
 const NOW: Timestamp = Timestamp::constant(1_796_047_200, 123_456_789);
 
-/// How many ReplicaSets are tried.
+/// The number of generated ReplicaSets.
 const CASES: usize = 12_000;
 
-/// Annotations: ours, a user's, and what Kubernetes takes for none.
+/// Deletion cost annotations: Belay's values, users' values, and values that Kubernetes ignores as invalid.
 const COSTS: [&str; 20] = [
     "-2000000000",
     "1048576",
@@ -47,14 +47,14 @@ struct Case {
     related: Vec<CostPod>,
 }
 
-/// A time that others are likely to share, to be near to, or to be of one magnitude with.
+/// Returns a time that is likely to equal other times, be close to them, or share their logarithmic age bucket.
 fn time(chance: &mut Chance) -> Timestamp {
     let age = match chance.below(8) {
         0 => SignedDuration::from_secs(3600),
         1 => SignedDuration::from_secs(3600 + chance.below(3) as i64),
         2 => SignedDuration::from_secs(chance.below(20) as i64),
         3 => SignedDuration::from_secs(chance.below(100_000) as i64),
-        // On both sides of where the magnitude changes: 18 minutes, and 13 days.
+        // Both sides of two bucket boundaries: 18 minutes and 13 days.
         4 => SignedDuration::from_nanos((1 << 40) + chance.below(3) as i64 - 1),
         5 => SignedDuration::from_nanos((1 << 50) + 1_000 * (chance.below(3) as i64 - 1)),
         6 => SignedDuration::from_secs(-60),
@@ -96,7 +96,7 @@ fn pod(chance: &mut Chance, nodes: usize) -> CostPod {
 fn case(chance: &mut Chance) -> Case {
     let nodes = 1 + chance.below(5);
     let count = if chance.one_in(10) { 20 + chance.below(30) } else { 2 + chance.below(12) };
-    // Equal in everything but times is where the sort goes in circles.
+    // The comparison can be cyclic if pods differ only in their timestamps.
     let alike = chance.one_in(3);
     let costs_at_all = !chance.one_in(3);
     let mut pods: Vec<CostPod> = (0..count).map(|_| pod(chance, nodes)).collect();
@@ -115,7 +115,8 @@ fn case(chance: &mut Chance) -> Case {
     Case { pods, costs, related }
 }
 
-/// The finest batches that Kubernetes' own comparison allows: wherever all on one side go before all on the other.
+/// Returns the smallest batches that Kubernetes' comparison allows. A batch ends where all earlier pods sort before all
+/// later pods.
 fn finest(answer: &Answer, active: &[usize]) -> Vec<Vec<usize>> {
     let before = |one: usize, other: usize| answer.goes_before(active, one, other);
     let wins = |one: usize| active.iter().filter(|&&other| before(one, other)).count();
@@ -169,7 +170,7 @@ fn a_removal_order_is_predicted_as_exactly_as_kubernetes_determines_it() {
         }
         assert_eq!(order.next(), None, "case {number}");
         let mut see = |what: &'static str, is_so: bool| *seen.entry(what).or_default() += usize::from(is_so);
-        see("in circles", predicted.iter().any(|batch| batch.len() > 1));
+        see("cyclic", predicted.iter().any(|batch| batch.len() > 1));
         see("determined", predicted.len() > 1 && predicted.iter().all(|batch| batch.len() == 1));
         see("not bound", active.iter().any(|&at| pods[at].node.is_none()));
         see("not ready", active.iter().any(|&at| !pods[at].is_ready()));

@@ -1,4 +1,4 @@
-//! What kube-scheduler's filters say: the program `scheduler-filters`.
+//! A client for the Go oracle `scheduler-filters`, which runs kube-scheduler's filters.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use belay_oracles::upstream::Upstream;
 
-/// A pod that looks for a node, and where it is put then.
+/// A pod to run the filters for, and the node to place it on afterwards.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Step {
     /// `namespace/name`.
@@ -17,18 +17,18 @@ pub(crate) struct Step {
     pub(crate) to: Option<String>,
 }
 
-/// What the filters say of a step.
+/// The filters' result for one step.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub(crate) struct Verdict {
-    /// From nodes to the plugins that refuse them.
+    /// Maps each rejected node to the plugin that rejects it.
     pub(crate) refused: BTreeMap<String, String>,
-    /// The plugin that looks at no node.
+    /// The plugin that rejects the pod before any node is checked.
     #[serde(default)]
     pub(crate) unschedulable: Option<String>,
 }
 
 impl Verdict {
-    /// The plugin that keeps the pod from where the step puts it.
+    /// Returns the plugin that rejects the step's placement, if any.
     pub(crate) fn refuses(&self, step: &Step) -> Option<&String> {
         self.unschedulable.as_ref().or_else(|| self.refused.get(step.to.as_ref()?))
     }
@@ -46,7 +46,7 @@ struct Answer {
     steps: Vec<Verdict>,
 }
 
-/// kube-scheduler, for any number of clusters.
+/// A running oracle that can be queried for any number of clusters.
 #[derive(Debug)]
 pub(crate) struct Scheduler(Upstream);
 
@@ -55,7 +55,7 @@ impl Scheduler {
         Self(Upstream::start(&programs::scheduler_filters().expect("the program can be built")))
     }
 
-    /// Asks for one pod after the other, in a cluster without these nodes.
+    /// Runs the steps in order, in the cluster without the nodes in `without`.
     pub(crate) fn place(&mut self, objects: &[Value], without: &[String], steps: &[Step]) -> Vec<Verdict> {
         let Answer { steps } = self.0.ask(&Question { objects, without, steps });
         steps

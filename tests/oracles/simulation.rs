@@ -1,4 +1,4 @@
-//! Belay's own plans, held against Karpenter and kube-scheduler.
+//! Compares Belay's plans with Karpenter and kube-scheduler.
 
 use std::collections::BTreeSet;
 
@@ -13,20 +13,20 @@ use belay_oracles::karpenter::Karpenter;
 use belay_oracles::planned::cluster;
 use belay_oracles::snapshots::{Recipe, Snapshot};
 
-/// Asks for other numbers of snapshots than usual.
+/// The environment variable that overrides the number of snapshots.
 const SNAPSHOTS: &str = "BELAY_ORACLE_SNAPSHOTS";
 
-/// Reasons that no plan names: what they are about is on no node, or on none that may go.
+/// Reasons that never appear in a plan, because they apply only to pods that are not on a removable node.
 const OF_PENDING_PODS: [Reason; 2] = [Reason::SchedulingGates, Reason::ClaimNotFound];
 
-/// A long run goes on after a disagreement, and ends at so many.
+/// A run continues after a disagreement, up to this many.
 const PATIENCE: usize = 20;
 
 fn snapshots(usual: usize) -> usize {
     std::env::var(SNAPSHOTS).map_or(usual, |count| count.parse().expect("a number"))
 }
 
-/// The plan, and what it does of what Karpenter could: that knows no node groups.
+/// Returns the plan's status. The command is limited to NodePools, because Karpenter does not manage node groups.
 pub(crate) fn status(snapshot: &Snapshot, search: Search) -> Value {
     let cluster = cluster(snapshot);
     let plan = |node_pools| {
@@ -47,13 +47,13 @@ fn a_plan_by_prefixes_is_what_karpenter_does_and_kube_scheduler_takes_its_pods()
     let (tally, disagreements) =
         Referee::start().hold(&|snapshot| status(snapshot, Search::Prefixes), recipes, PATIENCE);
     assert!(disagreements.is_empty(), "{} disagreements, each printed above", disagreements.len());
-    assert!(tally.commands * 3 > tally.snapshots, "something could go in {} of {}", tally.commands, tally.snapshots);
+    assert!(tally.commands * 3 > tally.snapshots, "only {} of {} plans have a command", tally.commands, tally.snapshots);
     let told: BTreeSet<&str> = tally.reasons.keys().map(String::as_str).collect();
     let silent = |reason: &&Reason| {
         !told.contains(reason.as_str()) && !OF_PENDING_PODS.contains(reason) && !reason.is_unpredictable()
     };
     let silent: Vec<&Reason> = Reason::ALL.iter().filter(silent).collect();
-    assert!(silent.is_empty(), "no plan named {silent:?}");
+    assert!(silent.is_empty(), "no plan reported {silent:?}");
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_search_that_goes_on_saves_no_less_than_karpenter() {
         assert_eq!(refusal, None, "{ours:?}\n{recipe:?}\n{snapshot}");
         let Some(theirs) = karpenter.decide(&snapshot, 1).command else { continue };
         let savings = ours.map_or(0.0, |command| command.savings);
-        // Four decimals are written.
+        // A plan rounds savings to four decimals.
         if savings > theirs.savings + 0.000_1 {
             better += 1;
         } else if savings < theirs.savings - 0.000_1 {

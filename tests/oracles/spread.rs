@@ -1,10 +1,12 @@
-//! What Belay promises of spread, on the order in which Kubernetes itself takes pods.
+//! Checks Belay's topology spread guarantee against the ReplicaSet controller's removal order.
 //!
-//! Each case is a ReplicaSet over some zones with a life behind it: it was valued, scaled, bound to nodes that came,
-//! and had nodes change. The last question is in which order Kubernetes would now take its pods. For every prefix, the
-//! skew of each constraint is at most what it was or `maxSkew`. Pods that do not serve go first, whatever their value,
-//! so what it was is what it is once those that have been down for long are gone, and each that is starting may add
-//! one. Where a pod carries somebody else's value, the promise ends with ours.
+//! Each case is a ReplicaSet over several zones with a random history: deletion cost updates, scaling, new nodes and node
+//! changes. The oracle then gives the removal order. After every prefix of that order, each constraint's skew must be at
+//! most its initial skew or `maxSkew`, whichever is larger.
+//!
+//! Kubernetes removes unavailable pods first, regardless of their cost. So the initial skew is measured without pods
+//! that have been down for a long time, and each starting pod can add one. The guarantee ends at the first available pod
+//! whose deletion cost Belay did not set.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +24,7 @@ use crate::chance::chance;
 
 const START: Timestamp = Timestamp::constant(1_796_047_200, 0);
 
-/// How many ReplicaSets are tried.
+/// The number of generated ReplicaSets.
 const CASES: usize = 4_000;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
@@ -94,10 +96,10 @@ impl Case {
 
     fn node(&self, chance: &mut Chance) -> Arc<str> {
         let at = chance.below(self.nodes.len());
-        self.nodes.keys().nth(at).expect("it is one of them").clone()
+        self.nodes.keys().nth(at).expect("the index is in range").clone()
     }
 
-    /// A pod on any node, without a value.
+    /// Adds a pod without a deletion cost on a random node.
     fn run(&mut self, chance: &mut Chance) {
         let uid = chance.uid();
         let pod = CostPod {
@@ -121,15 +123,15 @@ impl Case {
         self.pods.push(pod);
     }
 
-    /// A pod that is bound while the webhook answers.
+    /// Adds a pod that gets its deletion cost from the binding webhook.
     fn bind(&mut self, chance: &mut Chance) {
         let looked = self.look();
         self.run(chance);
-        let coming = self.pods.pop().expect("it was just made");
+        let coming = self.pods.pop().expect("a pod was just added");
         let context =
             ValueContext { nodes: &self.nodes, ranking: &looked.ranking, options: &self.options, now: self.now };
         let siblings: Vec<&CostPod> = self.pods.iter().collect();
-        let node = coming.node.clone().expect("it was put on a node");
+        let node = coming.node.clone().expect("the pod has a node");
         let unbound = CostPod { node: None, ..coming.clone() };
         let value = at_bind(&self.set, &siblings, &unbound, &node, &context);
         self.pods.push(CostPod { cost_owner: value.map_or(CostOwner::Absent, CostOwner::Ours), ..coming });
@@ -140,7 +142,7 @@ impl Case {
         pass(&Input { nodes: &self.nodes, pods: &self.pods, sets, options: &self.options, now: self.now })
     }
 
-    /// One pass, and its writes performed.
+    /// Runs one pass and applies its writes.
     fn pass(&mut self) {
         let looked = self.look();
         for at in looked.writes {
@@ -159,13 +161,13 @@ impl Case {
         self.pods.retain(|_| places.next().is_some_and(|at| !gone.contains(&at)));
     }
 
-    /// Something happens, and the controller looks.
+    /// Applies a random event, then runs a pass.
     fn live(&mut self, chance: &mut Chance) {
         self.now += SignedDuration::from_secs(chance.below(400) as i64);
         match chance.below(9) {
             0 => {
                 let name = self.node(chance);
-                let node = self.nodes.get_mut(&name).expect("it is one of them");
+                let node = self.nodes.get_mut(&name).expect("the node exists");
                 match chance.below(3) {
                     0 => node.node.unschedulable = !node.node.unschedulable,
                     1 => node.keep = if node.keep.is_some() { None } else { Some(Keep::DoNotDisrupt) },
@@ -187,7 +189,7 @@ impl Case {
         self.pass();
     }
 
-    /// The last moment: some pods do not serve, some carry a user's value, some are not bound.
+    /// Applies a final change: some pods become unready or unscheduled, or get a user's deletion cost.
     fn bend(&mut self, chance: &mut Chance) {
         let kind = chance.below(6);
         for pod in &mut self.pods {
@@ -223,7 +225,7 @@ impl Case {
         node.topology.get(key).map(|value| &**value)
     }
 
-    /// Holds the promise of one constraint against Kubernetes' order. Returns how many of our values it was tried on.
+    /// Checks the guarantee for one constraint against Kubernetes' order. Returns the number of removals checked.
     fn check(&self, constraint: &Constraint, order: &[usize]) -> Result<usize, String> {
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         for at in order {
@@ -254,7 +256,7 @@ impl Case {
             tried += 1;
             let now = skew(&counts);
             if now > limit {
-                return Err(format!("{now} beyond {limit} after {tried} removals in {order:?}, {constraint:?}"));
+                return Err(format!("skew {now} exceeds {limit} after {tried} removals in {order:?}, {constraint:?}"));
             }
         }
         Ok(tried)
@@ -285,8 +287,8 @@ fn every_prefix_of_kubernetes_own_order_keeps_the_skew() {
             whole += usize::from(valued == answer.order.len() && valued > 1);
         }
     }
-    println!("{tried} removals by our values, {whole} constraints kept down to the last pod");
-    assert!(whole >= CASES / 2 && tried >= CASES * 5, "too little was tried: {tried} removals, {whole} whole orders");
+    println!("{tried} removals checked; {whole} constraints checked down to the last pod");
+    assert!(whole >= CASES / 2 && tried >= CASES * 5, "too little coverage: {tried} removals, {whole} complete orders");
 }
 
 #[test]
@@ -294,17 +296,17 @@ fn without_values_kubernetes_does_not_keep_the_skew() {
     let mut chance = chance();
     let mut cases: Vec<Case> = (0..200).map(|_| Case::new(&mut chance)).collect();
     for pod in cases.iter_mut().flat_map(|case| &mut case.pods) {
-        // To be checked like one of ours, and sorted like none.
+        // The check treats this cost as Belay's, and Kubernetes sorts it like no cost.
         pod.cost_owner = CostOwner::Ours(0);
     }
     let questions: Vec<Question> = cases.iter().map(Case::question).collect();
     let answers = ask::kubernetes(&questions);
     let check = |(case, answer): (&Case, &ask::Answer)| case.check(&over(ZONE, 1, true), &answer.order);
     let broken = cases.iter().zip(&answers).map(check).filter(Result::is_err).count();
-    assert!(broken > 50, "{broken} of 200: then the promise is worth nothing");
+    assert!(broken > 50, "only {broken} of 200 cases violate the skew limit, so the check is too weak");
 }
 
-/// The pod is named and the ReplicaSet shrinks before the controller looks again.
+/// A user gives one pod a low deletion cost, and the ReplicaSet scales down before the controller's next pass.
 #[test]
 fn the_pod_that_somebody_names_is_the_first_in_kubernetes_own_order() {
     let mut chance = chance();

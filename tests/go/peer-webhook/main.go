@@ -1,9 +1,9 @@
-// The webhook that most people would write, which `cargo xtask bench load` measures beside Belay's: controller-runtime's
-// server and decoder, and a handler that gives each pod the affinity that Belay gives a replacement.
+// Command peer-webhook is a typical Go webhook, which `cargo xtask bench load` compares with Belay's. It uses
+// controller-runtime's server and decoder, and adds the node affinity that Belay adds to a replacement pod.
 //
-// It names its patch itself. A defaulter, as kubebuilder scaffolds one, would encode the pod again and compare both.
+// It builds the patch directly. A kubebuilder-style defaulter would re-encode the pod and diff it with the original.
 //
-// Usage: peer-webhook CERTIFICATES PORT. It ends with its standard input.
+// Usage: peer-webhook CERTIFICATES PORT. It exits when its standard input closes.
 package main
 
 import (
@@ -32,7 +32,7 @@ func main() {
 
 func serve(args []string) error {
 	if len(args) != 2 {
-		return fmt.Errorf("expected a folder with tls.crt and tls.key, and a port; got %q", args)
+		return fmt.Errorf("expected a directory with tls.crt and tls.key, and a port; got %q", args)
 	}
 	port, err := strconv.Atoi(args[1])
 	if err != nil {

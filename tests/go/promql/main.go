@@ -1,8 +1,8 @@
-// Command promql holds alerts and dashboards against Prometheus' own code.
+// Command promql checks alerts and dashboards with Prometheus's own code.
 //
-// It reads one request from standard input, as JSON, and writes one answer: what its parsers say of rules and
-// expressions, what each expression asks for, and which alerts fire on given series. Series are written as promtool
-// writes them (`metric{label="value"} 0+1x10`), a sample every step.
+// It reads one JSON request from standard input, and writes one response: parse errors in rules and expressions, the
+// metrics and labels that each expression reads, and the alerts that fire for given series. Series use promtool's
+// notation (`metric{label="value"} 0+1x10`), with one sample per step.
 package main
 
 import (
@@ -30,40 +30,40 @@ import (
 // step is the time between two samples, and between two evaluations of a rule: the chart's default scrape interval.
 const step = 30 * time.Second
 
-// Request is everything that is asked in one run.
+// Request is the input of one run.
 type Request struct {
 	// Rules is a rule file.
 	Rules string `json:"rules"`
-	// Expressions are to be parsed; those of the rules are parsed anyway.
+	// Expressions are parsed in addition to the rules' expressions.
 	Expressions []string `json:"expressions"`
-	// Scenes are series to hold the alerts against.
+	// Scenes are the scenarios in which the alerts are evaluated.
 	Scenes []Scene `json:"scenes"`
 }
 
-// Scene is what Prometheus scraped, from time 0 on.
+// Scene is a set of scraped series, starting at time 0.
 type Scene struct {
 	Series []string `json:"series"`
-	// Minutes is when to look.
+	// Minutes is the time at which firing alerts are reported.
 	Minutes int `json:"minutes"`
 }
 
-// Answer answers each part of the request in its order.
+// Answer has the results in the order of the request.
 type Answer struct {
-	// Wrong is what Prometheus refuses; the rest is empty then.
+	// Wrong lists parse errors. If there are any, no alerts are evaluated.
 	Wrong []string `json:"wrong"`
-	// Asked is what each expression asks for, those of the rules first.
+	// Asked lists the selectors of each expression, starting with the rules' expressions.
 	Asked [][]Selector `json:"asked"`
 	// Firing are the alerts that fire in each scene.
 	Firing [][]Alert `json:"firing"`
 }
 
-// Selector is a metric and the labels of it that an expression reads.
+// Selector is a metric, and the labels that an expression reads from it.
 type Selector struct {
 	Metric string   `json:"metric"`
 	Labels []string `json:"labels"`
 }
 
-// Alert is one that fires, as it would reach a person.
+// Alert is a firing alert, with its templates expanded.
 type Alert struct {
 	Name        string            `json:"name"`
 	Labels      map[string]string `json:"labels"`
@@ -127,8 +127,8 @@ func answer(request Request) (Answer, error) {
 	return answer, nil
 }
 
-// asked lists the selectors of an expression. A label by which an expression groups or matches is read of every metric
-// below it, but for those that only say which of the others count.
+// asked lists the selectors of an expression. A grouping or matching label is attributed to every metric below that
+// operator, except for metrics that only filter others (the right side of `and` or `unless`).
 func asked(expression parser.Expr) []Selector {
 	selectors := []Selector{}
 	parser.Inspect(expression, func(node parser.Node, path []parser.Node) error {
@@ -165,8 +165,8 @@ func asked(expression parser.Expr) []Selector {
 	return selectors
 }
 
-// firing evaluates every alert at every step of a scene. An alert fires when its expression held at each evaluation for
-// as long as its `for` says (see rules/alerting.go, AlertingRule.Eval).
+// firing evaluates every alert at every step of a scene. An alert fires if its expression matched at each evaluation for
+// the duration of its `for` (see rules/alerting.go, AlertingRule.Eval).
 func firing(rules []rulefmt.Rule, scene Scene) ([]Alert, error) {
 	queryable, err := queryable(scene.Series)
 	if err != nil {
@@ -187,7 +187,7 @@ func firing(rules []rulefmt.Rule, scene Scene) ([]Alert, error) {
 			return promql.Vector{{T: scalar.T, F: scalar.V}}, nil
 		}
 		vector, err := result.Vector()
-		// What the query points at is used again once it is closed.
+		// The query's buffers are reused after it is closed.
 		return slices.Clone(vector), err
 	}
 	ctx := context.Background()
@@ -224,7 +224,7 @@ func firing(rules []rulefmt.Rule, scene Scene) ([]Alert, error) {
 	return alerts, nil
 }
 
-// alert is what Prometheus sends of a sample of the rule's expression.
+// alert builds the alert that Prometheus would send for a sample of the rule's expression.
 func alert(ctx context.Context, rule rulefmt.Rule, sample promql.Sample, at time.Time, query template.QueryFunc) (Alert, error) {
 	alert := Alert{Name: rule.Alert, Labels: sample.Metric.DropMetricName().Map(), Annotations: map[string]string{}}
 	data := template.AlertTemplateData(alert.Labels, nil, "", sample)

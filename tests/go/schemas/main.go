@@ -1,8 +1,8 @@
-// Command schemas says whether Kubernetes of one version knows every field of some objects.
+// Command schemas checks that a Kubernetes version knows every field of the given objects.
 //
-// It reads one rendered manifest a line from standard input, as a JSON string of YAML documents, and writes a JSON list for
-// each: the kind and name of every document and what the strict decoder of the API server says to it, which refuses fields
-// that it does not know and keys that stand twice. Which version answers is decided by the go.mod that it is built with.
+// It reads one rendered manifest per line from standard input, as a JSON string of YAML documents. For each, it writes a
+// JSON list with every document's kind, name and result from the API server's strict decoder, which rejects unknown fields
+// and duplicate keys. The go.mod that it is built with selects the Kubernetes version.
 package main
 
 import (
@@ -30,14 +30,14 @@ import (
 	sigsyaml "sigs.k8s.io/yaml"
 )
 
-// Verdict is about one document.
+// Verdict is the result for one document.
 type Verdict struct {
 	APIVersion string `json:"apiVersion"`
 	Kind       string `json:"kind"`
 	Name       string `json:"name"`
 	// Known is whether this version of Kubernetes has such a kind.
 	Known bool `json:"known"`
-	// Error is empty for an object that is decoded without complaint.
+	// Error is empty if the object was decoded successfully.
 	Error string `json:"error"`
 }
 
@@ -89,7 +89,7 @@ func judge(decoder runtime.Decoder, manifest []byte) ([]Verdict, error) {
 			return nil, err
 		}
 		if head.Kind == "" {
-			// Comments alone.
+			// The document contains only comments.
 			continue
 		}
 		verdict := Verdict{APIVersion: head.APIVersion, Kind: head.Kind, Name: head.Name, Known: true}

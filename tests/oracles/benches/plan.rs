@@ -1,6 +1,7 @@
-//! How long a plan takes, beside Karpenter's own code on the same clusters in the same run. `cargo xtask bench plan` runs it.
+//! Compares planning time with Karpenter's code, on the same clusters in the same run. Run it with
+//! `cargo xtask bench plan`.
 
-#![expect(clippy::expect_used, reason = "a measurement that cannot go on says why")]
+#![expect(clippy::expect_used, reason = "a benchmark reports a failure by panicking")]
 
 #[allow(dead_code, reason = "the module is shared with the other benchmarks")]
 #[path = "../../../benches/figures/table.rs"]
@@ -18,13 +19,13 @@ const NODES: [usize; 4] = [10, 50, 100, 500];
 const POOLS: [usize; 3] = [1, 3, 9];
 const PODS_PER_NODE: usize = 10;
 
-/// From so many nodes on Belay has to be a hundred times as fast.
+/// With at least this many nodes, Belay must be 100 times as fast as Karpenter.
 const LARGE: usize = 100;
 
-/// As often as is quick.
+/// Limited to keep the benchmark short.
 const TIMES: usize = 9;
 
-/// Milliseconds of a plan, and how many sets it simulated.
+/// Returns the median planning time in milliseconds, and the number of node sets simulated.
 fn time(cluster: &Cluster, search: Search, times: usize) -> (f64, usize) {
     let options = PlanOptions { search, ..PlanOptions::default() };
     let mut sets = 0;
@@ -40,41 +41,42 @@ fn time(cluster: &Cluster, search: Search, times: usize) -> (f64, usize) {
     (times.percentile(50), sets)
 }
 
-/// Where this process writes a large cluster, and reads it as one that has nothing else in memory.
+/// The environment variable with the path of a large cluster file. A child process reads it, so that its memory use is
+/// measured in isolation.
 const FILE: &str = "BELAY_BENCH_CLUSTER";
 
-/// The most memory that this process ever had, in MiB.
+/// Returns this process's peak resident memory, in MiB.
 fn most_memory() -> f64 {
-    let status = std::fs::read_to_string("/proc/self/status").expect("the kernel tells it");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("it is there");
+    let status = std::fs::read_to_string("/proc/self/status").expect("the process status is readable");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("the status has VmHWM");
     line.trim().trim_end_matches(" kB").parse::<f64>().expect("a number") / 1024.0
 }
 
-/// Reads a cluster as `belay plan --from` does, and plans: milliseconds, sets, and MiB.
+/// Reads a cluster like `belay plan --from`, and plans. Returns milliseconds, node sets and peak MiB.
 fn from_file(file: &std::path::Path) -> (f64, usize, f64) {
-    let read = belay_snapshot::Cluster::read(&[file.to_owned().into()]).expect("a file of our own");
+    let read = belay_snapshot::Cluster::read(&[file.to_owned().into()]).expect("the generated file is valid");
     let mut builder = planned::builder(&grid(1, 1, 1));
-    read.give(&mut |object| builder.take(object)).expect("objects that were read once already");
+    read.give(&mut |object| builder.take(object)).expect("the objects were already parsed once");
     let cluster = builder.finish(grid(1, 1, 1).now.parse().expect("a time"), Options::default());
     let (took, sets) = time(&cluster, Search::Full, 1);
     (took, sets, most_memory())
 }
 
-/// The same in a process of its own.
+/// Runs [`from_file`] on a large cluster in a child process.
 fn from_large_file() -> (f64, usize, f64) {
     let file = std::env::temp_dir().join(format!("belay-bench-{}.json", std::process::id()));
     let list = json!({"apiVersion": "v1", "kind": "List", "items": grid(5_000, PODS_PER_NODE, 50).objects});
-    std::fs::write(&file, list.to_string()).expect("room for it");
-    let program = std::env::current_exe().expect("this program");
-    let output = std::process::Command::new(program).env(FILE, &file).output().expect("it can be started");
-    std::fs::remove_file(&file).expect("it is there");
+    std::fs::write(&file, list.to_string()).expect("the cluster file can be written");
+    let program = std::env::current_exe().expect("the path of this binary");
+    let output = std::process::Command::new(program).env(FILE, &file).output().expect("the child process starts");
+    std::fs::remove_file(&file).expect("the cluster file can be removed");
     serde_json::from_slice(&output.stdout).expect("three numbers")
 }
 
-/// Milliseconds that Karpenter takes to decide.
+/// Returns Karpenter's decision time in milliseconds.
 fn theirs(karpenter: &mut Karpenter, snapshot: &Snapshot) -> f64 {
     let theirs = karpenter.measure(snapshot, if snapshot.of("Node").count() > LARGE { 1 } else { 3 });
-    // It looks at single nodes where several found nothing.
+    // Karpenter tries single-node consolidation only if multi-node consolidation finds nothing.
     let is_multi = theirs.command.is_some_and(|command| command.method == "multi");
     millis(if is_multi { theirs.multi } else { theirs.multi + theirs.single })
 }
@@ -87,7 +89,7 @@ fn main() {
     let mut table = Table::default();
     let (took, sets, memory) = from_large_file();
     table.at_most(&format!("plan 5000 nodes in 50 pools, all {sets} sets, on one core"), took, 5_000.0, "ms");
-    table.at_most("most memory for it, with the file that it was read from", memory, 500.0, "MiB");
+    table.at_most("… peak memory, including reading the input file", memory, 500.0, "MiB");
     let mut karpenter = Karpenter::start();
     for nodes in NODES {
         let mut both = Vec::new();
@@ -100,7 +102,7 @@ fn main() {
                 let (took, sets) = time(&cluster, Search::Full, TIMES);
                 let what = format!("plan {nodes} nodes in {pools} pools, all {sets} sets, on one core");
                 table.at_most(&what, took, 1_000.0, "ms");
-                table.at_most("of that one simulation", took / sets as f64, 1.0, "ms");
+                table.at_most("… per simulation", took / sets as f64, 1.0, "ms");
             }
         }
         let list = |digits: usize, of: &dyn Fn(&(f64, f64)) -> f64| {
@@ -108,7 +110,7 @@ fn main() {
         };
         let (ours, theirs) = (list(2, &|both| both.0), list(0, &|both| both.1));
         let what = format!(
-            "plan {nodes} nodes in {POOLS:?} pools as Karpenter does: {ours} ms; its own code: {theirs} ms; the least ratio"
+            "plan {nodes} nodes in {POOLS:?} pools, prefix search: {ours} ms; Karpenter: {theirs} ms; lowest ratio"
         );
         let least = both.iter().map(|(ours, theirs)| theirs / ours).fold(f64::INFINITY, f64::min);
         if nodes >= LARGE {

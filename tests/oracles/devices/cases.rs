@@ -1,7 +1,7 @@
-//! Small clusters with devices of every sort, and pods that compete for them.
+//! Generates small clusters with every kind of device, and pods that compete for them.
 //!
-//! They are valid objects, and leave out where Belay differs on purpose (`belay_simulate::devices`): no admin access beside
-//! shared counters, and no pool of which a node's own slices say something else than all of them.
+//! The objects are valid. They avoid the cases in which Belay differs on purpose (`belay_simulate::devices`): admin
+//! access together with shared counters, and pools for which one node's ResourceSlices disagree with the whole pool.
 
 use belay_simulate::devices::Features;
 use belay_testing::chance::Chance;
@@ -19,7 +19,7 @@ const SELECTORS: [&str; 7] = [
     "device.attributes[device.driver].firmware.isGreaterThan(semver('1.0.0'))",
 ];
 
-/// It fails on the few devices that do not have the attribute.
+/// A selector that fails on the few devices without the attribute.
 const FAILING: &str = "device.attributes['example.com'].numa == 1";
 
 const ATTRIBUTES: [&str; 7] = [
@@ -32,8 +32,8 @@ const ATTRIBUTES: [&str; 7] = [
     "example.com/mixed",
 ];
 
-/// What this cluster has at all, so that some have little and are seldom refused for it.
-#[expect(clippy::struct_excessive_bools, reason = "each is drawn by itself")]
+/// A generator for one cluster. Features are enabled per cluster, so that simple clusters with few rejections also occur.
+#[expect(clippy::struct_excessive_bools, reason = "each flag is drawn independently")]
 struct Generator<'a> {
     chance: &'a mut Chance,
     nodes: usize,
@@ -42,7 +42,7 @@ struct Generator<'a> {
     taints: bool,
     binding: bool,
     lists: bool,
-    /// Many like devices and large claims, for the limit of 32 results.
+    /// Generates many similar devices and large claims, to test the limit of 32 results.
     is_large: bool,
     slices: Vec<Value>,
     held: Vec<Value>,
@@ -92,7 +92,7 @@ impl Generator<'_> {
         (0..least + self.chance.below(most - least + 1)).map(|place| one(self, place)).collect()
     }
 
-    /// Says of a slice or a device where it can be used.
+    /// Sets the nodes from which a ResourceSlice or a device is accessible.
     fn place(&mut self, object: &mut Value, node: usize) {
         let (key, operator, values) = self.chance.of(&[
             ("rack", "In", &["0"][..]),
@@ -117,7 +117,7 @@ impl Generator<'_> {
 
     fn pool(&mut self, number: usize) {
         let driver = DRIVERS[usize::from(self.chance.one_in(4))];
-        // The last pool has the name of the first, which for another driver is another pool.
+        // The last pool reuses the first pool's name if its driver differs. They are still different pools.
         let is_namesake = number == self.nodes && self.slices[0]["spec"]["driver"] != driver;
         let name = format!("pool-{}", if is_namesake { 7 } else { (number * 3 + 7) % 10 });
         let has_counters = self.counters && !self.chance.one_in(4);
@@ -150,7 +150,7 @@ impl Generator<'_> {
             let sets = [0, 1].map(|set| json!({"name": format!("set-{set}"), "counters": {
                 "cores": {"value": self.chance.of(&["2", "4", "7"])}, "memory": {"value": self.chance.of(&["4Gi", "8Gi"])}}}));
             specs.push(of_pool.clone());
-            specs.last_mut().expect("it is there")["sharedCounters"] = json!(sets);
+            specs.last_mut().expect("a spec was just pushed")["sharedCounters"] = json!(sets);
         }
         let mut count = specs.len();
         match self.chance.below(40) {
@@ -236,7 +236,7 @@ impl Generator<'_> {
         device
     }
 
-    /// Some devices are held by live claims, a few by two.
+    /// Allocates some devices to existing ResourceClaims, and a few to more than one.
     fn hold(&mut self, driver: &str, pool: &str, device: &Value) {
         while self.chance.one_in(8) {
             let mut result = json!({"request": "old", "driver": driver, "pool": pool, "device": device["name"], "adminAccess": self.chance.one_in(4)});
@@ -311,7 +311,7 @@ impl Generator<'_> {
         let mut request = json!({"deviceClassName": class, "allocationMode": "All"});
         if !self.chance.one_in(if self.is_large { 2 } else { 12 }) {
             request["allocationMode"] = "ExactCount".into();
-            // Upstream tries every combination of a count that is not there, so that only such are large as no node has.
+            // Upstream tries every combination for an unsatisfiable count, so the only large count is over the limit of 32.
             request["count"] =
                 self.chance.of(if self.is_large { &[1, 1, 2, 33] } else { &[1, 1, 1, 1, 2, 2, 3] }).into();
         }

@@ -1,4 +1,5 @@
-//! Selectors against Kubernetes' CEL: each of `expressions.txt` on attributes of every type, alone and joined at random.
+//! Compares device selectors with Kubernetes' CEL. Each line of `expressions.txt` is evaluated on attributes of every
+//! type, alone and in random combinations.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use belay_oracles::allocators::Kubernetes;
 /// What `%` stands for in the file.
 const VALUE: &str = "device.attributes['gpu.example.com'].value";
 
-/// How many are joined at random.
+/// The number of random combinations.
 const JOINED: usize = 300;
 
 fn slice() -> Value {
@@ -54,7 +55,8 @@ fn slice() -> Value {
     json!({"driver": "gpu.example.com", "devices": devices.collect::<Vec<_>>()})
 }
 
-/// As [`Kubernetes::evaluate`]. Each device has a node of its own, which is asked for one.
+/// Evaluates with Belay, in the format of [`Kubernetes::evaluate`]. Each device is on a separate node, from which one
+/// device is requested.
 fn ours(expressions: &[String], slice: &Value) -> Vec<String> {
     let whole: ResourceSliceSpec = serde_json::from_value(slice.clone()).expect("a slice");
     let slices = whole.devices.iter().map(|device| {
@@ -90,7 +92,7 @@ fn ours(expressions: &[String], slice: &Value) -> Vec<String> {
 fn selectors_say_what_they_say_in_kubernetes() {
     let mut expressions: Vec<_> =
         include_str!("expressions.txt").lines().map(|line| line.replace('%', VALUE)).collect();
-    // Where Kubernetes looks for a version among constants, it fails in a way that not even `|| true` hides.
+    // If Kubernetes looks for a version in a list of constants, it fails in a way that even `|| true` does not suppress.
     let joinable: Vec<_> = expressions.iter().filter(|one| !one.contains(".value in ")).cloned().collect();
     let mut chance = chance();
     for _ in 0..JOINED {

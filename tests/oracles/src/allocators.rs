@@ -1,4 +1,5 @@
-//! The two allocators, asked the same: pods go one after the other to the first of their nodes that has devices for them.
+//! Runs Belay's and kube-scheduler's device allocators on the same input. Each pod, in order, is placed on the first of
+//! its nodes that has devices for it.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +14,19 @@ use serde_json::{Value, json};
 
 use crate::upstream::Upstream;
 
-/// How many steps upstream may take for a pod, unless the case says it: some hundredths of a second.
+/// The default limit on upstream's search steps per pod. It corresponds to tens of milliseconds.
 const PATIENCE: u32 = 20_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub enum Outcome {
     Allocated,
     Refused,
-    /// With an error, for all nodes.
+    /// Allocation failed with an error that applies to all nodes.
     Aborted,
     GivenUp,
 }
 
-/// What became of a pod.
+/// The result for one pod.
 #[derive(Debug, Deserialize)]
 pub struct Placement {
     pub outcome: Outcome,
@@ -37,7 +38,7 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// For each device its claim, request, driver, pool, name and admin access.
+    /// Returns each device's claim index, request, driver, pool, name and admin access.
     pub fn devices(&self) -> impl Iterator<Item = (usize, [&String; 4], bool)> {
         self.allocations.iter().enumerate().flat_map(|(claim, allocation)| {
             let results = allocation.devices.results.iter();
@@ -54,7 +55,7 @@ impl Placement {
     }
 }
 
-/// The program `device-allocator`.
+/// A client for the Go oracle `device-allocator`.
 pub struct Kubernetes(Upstream);
 
 impl Kubernetes {
@@ -62,7 +63,7 @@ impl Kubernetes {
         Self(Upstream::start(&programs::device_allocator().expect("the program can be built")))
     }
 
-    /// With the seconds of processor time that it took.
+    /// Returns the placements, and the CPU time in seconds.
     pub fn place(&mut self, case: &Value) -> (Vec<Placement>, f64) {
         #[derive(Deserialize)]
         struct Answer {
@@ -77,7 +78,8 @@ impl Kubernetes {
         (answer.pods, answer.seconds)
     }
 
-    /// For each expression `invalid`, or for each device `t`, `f` or `e`; and the seconds of the evaluations.
+    /// Returns one string per expression, and the evaluation time in seconds. The string is `invalid`, or has one letter per
+    /// device: `t` (true), `f` (false) or `e` (error).
     pub fn evaluate(&mut self, expressions: &[String], slice: &Value) -> (Vec<String>, f64) {
         #[derive(Deserialize)]
         struct Answer {
@@ -89,7 +91,7 @@ impl Kubernetes {
     }
 }
 
-/// The question, as Belay reads it.
+/// The oracle's input, parsed into Belay's types.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct Case {
@@ -108,7 +110,7 @@ pub struct Pod {
     claims: Vec<ResourceClaimTemplateSpec>,
 }
 
-/// Belay's allocator on a case.
+/// The state of Belay's allocator for one case.
 pub struct Belay {
     pub catalog: Catalog,
     pub inventory: Inventory,
@@ -154,7 +156,7 @@ impl Case {
         for allocation in &all {
             belay.usage.release(&belay.inventory, allocation);
         }
-        assert_eq!(belay.usage, before, "what is given back is not what was taken");
+        assert_eq!(belay.usage, before, "releasing all allocations did not restore the usage");
         placements
     }
 
@@ -201,7 +203,7 @@ impl Belay {
         Err(Outcome::Refused)
     }
 
-    /// What the nodes that refuse a pod say. Each has to have a whole sentence for it.
+    /// Returns each node's reason for rejecting a pod, and checks that every reason is complete.
     fn explain(&mut self, pod: &Pod) -> String {
         let claims = self.specs(pod);
         let Self { catalog, inventory, usage } = self;

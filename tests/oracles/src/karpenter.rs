@@ -1,4 +1,4 @@
-//! Karpenter's own decisions: the program `consolidation`.
+//! A client for the Go oracle `consolidation`, which runs Karpenter's disruption code.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use crate::snapshots::Snapshot;
 use crate::upstream::Upstream;
 
-/// What is asked.
 #[derive(Debug, Serialize)]
 struct Question<'a> {
     #[serde(flatten)]
@@ -18,26 +17,26 @@ struct Question<'a> {
     repeat: usize,
 }
 
-/// What Karpenter says of a snapshot.
+/// Karpenter's result for a snapshot.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Answer {
-    /// It decides nothing before it knows all nodes, and there is one that it cannot know.
+    /// Karpenter made no decision, because it cannot sync the state of a node.
     pub waits: bool,
-    /// In the order in which it takes them.
+    /// The candidates, in Karpenter's order.
     pub candidates: Vec<Candidate>,
-    /// How many nodes of each pool may go.
+    /// The number of nodes that each NodePool allows to be removed.
     pub budgets: BTreeMap<String, usize>,
-    /// What it does where it takes pools by name.
+    /// The decision if NodePools are tried in name order.
     pub command: Option<Command>,
-    /// All that it could do.
+    /// All possible decisions.
     pub commands: Vec<Option<Command>>,
-    /// Why it leaves nodes alone.
+    /// Karpenter's reason for each node that it does not disrupt.
     pub notes: BTreeMap<String, String>,
     #[serde(default)]
     nanoseconds: BTreeMap<String, u64>,
 }
 
-/// A node that may go.
+/// A node that Karpenter considers for removal.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Candidate {
@@ -56,7 +55,7 @@ pub struct Command {
     /// `delete` or `replace`.
     pub decision: String,
     pub nodes: Vec<String>,
-    /// That of the replacement.
+    /// The replacement node's NodePool.
     #[serde(default)]
     pub node_pool: String,
     #[serde(default)]
@@ -66,14 +65,14 @@ pub struct Command {
     #[serde(default)]
     pub capacity_types: Vec<String>,
     pub savings: f64,
-    /// From pods to nodes, or to [`NEW`].
+    /// Maps each pod to its destination node, or to [`NEW`].
     pub moves: BTreeMap<String, String>,
 }
 
-/// Where a pod moves that goes to the replacement.
+/// The destination of a pod that moves to the replacement node.
 pub const NEW: &str = "(new)";
 
-/// Karpenter, for any number of snapshots.
+/// A running oracle that can be queried for any number of snapshots.
 #[derive(Debug)]
 pub struct Karpenter(Upstream);
 
@@ -82,12 +81,12 @@ impl Karpenter {
         Self(Upstream::start(&programs::consolidation().expect("the program can be built")))
     }
 
-    /// Its decision, made so many times: what it leaves to chance differs from one to the next.
+    /// Decides `tries` times, to collect nondeterministic outcomes.
     pub fn decide(&mut self, snapshot: &Snapshot, tries: usize) -> Answer {
         self.0.ask(&Question { snapshot, tries, repeat: 0 })
     }
 
-    /// What a decision takes, as the median of so many.
+    /// Measures the median decision time over `repeat` runs.
     pub fn measure(&mut self, snapshot: &Snapshot, repeat: usize) -> Measured {
         let Answer { command, nanoseconds, .. } = self.0.ask(&Question { snapshot, tries: 0, repeat });
         let took = |method| Duration::from_nanos(nanoseconds[method]);
@@ -95,12 +94,12 @@ impl Karpenter {
     }
 }
 
-/// What Karpenter took to decide, and what it decided.
+/// Karpenter's decision times, and its decision.
 #[derive(Clone, Debug)]
 pub struct Measured {
     /// Multi-node consolidation.
     pub multi: Duration,
-    /// Single-node consolidation, which it comes to where that finds nothing.
+    /// Single-node consolidation, which Karpenter runs only if multi-node consolidation finds nothing.
     pub single: Duration,
     pub command: Option<Command>,
 }

@@ -1,6 +1,6 @@
 //! Generated clusters, and clients for the Go programs around upstream code. The oracle tests and benchmarks share them.
 
-#![expect(clippy::expect_used, reason = "a helper that cannot go on fails the test that called it")]
+#![expect(clippy::expect_used, reason = "a helper fails its test by panicking")]
 #![allow(
     missing_docs,
     clippy::missing_panics_doc,

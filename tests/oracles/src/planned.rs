@@ -1,4 +1,4 @@
-//! A snapshot as Belay's planner takes it.
+//! Converts a generated snapshot to the input of Belay's planner.
 
 use belay_simulate::objects::Kind;
 use belay_simulate::{Builder, Cluster, Options, Preferences};
@@ -7,7 +7,7 @@ use serde::de::DeserializeSeed as _;
 
 use crate::snapshots::Snapshot;
 
-/// Knows the instance types of a snapshot, and that its cluster is read whole.
+/// Returns a builder with the snapshot's instance types, and with all kinds marked as read.
 pub fn builder(snapshot: &Snapshot) -> Builder {
     let mut builder = Builder::default();
     for kind in Kind::ALL {
@@ -19,23 +19,23 @@ pub fn builder(snapshot: &Snapshot) -> Builder {
     builder
 }
 
-/// The cluster of a snapshot, as the program reads it.
+/// Builds the cluster model of a snapshot.
 pub fn cluster(snapshot: &Snapshot) -> Cluster {
     finish(filled(snapshot), snapshot)
 }
 
-/// Has taken in all objects of a snapshot.
+/// Returns a builder that contains all objects of a snapshot.
 pub fn filled(snapshot: &Snapshot) -> Builder {
     let mut builder = builder(snapshot);
     for object in &snapshot.objects {
         if let Some(kind) = Kind::ALL.iter().find(|kind| object["kind"] == kind.name()) {
-            builder.take(kind.deserialize(object).expect("an object as the API server shows it"));
+            builder.take(kind.deserialize(object).expect("a valid object"));
         }
     }
     builder
 }
 
-/// The cluster at the moment of a snapshot, and by its rules.
+/// Builds the cluster model with the snapshot's time and Karpenter settings.
 pub fn finish(builder: Builder, snapshot: &Snapshot) -> Cluster {
     let options = Options {
         preferences: if snapshot.preferences == "Ignore" { Preferences::Ignore } else { Preferences::Respect },

@@ -1,8 +1,8 @@
-//! Clusters as an API server shows them, the same ones each time.
+//! Generates clusters deterministically, as API objects.
 //!
-//! A snapshot is a plain cluster with room to spare, on which some [features](FEATURES) were put: mostly two or three, so
-//! that what comes of it can be understood, and so that often something can go. Each feature draws from numbers of its
-//! own. So one can be left out and the rest stays as it was, which is how [`Recipe::shrink`] finds the smallest snapshot.
+//! A snapshot is a plain cluster with spare capacity, plus some [features](FEATURES). Most have two or three, so that
+//! results are understandable and nodes can often be removed. Each feature has a separate random stream, so removing one
+//! does not change the others. [`Recipe::shrink`] relies on that to find the smallest snapshot.
 
 mod disruption;
 mod draw;
@@ -23,11 +23,11 @@ use serde_json::Value;
 pub use objects::{ZONE, name};
 pub use plain::grid;
 
-/// What Karpenter and Belay are both asked about.
+/// The input for both Karpenter and Belay.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Snapshot {
-    /// Each with its kind.
+    /// API objects, each with its `kind`.
     pub objects: Vec<Value>,
     /// In the format of Karpenter's kwok provider.
     pub instance_types: Vec<Value>,
@@ -39,7 +39,7 @@ pub struct Snapshot {
     pub spot_to_spot: bool,
 }
 
-/// Something that clusters have.
+/// A named modification of a generated cluster.
 pub struct Feature {
     pub name: &'static str,
     put: fn(&mut Snapshot, &mut Chance),
@@ -51,10 +51,10 @@ impl std::fmt::Debug for Feature {
     }
 }
 
-/// Where nothing new comes, more is in the way than the price of a new node. So many clusters are like this.
+/// The feature that prevents new nodes. It is drawn more often, because it exposes obstacles other than a new node's price.
 const FULL: &str = "no new nodes";
 
-/// All of them, in the order in which they are put on a cluster: what comes late finds what earlier ones made.
+/// All features, in the order in which they are applied. Later features see the changes of earlier ones.
 pub static FEATURES: &[Feature] = &[
     Feature { name: FULL, put: pools::full },
     Feature { name: "node affinity", put: scheduling::node_affinity },
@@ -106,7 +106,7 @@ pub static FEATURES: &[Feature] = &[
     Feature { name: "preferences ignored", put: scheduling::preferences },
 ];
 
-/// How a snapshot is made.
+/// The seed and features from which a snapshot is generated.
 #[derive(Clone, Debug)]
 pub struct Recipe {
     pub seed: u64,
@@ -114,7 +114,7 @@ pub struct Recipe {
 }
 
 impl Recipe {
-    /// A plain cluster with a few features.
+    /// Draws a random seed and a few features.
     pub fn draw(chance: &mut Chance) -> Self {
         let wanted = chance.of(&[0, 1, 2, 2, 2, 3, 3, 3, 5]);
         let mut drawn = vec![false; FEATURES.len()];
@@ -128,7 +128,7 @@ impl Recipe {
         Self { seed: chance.number(), features: features.collect() }
     }
 
-    /// The snapshot: the same one each time.
+    /// Generates the snapshot deterministically.
     pub fn snapshot(&self) -> Snapshot {
         let mut snapshot = plain::cluster(&mut Chance::of_seed(self.seed));
         for feature in &self.features {
@@ -140,12 +140,12 @@ impl Recipe {
 }
 
 impl Snapshot {
-    /// The objects of a kind.
+    /// Returns the objects of a kind.
     pub fn of(&self, kind: &str) -> impl Iterator<Item = &Value> {
         self.objects.iter().filter(move |object| object["kind"] == kind)
     }
 
-    /// The same, to be changed.
+    /// Returns the objects of a kind, mutably.
     pub fn of_mut(&mut self, kind: &str) -> impl Iterator<Item = &mut Value> {
         self.objects.iter_mut().filter(move |object| object["kind"] == kind)
     }

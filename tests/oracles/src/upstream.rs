@@ -1,4 +1,4 @@
-//! Asking the programs that hold upstream's own code: one line of JSON in, one out, as often as wanted.
+//! A client for the Go oracles. Each request and each response is one line of JSON.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
@@ -8,7 +8,7 @@ use belay_test_programs::process;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// A program that runs. It ends with the thread that started it.
+/// A running oracle. It is killed when the thread that started it exits.
 #[derive(Debug)]
 pub struct Upstream {
     child: Child,
@@ -21,19 +21,19 @@ impl Upstream {
         let mut command = process::guarded(program);
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the program can be started");
-        let input = child.stdin.take().expect("its input is ours");
-        let output = BufReader::new(child.stdout.take().expect("its output is ours"));
+        let input = child.stdin.take().expect("stdin is piped");
+        let output = BufReader::new(child.stdout.take().expect("stdout is piped"));
         Self { child, input, output }
     }
 
     pub fn ask<A: DeserializeOwned>(&mut self, question: &impl Serialize) -> A {
         let mut line = serde_json::to_vec(question).expect("a question is JSON");
         line.push(b'\n');
-        self.input.write_all(&line).expect("the program reads its questions");
+        self.input.write_all(&line).expect("the request can be written");
         line.clear();
-        self.output.read_until(b'\n', &mut line).expect("the program answers");
-        assert!(!line.is_empty(), "the program ended: its last words are above");
-        serde_json::from_slice(&line).expect("the answer is the JSON that was agreed on")
+        self.output.read_until(b'\n', &mut line).expect("the response can be read");
+        assert!(!line.is_empty(), "the oracle exited; see its output above");
+        serde_json::from_slice(&line).expect("the response has the expected JSON format")
     }
 }
 

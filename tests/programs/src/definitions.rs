@@ -1,5 +1,4 @@
-//! Definitions of other projects' objects, from their Go modules: `go.sum` pins them as it pins the programs, and nothing
-//! of them is compiled.
+//! Reads other projects' CRDs from their Go modules. `go.sum` pins the modules, and nothing in them is compiled.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -10,12 +9,12 @@ use serde::Deserialize;
 use super::workshop::{GO_MISSING, last_words, version_of};
 use super::{folder, which};
 
-/// A project whose definitions are taken.
+/// A project whose CRDs the tests use.
 pub(super) struct Project {
-    /// The folder of the Go module of ours that names it.
+    /// The directory in `tests/go` whose go.mod requires the module.
     folder: &'static str,
     module: &'static str,
-    /// The files of the definitions that are needed here, within the module.
+    /// The paths of the required CRDs within the module.
     files: &'static [&'static str],
 }
 
@@ -53,7 +52,7 @@ const PROMETHEUS_OPERATOR: Project = Project {
     ],
 };
 
-/// What `go mod download -json` says of a module.
+/// The output of `go mod download -json`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Download {
@@ -63,26 +62,26 @@ struct Download {
     error: String,
 }
 
-/// The CustomResourceDefinition of KEDA's ScaledObjects, as YAML. Blocks; the first time, Go downloads its module.
+/// Returns KEDA's ScaledObject CRD as YAML. The first call blocks while Go downloads the module.
 ///
 /// # Errors
-/// When Go is missing, or the module cannot be had or lacks the file.
+/// Fails if Go is missing, the download fails, or the module lacks the file.
 pub fn scaled_objects() -> anyhow::Result<String> {
     KEDA.definitions()
 }
 
-/// The CustomResourceDefinitions of cert-manager's Certificates and Issuers, as YAML. Blocks as [`scaled_objects`] does.
+/// Returns cert-manager's Certificate and Issuer CRDs as YAML. Blocks like [`scaled_objects`].
 ///
 /// # Errors
-/// As [`scaled_objects`].
+/// See [`scaled_objects`].
 pub fn cert_manager() -> anyhow::Result<String> {
     CERT_MANAGER.definitions()
 }
 
-/// The CustomResourceDefinitions of the Prometheus Operator's monitors and rules, as YAML. Blocks as [`scaled_objects`] does.
+/// Returns the Prometheus Operator's monitor and rule CRDs as YAML. Blocks like [`scaled_objects`].
 ///
 /// # Errors
-/// As [`scaled_objects`].
+/// See [`scaled_objects`].
 pub fn prometheus_operator() -> anyhow::Result<String> {
     PROMETHEUS_OPERATOR.definitions()
 }
@@ -100,7 +99,7 @@ impl Project {
     }
 }
 
-/// The folder of a module of this version, as Go unpacked it.
+/// Downloads `module@version`, and returns its directory.
 fn download(own: &Path, wanted: &str) -> anyhow::Result<PathBuf> {
     let go = which("go").context(GO_MISSING)?;
     let output = Command::new(go)
@@ -109,7 +108,7 @@ fn download(own: &Path, wanted: &str) -> anyhow::Result<PathBuf> {
         .stdin(Stdio::null())
         .output()
         .context("cannot run go")?;
-    // It says what is wrong on standard output, as JSON, and what is wrong with that on standard error.
+    // Go reports module errors as JSON on standard output, and other errors on standard error.
     let Ok(answer) = serde_json::from_slice::<Download>(&output.stdout) else {
         bail!("go mod download {wanted} failed:\n{}", last_words(&output.stderr));
     };

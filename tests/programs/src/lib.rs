@@ -1,11 +1,13 @@
-//! The programs that tests run, built from source once and kept in a cache outside the work tree.
+//! The programs that tests run. They are built from source once, and cached outside the work tree.
 //!
-//! `tests/go/control-plane/go.mod` names those of a test cluster as tool dependencies, so the Go module proxy is the only
-//! place they come from and `go.sum` pins every byte. The programs of `tests/go/oracles`, `tests/go/promql`, `tests/go/schemas`,
-//! `tests/go/karpenter`, `tests/go/descheduler` and `tests/go/peer-webhook` are built in the same way from modules of their own, and for some of them
-//! from source of our own, so what tells one build of them from another is those files; only the tests that run them ask
-//! for them. Of KEDA, cert-manager and the Prometheus Operator only the definitions
-//! are taken, from `tests/go/keda`, `tests/go/cert-manager` and `tests/go/prometheus-operator`.
+//! `tests/go/control-plane/go.mod` lists the test cluster's programs as tool dependencies, so they come only from the Go
+//! module proxy and `go.sum` pins them.
+//!
+//! The programs in `tests/go/oracles`, `promql`, `schemas`, `karpenter`, `descheduler` and `peer-webhook` have separate
+//! modules, and some include Belay's own Go code. They are cached by a hash of their files, and built only for the tests
+//! that run them.
+//!
+//! `tests/go/keda`, `cert-manager` and `prometheus-operator` provide only CRDs.
 
 mod definitions;
 pub mod process;
@@ -20,20 +22,19 @@ use anyhow::Context as _;
 pub use definitions::{cert_manager, prometheus_operator, scaled_objects};
 use workshop::Workshop;
 
-/// Names a folder whose programs are used where present, as the Kubernetes test tooling does.
+/// The environment variable for a directory of prebuilt programs, as in the Kubernetes test tooling.
 const ASSETS: &str = "KUBEBUILDER_ASSETS";
 
-/// Where everything that is built once is kept, when set.
+/// The environment variable that overrides the cache directory.
 const CACHE: &str = "BELAY_CACHE";
 
-/// Where a Go module says which versions it is built of.
 const GO_MOD: &str = "go.mod";
 
-/// A program and where its source is.
+/// A program and its Go package.
 struct Source {
     program: &'static str,
     package: &'static str,
-    /// The module whose version is the program's.
+    /// The module that determines the program's version.
     module: &'static str,
 }
 
@@ -44,7 +45,7 @@ const ARGO_ROLLOUTS: &str = "github.com/argoproj/argo-rollouts";
 const PROMETHEUS: &str = "github.com/prometheus/prometheus";
 const KUBERNETES_API: &str = "k8s.io/api";
 
-/// In this order the most costly build comes first and warms Go's build cache for the rest.
+/// The slowest build is first, and warms Go's build cache for the rest.
 const SOURCES: [Source; 6] = [
     Source { program: "kube-apiserver", package: "k8s.io/kubernetes/cmd/kube-apiserver", module: KUBERNETES },
     Source {
@@ -58,16 +59,16 @@ const SOURCES: [Source; 6] = [
     Source { program: "helm", package: "helm.sh/helm/v4/cmd/helm", module: "helm.sh/helm/v4" },
 ];
 
-/// A program with a Go module of its own, around packages of somebody else.
+/// A program that is built from upstream packages in a dedicated Go module.
 struct Own {
     source: Source,
-    /// The folder of its Go module.
+    /// The module's directory in `tests/go`.
     folder: &'static str,
-    /// The file there that says which versions it is built of.
+    /// The name of the go.mod file to build with.
     go_mod: &'static str,
     /// The time to build it matters more than its speed. Go compiles faster without optimization.
     is_unoptimized: bool,
-    /// The files that it is built from, besides the modules that these pin.
+    /// The program's input files, excluding the modules that they pin.
     files: &'static [&'static str],
 }
 
@@ -190,7 +191,7 @@ static PEER_WEBHOOK: Own = Own {
 /// The source of every program of [`schemas`].
 const SCHEMAS: Source = Source { program: "schemas", package: ".", module: KUBERNETES_API };
 
-/// See [`schemas`]: that of each Kubernetes version, the newest being the control plane's.
+/// See [`schemas`]. There is one per Kubernetes version, and the newest matches the test control plane.
 static ALL_SCHEMAS: [Own; 5] = [
     Own {
         source: SCHEMAS,
@@ -229,103 +230,66 @@ static ALL_SCHEMAS: [Own; 5] = [
     },
 ];
 
-/// The path of the program that answers in which order Kubernetes removes pods, built where it is missing. Blocks, as
-/// [`Programs::ensure`] does.
+/// Returns the path of the oracle for a ReplicaSet's pod removal order. Blocks to build it if necessary.
 ///
 /// # Errors
-/// When Go is missing, the build fails (with the compiler's last words) or the cache cannot be written.
+/// Fails if Go is missing, the build fails or the cache cannot be written.
 pub fn removal_order() -> anyhow::Result<PathBuf> {
     REMOVAL_ORDER.ensure()
 }
 
-/// The path of the program that answers which nodes kube-scheduler refuses a pod, built where it is missing. Blocks, as
-/// [`Programs::ensure`] does.
-///
-/// # Errors
-/// As [`removal_order`].
+/// Returns the path of the oracle for kube-scheduler's filters. Blocks and fails like [`removal_order`].
 pub fn scheduler_filters() -> anyhow::Result<PathBuf> {
     SCHEDULER_FILTERS.ensure()
 }
 
-/// The path of the program that answers on which nodes a DaemonSet's controller wants a pod, built where it is missing.
-/// Blocks, as [`Programs::ensure`] does.
-///
-/// # Errors
-/// As [`removal_order`].
+/// Returns the path of the oracle for DaemonSet pod placement. Blocks and fails like [`removal_order`].
 pub fn daemon_placement() -> anyhow::Result<PathBuf> {
     DAEMON_PLACEMENT.ensure()
 }
 
-/// The path of the program that answers which devices kube-scheduler gives to claims, built where it is missing. Blocks,
-/// as [`Programs::ensure`] does.
-///
-/// # Errors
-/// As [`removal_order`].
+/// Returns the path of the oracle for kube-scheduler's device allocator. Blocks and fails like [`removal_order`].
 pub fn device_allocator() -> anyhow::Result<PathBuf> {
     DEVICE_ALLOCATOR.ensure()
 }
 
-/// The path of Karpenter with its kwok provider, built where it is missing. Blocks, as [`Programs::ensure`] does.
-///
-/// # Errors
-/// As [`removal_order`].
+/// Returns the path of Karpenter with its kwok provider. Blocks and fails like [`removal_order`].
 pub fn karpenter() -> anyhow::Result<PathBuf> {
     KARPENTER_KWOK.ensure()
 }
 
-/// The path of the program that answers which nodes Karpenter would consolidate, built where it is missing. Blocks, as
-/// [`Programs::ensure`] does.
-///
-/// # Errors
-/// As [`removal_order`].
+/// Returns the path of the oracle for Karpenter's consolidation. Blocks and fails like [`removal_order`].
 pub fn consolidation() -> anyhow::Result<PathBuf> {
     CONSOLIDATION.ensure()
 }
 
-/// The path of the descheduler, built where it is missing. Blocks, as [`Programs::ensure`] does.
-///
-/// # Errors
-/// As [`removal_order`].
+/// Returns the path of the descheduler. Blocks and fails like [`removal_order`].
 pub fn descheduler() -> anyhow::Result<PathBuf> {
     THE_DESCHEDULER.ensure()
 }
 
-/// The path of Argo Rollouts' controller, built where it is missing, and its definitions. Blocks, as [`Programs::ensure`] does.
-///
-/// # Errors
-/// As [`removal_order`].
+/// Returns the path of the Argo Rollouts controller, and its CRDs. Blocks and fails like [`removal_order`].
 pub fn argo_rollouts() -> anyhow::Result<(PathBuf, String)> {
     Ok((ROLLOUTS_CONTROLLER.ensure()?, definitions::ROLLOUTS.definitions()?))
 }
 
-/// The path of the program that answers for Prometheus' parsers and its engine, built where it is missing. Blocks, as
-/// [`Programs::ensure`] does.
-///
-/// # Errors
-/// As [`removal_order`].
+/// Returns the path of the oracle for Prometheus's parsers and engine. Blocks and fails like [`removal_order`].
 pub fn promql() -> anyhow::Result<PathBuf> {
     PROMQL.ensure()
 }
 
-/// The path of the webhook on controller-runtime that Belay's is measured beside, built where it is missing. Blocks, as
-/// [`Programs::ensure`] does.
-///
-/// # Errors
-/// As [`removal_order`].
+/// Returns the path of the benchmarks' controller-runtime webhook. Blocks and fails like [`removal_order`].
 pub fn peer_webhook() -> anyhow::Result<PathBuf> {
     PEER_WEBHOOK.ensure()
 }
 
-/// The programs that know the API types of a Kubernetes version, oldest first, each with that version (`v0.33.13`: as the
-/// Go module counts it); built where they are missing. Blocks, as [`Programs::ensure`] does.
-///
-/// # Errors
-/// As [`removal_order`].
+/// Returns the schema checker of each Kubernetes version, oldest first, with its Go module version (such as `v0.33.13`).
+/// Blocks and fails like [`removal_order`].
 pub fn schemas() -> anyhow::Result<Vec<(String, PathBuf)>> {
     ALL_SCHEMAS.iter().map(|own| Ok((own.version()?, own.ensure()?))).collect()
 }
 
-/// Builds or downloads every program and definition that the default test run needs.
+/// Builds or downloads every program and CRD that the default test run needs.
 pub fn ensure_all() -> anyhow::Result<()> {
     Programs::ensure()?;
     let oracles = [&REMOVAL_ORDER, &SCHEDULER_FILTERS, &DEVICE_ALLOCATOR, &DAEMON_PLACEMENT, &CONSOLIDATION];
@@ -344,35 +308,30 @@ impl Own {
         self.workshop()?.own(self)
     }
 
-    /// The version of the module that it is built around.
+    /// Returns the version of the upstream module.
     fn version(&self) -> anyhow::Result<String> {
         self.workshop()?.version_of(self.source.module)
     }
 }
 
-/// The paths of programs that are there and executable.
+/// The paths of a test cluster's executables.
 #[derive(Debug, Clone)]
 pub struct Programs {
-    /// etcd.
     pub etcd: PathBuf,
-    /// The API server.
     pub kube_apiserver: PathBuf,
-    /// The controller-manager.
     pub kube_controller_manager: PathBuf,
-    /// The scheduler.
     pub kube_scheduler: PathBuf,
-    /// kubectl, of the API server's version.
+    /// kubectl, in the same version as the API server.
     pub kubectl: PathBuf,
-    /// Helm.
     pub helm: PathBuf,
 }
 
 impl Programs {
-    /// Finds the programs in `KUBEBUILDER_ASSETS` or the cache and builds those that are missing, which takes minutes
-    /// the first time. Blocks; writes one line per program built to standard error.
+    /// Finds the programs in `KUBEBUILDER_ASSETS` or the cache, and builds any that are missing. The first call blocks for
+    /// minutes, and prints one line per build to standard error.
     ///
     /// # Errors
-    /// When Go is missing, a build fails (with the compiler's last words) or the cache cannot be written.
+    /// Fails if Go is missing, a build fails or the cache cannot be written.
     pub fn ensure() -> anyhow::Result<Self> {
         let assets = std::env::var_os(ASSETS).map(PathBuf::from);
         control_plane()?.ensure(assets.as_deref())
@@ -383,24 +342,24 @@ fn control_plane() -> anyhow::Result<Workshop> {
     Workshop::new(folder("control-plane"), GO_MOD, cache_folder()?.join("programs"), which("go"))
 }
 
-/// `$BELAY_CACHE`, `$XDG_CACHE_HOME/belay` or `~/.cache/belay`.
+/// Returns the cache directory: `$BELAY_CACHE`, `$XDG_CACHE_HOME/belay` or `~/.cache/belay`.
 ///
 /// # Errors
-/// When none of the three is known.
+/// Fails if none of the three variables is set.
 pub fn cache_folder() -> anyhow::Result<PathBuf> {
     let from = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     from(CACHE)
         .or_else(|| from("XDG_CACHE_HOME").map(|folder| folder.join("belay")))
         .or_else(|| from("HOME").map(|folder| folder.join(".cache/belay")))
-        .with_context(|| format!("no place for built programs: set {CACHE} to a folder"))
+        .with_context(|| format!("cannot determine the cache directory; set {CACHE}"))
 }
 
-/// The folder of a Go module.
+/// Returns the directory of a Go module in `tests/go`.
 fn folder(module: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../go").join(module)
 }
 
-/// A program of `PATH`.
+/// Finds a program in `$PATH`.
 pub fn which(program: &str) -> Option<PathBuf> {
     std::env::split_paths(&std::env::var_os("PATH")?).map(|folder| folder.join(program)).find(|path| path.is_file())
 }

@@ -2,13 +2,12 @@
 
 use std::path::Path;
 
-/// What a missing `setpriv` looks like to a person.
-const SETPRIV_MISSING: &str = "setpriv is missing: install the package util-linux (it ties the life of the programs \
-                               that a test starts to the life of the test)";
+const SETPRIV_MISSING: &str = "setpriv is missing: install the package util-linux (setpriv stops the programs that a \
+                               test starts when the test exits)";
 
-/// A command that runs `program` and is killed when the thread that spawned it ends.
+/// Returns a command whose process is killed when the thread that spawned it exits.
 ///
-/// Its own process group keeps a Ctrl-C in the terminal from reaching it before its owner has stopped it in order.
+/// The process gets a separate process group, so that Ctrl-C does not reach it before its owner stops it gracefully.
 pub fn guarded(program: &Path) -> std::process::Command {
     use std::os::unix::process::CommandExt as _;
     let mut command = std::process::Command::new("setpriv");
@@ -16,7 +15,7 @@ pub fn guarded(program: &Path) -> std::process::Command {
     command
 }
 
-/// Turns the error of starting a [`guarded`] command into one line that says what to do.
+/// Converts the error from spawning a [`guarded`] command into an actionable message.
 pub fn explain_spawn_error(error: std::io::Error) -> anyhow::Error {
     if error.kind() == std::io::ErrorKind::NotFound {
         anyhow::anyhow!(SETPRIV_MISSING)

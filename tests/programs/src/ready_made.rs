@@ -1,7 +1,7 @@
-//! A control plane for somebody who wants to see Belay soon: of any version that it runs on, from where it exists ready-made.
+//! Gets a control plane quickly, for example for the demo. Any supported version will do, so prebuilt binaries are preferred.
 //!
-//! In this order: programs that are there, conda-forge's packages, their makers' releases, the source. Tests go on
-//! building the version that they are written for.
+//! The sources are tried in this order: existing binaries, conda-forge, upstream releases, a build from source. Tests
+//! do not use this module, because they need the pinned version.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -12,10 +12,10 @@ use super::workshop::{Workshop, last_words};
 use super::{ASSETS, KUBERNETES, Programs, SOURCES, cache_folder, control_plane, which};
 use crate::process;
 
-/// Those of conda-forge that hold the programs; Belay needs Kubernetes 1.33 and Helm 3.14.
+/// The conda-forge packages with the programs. Belay requires Kubernetes 1.33 and Helm 3.14.
 const PACKAGES: [&str; 4] = ["kubernetes-server>=1.33", "kubernetes-client>=1.33", "etcd", "kubernetes-helm>=3.14"];
 
-/// Where the makers publish.
+/// The base URLs of the upstream releases.
 struct Makers<'a> {
     kubernetes: &'a str,
     etcd: &'a str,
@@ -32,18 +32,18 @@ const MAKERS: Makers<'static> = Makers {
 struct Download {
     program: &'static str,
     url: String,
-    /// Of the file that has its SHA-256: alone, or before its name.
+    /// The URL of the checksum file. It contains either only the SHA-256, or lines of a SHA-256 and a file name.
     sums: String,
-    /// Where the program is in it, if it is an archive.
+    /// The program's path within the download, if that is an archive.
     member: Option<String>,
 }
 
 impl Programs {
-    /// Finds the programs of any control plane, or gets them by the quickest way that works. Blocks; says on standard error
-    /// which way it goes, and why not another.
+    /// Finds the programs of any supported control plane, or installs them in the fastest way that works. Blocks, and
+    /// reports each attempt and failure on standard error.
     ///
     /// # Errors
-    /// As [`Programs::ensure`], where no other way has worked.
+    /// Fails like [`Programs::ensure`] if no prebuilt binaries are available.
     pub fn ready_made() -> anyhow::Result<Self> {
         let (workshop, cache) = (control_plane()?, cache_folder()?);
         let assets = std::env::var_os(ASSETS).map(PathBuf::from);
@@ -86,7 +86,7 @@ fn text(path: &Path) -> anyhow::Result<&str> {
 }
 
 fn install(micromamba: &Path, prefix: &Path) -> anyhow::Result<()> {
-    // What an installation that was cut short has left is no environment to micromamba.
+    // micromamba rejects the directory that an interrupted installation leaves behind.
     if prefix.exists() {
         std::fs::remove_dir_all(prefix).with_context(|| format!("cannot remove {}", prefix.display()))?;
     }
@@ -95,7 +95,7 @@ fn install(micromamba: &Path, prefix: &Path) -> anyhow::Result<()> {
     run(micromamba, &[&create[..], &PACKAGES].concat()).map(drop)
 }
 
-/// The releases of the versions that tests build.
+/// Returns the release downloads for the versions that the tests pin.
 fn downloads(workshop: &Workshop, makers: &Makers<'_>) -> anyhow::Result<Vec<Download>> {
     let arch = match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -125,14 +125,14 @@ fn downloads(workshop: &Workshop, makers: &Makers<'_>) -> anyhow::Result<Vec<Dow
 }
 
 impl Download {
-    /// Puts the program into the folder, whole and checked or not at all.
+    /// Downloads and verifies the program, then moves it into the directory atomically.
     fn fetch(&self, folder: &Path) -> anyhow::Result<()> {
         let path = folder.join(self.program);
         if path.is_file() {
             return Ok(());
         }
         let work = folder.join(format!(".{}.{}", self.program, std::process::id()));
-        std::fs::create_dir_all(&work).with_context(|| format!("cannot make {}", work.display()))?;
+        std::fs::create_dir_all(&work).with_context(|| format!("cannot create {}", work.display()))?;
         let fetched = self.fetch_into(&work).and_then(|program| Ok(std::fs::rename(program, path)?));
         std::fs::remove_dir_all(&work).with_context(|| format!("cannot remove {}", work.display()))?;
         fetched.with_context(|| format!("cannot download {}", self.url))
@@ -146,13 +146,13 @@ impl Download {
         let (sums, name) = (curl(&[&self.sums])?, self.url.rsplit('/').next().unwrap_or_default());
         let mut lines = sums.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
         let line = lines.find(|words| words.len() == 1 || words.get(1) == Some(&name));
-        let expected = line.with_context(|| format!("{} has no checksum of it", self.sums))?[0];
+        let expected = line.with_context(|| format!("{} has no checksum for {name}", self.sums))?[0];
         let file = work.join("download");
         curl(&["--output", text(&file)?, &self.url])?;
         let found = tool("sha256sum", &[text(&file)?])?;
         ensure!(
             found.split_whitespace().next() == Some(expected),
-            "its SHA-256 is not {expected}, as {} says",
+            "checksum mismatch: expected SHA-256 {expected} from {}",
             self.sums
         );
         let Some(member) = &self.member else {

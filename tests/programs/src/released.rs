@@ -1,4 +1,4 @@
-//! The released commits, whose behaviour and stored data every later commit keeps compatible.
+//! The released commits. Every later commit must stay compatible with their behavior and stored data.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -65,7 +65,7 @@ impl Release {
         if binary.is_file() {
             return Ok(binary);
         }
-        eprintln!("building belay at commit {commit} (once, some minutes)");
+        eprintln!("building belay at commit {commit} (once, takes a few minutes)");
         // Cargo would confuse the commit's crates with today's crates of the same name. The path of a workspace wrapper is
         // part of their hash, so a wrapper that does nothing keeps them apart.
         let wrapper = source.join("env");

@@ -1,7 +1,7 @@
-//! How a Go program is built and kept.
+//! Builds and caches Go programs.
 //!
-//! A program is built under a temporary name and renamed when it is whole, and a lock file lets one builder in at a
-//! time: a build that was interrupted is never taken for a finished one.
+//! A program is built under a temporary name and renamed when it is complete, and a lock file allows one build at a
+//! time. So an interrupted build is never mistaken for a finished one.
 
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -15,29 +15,28 @@ use anyhow::{Context as _, bail, ensure};
 use super::{DESCHEDULER, KARPENTER, KUBERNETES, Own, Programs, SOURCES, Source};
 use crate::process;
 
-/// One clear line instead of the system's "no such file".
-pub(super) const GO_MISSING: &str = "Go is missing: install Go 1.26 or newer (https://go.dev/dl), with which the programs of the \
-                          test cluster are built";
+pub(super) const GO_MISSING: &str =
+    "Go is missing: install Go 1.26 or newer (https://go.dev/dl) to build the test cluster's programs";
 
-/// How many lines of a failed build are shown: a compiler's first errors, or a module that could not be had.
+/// The number of lines to show from a failed build. It is enough for the compiler's errors or a failed module download.
 const LAST_WORDS: usize = 15;
 
-/// Where programs are built, from what, and with which Go.
+/// Builds the programs of one Go module into the cache.
 pub(super) struct Workshop {
     module: PathBuf,
-    /// The name of the file with the versions.
+    /// The name of the go.mod file.
     modfile: &'static str,
-    /// What stands in it.
+    /// The contents of the go.mod file.
     go_mod: String,
     cache: PathBuf,
     go: Option<PathBuf>,
 }
 
-/// A program that is to be had, and where.
+/// A required program and its path.
 struct Wanted {
     source: &'static Source,
     path: PathBuf,
-    /// `None` for a program that somebody else provides.
+    /// `None` for a prebuilt program.
     version: Option<String>,
     is_unoptimized: bool,
 }
@@ -54,12 +53,12 @@ impl Workshop {
         Ok(Self { module, modfile, go_mod, cache, go })
     }
 
-    /// The version of a module that the programs here are built with.
+    /// Returns the version of `module` that the go.mod file requires.
     pub(super) fn version_of(&self, module: &str) -> anyhow::Result<String> {
         version_of(&self.go_mod, module)
     }
 
-    /// Nothing has to be built, with the programs of this folder.
+    /// Returns whether every program exists in `assets` or in the cache.
     pub(super) fn has_all(&self, assets: Option<&Path>) -> bool {
         self.wanted(assets).is_ok_and(|wanted| wanted.iter().all(|program| program.path.is_file()))
     }
@@ -70,7 +69,7 @@ impl Workshop {
         let path_of = |name: &str| -> anyhow::Result<PathBuf> {
             let found = wanted.iter().find(|program| program.source.program == name);
             let path = found.map(|program| program.path.clone());
-            path.with_context(|| format!("{name} is not among the programs of a test cluster"))
+            path.with_context(|| format!("{name} is not one of the test cluster's programs"))
         };
         Ok(Programs {
             etcd: path_of("etcd")?,
@@ -82,7 +81,7 @@ impl Workshop {
         })
     }
 
-    /// A program with a module of its own, called by the version of what it is built around and by its files.
+    /// Builds a program if necessary, and returns its path. The cache key is the upstream version and a hash of its files.
     pub(super) fn own(&self, own: &'static Own) -> anyhow::Result<PathBuf> {
         let mut source = DefaultHasher::new();
         for file in own.files {
@@ -121,7 +120,7 @@ impl Workshop {
             return Ok(());
         }
         let cache = &self.cache;
-        std::fs::create_dir_all(cache).with_context(|| format!("cannot make the cache {}", cache.display()))?;
+        std::fs::create_dir_all(cache).with_context(|| format!("cannot create the cache {}", cache.display()))?;
         let lock_path = cache.join(".lock");
         let lock = File::create(&lock_path).with_context(|| format!("cannot write {}", lock_path.display()))?;
         if lock.try_lock().is_err() {
@@ -130,7 +129,7 @@ impl Workshop {
         }
         let flags = linker_flags(&self.go_mod)?;
         for program in wanted {
-            // Another builder may have made it while we waited for the lock.
+            // Another process may have built it while this one waited for the lock.
             if let (Some(version), false) = (&program.version, program.path.is_file()) {
                 self.build(program, version, &flags)?;
             }
@@ -141,8 +140,8 @@ impl Workshop {
     fn build(&self, wanted: &Wanted, version: &str, flags: &str) -> anyhow::Result<()> {
         let Source { program, package, .. } = wanted.source;
         let go = self.go.as_ref().context(GO_MISSING)?;
-        // Left by a builder that was killed: ours is the only one while the lock is held, and Go refuses to overwrite
-        // what is not a whole program.
+        // Remove the output of a killed build, because Go refuses to overwrite an incomplete binary. The lock guarantees that
+        // no other build is using it.
         let unfinished = self.cache.join(format!(".{program}.unfinished"));
         match std::fs::remove_file(&unfinished) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -151,11 +150,11 @@ impl Workshop {
             _ => {}
         }
         let started = Instant::now();
-        eprint!("building {program} {version} (once, up to some minutes) ... ");
+        eprint!("building {program} {version} (once, can take a few minutes) ... ");
         let _ = std::io::stderr().flush();
         let mut command = process::guarded(go);
         if let Some(toolchain) = directive(&self.go_mod, "toolchain") {
-            // Said outright: where Go is told to use no other version than its own, a newer one is still needed.
+            // Set it explicitly, because the module needs this version even if the environment has GOTOOLCHAIN=local.
             command.env("GOTOOLCHAIN", toolchain);
         }
         let output = command
@@ -184,33 +183,33 @@ impl Workshop {
     }
 }
 
-/// The end of what Go said, without the modules that it downloaded.
+/// Returns the last lines of Go's output, without download progress.
 pub(super) fn last_words(stderr: &[u8]) -> String {
     let said = String::from_utf8_lossy(stderr);
     let said: Vec<&str> = said.lines().filter(|line| !line.starts_with("go: downloading")).collect();
     said[said.len().saturating_sub(LAST_WORDS)..].join("\n")
 }
 
-/// The version of `module` that a go.mod requires.
+/// Returns the version of `module` that a go.mod requires.
 pub(super) fn version_of(go_mod: &str, module: &str) -> anyhow::Result<String> {
     go_mod
         .lines()
-        // A `replace` names modules too, with an arrow in it.
+        // Skip `replace` directives, which also list modules.
         .filter(|line| !line.contains("=>"))
         .find_map(|line| {
             let mut words = line.trim().trim_start_matches("require ").split_whitespace();
             (words.next() == Some(module)).then(|| words.next().map(str::to_owned))?
         })
-        .with_context(|| format!("go.mod requires no version of {module}"))
+        .with_context(|| format!("go.mod does not require {module}"))
 }
 
-/// The value of a directive of one word, such as `toolchain`.
+/// Returns the value of a single-value directive, such as `toolchain`.
 fn directive<'a>(go_mod: &'a str, name: &str) -> Option<&'a str> {
     go_mod.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).map(str::trim)
 }
 
-/// The linker flags of the programs of a module: without them those of Kubernetes report
-/// `v0.0.0-master+$Format:%H$` as their version, Karpenter `unspecified` and the descheduler nothing.
+/// Returns the linker flags that set the version. Without them, Kubernetes programs report `v0.0.0-master+$Format:%H$`,
+/// Karpenter reports `unspecified`, and the descheduler reports nothing.
 fn linker_flags(go_mod: &str) -> anyhow::Result<String> {
     if let Ok(karpenter) = version_of(go_mod, KARPENTER) {
         return Ok(format!("-s -w -X {KARPENTER}/pkg/operator.Version={}", karpenter.trim_start_matches('v')));
@@ -219,7 +218,7 @@ fn linker_flags(go_mod: &str) -> anyhow::Result<String> {
         return Ok(format!("-s -w -X {DESCHEDULER}/pkg/version.version={descheduler}"));
     }
     let Ok(kubernetes) = version_of(go_mod, KUBERNETES) else {
-        // A program of our own, which reports no version.
+        // Belay's own Go programs report no version.
         return Ok("-s -w".to_owned());
     };
     let mut numbers = kubernetes.trim_start_matches('v').split('.');

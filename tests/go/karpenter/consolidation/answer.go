@@ -17,20 +17,20 @@ import (
 
 // Answer is what Karpenter decides.
 type Answer struct {
-	// Waits says that it decides nothing, since it does not know all nodes: one has no providerID, say.
+	// Waits is true if Karpenter decides nothing because its state is not synced, for example if a node has no providerID.
 	Waits bool `json:"waits"`
-	// Candidates are in the order in which multi-node consolidation takes them. Karpenter leaves open how those with the
-	// same savings ratio follow each other: here the lower disruption cost comes first, then the name.
+	// Candidates are in multi-node consolidation's order. Karpenter does not define the order for equal savings ratios,
+	// so ties are broken by the lower disruption cost, then by name.
 	Candidates []Candidate `json:"candidates"`
-	// Budgets are how many nodes of each pool may go now.
+	// Budgets is the number of nodes that each NodePool currently allows to be removed.
 	Budgets map[string]int `json:"budgets"`
-	// Command is what it does if it takes pools by name.
+	// Command is the decision if NodePools are tried in name order.
 	Command *Command `json:"command"`
-	// Commands are all that it was seen to do, or could have done had it begun with another pool.
+	// Commands are all observed decisions, including those that result from starting with another NodePool.
 	Commands []*Command `json:"commands"`
-	// Notes are its words on nodes that it leaves alone.
+	// Notes are Karpenter's Event messages for the nodes that it does not disrupt.
 	Notes map[string]string `json:"notes"`
-	// Nanoseconds are what multi-node and single-node consolidation take.
+	// Nanoseconds are the durations of multi-node and single-node consolidation.
 	Nanoseconds map[string]int64 `json:"nanoseconds,omitempty"`
 }
 
@@ -51,14 +51,14 @@ type Command struct {
 	Decision disruption.Decision `json:"decision"`
 	// Nodes are sorted by name.
 	Nodes []string `json:"nodes"`
-	// NodePool is that of the replacement, and what follows is what it may be.
+	// NodePool is the replacement node's NodePool. The next three fields are that node's options.
 	NodePool string `json:"nodePool,omitempty"`
-	// InstanceTypes are the cheapest first, then by name.
+	// InstanceTypes are sorted by price, then by name.
 	InstanceTypes []string `json:"instanceTypes,omitempty"`
 	Zones         []string `json:"zones,omitempty"`
 	CapacityTypes []string `json:"capacityTypes,omitempty"`
 	Savings       float64  `json:"savings"`
-	// Moves are the nodes to which the pods of the removed ones go, or "(new)".
+	// Moves maps each pod of the removed nodes to its destination node, or to "(new)".
 	Moves map[string]string `json:"moves"`
 }
 
@@ -80,7 +80,7 @@ func describe(method string, command *disruption.Command) *Command {
 		Savings:  command.EstimatedSavings(),
 		Moves:    map[string]string{},
 	}
-	// Pending pods and those of nodes that are on their way out are placed as well, but no part of the command.
+	// Karpenter also places pending pods and pods of deleting nodes, but they are not part of the command.
 	move := func(pods []*corev1.Pod, to string) {
 		for _, pod := range pods {
 			if _, ours := slices.BinarySearch(nodes, pod.Spec.NodeName); ours {

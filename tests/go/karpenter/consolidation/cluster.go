@@ -26,7 +26,7 @@ import (
 	"sigs.k8s.io/karpenter/pkg/state/cost"
 )
 
-// karpenter is what its disruption controller is made of, filled with the objects of one question.
+// karpenter holds the components of Karpenter's disruption controller, populated with one question's objects.
 type karpenter struct {
 	store       *store
 	clock       *clocktesting.FakeClock
@@ -50,7 +50,7 @@ func (q Question) karpenter(ctx context.Context, store *store) (*karpenter, erro
 	k.provider = kwok.NewCloudProvider(ctx, store, types)
 	k.cluster = state.NewCluster(k.clock, store, k.provider)
 	k.costs = cost.NewClusterCost(ctx, k.provider, store)
-	// Devices and capacity buffers are behind gates that are off by default, and so nobody asks for their caches.
+	// Devices and capacity buffers are behind feature gates that are disabled by default, so their caches can be nil.
 	k.provisioner = provisioning.NewProvisioner(store, k.notes, k.provider, k.cluster, k.clock, nil, nil)
 	k.queue = disruption.NewQueue(store, k.notes, k.cluster, k.clock, k.provisioner)
 	if err := k.fill(ctx); err != nil {
@@ -59,9 +59,9 @@ func (q Question) karpenter(ctx context.Context, store *store) (*karpenter, erro
 	return k, k.nominate(ctx, q.Now)
 }
 
-// fill has Karpenter's own controllers tell the cluster of its objects. By name, so that sums of prices and costs are
-// rounded in the same way each time. What they fail on, such as a node whose pool is gone, they would try again and again
-// in a cluster, and it would stay as it is here.
+// fill populates the cluster state through Karpenter's informer controllers. Objects are sorted by name, so that sums of
+// prices and costs round identically in every run. Errors, such as for a node whose NodePool was deleted, are ignored: in a
+// real cluster the controllers would retry forever, and the state would be the same as here.
 func (k *karpenter) fill(ctx context.Context) error {
 	for _, one := range []struct {
 		list       client.ObjectList
@@ -92,8 +92,8 @@ func (k *karpenter) fill(ctx context.Context) error {
 	return nil
 }
 
-// nominate tells the cluster for which nodes pods are meant. In a cluster Karpenter remembers it from when it decided so;
-// here its Events do (NominatePodEvent of pkg/controllers/provisioning/scheduling/events.go).
+// nominate marks the nodes that are nominated for pods. In a real cluster Karpenter keeps this in memory. Here it is
+// restored from Events (NominatePodEvent in pkg/controllers/provisioning/scheduling/events.go).
 func (k *karpenter) nominate(ctx context.Context, now time.Time) error {
 	published := &corev1.EventList{}
 	if err := k.store.List(ctx, published); err != nil {
@@ -106,7 +106,7 @@ func (k *karpenter) nominate(ctx context.Context, now time.Time) error {
 		}
 		node := &corev1.Node{}
 		if err := k.store.Get(ctx, client.ObjectKey{Name: name}, node); err != nil {
-			// It may have gone since.
+			// The node may have been deleted since the Event.
 			continue
 		}
 		k.clock.SetTime(event.LastTimestamp.Time)
@@ -116,10 +116,10 @@ func (k *karpenter) nominate(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// notes are Karpenter's last words on why a node is not disrupted, by node.
+// notes maps each node to Karpenter's latest message about why it is not disrupted.
 type notes map[string]string
 
-// Publish takes the events that a cluster would show.
+// Publish records the Events that Karpenter would send to the cluster.
 func (n notes) Publish(published ...events.Event) {
 	for _, event := range published {
 		node, ok := event.InvolvedObject.(*corev1.Node)

@@ -14,15 +14,15 @@ import (
 	"sigs.k8s.io/karpenter/pkg/controllers/provisioning"
 )
 
-// accept is a validator that does: nothing changes between a decision and its validation here, and the wait between them
-// would be 15 seconds.
+// accept is a validator that accepts every command. Nothing changes between a decision and its validation here, and the
+// real validator waits 15 seconds.
 type accept struct{}
 
 func (accept) Validate(_ context.Context, command disruption.Command, _ time.Duration) (disruption.Command, error) {
 	return command, nil
 }
 
-// method is one of Karpenter's ways to consolidate.
+// method is one of Karpenter's consolidation methods.
 type method interface {
 	disruption.Method
 	disruption.NodePoolTotalsSetter
@@ -33,8 +33,8 @@ func (k *karpenter) multi() method {
 	return disruption.NewMultiNodeConsolidation(made, disruption.WithValidator(accept{}))
 }
 
-// single takes the candidates of the first pool before those of others. Karpenter interweaves pools in the order of a Go
-// map, in which each may be first, except for those that it did not come to the last time (shuffleCandidates of
+// single returns single-node consolidation that starts with the given NodePool. Karpenter interleaves NodePools in Go map
+// order, so any can be first, except that it prefers those it did not reach last time (shuffleCandidates in
 // singlenodeconsolidation.go).
 func (k *karpenter) single(first string) method {
 	made := disruption.MakeConsolidation(k.clock, k.cluster, k.store, k.provisioner, k.provider, k.notes, k.queue)
@@ -43,16 +43,16 @@ func (k *karpenter) single(first string) method {
 	return consolidation
 }
 
-// run is what one method did.
+// run is the result of one method.
 type run struct {
-	// candidates are in the order into which Karpenter put them.
+	// candidates are in Karpenter's order.
 	candidates []*disruption.Candidate
 	budgets    map[string]int
 	command    *disruption.Command
 	took       time.Duration
 }
 
-// run asks a method as disrupt of pkg/controllers/disruption/controller.go does.
+// run calls a method in the same way as disrupt in pkg/controllers/disruption/controller.go.
 func (k *karpenter) run(ctx context.Context, m method) (run, error) {
 	candidates, totals, err := disruption.GetCandidatesWithTotals(
 		ctx, k.cluster, k.store, k.notes, k.clock, k.provider, m.ShouldDisrupt, m.Class(), k.queue, k.costs)
@@ -64,8 +64,8 @@ func (k *karpenter) run(ctx context.Context, m method) (run, error) {
 	if err != nil {
 		return run{}, err
 	}
-	// Karpenter sorts by the savings ratio alone, with a sort that is not stable, what comes out of a Go map. That sort
-	// leaves alone what is in order already, so among equals ours stays.
+	// Karpenter takes candidates from a Go map and sorts them by savings ratio only, with an unstable sort. That sort does
+	// not reorder sorted input, so the tie-breaks below are preserved.
 	slices.SortFunc(candidates, func(a, b *disruption.Candidate) int {
 		return cmp.Or(
 			cmp.Compare(b.SavingsRatio(), a.SavingsRatio()),
@@ -80,7 +80,7 @@ func (k *karpenter) run(ctx context.Context, m method) (run, error) {
 	commands, err := m.ComputeCommands(ctx, budgets, candidates...)
 	result.took = time.Since(started)
 	if errors.Is(err, provisioning.ErrNodePoolsNotFound) {
-		// None is ready. Karpenter logs it and begins anew.
+		// No NodePool is ready. Karpenter logs this and retries.
 		return result, nil
 	}
 	if err != nil {
@@ -92,8 +92,8 @@ func (k *karpenter) run(ctx context.Context, m method) (run, error) {
 	return result, nil
 }
 
-// decisions are all that Karpenter could decide in one try, in the order of the names of the pools that it would have to
-// begin with; a nil one means that it would do nothing.
+// decisions returns every decision that Karpenter could make in one attempt, ordered by the name of the NodePool that it
+// would start with. A nil command means that it would do nothing.
 func (k *karpenter) decisions(ctx context.Context) (run, []*Command, error) {
 	several, err := k.run(ctx, k.multi())
 	if err != nil {
@@ -106,7 +106,7 @@ func (k *karpenter) decisions(ctx context.Context) (run, []*Command, error) {
 	for _, candidate := range several.candidates {
 		pools[candidate.NodePool.Name] = true
 	}
-	// The one of a pool that had nothing when its turn came hangs on chance: it is only of use where no pool had.
+	// If the starting NodePool has no command, the result is nondeterministic. Use it only if no NodePool has a command.
 	var found, others []*Command
 	for _, pool := range slices.Sorted(maps.Keys(pools)) {
 		one, err := k.run(ctx, k.single(pool))
@@ -127,7 +127,7 @@ func (k *karpenter) decisions(ctx context.Context) (run, []*Command, error) {
 	return several, found, nil
 }
 
-// answer decides as often as was asked for.
+// answer runs the decision as many times as the question requests.
 func (q Question) answer(store *store) (*Answer, error) {
 	ctx, err := q.settings()
 	if err != nil {

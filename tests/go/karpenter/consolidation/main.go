@@ -1,8 +1,8 @@
-// Command consolidation answers which nodes Karpenter itself would consolidate.
+// Command consolidation reports which nodes Karpenter would consolidate.
 //
-// It reads one cluster a line from standard input, as JSON, and writes one line for each: what Karpenter's own disruption
-// code decides on that cluster, and what it could have decided as well where it leaves that to chance. Tests hold Belay's
-// plans against it. No API server runs: the code reads from a cache that holds the question's objects.
+// It reads one JSON cluster per line from standard input, and writes one line for each: the decision of Karpenter's
+// disruption code, and the alternatives if that decision is nondeterministic. Tests compare Belay's plans with it.
+// No API server runs. The code reads from a cache that contains the question's objects.
 package main
 
 import (
@@ -27,7 +27,7 @@ func main() {
 	in := bufio.NewReader(os.Stdin)
 	encoder := json.NewEncoder(os.Stdout)
 	for {
-		// A line may be as long as a cluster is large, so there is no limit to it.
+		// Line length grows with the cluster size, so it is not limited.
 		line, err := in.ReadBytes('\n')
 		if len(line) > 0 {
 			if err := answerLine(store, line, encoder); err != nil {

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// measure has the median of what the two methods take to decide, without what is made beforehand. Each is asked, whatever
-// the other one found.
+// measure returns the median decision time of both methods, excluding setup. Each method runs regardless of the other's
+// result.
 func (k *karpenter) measure(ctx context.Context, repeat int) (*Answer, error) {
 	defer k.tick()()
 	answer := &Answer{Notes: k.notes, Nanoseconds: map[string]int64{}}
@@ -34,8 +34,8 @@ func (k *karpenter) measure(ctx context.Context, repeat int) (*Answer, error) {
 	return answer, nil
 }
 
-// tick lets the clock go on until the returned function is called: single-node consolidation gives up after three minutes
-// by it (singlenodeconsolidation.go).
+// tick advances the fake clock until the returned function is called. Single-node consolidation uses that clock for its
+// three-minute timeout (singlenodeconsolidation.go).
 func (k *karpenter) tick() func() {
 	const step = 100 * time.Millisecond
 	ticker, done := time.NewTicker(step), make(chan struct{})

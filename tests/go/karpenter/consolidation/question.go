@@ -17,7 +17,7 @@ import (
 
 // Question is a cluster at one moment, and Karpenter's settings.
 type Question struct {
-	// Objects are those of the API server, with apiVersion and kind.
+	// Objects are API objects, with apiVersion and kind.
 	Objects []json.RawMessage `json:"objects"`
 	// InstanceTypes has the format of the kwok provider's file.
 	InstanceTypes json.RawMessage `json:"instanceTypes"`
@@ -25,13 +25,13 @@ type Question struct {
 	// Preferences is Respect or Ignore.
 	Preferences string `json:"preferences"`
 	SpotToSpot  bool   `json:"spotToSpot"`
-	// Tries is how often the decision is made, to see what chance leads to: once without it.
+	// Tries is how many times to decide, to collect nondeterministic outcomes. The default is 1.
 	Tries int `json:"tries"`
-	// Repeat is how many decisions are measured. There are no other tries then.
+	// Repeat is how many decisions to time. If it is set, Tries is ignored.
 	Repeat int `json:"repeat"`
 }
 
-// settings are Karpenter's own defaults, but for what the question says.
+// settings returns Karpenter's default options, with the question's overrides.
 func (q Question) settings() (context.Context, error) {
 	settings := &options.Options{}
 	flags := &options.FlagSet{FlagSet: flag.NewFlagSet("karpenter", flag.ContinueOnError)}
@@ -45,8 +45,8 @@ func (q Question) settings() (context.Context, error) {
 	return settings.ToContext(context.Background()), err
 }
 
-// instanceTypes are what the kwok provider makes of its file. It takes every offering for an available one
-// (setDefaultOptions of kwok/cloudprovider/helpers.go); here the file is believed, since that is what it says it is.
+// instanceTypes parses the instance types with the kwok provider. The provider marks every offering as available
+// (setDefaultOptions in kwok/cloudprovider/helpers.go), so the file's availability is restored afterwards.
 func (q Question) instanceTypes(ctx context.Context) ([]*cloudprovider.InstanceType, error) {
 	file, err := os.CreateTemp("", "instance-types-*.json")
 	if err != nil {

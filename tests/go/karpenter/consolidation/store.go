@@ -25,7 +25,7 @@ import (
 	v1 "sigs.k8s.io/karpenter/pkg/apis/v1"
 )
 
-// kinds are those that the disruption code reads, and their scopes.
+// kinds are the kinds that the disruption code reads, with their scopes.
 var kinds = map[client.Object]meta.RESTScope{
 	&corev1.Event{}:                 meta.RESTScopeNamespace,
 	&corev1.Namespace{}:             meta.RESTScopeRoot,
@@ -43,10 +43,10 @@ var kinds = map[client.Object]meta.RESTScope{
 	&v1alpha1.KWOKNodeClass{}:       meta.RESTScopeRoot,
 }
 
-// store is what Karpenter reads objects from: controller-runtime's own cache, as in a cluster, so that reads cost here
-// what they cost there. Its informers ask nobody; they are told by [store.replace].
+// store is the client that Karpenter reads from. It uses controller-runtime's cache, so that reads cost the same as in a
+// real cluster. Its informers do not contact an API server; [store.replace] populates them.
 //
-// The client that is embedded is nil: to decide, Karpenter writes nothing.
+// The embedded client is nil, because Karpenter writes nothing while it decides.
 type store struct {
 	client.Client
 	cache    cache.Cache
@@ -94,8 +94,7 @@ func newStore() (*store, error) {
 	return made, nil
 }
 
-// index makes the informers of all kinds, and of those indexes that pkg/operator/operator.go sets up the ones that are
-// asked for here.
+// index creates the informers for all kinds, and the indexes from pkg/operator/operator.go that are needed here.
 func (s *store) index() error {
 	ctx := context.Background()
 	for object := range kinds {
@@ -123,7 +122,7 @@ func (s *store) index() error {
 	return nil
 }
 
-// replace puts these objects in the place of all former ones. Kinds that Karpenter does not read are passed over.
+// replace replaces all cached objects. It skips kinds that Karpenter does not read.
 func (s *store) replace(objects []json.RawMessage) error {
 	held := map[schema.GroupVersionKind][]any{}
 	for _, raw := range objects {
@@ -149,12 +148,12 @@ func (s *store) Get(ctx context.Context, key client.ObjectKey, object client.Obj
 	return s.cache.Get(ctx, key, object, options...)
 }
 
-// List reads many.
+// List reads a list of objects.
 func (s *store) List(ctx context.Context, list client.ObjectList, options ...client.ListOption) error {
 	return s.cache.List(ctx, list, options...)
 }
 
-// toldInformer holds what it is told, and is always in sync with it.
+// toldInformer is an informer that is populated directly and always reports that it is synced.
 type toldInformer struct {
 	toolscache.SharedIndexInformer
 }

@@ -1,8 +1,7 @@
-// Command kwok is Karpenter with its kwok provider, which makes Node objects instead of machines.
+// Command kwok runs Karpenter with its kwok provider, which creates Node objects instead of machines.
 //
-// Karpenter's own program of that name serves metrics and health on every address of the machine. This one is wired from
-// the same packages and serves on the address that LISTEN_ADDRESS names. Called as `kwok crds`, it writes the
-// CustomResourceDefinitions of its version.
+// Karpenter's own kwok binary serves metrics and health checks on all interfaces. This one is built from the same
+// packages, and listens only on LISTEN_ADDRESS. `kwok crds` prints the CRDs of this Karpenter version.
 package main
 
 import (
@@ -37,9 +36,9 @@ func main() {
 	}
 	address := net.ParseIP(os.Getenv("LISTEN_ADDRESS"))
 	if address == nil {
-		fail(fmt.Errorf("LISTEN_ADDRESS is %q, which is no address", os.Getenv("LISTEN_ADDRESS")))
+		fail(fmt.Errorf("LISTEN_ADDRESS %q is not an IP address", os.Getenv("LISTEN_ADDRESS")))
 	}
-	// The manager is made deep inside the operator, which offers no other way to say where it listens.
+	// The operator creates the manager internally, and has no option for the listen address.
 	ctrl.NewManager = func(config *rest.Config, options manager.Options) (manager.Manager, error) {
 		options.Metrics.BindAddress = on(address, options.Metrics.BindAddress)
 		options.HealthProbeBindAddress = on(address, options.HealthProbeBindAddress)
@@ -58,7 +57,7 @@ func main() {
 	op.WithControllers(ctx, all...).Start(ctx)
 }
 
-// on is the port of ":port" on one address only.
+// on restricts a ":port" bind address to one IP address.
 func on(address net.IP, everywhere string) string {
 	return net.JoinHostPort(address.String(), strings.TrimPrefix(everywhere, ":"))
 }

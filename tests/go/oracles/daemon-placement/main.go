@@ -1,7 +1,7 @@
-// Command daemon-placement answers on which nodes the DaemonSet controller wants a pod of a DaemonSet.
+// Command daemon-placement reports the nodes on which the DaemonSet controller would run a DaemonSet's pod.
 //
-// It reads one question after the other from standard input, as JSON, and writes one line for each: the names of the
-// nodes. Tests hold Belay's predictions against it.
+// It reads a stream of JSON questions from standard input, and writes one line of node names for each. Tests compare
+// Belay's predictions with it.
 package main
 
 import (

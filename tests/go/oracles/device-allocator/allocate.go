@@ -12,7 +12,7 @@ import (
 	"k8s.io/dynamic-resource-allocation/structured"
 )
 
-// Cluster asks for pods to be given their devices, one after the other.
+// Cluster is a request to allocate devices for pods, in order.
 type Cluster struct {
 	Gates   map[string]bool                `json:"gates"`
 	Nodes   []*v1.Node                     `json:"nodes"`
@@ -21,17 +21,17 @@ type Cluster struct {
 	Slices  []*resourceapi.ResourceSlice   `json:"slices"`
 	Held    []resourceapi.AllocationResult `json:"held"`
 	Pods    []Pod                          `json:"pods"`
-	// Patience is how often the search for one pod may ask whether to go on. After a pod that runs out of it none is placed.
+	// Patience limits how often one pod's search can check for cancellation. No more pods are placed once one exceeds it.
 	Patience int `json:"patience"`
 }
 
-// Pod goes to the first of its nodes that has devices for all its claims.
+// Pod is placed on the first of its nodes that has devices for all its ResourceClaims.
 type Pod struct {
 	Nodes  []int                        `json:"nodes"`
 	Claims []*resourceapi.ResourceClaim `json:"claims"`
 }
 
-// Placement is what became of a pod.
+// Placement is the result for one pod.
 type Placement struct {
 	// Outcome is Allocated, Refused, Aborted (for all nodes) or GivenUp.
 	Outcome     string                         `json:"outcome"`
@@ -40,7 +40,7 @@ type Placement struct {
 	Allocations []resourceapi.AllocationResult `json:"allocations,omitempty"`
 }
 
-// Placements has one for each pod.
+// Placements has one Placement per pod.
 type Placements struct {
 	Pods    []Placement `json:"pods"`
 	Seconds float64     `json:"seconds"`
@@ -56,7 +56,7 @@ func (c classes) Get(name string) (*resourceapi.DeviceClass, error) {
 			return class, nil
 		}
 	}
-	return nil, fmt.Errorf("no class %s", name)
+	return nil, fmt.Errorf("DeviceClass %s not found", name)
 }
 
 func (c *Cluster) place() (answer Placements, err error) {
@@ -85,7 +85,7 @@ func (c *Cluster) place() (answer Placements, err error) {
 	hold(state, features, c.Held)
 	began := processorTime()
 	for _, pod := range c.Pods {
-		// One for each pod, as in kube-scheduler: it remembers what is left of counters.
+		// Create one allocator per pod, as kube-scheduler does, because an allocator caches the remaining counters.
 		allocator, err := structured.NewAllocator(context.Background(), features, state, c.Classes, c.Slices, cache)
 		if err != nil {
 			return answer, err
@@ -101,7 +101,7 @@ func (c *Cluster) place() (answer Placements, err error) {
 	return answer, nil
 }
 
-// patience ends by a count and not by the clock, so that a busy machine gives the same answers.
+// patience is a context that expires after a number of checks instead of a time, so results do not depend on load.
 type patience struct {
 	context.Context
 	left int
@@ -130,7 +130,7 @@ func (c *Cluster) placeOne(allocator structured.Allocator, pod Pod) Placement {
 	return Placement{Outcome: "Refused"}
 }
 
-// taint does what kube-scheduler's tracker of slices does, which needs informers to be asked.
+// taint applies DeviceTaintRules like kube-scheduler's ResourceSlice tracker, which cannot be used without informers.
 func (c *Cluster) taint() {
 	is := func(asked *string, has string) bool { return asked == nil || *asked == has }
 	for _, rule := range c.Rules {
@@ -148,7 +148,7 @@ func (c *Cluster) taint() {
 	}
 }
 
-// hold counts devices as kube-scheduler's plugin does, whose own function for it is not exported.
+// hold marks devices as allocated like kube-scheduler's plugin, whose function for this is not exported.
 func hold(state structured.AllocatedState, features structured.Features, allocations []resourceapi.AllocationResult) {
 	for _, allocation := range allocations {
 		for _, result := range allocation.Devices.Results {

@@ -1,8 +1,8 @@
-// Command device-allocator answers which devices kube-scheduler's allocator gives to claims, what selectors say of
-// devices, and how long either takes.
+// Command device-allocator reports which devices kube-scheduler's allocator assigns to ResourceClaims, which devices match
+// CEL selectors, and how long each takes.
 //
-// It reads one question a line from standard input, as JSON, and writes one line for each. No API server runs. Tests hold
-// Belay's allocator against it.
+// It reads one JSON question per line from standard input, and writes one line for each. No API server runs. Tests compare
+// Belay's allocator with it.
 package main
 
 import (
@@ -27,7 +27,7 @@ type Question struct {
 
 func main() {
 	klog.SetLogger(logr.Discard())
-	// The third, "stable", which serves where few gates are on, tries pools in the order of a Go map: another each time.
+	// Omit the "stable" allocator, which is used if few feature gates are enabled. It tries pools in random Go map order.
 	structured.EnableAllocators("incubating", "experimental")
 	decoder, encoder := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
 	for {
@@ -57,7 +57,7 @@ func answer(decoder *json.Decoder, encoder *json.Encoder) error {
 	return encoder.Encode(placements)
 }
 
-// processorTime is what the process has used so far, its collector of garbage included.
+// processorTime returns the process's CPU time so far, including garbage collection.
 func processorTime() time.Duration {
 	var usage syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage)

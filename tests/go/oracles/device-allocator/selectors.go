@@ -7,17 +7,17 @@ import (
 	"k8s.io/dynamic-resource-allocation/cel"
 )
 
-// Selectors asks what each expression says of each device of a slice.
+// Selectors is a request to evaluate each expression on each device of a ResourceSlice.
 type Selectors struct {
 	Expressions []string                      `json:"expressions"`
 	Slice       resourceapi.ResourceSliceSpec `json:"slice"`
 }
 
-// Verdicts has a text for each expression, with a letter for each device: t, f, or e where it fails. That of an expression
-// that does not compile is "invalid".
+// Verdicts has one string per expression, with one letter per device: t (true), f (false) or e (error). The string is
+// "invalid" if the expression does not compile.
 type Verdicts struct {
 	Verdicts []string `json:"verdicts"`
-	// Seconds of the evaluations, without compiling.
+	// Seconds is the evaluation time, excluding compilation.
 	Seconds float64 `json:"seconds"`
 }
 
@@ -55,7 +55,7 @@ func (s *Selectors) evaluate() (answer Verdicts) {
 
 var caches = map[cel.Features]*cel.Cache{}
 
-// celCache lasts as long as the process, and is larger than kube-scheduler's: nothing is compiled twice.
+// celCache returns a process-wide cache that is larger than kube-scheduler's, so no expression is compiled twice.
 func celCache(features cel.Features) *cel.Cache {
 	if caches[features] == nil {
 		caches[features] = cel.NewCache(10000, features)

@@ -1,8 +1,7 @@
-// Command removal-order answers in which order Kubernetes itself would remove the pods of a ReplicaSet.
+// Command removal-order reports the order in which Kubernetes would delete a ReplicaSet's pods in a scale-down.
 //
-// It reads one ReplicaSet a line from standard input, as JSON, and writes one line for each: the pods in the order in
-// which the ReplicaSet controller's own sort puts them, and that sort's answer for every pair. Tests hold what Belay
-// predicts against it.
+// It reads one JSON ReplicaSet per line from standard input, and writes one line for each: the pods as sorted by the
+// ReplicaSet controller, and the result of its comparison for every pair. Tests compare Belay's predictions with it.
 package main
 
 import (
@@ -20,7 +19,7 @@ import (
 	"k8s.io/kubernetes/pkg/controller"
 )
 
-// Pod is what the sort reads of a pod. Times are nanoseconds since 1970; absent is the zero time.
+// Pod has the pod fields that the sort reads. Times are Unix nanoseconds, and nil is the zero time.
 type Pod struct {
 	UID             string  `json:"uid"`
 	Node            string  `json:"node"`
@@ -42,11 +41,11 @@ type Question struct {
 	Related []Pod `json:"related"`
 }
 
-// Answer names pods by their places in the question. Those that are not active are in neither list.
+// Answer identifies pods by their index in the question. Inactive pods are in neither list.
 type Answer struct {
 	Order []int `json:"order"`
-	// Before has a row for each active pod, in the order of the question, and a '1' in it for each active pod that
-	// the row's pod is removed before.
+	// Before is a matrix of the active pods, in the question's order. A '1' means that the row's pod is deleted before
+	// the column's pod.
 	Before []string `json:"before"`
 }
 

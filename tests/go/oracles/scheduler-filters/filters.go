@@ -15,17 +15,17 @@ import (
 	"k8s.io/kubernetes/pkg/scheduler/framework"
 )
 
-// Question is a cluster, and pods that look for a node there.
+// Question is a cluster, and the pods to schedule in it.
 type Question struct {
-	// Objects are those of the API server, with apiVersion and kind.
+	// Objects are API objects, with apiVersion and kind.
 	Objects []json.RawMessage `json:"objects"`
-	// Without are nodes that are gone, with their pods.
+	// Without lists nodes to remove, together with their pods.
 	Without []string `json:"without"`
-	// Steps are taken one after the other. None of their pods is on a node before its step.
+	// Steps run in order. A step's pod is not on any node before that step.
 	Steps []Step `json:"steps"`
 }
 
-// Step is a pod, as namespace/name, and the node on which it is put once the filters were asked, whatever they said.
+// Step is a pod, as namespace/name, and the node on which it is placed after the filters ran, regardless of their result.
 type Step struct {
 	Pod string `json:"pod"`
 	To  string `json:"to"`
@@ -36,11 +36,11 @@ type Answer struct {
 	Steps []Verdict `json:"steps"`
 }
 
-// Verdict is what the filters say of one pod.
+// Verdict is the filters' result for one pod.
 type Verdict struct {
-	// Refused has the first plugin that refuses, in kube-scheduler's order, for each node that is refused.
+	// Refused maps each rejected node to the first plugin that rejects it, in kube-scheduler's order.
 	Refused map[string]string `json:"refused"`
-	// Unschedulable is the plugin that refuses the pod before it looks at any node, and Message says why.
+	// Unschedulable is the plugin that rejects the pod before any node is checked, and Message is its reason.
 	Unschedulable string `json:"unschedulable,omitempty"`
 	Message       string `json:"message,omitempty"`
 }
@@ -66,7 +66,7 @@ func (q Question) answer() (*Answer, error) {
 	var running []*corev1.Pod
 	for _, pod := range of[*corev1.Pod](found) {
 		pods[key(pod)] = pod
-		// kube-scheduler hears nothing of pods that have ended (newPodInformer of pkg/scheduler/scheduler.go).
+		// kube-scheduler does not watch terminated pods (newPodInformer in pkg/scheduler/scheduler.go).
 		ended := pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
 		if there.Has(pod.Spec.NodeName) && !moving.Has(key(pod)) && !ended {
 			running = append(running, pod)
@@ -82,27 +82,27 @@ func (q Question) answer() (*Answer, error) {
 	recorder := func(string) events.EventRecorderLogger { return events.NewFakeRecorder(0) }
 	made, err := scheduler.New(ctx, client, factory, nil, recorder, scheduler.WithNodeInfoSnapshot(snapshot))
 	if err != nil {
-		return nil, fmt.Errorf("making kube-scheduler, %w", err)
+		return nil, fmt.Errorf("creating kube-scheduler, %w", err)
 	}
 	filters := filters{made.Profiles[corev1.DefaultSchedulerName], snapshot}
 	answer := &Answer{}
 	for _, step := range q.Steps {
 		pod, ok := pods[step.Pod]
 		if !ok {
-			return nil, fmt.Errorf("there is no pod %s", step.Pod)
+			return nil, fmt.Errorf("pod %s not found", step.Pod)
 		}
 		pod = pod.DeepCopy()
 		pod.Spec.NodeName = ""
 		verdict, err := filters.step(ctx, pod, step.To)
 		if err != nil {
-			return nil, fmt.Errorf("asking for %s, %w", step.Pod, err)
+			return nil, fmt.Errorf("running the filters for %s, %w", step.Pod, err)
 		}
 		answer.Steps = append(answer.Steps, verdict)
 	}
 	return answer, nil
 }
 
-// filters are those of a profile, and what they look at.
+// filters is a scheduler profile's framework, and the snapshot that it reads.
 type filters struct {
 	framework.Framework
 	snapshot *cache.Snapshot
@@ -117,7 +117,7 @@ func (f filters) step(ctx context.Context, pod *corev1.Pod, to string) (Verdict,
 	placed := pod.DeepCopy()
 	placed.Spec.NodeName = to
 	if verdict.Refused[to] == "" && verdict.Unschedulable == "" {
-		// So that later pods find its volumes bound.
+		// Reserve, so that later pods see this pod's volumes as bound.
 		if status := f.RunReservePluginsReserve(ctx, state, placed, to); !status.IsSuccess() {
 			verdict.Refused[to] = status.Plugin()
 		}
@@ -129,7 +129,7 @@ func (f filters) step(ctx context.Context, pod *corev1.Pod, to string) (Verdict,
 	return verdict, f.snapshot.AssumePod(info)
 }
 
-// verdict asks as schedulePod and findNodesThatFitPod of pkg/scheduler/schedule_one.go do, but all nodes.
+// verdict runs the filters like schedulePod and findNodesThatFitPod in pkg/scheduler/schedule_one.go, but on all nodes.
 func (f filters) verdict(ctx context.Context, state fwk.CycleState, pod *corev1.Pod) (Verdict, error) {
 	verdict := Verdict{Refused: map[string]string{}}
 	for _, plugin := range f.PreEnqueuePlugins() {

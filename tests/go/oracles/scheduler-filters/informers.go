@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// kinds are those that kube-scheduler's filters look up. It hears nothing of others.
+// kinds are the kinds that kube-scheduler's filters read. Other kinds are not passed to it.
 var kinds = []runtime.Object{
 	&appsv1.ReplicaSet{},
 	&appsv1.StatefulSet{},
@@ -42,7 +42,7 @@ var kinds = []runtime.Object{
 	&storagev1.VolumeAttachment{},
 }
 
-// objects are those of a question, by their Go types.
+// objects are a question's objects, by Go type.
 type objects map[reflect.Type][]any
 
 func read(raw []json.RawMessage) (objects, error) {
@@ -50,7 +50,7 @@ func read(raw []json.RawMessage) (objects, error) {
 	for _, one := range raw {
 		object, _, err := scheme.Codecs.UniversalDeserializer().Decode(one, nil, nil)
 		if runtime.IsNotRegisteredError(err) {
-			// Karpenter's kinds, say.
+			// For example, Karpenter's kinds.
 			continue
 		}
 		if err != nil {
@@ -61,7 +61,7 @@ func read(raw []json.RawMessage) (objects, error) {
 	return found, nil
 }
 
-// of has the objects of one type.
+// of returns the objects of one type.
 func of[T runtime.Object](found objects) []T {
 	var typed []T
 	for _, object := range found[reflect.TypeFor[T]()] {
@@ -70,8 +70,8 @@ func of[T runtime.Object](found objects) []T {
 	return typed
 }
 
-// informers know the objects from the start, and tell them to a handler before they return from taking it. Those of a
-// client would do so at some later time, and nobody could say when kube-scheduler has heard of all.
+// informers returns prepopulated informers that deliver all objects to a handler before its registration returns. Real
+// informers deliver asynchronously, so there would be no way to know when kube-scheduler has seen every object.
 func (o objects) informers() (kubernetes.Interface, informers.SharedInformerFactory, error) {
 	client := fake.NewClientset()
 	factory := informers.NewSharedInformerFactory(client, 0)
@@ -88,7 +88,7 @@ func (o objects) informers() (kubernetes.Interface, informers.SharedInformerFact
 	return client, factory, nil
 }
 
-// toldInformer holds what it was told, and is always in sync with it.
+// toldInformer is an informer that is populated directly and always reports that it is synced.
 type toldInformer struct {
 	cache.SharedIndexInformer
 }
@@ -114,7 +114,7 @@ func (toldInformer) HasSyncedChecker() cache.DoneChecker { return told{} }
 
 func (toldInformer) RunWithContext(ctx context.Context) { <-ctx.Done() }
 
-// told is done.
+// told is a handler registration that is already synced.
 type told struct{}
 
 func (told) HasSynced() bool { return true }

@@ -1,8 +1,8 @@
-// Command scheduler-filters answers which nodes kube-scheduler refuses a pod, and by which of its plugins.
+// Command scheduler-filters reports which nodes kube-scheduler rejects for a pod, and which plugin rejects each.
 //
-// It reads one cluster a line from standard input, as JSON, with pods to be placed one after the other, and writes one
-// line for each. It is kube-scheduler itself, with its default profile, that never runs: its filters are asked directly.
-// No API server runs either. Tests hold Belay's placements against it.
+// It reads one JSON cluster per line from standard input, with pods to place in order, and writes one line for each. It
+// creates kube-scheduler with the default profile, and calls its filters directly instead of running it. No API server
+// runs. Tests compare Belay's placements with it.
 package main
 
 import (
@@ -21,7 +21,7 @@ func main() {
 	in := bufio.NewReader(os.Stdin)
 	encoder := json.NewEncoder(os.Stdout)
 	for {
-		// A line may be as long as a cluster is large, so there is no limit to it.
+		// Line length grows with the cluster size, so it is not limited.
 		line, err := in.ReadBytes('\n')
 		if len(line) > 0 {
 			if err := answerLine(line, encoder); err != nil {

@@ -13,7 +13,7 @@ const NODES: usize = 5_000;
 const PENDING: usize = 10_000;
 const GROUPS: usize = 20;
 
-/// So many pods run on each node, each with a GPU: with the DaemonSet's one is left.
+/// Running pods per node, each with one GPU. After the DaemonSet's pod, one GPU remains free.
 const RUNNING: usize = GPUS - 2;
 
 fn pod(name: &str, app: usize, spec: Value) -> Value {
@@ -58,11 +58,12 @@ fn node(number: usize, take: &mut dyn FnMut(Value)) {
     }
 }
 
-/// The pending pods are of so many workloads: some spread, some apart, some for more GPUs than any node has.
+/// Builds the cluster, with pending pods from `workloads` workloads. Some use topology spread, some use anti-affinity,
+/// and some request more GPUs than any node has free.
 fn cluster(workloads: usize) -> Builder {
     let mut builder = Builder::default();
     let mut take = |object: Value| {
-        let kind = Kind::ALL.iter().find(|kind| object["kind"] == kind.name()).expect("a kind that is read");
+        let kind = Kind::ALL.iter().find(|kind| object["kind"] == kind.name()).expect("a supported kind");
         builder.take(kind.deserialize(object).expect("an object of its kind"));
     };
     take(json!({"kind": "DeviceClass", "metadata": {"name": "gpu"}}));
@@ -90,7 +91,7 @@ fn cluster(workloads: usize) -> Builder {
     builder
 }
 
-/// From the objects that were read to the report.
+/// Measures the time from parsed objects to the report.
 pub(crate) fn measure(table: &mut Table) {
     for workloads in [200, PENDING] {
         let (builder, began) = (cluster(workloads), processor_time());
@@ -100,7 +101,8 @@ pub(crate) fn measure(table: &mut Table) {
         let fresh: usize = report.fresh_nodes.iter().map(|nodes| nodes.count).sum();
         let unfit = report.pods.iter().filter(|pod| !pod.fits).count();
         let what = format!(
-            "fit {PENDING} pods of {workloads} workloads with claims on {NODES} nodes: {fresh} fresh nodes, {unfit} pods without a place"
+            "fit {PENDING} pods of {workloads} workloads with ResourceClaims on {NODES} nodes: {fresh} new nodes, \
+             {unfit} pods do not fit"
         );
         table.at_most(&what, took * 1e3, 5_000.0, "ms");
     }

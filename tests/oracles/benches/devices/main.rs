@@ -1,7 +1,7 @@
-//! How fast devices are allocated, beside kube-scheduler's allocator on the same cases in the same run.
-//! `cargo xtask bench devices` runs it.
+//! Compares the speed of Belay's device allocator with kube-scheduler's, on the same cases in the same run.
+//! Run it with `cargo xtask bench devices`.
 
-#![expect(clippy::expect_used, reason = "a measurement that cannot go on says why")]
+#![expect(clippy::expect_used, reason = "a benchmark reports a failure by panicking")]
 
 mod fit;
 #[allow(dead_code, reason = "the module is shared with the other benchmarks")]
@@ -19,19 +19,19 @@ const DRIVER: &str = "gpu.example.com";
 const NODES: usize = 200;
 const GPUS: usize = 8;
 
-/// A measurement is repeated for so many seconds: the kernel counts a thread's time in ticks of some milliseconds.
+/// How long each measurement is repeated. The kernel accounts a thread's CPU time in ticks of a few milliseconds.
 const SECONDS: f64 = 0.5;
 
 const SELECTOR: &str = "device.attributes['gpu.example.com'].model == 'H100' && \
     device.capacity['gpu.example.com'].memory.compareTo(quantity('40Gi')) >= 0";
 
-/// Seconds for which this thread has run, which a busy machine does not add to.
+/// Returns this thread's CPU time in seconds. Other load on the machine does not increase it.
 fn processor_time() -> f64 {
-    let counts = std::fs::read_to_string("/proc/thread-self/schedstat").expect("the kernel tells it");
+    let counts = std::fs::read_to_string("/proc/thread-self/schedstat").expect("schedstat is readable");
     counts.split(' ').next().and_then(|nanoseconds| nanoseconds.parse::<f64>().ok()).expect("a number") / 1e9
 }
 
-/// Seconds of one time.
+/// Returns the mean CPU time of one call, in seconds.
 fn time(mut work: impl FnMut()) -> f64 {
     let (began, mut times) = (processor_time(), 0.0);
     while processor_time() - began < SECONDS {
@@ -56,7 +56,7 @@ fn shared_gpu(node: usize, index: usize) -> Value {
     device
 }
 
-/// Four of them share a counter that is enough for two.
+/// Returns a GPU partition. Four partitions share a counter that is large enough for two.
 fn partition(node: usize, index: usize) -> Value {
     let mut device = gpu(node, index);
     device["consumesCounters"] =
@@ -70,7 +70,7 @@ fn claim(count: usize, more: &Value, constraints: &Value) -> Value {
     json!({"spec": {"devices": {"requests": [{"name": "gpu", "exactly": request}], "constraints": constraints}}})
 }
 
-/// So many pods for each node. One that searches is refused by nine full nodes first, or by as many as there are.
+/// Builds a case with `pods` pods per node. If `searches` is set, each pod first tries up to nine full nodes.
 fn cluster(device: fn(usize, usize) -> Value, claims: &[Value], pods: usize, searches: bool) -> Value {
     let slices = (0..NODES).flat_map(|node| {
         let devices: Vec<_> = (0..GPUS).map(|index| device(node, index)).collect();
@@ -97,12 +97,13 @@ fn cluster(device: fn(usize, usize) -> Value, claims: &[Value], pods: usize, sea
     })
 }
 
-/// Pods a second, ours and upstream's. Ours include making the inventory and compiling the selectors.
+/// Returns the pods per second of Belay and of upstream. Belay's time includes building the inventory and compiling the
+/// selectors.
 fn rates(kubernetes: &mut Kubernetes, question: &Value) -> (f64, f64) {
     let case = Case::of(question);
-    // The first time fills its cache of selectors.
+    // The first run fills upstream's selector cache.
     let (placements, first) = kubernetes.place(question);
-    assert!(case.place().iter().zip(&placements).all(|(ours, theirs)| ours.is_like(theirs)), "they do not do the same");
+    assert!(case.place().iter().zip(&placements).all(|(ours, theirs)| ours.is_like(theirs)), "allocations differ");
     let theirs = kubernetes.place(question).1.min(first);
     let ours = time(|| {
         let mut belay = case.prepare();
@@ -113,7 +114,7 @@ fn rates(kubernetes: &mut Kubernetes, question: &Value) -> (f64, f64) {
     (case.pods.len() as f64 / ours, case.pods.len() as f64 / theirs)
 }
 
-/// Evaluations a second, ours and upstream's, of a selector that reads what each device has for itself.
+/// Returns the evaluations per second of Belay and of upstream, for a selector that reads a unique device attribute.
 fn evaluations(kubernetes: &mut Kubernetes) -> (f64, f64) {
     let expression = format!("{SELECTOR} && device.attributes['{DRIVER}'].uuid != ''");
     let claim = claim(1, &json!({"selectors": [{"cel": {"expression": expression}}]}), &Value::Null);
@@ -134,7 +135,7 @@ fn evaluations(kubernetes: &mut Kubernetes) -> (f64, f64) {
     (evaluations as f64 / seconds, devices.len() as f64 / kubernetes.evaluate(&[expression], &slice).1)
 }
 
-/// Nanoseconds in which a full node is refused.
+/// Returns the time to reject a full node, in nanoseconds.
 fn refusal(question: &Value) -> f64 {
     const ROUNDS: usize = 1000;
     let case = Case::of(question);
@@ -161,27 +162,25 @@ fn main() {
         &Value::Null,
     );
     let cases = [
-        ("one GPU, on the first node asked", 20.0, cluster(gpu, &[plain(1)], GPUS, false)),
-        ("one GPU, on the tenth node asked", 20.0, cluster(gpu, &[plain(1)], GPUS, true)),
+        ("one GPU, on the first node tried", 20.0, cluster(gpu, &[plain(1)], GPUS, false)),
+        ("one GPU, on the tenth node tried", 20.0, cluster(gpu, &[plain(1)], GPUS, true)),
         ("two GPUs by model and memory", 20.0, cluster(gpu, &[selected], GPUS / 2, true)),
         ("four GPUs of one NUMA node", 20.0, cluster(gpu, &[aligned(4)], 2, true)),
         ("half of a GPU's capacity", 20.0, cluster(shared_gpu, &[share], 2 * GPUS, true)),
         ("a partition with shared counters", 20.0, cluster(partition, &[plain(1)], GPUS / 2, true)),
         ("backtracking: four GPUs, then the first one", 1.0, cluster(gpu, &[plain(4), first], 1, false)),
-        ("backtracking: five of one NUMA node, refused", 1.0, cluster(gpu, &[aligned(5)], 1, false)),
-        ("backtracking: three claims of three GPUs, refused", 1.0, cluster(gpu, &vec![plain(3); 3], 1, false)),
+        ("backtracking: five GPUs of one NUMA node, rejected", 1.0, cluster(gpu, &[aligned(5)], 1, false)),
+        ("backtracking: three claims of three GPUs, rejected", 1.0, cluster(gpu, &vec![plain(3); 3], 1, false)),
     ];
     for (what, least, case) in &cases {
         let (ours, theirs) = rates(&mut kubernetes, case);
-        let what = format!("devices for pods, {what}: {ours:.0} a second; kube-scheduler's allocator: {theirs:.0}");
+        let what = format!("allocate devices, {what}: {ours:.0} pods per second; kube-scheduler: {theirs:.0}");
         table.at_least(&what, ours / theirs, *least, "times as fast");
     }
-    table.note("devices: a full node is refused in", format!("{:.0} ns", refusal(&cases[0].2)));
+    table.note("time to reject a node with no free devices", format!("{:.0} ns", refusal(&cases[0].2)));
     let (ours, theirs) = evaluations(&mut kubernetes);
-    let what = format!(
-        "devices: evaluations of a selector of three terms, none remembered; in Kubernetes: {theirs:.0} a second"
-    );
-    table.note(&what, format!("{ours:.0} a second"));
+    let what = format!("uncached evaluations of a three-term device selector; Kubernetes: {theirs:.0} per second");
+    table.note(&what, format!("{ours:.0} per second"));
     fit::measure(&mut table);
     print!("{table}");
 }

@@ -1,4 +1,4 @@
-//! What keeps pods where they are, and what it costs to move them.
+//! Features that block a pod's disruption or change its cost.
 
 use belay_testing::chance::Chance;
 use serde_json::{Value, json};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::Snapshot;
 use super::objects::metadata;
 
-/// Budgets of Deployments, some of which let no pod go now or ever, and some that overlap.
+/// Adds PodDisruptionBudgets. Some allow no disruptions now or ever, and some overlap.
 pub(super) fn pod_budgets(snapshot: &mut Snapshot, chance: &mut Chance) {
     for number in 0..=chance.below(3) {
         let app = snapshot.some_app(chance);
@@ -38,7 +38,7 @@ pub(super) fn pod_budgets(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Some pods that must not be disrupted: ever, or for as long as they have run for or not.
+/// Annotates some pods with do-not-disrupt: permanently, for durations around the pod's age, or with invalid values.
 pub(super) fn do_not_disrupt(snapshot: &mut Snapshot, chance: &mut Chance) {
     let pods: Vec<&mut Value> = snapshot.of_mut("Pod").collect();
     let often = 1 + pods.len() / 2;
@@ -50,7 +50,7 @@ pub(super) fn do_not_disrupt(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// What others, or people, say that the deletion of a pod costs.
+/// Adds deletion costs and disruption costs, as users or other controllers would set them.
 pub(super) fn deletion_costs(snapshot: &mut Snapshot, chance: &mut Chance) {
     for pod in snapshot.of_mut("Pod") {
         let value =
@@ -63,7 +63,7 @@ pub(super) fn deletion_costs(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Deployments that matter more than others, or less.
+/// Gives some Deployments a higher or lower priority.
 pub(super) fn priorities(snapshot: &mut Snapshot, chance: &mut Chance) {
     for _ in 0..3 {
         let app = snapshot.some_app(chance);

@@ -1,4 +1,4 @@
-//! What befalls nodes.
+//! Features that change nodes.
 
 use belay_testing::chance::Chance;
 use serde_json::{Value, json};
@@ -7,12 +7,12 @@ use super::Snapshot;
 use super::draw::push;
 use super::objects::{EARLIER, HOSTNAME, INSTANCE_TYPE, NODE_POOL, ZONE, metadata, name};
 
-/// The NodeClaim of a node.
+/// Returns a node's NodeClaim.
 fn claim<'a>(snapshot: &'a mut Snapshot, node: &str) -> &'a mut Value {
     snapshot.of_mut("NodeClaim").find(|claim| claim["status"]["nodeName"] == *node).expect("each node has one")
 }
 
-/// A node that is not cheaper than none yet: it has just come.
+/// Makes a node uninitialized, as if it had just started.
 pub(super) fn uninitialized(snapshot: &mut Snapshot, chance: &mut Chance) {
     let node = snapshot.some("Node", chance);
     for object in &mut snapshot.objects {
@@ -31,7 +31,7 @@ pub(super) fn uninitialized(snapshot: &mut Snapshot, chance: &mut Chance) {
     push(&mut snapshot.the("Node", &node)["spec"]["taints"], startup);
 }
 
-/// A node that is on its way out: Karpenter deletes its NodeClaim and has cordoned it.
+/// Marks a node as being removed: Karpenter is deleting its NodeClaim and has tainted it.
 pub(super) fn deleting(snapshot: &mut Snapshot, chance: &mut Chance) {
     let node = snapshot.some("Node", chance);
     let claim = claim(snapshot, &node);
@@ -41,7 +41,7 @@ pub(super) fn deleting(snapshot: &mut Snapshot, chance: &mut Chance) {
     push(&mut snapshot.the("Node", &node)["spec"]["taints"], taint);
 }
 
-/// Pods of one node that can be on no other, for one reason or another, while no new nodes come.
+/// Pins one node's pods to it with a node selector, taints or cordons, and prevents new nodes.
 pub(super) fn lonely(snapshot: &mut Snapshot, chance: &mut Chance) {
     super::pools::full(snapshot, chance);
     let home = snapshot.some("Node", chance);
@@ -66,7 +66,7 @@ pub(super) fn lonely(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Nodes to which somebody lets no new pods come.
+/// Cordons some nodes.
 pub(super) fn cordoned(snapshot: &mut Snapshot, chance: &mut Chance) {
     for _ in 0..=chance.below(2) {
         let node = snapshot.some("Node", chance);
@@ -79,7 +79,7 @@ pub(super) fn cordoned(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// A node whose kubelet is silent.
+/// Makes a node unreachable.
 pub(super) fn not_ready(snapshot: &mut Snapshot, chance: &mut Chance) {
     let node = snapshot.some("Node", chance);
     let node = snapshot.the("Node", &node);
@@ -92,7 +92,7 @@ pub(super) fn not_ready(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// A node for which Karpenter means a pending pod, since a moment ago or for so long that it no longer counts.
+/// Nominates a node for a pending pod. The nomination is either recent or just expired.
 pub(super) fn nominated(snapshot: &mut Snapshot, chance: &mut Chance) {
     let node = snapshot.some("Node", chance);
     let waiting = snapshot.add_pod("meant", 0, "", 100);
@@ -117,7 +117,7 @@ pub(super) fn nominated(snapshot: &mut Snapshot, chance: &mut Chance) {
     }));
 }
 
-/// Nodes that Karpenter did not make: of a node group, or of nothing at all.
+/// Turns some nodes into nodes that Karpenter does not manage. Some of those belong to a node group.
 pub(super) fn foreign(snapshot: &mut Snapshot, chance: &mut Chance) {
     for _ in 0..=chance.below(3) {
         if snapshot.of("NodeClaim").count() < 3 {
@@ -132,7 +132,7 @@ pub(super) fn foreign(snapshot: &mut Snapshot, chance: &mut Chance) {
         if chance.one_in(2) {
             labels.insert("eks.amazonaws.com/nodegroup".into(), "system".into());
         }
-        // Karpenter taints only its own.
+        // Karpenter taints only the nodes that it manages.
         if let Some(taints) = node["spec"].get_mut("taints").and_then(|taints| taints.as_array_mut()) {
             taints.retain(|taint| taint["key"] != "karpenter.sh/disrupted");
         }
@@ -140,7 +140,7 @@ pub(super) fn foreign(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Nodes that must stay.
+/// Annotates some nodes with do-not-disrupt.
 pub(super) fn do_not_disrupt(snapshot: &mut Snapshot, chance: &mut Chance) {
     for _ in 0..=chance.below(3) {
         let node = snapshot.some("Node", chance);
@@ -149,7 +149,7 @@ pub(super) fn do_not_disrupt(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// A node of a type that is no longer offered, one without a zone, and one whose pool is gone.
+/// Gives a node an unknown instance type, a deleted NodePool, or no zone.
 pub(super) fn unknown(snapshot: &mut Snapshot, chance: &mut Chance) {
     let node = snapshot.some("Node", chance);
     match chance.below(3) {

@@ -1,11 +1,11 @@
-//! Single objects, with the fields that an API server, a kubelet and Karpenter fill in.
+//! Builds individual objects, with the fields that the API server, the kubelet and Karpenter set.
 
 use serde_json::{Value, json};
 
-/// The moment of all snapshots.
+/// The current time in all snapshots.
 pub(crate) const NOW: &str = "2026-12-24T12:00:00Z";
 
-/// When what is there began.
+/// The creation time of all objects.
 pub(crate) const EARLIER: &str = "2026-12-24T02:00:00Z";
 
 pub(crate) const NODE_POOL: &str = "karpenter.sh/nodepool";
@@ -25,12 +25,12 @@ pub(crate) struct Machine {
     pub(crate) cpu: usize,
     /// GiB.
     pub(crate) memory: usize,
-    /// What it costs an hour on demand, in hundredths of a cent.
+    /// The hourly on-demand price, in hundredths of a cent.
     pub(crate) price: usize,
 }
 
 impl Machine {
-    /// As Karpenter's kwok provider has it in its file. Spot is cheaper by a third, not in all zones by the same.
+    /// Returns the instance type in the kwok provider's format. Spot is about a third cheaper, and varies by zone.
     pub(crate) fn instance_type(&self) -> Value {
         let offering = |zone: usize, capacity: &str, price: usize| {
             json!({
@@ -64,7 +64,7 @@ impl Machine {
         })
     }
 
-    /// What the kwok provider leaves for pods.
+    /// Returns the allocatable resources, as the kwok provider computes them.
     fn allocatable(&self) -> Value {
         let mut allocatable = self.capacity();
         allocatable["cpu"] = format!("{}m", self.cpu * 1_000 - 100).into();
@@ -73,17 +73,16 @@ impl Machine {
     }
 }
 
-/// The name of an object.
 pub fn name(object: &Value) -> &str {
     object["metadata"]["name"].as_str().unwrap_or_default()
 }
 
-/// A condition that has held for long.
+/// Returns a condition that last changed at [`EARLIER`].
 pub(crate) fn condition(kind: &str, status: &str) -> Value {
     json!({"type": kind, "status": status, "reason": kind, "message": "", "lastTransitionTime": EARLIER})
 }
 
-/// Metadata with a UID that tells the object from others.
+/// Returns metadata with a unique UID.
 pub(crate) fn metadata(kind: &str, namespace: Option<&str>, name: &str) -> Value {
     let mut made = json!({
         "name": name,
@@ -101,7 +100,7 @@ fn node_class() -> Value {
     json!({"group": "karpenter.kwok.sh", "kind": "KWOKNodeClass", "name": "default"})
 }
 
-/// A pool whose nodes may all go at once.
+/// Returns a NodePool with a disruption budget of 100%.
 pub(crate) fn node_pool(name: &str) -> Value {
     let ready = ["ValidationSucceeded", "NodeClassReady", "Ready"].map(|kind| {
         let mut condition = condition(kind, "True");
@@ -134,7 +133,7 @@ pub(crate) fn node_pool(name: &str) -> Value {
     })
 }
 
-/// A node that Karpenter made, and its NodeClaim.
+/// Returns a Karpenter-managed Node and its NodeClaim.
 pub(crate) fn node(name: &str, pool: &str, machine: &Machine, zone: &str) -> [Value; 2] {
     let labels = json!({
         NODE_POOL: pool,
@@ -180,9 +179,9 @@ pub(crate) fn node(name: &str, pool: &str, machine: &Machine, zone: &str) -> [Va
     [node, node_claim]
 }
 
-/// A running pod of a Deployment.
+/// Returns a running pod of a Deployment.
 pub(crate) fn pod(app: &str, number: usize, node: &str, cpu: usize, memory: usize) -> Value {
-    // The API server's admission adds them.
+    // The API server's admission adds these tolerations.
     let tolerations = ["not-ready", "unreachable"].map(|taint| {
         let key = format!("node.kubernetes.io/{taint}");
         json!({"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300})

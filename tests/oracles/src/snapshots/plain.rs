@@ -1,4 +1,4 @@
-//! Clusters without any feature: pools, nodes, and Deployments that need less than there is.
+//! Clusters without any feature: NodePools, nodes and Deployments, with spare capacity.
 
 use belay_testing::chance::Chance;
 use serde_json::Value;
@@ -6,13 +6,13 @@ use serde_json::Value;
 use super::Snapshot;
 use super::objects::{self, Machine, NOW, ZONES};
 
-/// What a machine can be: cores, and GiB for each of them.
+/// Instance sizes in cores, and instance families with their GiB per core.
 const SIZES: [usize; 3] = [2, 4, 8];
 const FAMILIES: [(&str, usize); 3] = [("c", 2), ("m", 4), ("r", 8)];
 
-/// All instance types. A core costs some 4 cents an hour and a GiB half a cent. Large machines cost a little more than
-/// small ones that add up to them, or a single large one would be the answer to nearly everything; and no two of a family
-/// cost the same for a core, since equals leave much to chance.
+/// Returns all instance types. A core costs about 4 cents per hour, and a GiB half a cent. Large types cost slightly more
+/// than the equivalent small ones, or one large node would almost always be the best choice. No two types of a family have
+/// the same price per core, because ties make Karpenter nondeterministic.
 fn machines() -> Vec<Machine> {
     let of_family = |&(family, ratio): &(&str, usize)| {
         SIZES.map(|cpu| Machine {
@@ -26,7 +26,7 @@ fn machines() -> Vec<Machine> {
 }
 
 impl Snapshot {
-    /// No object, and all instance types.
+    /// Returns a snapshot with all instance types and no objects.
     pub fn empty() -> Self {
         Self {
             objects: Vec::new(),
@@ -37,27 +37,27 @@ impl Snapshot {
         }
     }
 
-    /// Adds an object, and returns it to be changed.
+    /// Adds an object, and returns a mutable reference to it.
     pub fn add(&mut self, object: Value) -> &mut Value {
         let at = self.objects.len();
         self.objects.push(object);
         &mut self.objects[at]
     }
 
-    /// Adds a pool whose nodes may all go at once.
+    /// Adds a NodePool with a disruption budget of 100%.
     pub fn add_pool(&mut self, name: &str) -> &mut Value {
         self.add(objects::node_pool(name))
     }
 
     /// Adds a node of an instance type with its NodeClaim, and returns the node.
     pub fn add_node(&mut self, name: &str, pool: &str, machine: &str, zone: &str) -> &mut Value {
-        let machine = machines().into_iter().find(|one| one.name == machine).expect("there is such a type");
+        let machine = machines().into_iter().find(|one| one.name == machine).expect("the instance type exists");
         let [node, claim] = objects::node(name, pool, &machine, zone);
         self.add(claim);
         self.add(node)
     }
 
-    /// The node that a pool would add, of the first of these types and zones.
+    /// Returns the node that a NodePool would create, with the first of these instance types and zones.
     pub fn new_node(&self, name: &str, pool: &str, types: &[String], zones: &[String]) -> Option<Value> {
         let machine = machines().into_iter().find(|machine| Some(&machine.name) == types.first())?;
         let [mut node, _] = objects::node(name, pool, &machine, zones.first()?);
@@ -69,13 +69,13 @@ impl Snapshot {
         Some(node)
     }
 
-    /// Adds a running pod of a Deployment, that needs so many millicores and twice as many MiB.
+    /// Adds a running pod of a Deployment that requests `cpu` millicores and twice as many MiB.
     pub fn add_pod(&mut self, app: &str, number: usize, node: &str, cpu: usize) -> &mut Value {
         self.add(objects::pod(app, number, node, cpu, cpu * 2))
     }
 }
 
-/// A node while pods are put on it: what is left of it, less a tenth, which is for DaemonSets' pods and the like.
+/// A node's remaining capacity during generation. A tenth is reserved, for example for DaemonSet pods.
 struct Room {
     node: String,
     /// Millicores.
@@ -84,7 +84,7 @@ struct Room {
     memory: usize,
 }
 
-/// A cluster of 3 to 30 nodes in 1 to 4 pools, of which many are far from full.
+/// Generates a cluster of 3 to 30 nodes in 1 to 4 NodePools. Many nodes are underutilized.
 pub(super) fn cluster(chance: &mut Chance) -> Snapshot {
     let machines = machines();
     let mut snapshot = Snapshot::empty();
@@ -95,7 +95,7 @@ pub(super) fn cluster(chance: &mut Chance) -> Snapshot {
     }
     let most = chance.of(&[10, 10, 30]);
     let nodes = 3 + chance.below(most - 2);
-    // Of a few types, as clusters are.
+    // Real clusters use only a few instance types.
     let common: Vec<&Machine> = (0..3).map(|_| &machines[chance.below(machines.len())]).collect();
     let mut rooms = Vec::new();
     for number in 0..nodes {
@@ -105,7 +105,7 @@ pub(super) fn cluster(chance: &mut Chance) -> Snapshot {
         rooms.push(Room { node, cpu: machine.cpu * 900, memory: machine.memory * 920 });
     }
     let whole: usize = rooms.iter().map(|room| room.cpu).sum();
-    // Pods that find no room are left out, so a full cluster needs more than there is.
+    // Pods that do not fit are skipped, so filling a cluster needs a demand above 100%.
     let mut wanted = whole * chance.of(&[30, 60, 90, 120, 160, 250]) / 100;
     for app in 0.. {
         let cpu = chance.of(&[50, 100, 250, 250, 500, 500, 1_000, 1_500, 3_000]);
@@ -128,7 +128,7 @@ pub(super) fn cluster(chance: &mut Chance) -> Snapshot {
     snapshot
 }
 
-/// A cluster for measurements: each pool has as many nodes, each node as many pods, and they need about half of it.
+/// Generates a uniform cluster for benchmarks. Its nodes are about half full.
 pub fn grid(nodes: usize, pods_per_node: usize, pools: usize) -> Snapshot {
     let chance = &mut Chance::of_seed(1);
     let machines = machines();

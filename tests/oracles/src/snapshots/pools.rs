@@ -1,4 +1,4 @@
-//! What NodePools say.
+//! Features that change NodePools.
 
 use belay_testing::chance::Chance;
 use serde_json::json;
@@ -7,7 +7,7 @@ use super::Snapshot;
 use super::draw::push;
 use super::objects::{CAPACITY_TYPE, INSTANCE_TYPE, NODE_POOL, ZONE, ZONES, name};
 
-/// How many nodes may go at once: by count or share, for some reasons, at some hours.
+/// Sets disruption budgets, as counts or percentages. Some have reasons or schedules.
 pub(super) fn budgets(snapshot: &mut Snapshot, chance: &mut Chance) {
     for pool in snapshot.of_mut("NodePool") {
         let mut budgets = Vec::new();
@@ -17,7 +17,7 @@ pub(super) fn budgets(snapshot: &mut Snapshot, chance: &mut Chance) {
                 0 => budget["reasons"] = json!(["Underutilized"]),
                 1 => budget["reasons"] = json!(["Drifted", "Empty"]),
                 2 => {
-                    // It is Thursday, noon, so some of them are just over or have just begun.
+                    // The current time is Thursday at noon, so some schedules have just ended or just started.
                     let schedules = ["0 9 * * *", "0 10 * * *", "0 12 * * *", "@daily", "0 9 * * 5", "1 12 * * *"];
                     budget["schedule"] = chance.of(&schedules).into();
                     budget["duration"] = chance.of(&["2h", "3h", "12h", "1m"]).into();
@@ -30,14 +30,14 @@ pub(super) fn budgets(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Which pools get new nodes first.
+/// Sets weights, which decide which NodePools get new nodes first.
 pub(super) fn weights(snapshot: &mut Snapshot, chance: &mut Chance) {
     for pool in snapshot.of_mut("NodePool") {
         pool["spec"]["weight"] = chance.of(&[1, 10, 10, 50, 100]).into();
     }
 }
 
-/// What all nodes of a pool may have together: about what they have.
+/// Sets a NodePool's limits to about its current size.
 pub(super) fn limits(snapshot: &mut Snapshot, chance: &mut Chance) {
     let pool = snapshot.some("NodePool", chance);
     let nodes = snapshot.of("Node").filter(|node| node["metadata"]["labels"][NODE_POOL] == *pool);
@@ -51,14 +51,14 @@ pub(super) fn limits(snapshot: &mut Snapshot, chance: &mut Chance) {
     snapshot.the("NodePool", &pool)["spec"]["limits"] = limits;
 }
 
-/// Pools that may not have more nodes than they have.
+/// Sets limits that prevent new nodes in all NodePools.
 pub(super) fn full(snapshot: &mut Snapshot, _: &mut Chance) {
     for pool in snapshot.of_mut("NodePool") {
         pool["spec"]["limits"] = json!({"cpu": "1"});
     }
 }
 
-/// When nodes may go at all.
+/// Sets consolidation policies.
 pub(super) fn policies(snapshot: &mut Snapshot, chance: &mut Chance) {
     for pool in snapshot.of_mut("NodePool") {
         let policies = ["WhenEmpty", "WhenEmptyOrUnderutilized", "Balanced", "Balanced", "Balanced"];
@@ -66,7 +66,7 @@ pub(super) fn policies(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// How long nodes are left alone after a pod came or went, where that was just now on some.
+/// Sets `consolidateAfter` on a NodePool, and gives some of its nodes a recent pod event.
 pub(super) fn consolidate_after(snapshot: &mut Snapshot, chance: &mut Chance) {
     let pool = snapshot.some("NodePool", chance);
     let after = chance.of(&["5m", "5m", "1h", "Never"]);
@@ -77,21 +77,21 @@ pub(super) fn consolidate_after(snapshot: &mut Snapshot, chance: &mut Chance) {
             claim["status"]["lastPodEventTime"] = "2026-12-24T11:58:00Z".into();
         }
         if recent || after == "Never" {
-            // Karpenter takes the condition away (pkg/controllers/nodeclaim/disruption/consolidation.go of 1.15).
+            // Karpenter removes the condition (pkg/controllers/nodeclaim/disruption/consolidation.go in 1.15).
             let conditions = claim["status"]["conditions"].as_array_mut().expect("a list");
             conditions.retain(|condition| condition["type"] != "Consolidatable");
         }
     }
 }
 
-/// A pool with a fixed number of nodes.
+/// Gives a NodePool a fixed number of nodes.
 pub(super) fn static_pool(snapshot: &mut Snapshot, chance: &mut Chance) {
     let pool = snapshot.some("NodePool", chance);
     let nodes = snapshot.of("Node").filter(|node| node["metadata"]["labels"][NODE_POOL] == *pool).count();
     snapshot.the("NodePool", &pool)["spec"]["replicas"] = nodes.into();
 }
 
-/// A pool whose new nodes may not be just anything.
+/// Adds a requirement that restricts a NodePool's new nodes.
 pub(super) fn requirements(snapshot: &mut Snapshot, chance: &mut Chance) {
     let pool = snapshot.some("NodePool", chance);
     let types: Vec<String> =
@@ -107,7 +107,7 @@ pub(super) fn requirements(snapshot: &mut Snapshot, chance: &mut Chance) {
     push(&mut snapshot.the("NodePool", &pool)["spec"]["template"]["spec"]["requirements"], requirement);
 }
 
-/// Pools that launch spot machines, with nodes of that kind.
+/// Allows spot instances in some NodePools, and makes some of their nodes spot nodes.
 pub(super) fn spot(snapshot: &mut Snapshot, chance: &mut Chance) {
     snapshot.spot_to_spot = chance.one_in(2);
     for pool in snapshot.names("NodePool") {
@@ -125,7 +125,7 @@ pub(super) fn spot(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// A pool that is not ready for new nodes.
+/// Marks a NodePool as not ready.
 pub(super) fn not_ready(snapshot: &mut Snapshot, chance: &mut Chance) {
     let pool = snapshot.some("NodePool", chance);
     for condition in snapshot.the("NodePool", &pool)["status"]["conditions"].as_array_mut().expect("a list") {

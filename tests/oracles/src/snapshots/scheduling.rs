@@ -1,4 +1,4 @@
-//! What keeps pods off nodes: taints, selectors, node affinity.
+//! Features that restrict pods to certain nodes: taints, node selectors and node affinity.
 
 use belay_testing::chance::Chance;
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use super::Snapshot;
 use super::draw::push;
 use super::objects::{INSTANCE_TYPE, NODE_POOL, ZONE};
 
-/// A pool with a taint, which some Deployments tolerate: those with pods there, and some others.
+/// Taints a NodePool. The Deployments that have pods in it tolerate the taint.
 pub(super) fn taints(snapshot: &mut Snapshot, chance: &mut Chance) {
     let pool = snapshot.some("NodePool", chance);
     let effect = chance.of(&["NoSchedule", "NoSchedule", "NoExecute", "PreferNoSchedule"]);
@@ -30,7 +30,7 @@ pub(super) fn taints(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Gives the nodes of each pool a label with a number, as its template says.
+/// Adds a numeric `tier` label to each NodePool's template and nodes.
 fn tiers(snapshot: &mut Snapshot) {
     for (tier, pool) in snapshot.names("NodePool").into_iter().enumerate() {
         let tier = tier.to_string();
@@ -41,7 +41,7 @@ fn tiers(snapshot: &mut Snapshot) {
     }
 }
 
-/// Something about a node's labels, which is mostly true of a node that is there.
+/// Returns a node selector requirement that usually matches an existing node.
 fn expression(snapshot: &Snapshot, chance: &mut Chance) -> Value {
     let key = chance.of(&[ZONE, ZONE, INSTANCE_TYPE, NODE_POOL, "tier"]);
     let values: Vec<&Value> = snapshot.of("Node").map(|node| &node["metadata"]["labels"][key]).collect();
@@ -59,7 +59,7 @@ fn expression(snapshot: &Snapshot, chance: &mut Chance) -> Value {
     }
 }
 
-/// Deployments that must be on some nodes, by one rule or by one of several.
+/// Adds required node affinity with one or two terms to some Deployments.
 pub(super) fn node_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
     tiers(snapshot);
     for _ in 0..2 {
@@ -75,7 +75,7 @@ pub(super) fn node_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Deployments that would rather be on some nodes.
+/// Adds preferred node affinity to some Deployments.
 pub(super) fn preferred_node_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
     tiers(snapshot);
     for _ in 0..2 {
@@ -92,7 +92,7 @@ pub(super) fn preferred_node_affinity(snapshot: &mut Snapshot, chance: &mut Chan
     }
 }
 
-/// Deployments with a node selector.
+/// Adds a node selector to some Deployments.
 pub(super) fn node_selectors(snapshot: &mut Snapshot, chance: &mut Chance) {
     for _ in 0..2 {
         let app = snapshot.some_app(chance);
@@ -107,7 +107,7 @@ pub(super) fn node_selectors(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Whether wishes count.
+/// Makes Karpenter ignore scheduling preferences.
 pub(super) fn preferences(snapshot: &mut Snapshot, _: &mut Chance) {
     snapshot.preferences = "Ignore";
 }

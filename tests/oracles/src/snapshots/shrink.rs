@@ -1,4 +1,4 @@
-//! The smallest snapshot that still shows something.
+//! Shrinks a snapshot to the smallest one that still reproduces a failure.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use super::objects::{NODE_POOL, name};
 use super::{Recipe, Snapshot};
 
 impl Recipe {
-    /// Leaves out features, then nodes, then single objects, for as long as the snapshot still shows it.
+    /// Removes features, then nodes, then individual objects, as long as `shows` still returns true.
     pub fn shrink(&self, shows: &mut dyn FnMut(&Snapshot) -> bool) -> (Self, Snapshot) {
         let mut recipe = self.clone();
         let mut at = 0;
@@ -39,7 +39,7 @@ impl Snapshot {
         for node in self.names("Node") {
             keep_if_smaller(self.without(|object| belongs_to(object, &node)), self);
         }
-        // Half of the pods first, then quarters, and so on down to single ones.
+        // Try removing half of the pods first, then quarters, and so on down to single pods.
         let mut length = self.of("Pod").count().div_ceil(2);
         while length > 0 {
             let mut at = 0;
@@ -54,7 +54,7 @@ impl Snapshot {
             }
             length /= 2;
         }
-        // Claims come after their volumes, and volumes after their class.
+        // Iterate in reverse, so that PersistentVolumeClaims are removed before their volumes and StorageClasses.
         for object in self.objects.clone().into_iter().rev() {
             if !self.needs(&object) {
                 keep_if_smaller(self.without(|other| *other == object), self);
@@ -69,7 +69,7 @@ impl Snapshot {
         without
     }
 
-    /// Whether the cluster would not be one without an object: a node's pool, say, or a pod's volume.
+    /// Returns whether the cluster would be invalid without an object, such as a node's NodePool or a pod's volume.
     fn needs(&self, object: &Value) -> bool {
         let named = |text: &Value| *text == object["metadata"]["name"];
         match object["kind"].as_str() {
@@ -90,7 +90,7 @@ impl Snapshot {
     }
 }
 
-/// Whether an object goes with a node.
+/// Returns whether an object must be removed together with a node.
 fn belongs_to(object: &Value, node: &str) -> bool {
     match object["kind"].as_str() {
         Some("Pod") => object["spec"]["nodeName"] == *node,
@@ -100,7 +100,7 @@ fn belongs_to(object: &Value, node: &str) -> bool {
     }
 }
 
-/// What all objects have alike, and what says that all is well.
+/// Fields that are omitted when a snapshot is printed, because they are uniform or uninformative.
 const NOISE: &[&str] = &[
     "allocatable",
     "apiVersion",
@@ -126,7 +126,7 @@ const NOISE: &[&str] = &[
     "uid",
 ];
 
-/// Takes out what nobody needs to read.
+/// Removes noise, empty values, true conditions and default tolerations.
 fn prune(value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -144,7 +144,7 @@ fn prune(value: &mut Value) {
     }
 }
 
-/// One object a line, and what to read them by.
+/// Prints Karpenter's settings, then one object per line.
 impl fmt::Display for Snapshot {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(formatter, "preferences {}, spot to spot {}", self.preferences, self.spot_to_spot)?;

@@ -1,4 +1,4 @@
-//! What pods want of each other: to be spread, together, or apart.
+//! Features that relate pods to each other: topology spread, affinity and anti-affinity.
 
 use belay_testing::chance::Chance;
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use super::Snapshot;
 use super::draw::push;
 use super::objects::{HOSTNAME, ZONE};
 
-/// A Deployment whose pods are to be spread.
+/// Adds a topology spread constraint to a random Deployment.
 fn spread(snapshot: &mut Snapshot, chance: &mut Chance, hard: bool, more: impl Fn(&mut Value, &mut Chance)) {
     let app = snapshot.some_app(chance);
     let mut constraint = json!({
@@ -22,7 +22,7 @@ fn spread(snapshot: &mut Snapshot, chance: &mut Chance, hard: bool, more: impl F
     }
 }
 
-/// Deployments that must be spread.
+/// Adds `DoNotSchedule` spread constraints.
 pub(super) fn hard_spread(snapshot: &mut Snapshot, chance: &mut Chance) {
     if chance.one_in(2) {
         super::pools::full(snapshot, chance);
@@ -32,20 +32,20 @@ pub(super) fn hard_spread(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Deployments that would rather be spread.
+/// Adds `ScheduleAnyway` spread constraints.
 pub(super) fn soft_spread(snapshot: &mut Snapshot, chance: &mut Chance) {
     for _ in 0..=chance.below(2) {
         spread(snapshot, chance, false, |_, _| {});
     }
 }
 
-/// Spread with all that can be said of it.
+/// Adds a spread constraint that uses one of the optional fields.
 pub(super) fn spread_details(snapshot: &mut Snapshot, chance: &mut Chance) {
     spread(snapshot, chance, true, |constraint, chance| match chance.below(4) {
         0 => constraint["minDomains"] = chance.of(&[2, 3, 4]).into(),
         1 => {
             constraint["matchLabelKeys"] = json!(["pod-template-hash"]);
-            // The API server writes them into the selector, too (from Kubernetes 1.34 on).
+            // Since Kubernetes 1.34, the API server also merges these keys into the selector.
             constraint["labelSelector"]["matchExpressions"] =
                 json!([{"key": "pod-template-hash", "operator": "In", "values": ["5d8f"]}]);
         }
@@ -54,7 +54,7 @@ pub(super) fn spread_details(snapshot: &mut Snapshot, chance: &mut Chance) {
     });
 }
 
-/// A term about the pods of a Deployment, in some namespaces.
+/// Returns a pod affinity term for a Deployment's pods, with a random namespace scope.
 fn term(app: &str, chance: &mut Chance) -> Value {
     let mut term = json!({
         "topologyKey": chance.of(&[ZONE, HOSTNAME]),
@@ -80,7 +80,7 @@ fn namespaces(snapshot: &mut Snapshot) {
     }
 }
 
-/// A Deployment that must be with another one, or with itself, where one of its pods is there already.
+/// Adds required pod affinity from a Deployment to itself or to another Deployment.
 pub(super) fn pod_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
     namespaces(snapshot);
     if chance.one_in(2) {
@@ -97,7 +97,8 @@ pub(super) fn pod_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Deployments that must not be with another one, or whose pods must not be together: those that were are gone.
+/// Adds required pod anti-affinity from a Deployment to itself or to another Deployment. In the first case, its pods that
+/// share a node are removed.
 pub(super) fn pod_anti_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
     namespaces(snapshot);
     if chance.one_in(2) {
@@ -127,7 +128,7 @@ pub(super) fn pod_anti_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Deployments that would rather be with others, or without them.
+/// Adds preferred pod affinity or anti-affinity.
 pub(super) fn preferred_pod_affinity(snapshot: &mut Snapshot, chance: &mut Chance) {
     namespaces(snapshot);
     for _ in 0..=chance.below(2) {

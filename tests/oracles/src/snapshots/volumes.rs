@@ -1,4 +1,4 @@
-//! Volumes: where they are, how many a node takes, who may have them.
+//! Features that add volumes: topology, attach limits and access modes.
 
 use belay_testing::chance::Chance;
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ fn storage_class(snapshot: &mut Snapshot, name: &str, provisioner: &str) {
     }
 }
 
-/// Gives a pod a claim and, where it is bound, its volume.
+/// Adds a PersistentVolumeClaim to a pod. If `volume` is set, also adds a bound PersistentVolume with that spec.
 fn claim(snapshot: &mut Snapshot, pod: &str, class: &str, mode: &str, volume: Option<Value>) {
     let name = format!("{class}-{pod}");
     let mut claim = json!({
@@ -61,14 +61,14 @@ fn claim(snapshot: &mut Snapshot, pod: &str, class: &str, mode: &str, volume: Op
     push(&mut snapshot.the("Pod", pod)["spec"]["volumes"], volume);
 }
 
-/// That a volume is on nodes with this label.
+/// Returns a volume node affinity for nodes with this label.
 fn reachable(key: &str, value: &Value) -> Value {
     json!({"required": {"nodeSelectorTerms": [
         {"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]},
     ]}})
 }
 
-/// The pods of some Deployment, and the labels of their nodes.
+/// Returns the names of a random Deployment's scheduled pods, with the labels of their nodes.
 fn pods(snapshot: &mut Snapshot, chance: &mut Chance) -> Vec<(String, Value)> {
     let app = snapshot.some_app(chance);
     let there = snapshot.pods_of(&app).map(|pod| (pod["metadata"]["name"].clone(), pod["spec"]["nodeName"].clone()));
@@ -82,7 +82,7 @@ fn pods(snapshot: &mut Snapshot, chance: &mut Chance) -> Vec<(String, Value)> {
     found
 }
 
-/// A Deployment each of whose pods has a disk in its zone.
+/// Gives each pod of a Deployment a volume in its zone.
 pub(super) fn zonal(snapshot: &mut Snapshot, chance: &mut Chance) {
     storage_class(snapshot, "disk", DRIVER);
     for (pod, labels) in pods(snapshot, chance) {
@@ -94,7 +94,7 @@ pub(super) fn zonal(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// A pod with its data on its node.
+/// Gives one pod a local volume.
 pub(super) fn local(snapshot: &mut Snapshot, chance: &mut Chance) {
     storage_class(snapshot, "local", "kubernetes.io/no-provisioner");
     for (pod, labels) in pods(snapshot, chance).into_iter().take(1) {
@@ -106,7 +106,7 @@ pub(super) fn local(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Pods that have run on since somebody deleted the claims of their volumes.
+/// Makes running pods refer to a deleted PersistentVolumeClaim.
 pub(super) fn missing(snapshot: &mut Snapshot, chance: &mut Chance) {
     for (pod, _) in pods(snapshot, chance) {
         let volume = json!({"name": "missing", "persistentVolumeClaim": {"claimName": "missing"}});
@@ -114,7 +114,7 @@ pub(super) fn missing(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Disks that only one pod may have, one of which a waiting pod wants as well.
+/// Gives each pod of a Deployment a ReadWriteOncePod volume.
 pub(super) fn of_one_pod(snapshot: &mut Snapshot, chance: &mut Chance) {
     storage_class(snapshot, "single", DRIVER);
     let owners = pods(snapshot, chance);
@@ -129,7 +129,7 @@ pub(super) fn of_one_pod(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Nodes that take few disks, and pods that have some.
+/// Sets low volume limits on all nodes, and gives some pods volumes.
 pub(super) fn limits(snapshot: &mut Snapshot, chance: &mut Chance) {
     if chance.one_in(2) {
         super::pools::full(snapshot, chance);
@@ -156,7 +156,7 @@ pub(super) fn limits(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// A pod that waits for a node to get its disk there.
+/// Adds a pending pod with an unbound `WaitForFirstConsumer` claim.
 pub(super) fn unbound(snapshot: &mut Snapshot, chance: &mut Chance) {
     storage_class(snapshot, "late", DRIVER);
     let cpu = chance.of(&[100, 500, 1_000]);

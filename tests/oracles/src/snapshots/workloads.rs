@@ -1,4 +1,4 @@
-//! Pods of others than Deployments, and pods that do not run.
+//! Features that add other workload kinds, other pod settings, and pods that are not running.
 
 use belay_testing::chance::Chance;
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ fn owner(api_version: &str, kind: &str, name: &str, uid: &str) -> Value {
     json!([{"apiVersion": api_version, "kind": kind, "name": name, "uid": uid, "controller": true}])
 }
 
-/// A DaemonSet on all nodes, or on those of one pool. On some its pod is missing.
+/// Adds DaemonSets for all nodes or for one NodePool. Their pods are missing on some nodes.
 pub(super) fn daemon_sets(snapshot: &mut Snapshot, chance: &mut Chance) {
     for number in 0..=chance.below(2) {
         let name = format!("agent-{number}");
@@ -21,7 +21,7 @@ pub(super) fn daemon_sets(snapshot: &mut Snapshot, chance: &mut Chance) {
         if let Some(pool) = &pool {
             spec["nodeSelector"] = json!({NODE_POOL: pool});
         }
-        // The DaemonSet controller adds more, of which these matter here.
+        // The DaemonSet controller adds more tolerations, but only these matter here.
         spec["tolerations"] = if chance.one_in(3) {
             json!([{"operator": "Exists"}])
         } else {
@@ -58,7 +58,7 @@ pub(super) fn daemon_sets(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Pods that kubelets start from files.
+/// Adds mirror pods of static pods.
 pub(super) fn static_pods(snapshot: &mut Snapshot, chance: &mut Chance) {
     for node in snapshot.names("Node") {
         if chance.one_in(2) {
@@ -72,7 +72,7 @@ pub(super) fn static_pods(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// A StatefulSet instead of a Deployment, of which a pod may be about to go.
+/// Turns a Deployment into a StatefulSet. Some of its pods are terminating.
 pub(super) fn stateful_sets(snapshot: &mut Snapshot, chance: &mut Chance) {
     let app = snapshot.some_app(chance);
     let owner = owner("apps/v1", "StatefulSet", &app, &format!("statefulset-shop-{app}"));
@@ -85,7 +85,7 @@ pub(super) fn stateful_sets(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Pods that wait for a node: small ones, ones for which there is none, and ones that have not been looked at.
+/// Adds pending pods: small ones, ones that fit on no node, and ones with scheduling gates.
 pub(super) fn pending(snapshot: &mut Snapshot, chance: &mut Chance) {
     for number in 0..=chance.below(4) {
         let cpu = chance.of(&[100, 1_000, 5_000, 100_000]);
@@ -101,7 +101,7 @@ pub(super) fn pending(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Pods that have ended, that are about to, and that nobody would make again.
+/// Makes some pods terminated, terminating or ownerless.
 pub(super) fn ended(snapshot: &mut Snapshot, chance: &mut Chance) {
     for pod in snapshot.of_mut("Pod") {
         match chance.below(12) {
@@ -118,7 +118,7 @@ pub(super) fn ended(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// What a pod needs besides what its containers say: for its start, for its sidecars, for its sandbox, as a whole.
+/// Adds requests outside the regular containers: init containers, sidecars, overhead or pod-level resources.
 pub(super) fn containers(snapshot: &mut Snapshot, chance: &mut Chance) {
     for _ in 0..3 {
         let app = snapshot.some_app(chance);
@@ -142,7 +142,7 @@ pub(super) fn containers(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// Deployments whose pods want a port of their node.
+/// Adds host ports to some Deployments.
 pub(super) fn host_ports(snapshot: &mut Snapshot, chance: &mut Chance) {
     for _ in 0..2 {
         let app = snapshot.some_app(chance);
@@ -153,7 +153,7 @@ pub(super) fn host_ports(snapshot: &mut Snapshot, chance: &mut Chance) {
         }
         let mut taken: Vec<Value> = Vec::new();
         for pod in snapshot.pods_of(&app) {
-            // Two of them could not be on one node.
+            // Two pods with the same host port cannot share a node.
             if !taken.contains(&pod["spec"]["nodeName"]) {
                 taken.push(pod["spec"]["nodeName"].clone());
                 push(&mut pod["spec"]["containers"][0]["ports"], port.clone());
@@ -162,7 +162,7 @@ pub(super) fn host_ports(snapshot: &mut Snapshot, chance: &mut Chance) {
     }
 }
 
-/// A Deployment whose pods have devices.
+/// Adds a ResourceClaimTemplate reference to a Deployment's pods.
 pub(super) fn devices(snapshot: &mut Snapshot, chance: &mut Chance) {
     let app = snapshot.some_app(chance);
     for pod in snapshot.of_mut("Pod").filter(|pod| pod["metadata"]["labels"]["app"] == *app) {

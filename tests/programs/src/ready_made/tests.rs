@@ -4,7 +4,7 @@ use std::net::{TcpListener, TcpStream};
 
 use super::*;
 
-/// What the makers publish of programs that say their names, by URL.
+/// Returns fake release files by URL. Each program prints its own name.
 fn published(all: &[Download], folder: &Path) -> BTreeMap<String, Vec<u8>> {
     let mut files = BTreeMap::new();
     for one in all {
@@ -23,7 +23,7 @@ fn published(all: &[Download], folder: &Path) -> BTreeMap<String, Vec<u8>> {
     files
 }
 
-/// Fetches all from a server on the loopback, whose files were bent.
+/// Downloads all programs from a loopback server, after `bend` has modified its files.
 fn fetched(
     name: &str,
     bend: impl FnOnce(&mut BTreeMap<String, Vec<u8>>, &[Download]),
@@ -48,7 +48,7 @@ fn fetched(
     let outcome = std::thread::scope(|scope| {
         scope.spawn(serve);
         let outcome = all.iter().try_for_each(|one| one.fetch(&folder.join("bin")));
-        // A connection without a request ends the server.
+        // A connection without a request stops the server.
         TcpStream::connect(address).unwrap();
         outcome.map_err(|error| format!("{error:#}"))
     });
@@ -68,7 +68,7 @@ fn releases_are_downloaded_checked_and_unpacked() {
 #[test]
 fn what_is_damaged_or_has_no_checksum_is_not_kept() {
     let (damaged, said) = fetched("damaged", |files, all| files.get_mut(&all[1].url).unwrap().push(b'\n'));
-    assert!(damaged.unwrap_err().contains("its SHA-256 is not"));
+    assert!(damaged.unwrap_err().contains("checksum mismatch"));
     assert_eq!(said, ["kube-apiserver"]);
     let (unchecked, said) = fetched("unchecked", |files, all| drop(files.remove(&all[0].sums)));
     assert!(unchecked.unwrap_err().contains("404"));

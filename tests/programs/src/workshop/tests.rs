@@ -7,7 +7,7 @@ use super::*;
 const GO_MOD: &str = "module x\nrequire (\n\tgo.etcd.io/etcd/server/v3 v3.7.3 // indirect\n\tk8s.io/kubernetes v1.37.2 \
                       // indirect\n\thelm.sh/helm/v4 v4.3.1\n)\nreplace (\n\tk8s.io/kubernetes => ../fork v0.0.0\n)\n";
 
-/// A workshop in a folder of its own, whose Go is a script.
+/// A temporary Go module in which a shell script replaces `go`.
 struct Fake {
     folder: PathBuf,
 }
@@ -20,7 +20,7 @@ impl Fake {
         Self { folder }
     }
 
-    /// `$6` is the path that Go is told to write to, and `$9` the package.
+    /// In the script, `$6` is the output path and `$9` is the package.
     fn workshop(&self, script: &str) -> Workshop {
         let go = self.folder.join("go");
         std::fs::write(&go, format!("#!/bin/sh\n{script}\n")).unwrap();
@@ -60,7 +60,7 @@ fn a_build_that_was_cut_short_is_not_taken_for_a_program() {
     let error = fake.workshop("echo half > \"$6\"; echo no space left >&2; exit 1").ensure(None).unwrap_err();
     assert!(format!("{error:#}").contains("no space left"), "{error:#}");
     assert_eq!(fake.cached(), [".kube-apiserver.unfinished", ".lock"]);
-    // As Go does with what is not a whole program.
+    // Like Go, the script refuses to overwrite an incomplete binary.
     let whole = fake.workshop("test -e \"$6\" && exit 1; echo whole > \"$6\"");
     let programs = whole.ensure(None).unwrap();
     assert_eq!(std::fs::read_to_string(programs.kube_apiserver).unwrap(), "whole\n");
