@@ -146,6 +146,7 @@ fn jobs_of<'a>(stage: &Stage, runner: &'a Runner, binaries: &Binaries, tier: Tie
         Work::Doc => cargo(&["test", "--workspace", "--doc"]),
         Work::Deny => tool(&tools::DENY, &["--workspace", "check", "licenses", "bans", "sources"]),
         Work::Workflows => tool(&tools::ACTIONLINT, &[]),
+        Work::Book => tool(&tools::MDBOOK, &["build", "docs"]),
         Work::Programs => vec![job(runner, name, CORE, move |_| build_programs(tier))],
         // It compiles at the lowest priority, so it uses only the time in which the other stages wait.
         Work::Image => vec![job(runner, name, 0, |log| image::run(log.path()).map(|image| println!("image: {image}")))],

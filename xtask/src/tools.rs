@@ -27,6 +27,8 @@ pub(crate) const ACTIONLINT: Tool = Tool {
     is_on_conda_forge: true,
     go_package: Some("github.com/rhysd/actionlint/cmd/actionlint"),
 };
+/// Builds the manual.
+pub(crate) const MDBOOK: Tool = Tool { name: "mdbook", version: "0.5.2", is_on_conda_forge: true, go_package: None };
 /// Builds and runs fuzz targets.
 pub(crate) const FUZZ: Tool =
     Tool { name: "cargo-fuzz", version: "0.13.2", is_on_conda_forge: false, go_package: None };

@@ -32,6 +32,8 @@ pub(super) enum Work {
     /// Licenses, banned crates and sources. Advisories are checked at a release, because they appear without any change.
     Deny,
     Workflows,
+    /// Builds the manual with mdBook.
+    Book,
     Image,
     Suite(Suite),
 }
@@ -103,6 +105,7 @@ pub(super) static STAGES: &[Stage] = &[
     stage("doc", Tier::Default, Work::Doc),
     stage("deny", Tier::Default, Work::Deny),
     stage("workflows", Tier::Default, Work::Workflows),
+    stage("book", Tier::Default, Work::Book),
 ];
 
 /// Returns the stages in `only`, or the whole tier if `only` is empty, except for those in `skip`.
